@@ -1,8 +1,9 @@
 //! Incoming requests, and the responses of the program.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString as _;
 use core::fmt;
+use core::ops::Bound;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +44,9 @@ pub(crate) struct Answers {
     requests: Requests,
     /// Numbers for `poll_ready`, of parts that wait for room in a queue.
     waiting: VecDeque<u64>,
+    /// Whole responses that wait for room in a queue, by caller, lane and request. Their requests stay active, so
+    /// [`max_active`](crate::Inbox::max_active) bounds their number.
+    unsent: BTreeMap<(MemberId, Lane, u64), Payload>,
 }
 
 /// The program's side.
@@ -81,7 +85,8 @@ impl Answers {
         answer: Answer,
     ) -> Result<(), AnswerError> {
         let load = self.requests.load().saturating_sub(1);
-        let Some(&mut OpenRequest { peer, call, ref mut parts, .. }) = self.requests.get_mut(request.0)
+        let Some(&OpenRequest { peer, call, ref parts, is_answered: false, .. }) =
+            self.requests.get(request.0)
         else {
             return Err(AnswerError::Closed);
         };
@@ -104,21 +109,45 @@ impl Answers {
         let size = part_size(&payload.body);
         // Parts stay on one lane, so that none overtakes another.
         let lane = if is_in_parts { Lane::Bulk } else { lane_for(payload.size()) };
-        let sent = cx.check_length(&payload.body).and_then(|()| cx.send(peer, lane, payload));
+        let sent = cx.check_length(&payload.body).and_then(|()| cx.send(peer, lane, payload.clone()));
         match sent {
-            Ok(()) if is_last => drop(self.end_request(cx, request.0)),
-            Ok(()) => {
+            Ok(()) if !is_last => {
                 if let Some(request) = self.requests.get_mut(request.0) {
                     request.parts.add(size);
                 }
             }
-            Err(SendError::Full) if is_in_parts && number.is_some() => return Err(AnswerError::Full),
-            Err(error) => {
-                let _sent = cx.send(peer, Lane::Quick, Payload::fault(call, &Fault::unsent(error)));
-                self.end_request(cx, request.0);
+            Err(SendError::Full) if !is_in_parts => {
+                if let Some(open) = self.requests.get_mut(request.0) {
+                    open.is_answered = true;
+                    self.unsent.insert((peer, lane, request.0), payload);
+                }
+                return Ok(());
             }
+            Err(SendError::Full) if number.is_some() => return Err(AnswerError::Full),
+            _ => self.complete(cx, request.0, sent),
         }
         sent.map_err(AnswerError::Send)
+    }
+
+    /// Queues the responses that have waited for room, the oldest request of each lane first.
+    pub(crate) fn send_unsent(&mut self, cx: &mut Context) {
+        let mut after = Bound::Unbounded;
+        while let Some((&(peer, lane, id), payload)) = self.unsent.range((after, Bound::Unbounded)).next() {
+            if cx.links.lanes.has_room((peer, lane), payload.size()) {
+                let sent = cx.send(peer, lane, payload.clone());
+                self.complete(cx, id, sent);
+                after = Bound::Excluded((peer, lane, id));
+            } else {
+                after = Bound::Excluded((peer, lane, u64::MAX));
+            }
+        }
+    }
+
+    /// Ends a request after its last response. If that was not sent, the caller receives a fault.
+    fn complete(&mut self, cx: &mut Context, id: u64, sent: Result<(), SendError>) {
+        if let (Some(OpenRequest { peer, call, .. }), Err(error)) = (self.end_request(cx, id), sent) {
+            let _sent = cx.send(peer, Lane::Quick, Payload::fault(call, &Fault::unsent(error)));
+        }
     }
 
     pub(crate) fn has_room(&self, request: RequestId) -> bool {
@@ -158,7 +187,7 @@ impl Answers {
     }
 
     pub(crate) fn is_open(&self, request: RequestId) -> bool {
-        self.requests.contains(request.0)
+        self.requests.get(request.0).is_some_and(|request| !request.is_answered)
     }
 
     /// Returns whether no request is open.
@@ -216,6 +245,7 @@ impl Answers {
             trace,
             inbox,
             is_active: false,
+            is_answered: false,
             parts: SentParts::default(),
         };
         self.requests.add(id, request);
@@ -267,6 +297,9 @@ impl Answers {
     fn end_request(&mut self, cx: &mut Context, id: u64) -> Option<OpenRequest> {
         let mut request = self.requests.remove(id)?;
         cx.ready.extend(request.parts.waiting.take());
+        if request.is_answered {
+            Lane::ALL.into_iter().for_each(|lane| drop(self.unsent.remove(&(request.peer, lane, id))));
+        }
         if let Some(inbox) = cx.inboxes.get_mut(request.inbox) {
             if !request.is_active {
                 inbox.on_cancelled(request.body.len(), &self.requests);

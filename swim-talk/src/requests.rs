@@ -42,6 +42,8 @@ pub(crate) struct OpenRequest {
     pub(crate) inbox: u64,
     /// Whether the request was delivered to the program.
     pub(crate) is_active: bool,
+    /// Set while the response waits for room in a queue.
+    pub(crate) is_answered: bool,
     pub(crate) parts: SentParts,
 }
 

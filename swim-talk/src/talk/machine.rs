@@ -36,6 +36,7 @@ impl Talk {
             let (links, mut cx) = self.cx.split_links();
             links.replace_all(&mut cx);
         }
+        self.answers.send_unsent(&mut self.cx);
         loop {
             // Events first: the end of a member's earlier epoch precedes messages of its current one.
             if let Some(event) = self.cx.links.events.pop_front() {

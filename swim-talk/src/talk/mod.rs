@@ -318,6 +318,9 @@ impl Talk {
 
     /// Responds to a request, which ends with [`Answer::Last`], [`Answer::End`] or [`Answer::Fault`].
     ///
+    /// A whole response waits while the queue to its caller is full, and counts as [active](Inbox::max_active) until
+    /// then.
+    ///
     /// Before each part of a response in parts, check whether the caller [has room](Self::has_room) for it. A call ends
     /// with a fault if 16 MiB of parts are unread.
     ///

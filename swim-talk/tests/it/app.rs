@@ -28,8 +28,8 @@ pub(crate) struct App {
     pub(crate) replies: BTreeMap<CallId, Vec<(Instant, Reply)>>,
     /// Time that the handler takes.
     pub(crate) handling: Duration,
-    /// Whether the handler responds with an empty body instead of an echo.
-    pub(crate) is_brief: bool,
+    /// Body of all responses, instead of an echo.
+    pub(crate) response: Option<Bytes>,
     /// Why the handler rejects all requests.
     pub(crate) busy: Option<&'static str>,
     /// Whether it reads its inboxes.
@@ -56,7 +56,7 @@ impl App {
             delivered: Vec::new(),
             replies: BTreeMap::new(),
             handling: Duration::ZERO,
-            is_brief: false,
+            response: None,
             busy: None,
             reads: true,
             served: 0,
@@ -129,10 +129,8 @@ impl App {
         else {
             return false;
         };
-        let mut body = self.running.remove(&(at, request)).unwrap();
-        if self.is_brief {
-            body.clear();
-        }
+        let echo = self.running.remove(&(at, request)).unwrap();
+        let body = self.response.clone().unwrap_or(echo);
         let is_open = self.talk.is_open(request);
         let answer = match self.busy {
             Some(why) => Answer::Fault(Fault::new(FaultKind::Busy, why)),

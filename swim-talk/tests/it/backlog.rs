@@ -37,9 +37,44 @@ fn large_calls_wait_for_the_connection() {
     let ask = Ask::new().timeout(Duration::from_secs(60));
     let calls: Vec<CallId> =
         (0..12).map(|_| cluster.ask(nodes[0], Dest::Any, ECHO, vec![7; 8 << 20], ask)).collect();
-    cluster.with(nodes[1], |app, _| app.is_brief = true);
+    cluster.with(nodes[1], |app, _| app.response = Some(Bytes::new()));
     run(&mut cluster, ms(30_000));
     assert_eq!(count_answered(&cluster, nodes[0], &calls), 12);
+}
+
+#[test]
+fn large_responses_wait_for_the_connection() {
+    // Many that fill the lane of short calls, and some that are each longer than a queue.
+    for (count, len) in [(200, 50_000), (12, 8 << 20)] {
+        let (mut cluster, nodes, _) = cluster(306, 2);
+        cluster.with(nodes[1], |app, now| {
+            app.talk.close(now, app.inboxes.remove(0));
+            app.open(now, &[ECHO], Inbox::new().max_active(count));
+            app.response = Some(vec![7; len].into());
+        });
+        let ask = Ask::new().timeout(Duration::from_secs(60));
+        let calls: Vec<CallId> =
+            (0..count).map(|_| cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "", ask)).collect();
+        run(&mut cluster, ms(30_000));
+        assert_eq!(count_answered(&cluster, nodes[0], &calls), count, "{len} bytes");
+    }
+}
+
+#[test]
+fn responses_that_wait_keep_their_handlers_busy_until_their_calls_end() {
+    let (mut cluster, nodes, _) = cluster(307, 3);
+    cluster.with(nodes[1], |app, _| (app.response, app.handling) = (Some(vec![7; 8 << 20].into()), ms(100)));
+    for _ in 0..100 {
+        cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "", Ask::new().timeout(ms(2_000)));
+    }
+    run(&mut cluster, ms(50));
+    cluster.network.isolate(nodes[0]);
+    run(&mut cluster, ms(1_000));
+    // One response is queued, and 16 wait.
+    assert_eq!(cluster.app(nodes[1]).served, 17);
+    let other = cluster.ask(nodes[2], Dest::One(id(1)), ECHO, "", Ask::new());
+    run(&mut cluster, ms(4_000));
+    assert_eq!(count_answered(&cluster, nodes[2], &[other]), 1);
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn a_member_can_call_others_before_they_know_it() {
         let (mut cluster, nodes, runs) = cluster(seed, 6);
         for &node in &nodes {
             // The response to a long request is then on the other lane.
-            cluster.with(node, |app, _| app.is_brief = true);
+            cluster.with(node, |app, _| app.response = Some(Bytes::new()));
         }
         let call_all = |cluster: &mut Cluster<App>, new, epoch| {
             let knows_all = |cluster: &Cluster<App>| {
