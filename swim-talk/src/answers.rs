@@ -1,5 +1,6 @@
 //! Incoming requests, and the responses of the program.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString as _;
 use core::fmt;
@@ -24,6 +25,8 @@ use crate::topic::{TopicId, TopicKey};
 const OVERLOADED: &str = "it has too much to do";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+/// Maximum number of traces whose requests have not been received.
+const TRACES_MAX: usize = 1_024;
 
 /// A response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub enum Answer {
 #[derive(Default)]
 pub(crate) struct Answers {
     requests: Requests,
+    /// Traces that were received ahead of their requests.
+    traces: BTreeMap<(MemberId, u32), TraceContext>,
     /// Numbers for `poll_ready`, of parts that wait for room in a queue.
     waiting: VecDeque<u64>,
     /// Whole responses that wait for room in a queue, by caller, lane and request. Their requests stay active, so
@@ -145,8 +150,9 @@ impl Answers {
 
     /// Ends a request after its last response. If that was not sent, the caller receives a fault.
     fn complete(&mut self, cx: &mut Context, id: u64, sent: Result<(), SendError>) {
-        if let (Some(OpenRequest { peer, call, .. }), Err(error)) = (self.end_request(cx, id), sent) {
-            let _sent = cx.send(peer, Lane::Quick, Payload::fault(call, &Fault::unsent(error)));
+        if let (Some(request), Err(error)) = (self.end_request(cx, id), sent) {
+            let _sent =
+                cx.send(request.peer, Lane::Quick, Payload::fault(request.call, &Fault::unsent(error)));
         }
     }
 
@@ -217,7 +223,7 @@ impl Answers {
         acks: bool,
     ) {
         let Received { from, is_proven, peer, .. } = *received;
-        let trace = self.requests.take_trace(peer, call);
+        let trace = self.traces.remove(&(peer, call));
         let busy = |why| Fault::new(FaultKind::Busy, why);
         if !cx.is_running() {
             return reject(cx, peer, call, &busy("it leaves the cluster"));
@@ -259,7 +265,10 @@ impl Answers {
 
     /// Stores the trace of a request that follows.
     pub(crate) fn on_trace(&mut self, peer: MemberId, call: u32, trace: TraceContext) {
-        self.requests.add_trace(peer, call, trace);
+        if self.traces.len() >= TRACES_MAX {
+            self.traces.clear();
+        }
+        self.traces.insert((peer, call), trace);
     }
 
     /// Updates the number of bytes that a caller accepts in all.
@@ -294,7 +303,7 @@ impl Answers {
         }
     }
 
-    fn end_request(&mut self, cx: &mut Context, id: u64) -> Option<OpenRequest> {
+    fn end_request(&mut self, cx: &mut Context, id: u64) -> Option<Box<OpenRequest>> {
         let mut request = self.requests.remove(id)?;
         cx.ready.extend(request.parts.waiting.take());
         if request.is_answered {

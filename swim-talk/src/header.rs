@@ -16,7 +16,7 @@ use swim_core::{Epoch, MemberId};
 
 use crate::fault::Fault;
 use crate::form::Mark;
-use crate::message::TraceContext;
+use crate::message::{Run, TraceContext};
 use crate::owners::mix;
 use crate::parts::PartNumber;
 use crate::topic::{TopicId, TopicKey};
@@ -345,7 +345,7 @@ impl Payload {
     /// Converts a message from this member to itself.
     pub(crate) fn into_received(self, local: MemberId) -> Received {
         let Content { header, ids, body, .. } = Arc::unwrap_or_clone(self.0);
-        Received { peer: local, from: local, is_proven: true, header, ids, body }
+        Received { peer: local, from: local, is_proven: true, header, ids, body, run: Run::default() }
     }
 
     /// Returns the number of the call if this is a request, also if it is a forwarded one.
@@ -366,6 +366,36 @@ impl Payload {
     }
 }
 
+/// The encoded header and ids of a published message. Those of the next messages of its series differ only in the lowest
+/// byte of the number, so they are written and recognised without postcard.
+#[derive(Default)]
+pub(crate) struct Prefix {
+    bytes: Vec<u8>,
+    /// Position of that byte; `None` for other kinds of messages.
+    count_at: Option<usize>,
+}
+
+impl Prefix {
+    /// Starts with a message that has this header, and whose encoding before the body consists of these parts.
+    pub(crate) fn reset(&mut self, header: &Header, parts: &[&[u8]]) {
+        /// Length of the variant and the topic, which precede the epoch.
+        const EPOCH_AT: usize = 1 + ID_LEN;
+        self.count_at = None;
+        if let Header::Tell { number: Number { count: 1.., .. }, .. } = header {
+            self.bytes.clear();
+            parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+            let epoch_end = self.bytes.iter().skip(EPOCH_AT).position(|&byte| byte < 0x80);
+            self.count_at = epoch_end.map(|end| EPOCH_AT + end + 1);
+        }
+    }
+
+    /// Returns the prefix of the next message; `None` at each 128th, whose number carries into another byte.
+    pub(crate) fn advance(&mut self) -> Option<&[u8]> {
+        *self.bytes.get_mut(self.count_at?).filter(|byte| **byte & 0x7f < 0x7f)? += 1;
+        Some(&self.bytes)
+    }
+}
+
 /// Returns the id that says how many earlier messages of a series were sent to a reader in this epoch. Members of earlier
 /// releases take it for a parent topic without subscribers.
 fn earlier_id(topic: TopicKey, reader: u32, earlier: u32) -> TopicKey {
@@ -375,6 +405,9 @@ fn earlier_id(topic: TopicKey, reader: u32, earlier: u32) -> TopicKey {
 
 /// Encodes the ids that follow a header, and counts them.
 pub(crate) fn encode_topics(topics: &[TopicKey]) -> (Bytes, Ids) {
+    if topics.is_empty() {
+        return (Bytes::new(), Ids::default());
+    }
     let bytes: Vec<u8> = topics.iter().flat_map(|topic| topic.to_be_bytes()).collect();
     (bytes.into(), Ids { parents: u8::try_from(topics.len()).unwrap_or(u8::MAX) })
 }
@@ -395,6 +428,8 @@ pub(crate) struct Received {
     pub(crate) header: Header,
     pub(crate) ids: Bytes,
     pub(crate) body: Bytes,
+    /// Bodies of the messages with the next numbers, which followed in the same frame.
+    pub(crate) run: Run,
 }
 
 impl Received {
@@ -417,6 +452,7 @@ impl Received {
             header,
             ids: if body == ids { Bytes::new() } else { slice(ids, body) },
             body: if body == bytes.len() { Bytes::new() } else { slice(body, bytes.len()) },
+            run: Run::default(),
         })
     }
 
@@ -513,6 +549,20 @@ mod tests {
             assert_eq!(after.earlier(topic.raw(), epoch(4)), None);
             assert_eq!(after.member_number(), before.member_number());
             assert_eq!(after.parents().next(), Some(topic.parents()[0]));
+        }
+    }
+
+    #[test]
+    fn a_prefix_advances_to_that_of_the_next_message() {
+        for (epoch, first) in [(0, 1), (300, 120), (u32::MAX, 16_380), (7, COUNT_MAX - 200)] {
+            let message =
+                |count| Payload::to_subscribers(u64::MAX, &[9], Number { epoch, count }, Bytes::new());
+            let mut prefix = Prefix::default();
+            prefix.reset(&message(first).header, &message(first).encoded_parts());
+            for count in first + 1..=first | 0x7f {
+                assert_eq!(prefix.advance(), Some(&*message(count).encode()), "{epoch}, {count}");
+            }
+            assert_eq!(prefix.advance(), None);
         }
     }
 

@@ -62,7 +62,8 @@ pub use fault::{Fault, FaultKind};
 pub use form::Form;
 pub use inbox::{Inbox, WhenFull};
 pub use message::{
-    CallId, Delivery, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext, WatchId,
+    CallId, Deliveries, Delivery, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext,
+    WatchId,
 };
 pub use owners::ShardKey;
 pub use stats::TalkStats;

@@ -1,10 +1,12 @@
 //! Received messages and requests, as an inbox delivers them.
 
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, MemberId};
 
@@ -97,6 +99,91 @@ impl Message {
     #[must_use]
     pub fn request(&self) -> Option<Request> {
         self.request
+    }
+}
+
+/// Items that [`Talk::take_deliveries`](crate::Talk::take_deliveries) has taken from an inbox, oldest first.
+#[derive(Debug, Default)]
+pub struct Deliveries {
+    /// Each message with the bodies of those that follow it, and are equal otherwise.
+    pub(crate) items: VecDeque<(Delivery, Run)>,
+}
+
+impl Iterator for Deliveries {
+    type Item = Delivery;
+
+    #[inline]
+    fn next(&mut self) -> Option<Delivery> {
+        if let (Delivery::Message(message), run) = self.items.front_mut()?
+            && let Some(next) = run.pop_front()
+        {
+            let body = core::mem::replace(&mut message.body, next);
+            return Some(Delivery::Message(Message { body, ..*message }));
+        }
+        self.items.pop_front().map(|(delivery, _)| delivery)
+    }
+}
+
+/// Short messages with consecutive numbers, in one buffer. Queues and inboxes handle them in one step, so a burst needs
+/// their lookups and allocations once, and not for each message.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Run {
+    /// Each message after its length, a big-endian `u16`.
+    bytes: Bytes,
+    count: usize,
+}
+
+impl Run {
+    pub(crate) fn len(&self) -> usize {
+        self.count
+    }
+
+    /// Returns the length of all messages together.
+    pub(crate) fn total_len(&self) -> usize {
+        self.bytes.len() - self.count * size_of::<u16>()
+    }
+
+    #[inline]
+    pub(crate) fn pop_front(&mut self) -> Option<Bytes> {
+        let len = self.bytes.try_get_u16().ok()?;
+        self.count -= 1;
+        Some(self.bytes.split_to(len.into()))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &*self.bytes;
+        core::iter::from_fn(move || {
+            let len = rest.try_get_u16().ok()?;
+            rest.split_off(..len.into())
+        })
+    }
+}
+
+/// Collects a [`Run`], in memory that is reused for the next one.
+#[derive(Default)]
+pub(crate) struct RunBuilder {
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+impl RunBuilder {
+    pub(crate) fn len(&self) -> usize {
+        self.count
+    }
+
+    /// Appends a message of less than 64 KiB, the concatenation of `prefix` and `body`.
+    pub(crate) fn push(&mut self, prefix: &[u8], body: &[u8]) {
+        let len = u16::try_from(prefix.len() + body.len()).unwrap_or(u16::MAX);
+        self.bytes.extend_from_slice(&len.to_be_bytes());
+        self.bytes.extend_from_slice(prefix);
+        self.bytes.extend_from_slice(body);
+        self.count += 1;
+    }
+
+    pub(crate) fn finish(&mut self) -> Run {
+        let bytes = Bytes::copy_from_slice(&self.bytes);
+        self.bytes.clear();
+        Run { bytes, count: core::mem::take(&mut self.count) }
     }
 }
 

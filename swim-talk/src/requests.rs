@@ -1,5 +1,6 @@
 //! Requests from other members that have no response yet.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
@@ -13,17 +14,14 @@ use crate::topic::TopicId;
 
 /// Maximum number of open requests from one member.
 const PER_MEMBER_MAX: u32 = 1_024;
-/// Maximum number of traces whose requests have not been received.
-const TRACES_MAX: usize = 1_024;
 
 #[derive(Default)]
 pub(crate) struct Requests {
-    all: BTreeMap<u64, OpenRequest>,
+    /// Boxed, because the map moves its values at each removal.
+    all: BTreeMap<u64, Box<OpenRequest>>,
     by_call: BTreeMap<(MemberId, u32), u64>,
     per_member: BTreeMap<MemberId, u32>,
     deadlines: BTreeSet<(Instant, u64)>,
-    /// Traces that were received ahead of their requests.
-    traces: BTreeMap<(MemberId, u32), TraceContext>,
 }
 
 pub(crate) struct OpenRequest {
@@ -58,10 +56,10 @@ impl Requests {
         *self.per_member.entry(request.peer).or_default() += 1;
         self.by_call.insert((request.peer, request.call), id);
         self.deadlines.insert((request.deadline, id));
-        self.all.insert(id, request);
+        self.all.insert(id, Box::new(request));
     }
 
-    pub(crate) fn remove(&mut self, id: u64) -> Option<OpenRequest> {
+    pub(crate) fn remove(&mut self, id: u64) -> Option<Box<OpenRequest>> {
         let request = self.all.remove(&id)?;
         self.by_call.remove(&(request.peer, request.call));
         self.deadlines.remove(&(request.deadline, id));
@@ -74,21 +72,9 @@ impl Requests {
         Some(request)
     }
 
-    /// Stores the trace of a request that follows.
-    pub(crate) fn add_trace(&mut self, peer: MemberId, call: u32, trace: TraceContext) {
-        if self.traces.len() >= TRACES_MAX {
-            self.traces.clear();
-        }
-        self.traces.insert((peer, call), trace);
-    }
-
-    pub(crate) fn take_trace(&mut self, peer: MemberId, call: u32) -> Option<TraceContext> {
-        self.traces.remove(&(peer, call))
-    }
-
     /// Marks a request as active, and returns it for delivery.
     pub(crate) fn start(&mut self, id: u64) -> Option<Message> {
-        let open = self.all.get_mut(&id)?;
+        let open = self.get_mut(id)?;
         open.is_active = true;
         let &mut OpenRequest { from, is_proven, topic, form, deadline, trace, .. } = open;
         let request = Request { id: RequestId(id), from, is_proven, deadline, trace };
@@ -101,11 +87,11 @@ impl Requests {
     }
 
     pub(crate) fn get(&self, id: u64) -> Option<&OpenRequest> {
-        self.all.get(&id)
+        self.all.get(&id).map(Box::as_ref)
     }
 
     pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut OpenRequest> {
-        self.all.get_mut(&id)
+        self.all.get_mut(&id).map(Box::as_mut)
     }
 
     pub(crate) fn find(&self, peer: MemberId, call: u32) -> Option<u64> {

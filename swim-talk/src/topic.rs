@@ -349,8 +349,8 @@ mod tests {
         let parents = [TopicId::new("a/", "raw").raw(), TopicId::new("a/b/", "raw").raw()];
         assert_eq!(id.parents(), parents);
         assert_eq!(TopicId::new("a/b/", "raw").parents(), &parents[..1]);
-        assert_eq!(TopicId::new("a", "raw").parents(), []);
-        assert_eq!(TopicId::new("", "raw").parents(), []);
+        assert!(TopicId::new("a", "raw").parents().is_empty());
+        assert!(TopicId::new("", "raw").parents().is_empty());
         let parent = TopicId::new("a/", "raw");
         assert!(id.is_under(parent) && id.is_under(id) && !parent.is_under(id));
         assert!(!id.is_under(TopicId::new("a/", "json")) && !id.is_under(TopicId::from_raw(0)));

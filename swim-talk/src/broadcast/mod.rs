@@ -13,7 +13,7 @@ use crate::dest::SendError;
 use crate::form::Mark;
 use crate::header::{BroadcastHeader, Number, Origin, Received, encode_topics};
 use crate::inbox::{Audience, Incoming, Series};
-use crate::message::Stamp;
+use crate::message::{Run, Stamp};
 use crate::topic::{TopicId, TopicKey};
 
 mod store;
@@ -174,5 +174,6 @@ fn incoming(stored: &Stored) -> Incoming {
         form: Mark::find(topic, stored.topics()),
         stamp: Some(Stamp(stamp)),
         body: stored.body.clone(),
+        run: Run::default(),
     }
 }

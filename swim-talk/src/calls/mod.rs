@@ -192,7 +192,10 @@ impl Calls {
     fn send_waiting(&mut self, cx: &mut Context, numbers: Vec<u32>) {
         self.is_draining = true;
         for number in numbers {
-            let Some(waiting) = self.table.take_waiting_request(number) else { continue };
+            let Some(waiting) = self.table.request(number).filter(|sent| sent.waits_for.is_some()) else {
+                continue;
+            };
+            self.table.end_request(number, waiting.peer, waiting.peer);
             match self.table.get(waiting.call).map(|call| call.to) {
                 Some(Callee::Any) => self.request_any(cx, waiting.call),
                 Some(Callee::Owner(key)) => self.request_owner(cx, waiting.call, key),

@@ -14,10 +14,12 @@ use crate::context::Context;
 use crate::fault::{Fault, FaultKind};
 use crate::header::{Header, Payload, Received};
 use crate::links::{Lane, lane_for};
-use crate::parts::{PartNumber, PartsError, ReceivedParts};
+use crate::parts::{PartNumber, PartsError, ReceivedParts, part_size};
 use crate::stats::count;
 use crate::topic::TopicId;
 
+/// Maximum number of members that are asked one after the other, while each is busy or cannot be reached.
+const TRIES_MAX: usize = 3;
 /// Maximum number of relays tried for one request.
 const RELAYS_MAX: u8 = 2;
 /// Maximum number of calls made for one member at a time.
@@ -38,8 +40,12 @@ impl Calls {
         let Some(id) = self.find_call(cx, received, number) else { return };
         let Some(call) = self.table.get_mut(id) else { return };
         let mut accepted = part.map_or(Ok(()), |part| call.parts.entry(from).or_default().check_number(part));
-        if load.is_none() {
-            accepted = accepted.and_then(|()| call.add_part(from, body, cx.config.max_message));
+        if load.is_none() && accepted.is_ok() {
+            let parts = call.parts.entry(from).or_default();
+            // Parts for another member are forwarded at once, and not stored until they are read.
+            if call.caller.is_none() {
+                accepted = parts.add(part_size(body), cx.config.max_message as u64);
+            }
         }
         if let Err(error) = accepted {
             return self.on_parts_error(cx, number, error);
@@ -154,7 +160,8 @@ impl Calls {
         if call.to == Callee::Any {
             call.tried.push(from);
             // A missing handler does not count as a try: the member has replied at once.
-            let may_retry = has_no_handler || call.count_try();
+            call.tries += usize::from(!has_no_handler);
+            let may_retry = has_no_handler || call.tries < TRIES_MAX;
             let next = choose(&self.balance, cx, &call.topic, call.among.as_deref(), &call.tried);
             if let Some(next) = next.filter(|_| may_retry) {
                 return self.request(cx, sent.call, next);
@@ -223,7 +230,9 @@ impl Calls {
         // Not after the first part of the response: the caller would read that part again.
         let may_repeat = call.ask.may_repeat && !call.parts.contains_key(&member);
         if may_repeat {
-            call.add_lost(member);
+            if !call.lost.contains(&member) {
+                call.lost.push(member);
+            }
             // The others may accept it by now.
             call.tried.clear();
         }

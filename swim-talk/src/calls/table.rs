@@ -1,5 +1,6 @@
 //! Open calls, and the requests that belong to them.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
@@ -9,13 +10,11 @@ use swim_core::{Epoch, Instant, MemberId};
 use super::ask::{Ask, Reply};
 use crate::fault::{Fault, FaultKind};
 use crate::owners::ShardKey;
-use crate::parts::{PartsError, ReceivedParts, part_size};
+use crate::parts::{ReceivedParts, part_size};
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum number of calls that are open, or have replies that were not read.
 const CALLS_MAX: usize = 65_536;
-/// Maximum number of members that are asked one after the other, while each is busy or cannot be reached.
-const TRIES_MAX: usize = 3;
 
 /// A call of the program, or one that this member makes for another member.
 pub(crate) struct Call {
@@ -28,11 +27,12 @@ pub(crate) struct Call {
     handler_deadline: Instant,
     /// Members that have not accepted the request, and are not asked again.
     pub(crate) tried: Vec<MemberId>,
-    tries: usize,
+    /// Number of members that were busy or could not be reached.
+    pub(crate) tries: usize,
     /// The members that may be asked; `None` for all.
     pub(crate) among: Option<Vec<MemberId>>,
     /// Members to which a connection broke after they had the request. It may have run there, whatever others respond.
-    lost: Vec<MemberId>,
+    pub(crate) lost: Vec<MemberId>,
     /// The last rejection by the owner of the key.
     pub(crate) rejection: Option<Rejection>,
     /// The member for which this one calls; `None` for a call of the program.
@@ -96,29 +96,6 @@ impl Call {
         }
     }
 
-    /// Counts a member that was busy or could not be reached. Returns whether another one may be asked.
-    pub(crate) fn count_try(&mut self) -> bool {
-        self.tries += 1;
-        self.tries < TRIES_MAX
-    }
-
-    pub(crate) fn add_lost(&mut self, member: MemberId) {
-        if !self.lost.contains(&member) {
-            self.lost.push(member);
-        }
-    }
-
-    /// Counts a part that is stored until the program reads it. Parts for another member are forwarded at once.
-    pub(crate) fn add_part(
-        &mut self,
-        from: MemberId,
-        body: &Bytes,
-        max_message: usize,
-    ) -> Result<(), PartsError> {
-        let parts = self.parts.entry(from).or_default();
-        if self.caller.is_some() { Ok(()) } else { parts.add(part_size(body), max_message as u64) }
-    }
-
     /// Adds a reply. Returns whether it ends the call.
     fn add_reply(&mut self, reply: Reply) -> bool {
         let is_last = match reply {
@@ -171,7 +148,8 @@ impl Call {
 
 #[derive(Default)]
 pub(crate) struct CallTable {
-    all: BTreeMap<u64, Call>,
+    /// Boxed, because the map moves its values at each removal.
+    all: BTreeMap<u64, Box<Call>>,
     /// Open requests by their number on the wire.
     requests: BTreeMap<u32, SentRequest>,
     /// Calls for other members, by [`Caller::peer`] and [`Caller::number`].
@@ -208,16 +186,16 @@ impl CallTable {
             self.forwarded.insert((peer, number), id);
         }
         self.deadlines.insert((call.deadline, id));
-        self.all.insert(id, call);
+        self.all.insert(id, Box::new(call));
     }
 
     /// Returns a call that has not ended.
     pub(crate) fn get(&self, id: u64) -> Option<&Call> {
-        self.all.get(&id).filter(|call| !call.has_ended)
+        self.all.get(&id).map(Box::as_ref).filter(|call| !call.has_ended)
     }
 
     pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Call> {
-        self.all.get_mut(&id).filter(|call| !call.has_ended)
+        self.all.get_mut(&id).map(Box::as_mut).filter(|call| !call.has_ended)
     }
 
     pub(crate) fn forwarded_for(&self, peer: MemberId) -> Vec<u64> {
@@ -351,12 +329,6 @@ impl CallTable {
             request.waits_for = Some(fault);
         }
         number
-    }
-
-    /// Removes a request from the backlog. Returns its call, unless that has ended.
-    pub(crate) fn take_waiting_request(&mut self, number: u32) -> Option<SentRequest> {
-        let waiting = self.requests.get(&number).filter(|request| request.waits_for.is_some())?.clone();
-        self.end_request(number, waiting.peer, waiting.peer)
     }
 
     /// Returns a request if it was sent over the link to `peer`. Other members must not respond to it.

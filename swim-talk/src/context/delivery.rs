@@ -44,7 +44,7 @@ impl Context {
     pub(crate) fn on_tell(&mut self, received: Received, topic: TopicKey, number: Number) {
         let inboxes = self.inboxes.of(core::iter::once(topic).chain(received.parents()));
         if inboxes.is_empty() {
-            count(&mut self.stats.topics_unknown);
+            (0..=received.run.len()).for_each(|_| count(&mut self.stats.topics_unknown));
         }
         let (to, number) = match received.member_number() {
             Some(number) => (Audience::One, number),
@@ -56,8 +56,8 @@ impl Context {
             self.inboxes.start_series(&inboxes, series, first);
         }
         let form = received.form(topic);
-        let Received { is_proven, ids, body, .. } = received;
-        let message = Incoming { series, number, is_proven, parents: ids, form, stamp: None, body };
+        let Received { is_proven, ids, body, run, .. } = received;
+        let message = Incoming { series, number, is_proven, parents: ids, form, stamp: None, body, run };
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
     }
@@ -80,7 +80,7 @@ impl Context {
         // If the whole series was lost, there is nothing to read, and the sender must not wait for that.
         let Series { from, topic, to } = series;
         if to == Audience::Subscribers
-            && self.inboxes.have_backpressure()
+            && self.inboxes.with_backpressure().next().is_some()
             && self.inboxes.read_up_to(from, topic).is_none()
         {
             self.send_read(from, topic, last.count);
@@ -149,13 +149,6 @@ impl Context {
             let late = all.entry((to, topic)).or_insert(LateRead { number, due, retries: 0 });
             late.number = late.number.max(number);
             *next = Some(next.map_or(late.due, |next| next.min(late.due)));
-        }
-    }
-
-    /// Repeats the last reports to a member after a link to it broke.
-    pub(crate) fn repeat_reads_to(&mut self, to: MemberId) {
-        for topic in self.inboxes.topics_read_from(to) {
-            self.report_read(to, topic);
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) type Relays = BTreeMap<MemberId, Relay>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Relay {
-    member: MemberId,
+    pub(crate) member: MemberId,
     until: Instant,
     /// Epoch of the member that could not be reached. After a restart, it may be reachable.
     epoch: Option<Epoch>,
@@ -109,11 +109,6 @@ impl Context {
         let &Relay { member, until, epoch } = self.relays.get(&to)?;
         let is_used = self.now < until && self.is_live(member) && epoch == self.epoch_of(to);
         (is_used && !self.links.has_link(to, lane)).then_some(member)
-    }
-
-    /// Returns the members whose messages go to this relay.
-    pub(crate) fn relayed_by(&self, relay: MemberId) -> impl Iterator<Item = MemberId> {
-        self.relays.iter().filter(move |(_, used)| used.member == relay).map(|(&to, _)| to)
     }
 
     /// Chooses another relay to a live member, preferably one with a link.

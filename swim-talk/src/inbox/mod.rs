@@ -9,7 +9,7 @@ use swim_core::{Instant, MemberId};
 use crate::form::{Form, Mark};
 use crate::header::Number;
 use crate::inbox::queue::InboxQueue;
-use crate::message::Stamp;
+use crate::message::{Run, Stamp};
 use crate::subscriptions::Usage;
 use crate::topic::{TopicId, TopicKey};
 
@@ -17,7 +17,7 @@ mod queue;
 
 pub(crate) use self::queue::{READ_INTERVAL, WINDOW};
 
-/// Maximum number of messages that are taken from an inbox at once.
+/// Number of messages after which no more are taken from an inbox at once.
 const BATCH_MAX: usize = 64;
 
 /// Options of an inbox: one queue, in order of arrival, for any number of topics.
@@ -171,6 +171,18 @@ pub(crate) struct Incoming {
     pub(crate) form: Option<Mark>,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) body: Bytes,
+    /// Bodies of the messages with the next numbers.
+    pub(crate) run: Run,
+}
+
+impl Incoming {
+    /// Removes and returns the first message, unless it is the only one.
+    fn split_first(&mut self) -> Option<Self> {
+        let body = core::mem::replace(&mut self.body, self.run.pop_front()?);
+        let first = Self { body, parents: self.parents.clone(), run: Run::default(), ..*self };
+        self.number.count += 1;
+        Some(first)
+    }
 }
 
 impl Inboxes {
@@ -269,12 +281,8 @@ impl Inboxes {
 
 /// Flow control: senders learn how far their messages were read.
 impl Inboxes {
-    fn with_backpressure(&self) -> impl Iterator<Item = &InboxQueue> {
+    pub(crate) fn with_backpressure(&self) -> impl Iterator<Item = &InboxQueue> {
         self.all.values().filter(|inbox| inbox.options.has_backpressure())
-    }
-
-    pub(crate) fn have_backpressure(&self) -> bool {
-        self.with_backpressure().next().is_some()
     }
 
     /// Returns the last message that all inboxes with backpressure have read; `None` if they have received none.

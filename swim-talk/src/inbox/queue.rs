@@ -8,7 +8,7 @@ use swim_core::{Instant, MemberId};
 
 use super::{Audience, Inbox, Incoming, Series, WhenFull};
 use crate::header::{Number, decode_topics};
-use crate::message::{Delivery, Message};
+use crate::message::{Delivery, Message, Run};
 use crate::requests::Requests;
 use crate::stats::{TalkStats, count};
 use crate::topic::{TopicId, TopicKey};
@@ -27,6 +27,8 @@ pub(crate) struct InboxQueue {
     pub(super) options: Inbox,
     pub(super) topics: Vec<TopicId>,
     messages: VecDeque<Item>,
+    /// Number of messages in `messages`, with those of their runs.
+    queued: usize,
     /// Order and id of queued requests, including cancelled ones.
     requests: VecDeque<(u64, u64)>,
     /// Number of cancelled requests in `requests`.
@@ -64,10 +66,9 @@ struct Item {
     message: Incoming,
 }
 
-impl Item {
-    fn size(&self) -> usize {
-        ITEM_OVERHEAD + self.message.body.len()
-    }
+/// Returns the number of bytes that a message and its run count.
+fn size(message: &Incoming) -> usize {
+    (1 + message.run.len()) * ITEM_OVERHEAD + message.body.len() + message.run.total_len()
 }
 
 impl Progress {
@@ -92,6 +93,7 @@ impl InboxQueue {
             options,
             topics: topics.into(),
             messages: VecDeque::new(),
+            queued: 0,
             requests: VecDeque::new(),
             cancelled: 0,
             bytes: 0,
@@ -106,10 +108,17 @@ impl InboxQueue {
     }
 
     /// Queues a message, or drops one as [`WhenFull`] says. Returns whether to wake the program.
-    pub(crate) fn push_message(&mut self, message: Incoming, stats: &mut TalkStats) -> bool {
-        let (series, number) = (message.series, message.number);
+    pub(crate) fn push_message(&mut self, mut message: Incoming, stats: &mut TalkStats) -> bool {
+        if message.run.len() > 0 && !self.accepts_all(&message) {
+            let mut wakes = false;
+            while let Some(first) = message.split_first() {
+                wakes |= self.push_message(first, stats);
+            }
+            return wakes | self.push_message(message, stats);
+        }
+        let (series, number, size) = (message.series, message.number, size(&message));
         let is_numbered = number.count > 0;
-        if is_numbered && !self.record_number(series, number) {
+        if is_numbered && !self.record_numbers(series, number, message.run.len() as u64) {
             return false;
         }
         self.last_order += 1;
@@ -117,7 +126,7 @@ impl InboxQueue {
         if self.options.coalesce
             && let Some(older) = self.messages.iter_mut().find(|older| older.message.series == series)
         {
-            self.bytes = self.bytes + item.size() - older.size();
+            self.bytes = self.bytes + size - self::size(&older.message);
             // A replaced message is not reported as missed.
             if let Some(progress) = self.progress.get_mut(&series) {
                 progress.read = Number { count: number.count.saturating_sub(1), ..number };
@@ -130,7 +139,7 @@ impl InboxQueue {
             // Two windows: the last message of one may be long, and a sender starts a new one after a link broke.
             let progress = self.progress.get_mut(&series);
             if let Some(progress) = progress.filter(|progress| progress.unread_bytes <= 2 * WINDOW) {
-                progress.unread_bytes += item.size() as u64;
+                progress.unread_bytes += size as u64;
             } else {
                 count(&mut stats.inboxes_full);
                 self.with_trailing_gap.insert(series);
@@ -141,7 +150,7 @@ impl InboxQueue {
             count(&mut stats.inboxes_full);
             match self.options.when_full {
                 WhenFull::DropOldest if !self.messages.is_empty() => {
-                    let oldest = self.pop_message().filter(|oldest| oldest.number.count > 0);
+                    let oldest = self.pop_message(false).filter(|oldest| oldest.number.count > 0);
                     // It may have been the last one of its series.
                     self.with_trailing_gap.extend(oldest.map(|oldest| oldest.series));
                 }
@@ -153,13 +162,26 @@ impl InboxQueue {
                 }
             }
         }
-        self.bytes += item.size();
+        self.bytes += size;
+        self.queued += 1 + item.message.run.len();
         self.messages.push_back(item);
         core::mem::take(&mut self.is_awaited)
     }
 
-    /// Records that a message was received. Returns `false` if a later one came before it: then it counts as missed.
-    fn record_number(&mut self, series: Series, number: Number) -> bool {
+    /// Returns whether a message and its run are queued without dropping or replacing any message.
+    fn accepts_all(&self, message: &Incoming) -> bool {
+        let Some(progress) = self.progress.get(&message.series) else { return false };
+        let fits = if self.options.has_backpressure() {
+            progress.unread_bytes + size(message) as u64 <= 2 * WINDOW
+        } else {
+            self.fits(1 + message.run.len(), size(message))
+        };
+        fits && !self.options.coalesce && message.number.follows(progress.received)
+    }
+
+    /// Records that a message was received, and `more` after it. Returns `false` if a later one came before it: then it
+    /// counts as missed.
+    fn record_numbers(&mut self, series: Series, number: Number, more: u64) -> bool {
         let previous = Number { count: number.count - 1, ..number };
         let progress = self.progress_of(series, previous);
         let follows = number.follows(progress.received);
@@ -168,7 +190,7 @@ impl InboxQueue {
                 // Now, because the message may be dropped before it is read.
                 progress.start = previous;
             }
-            progress.received = number;
+            progress.received = Number { count: number.count + more, ..number };
         }
         follows
     }
@@ -189,7 +211,7 @@ impl InboxQueue {
     /// Records the last number that a sender has used. Returns whether to wake the program, because messages are
     /// missing.
     pub(crate) fn on_last_number(&mut self, series: Series, last: Number) -> bool {
-        if last.count == 0 || !self.progress.contains_key(&series) || !self.record_number(series, last) {
+        if last.count == 0 || !self.progress.contains_key(&series) || !self.record_numbers(series, last, 0) {
             return false;
         }
         self.with_trailing_gap.insert(series);
@@ -209,9 +231,13 @@ impl InboxQueue {
     }
 
     fn has_room(&self, len: usize) -> bool {
-        let items = self.messages.len() + self.requests.len() - self.cancelled;
-        let bytes = self.bytes + ITEM_OVERHEAD + len;
-        items == 0 || (items < self.options.max_messages && bytes <= self.options.max_bytes)
+        let is_empty = self.queued + self.requests.len() == self.cancelled;
+        is_empty || self.fits(1, ITEM_OVERHEAD + len)
+    }
+
+    fn fits(&self, items: usize, size: usize) -> bool {
+        let items = items + self.queued + self.requests.len() - self.cancelled;
+        items <= self.options.max_messages && self.bytes + size <= self.options.max_bytes
     }
 
     /// Handles the end of a request that was not delivered. `len` is the length of its body.
@@ -246,7 +272,7 @@ impl InboxQueue {
                 self.active.push(message.from());
                 Some(Delivery::Message(message))
             }
-            (_, Some(_)) => self.next_message(),
+            (_, Some(_)) => self.next_message(false).map(|(delivery, _)| delivery),
             _ => {
                 let missed = self.next_trailing_gap();
                 self.is_awaited = missed.is_none();
@@ -272,10 +298,23 @@ impl InboxQueue {
         Some((at, order))
     }
 
+    /// Returns the next message with its run, if they are at most `max`, and have the topic and form of `last`, which
+    /// the program can decode.
+    pub(crate) fn next_run(&mut self, last: &Message, max: usize) -> Option<(Delivery, Run)> {
+        let Incoming { series, form, run, .. } = &self.messages.front()?.message;
+        let is_alike = series.topic == last.topic.raw() && *form == last.form;
+        // Requests may have arrived before it.
+        if is_alike && run.len() < max && self.requests.is_empty() { self.next_message(true) } else { None }
+    }
+
     /// Returns the next message, or first the number of those missing before it.
-    fn next_message(&mut self) -> Option<Delivery> {
-        let item = self.messages.front()?;
-        let (size, &Incoming { series, number, .. }) = (item.size() as u64, &item.message);
+    fn next_message(&mut self, with_run: bool) -> Option<(Delivery, Run)> {
+        let message = &self.messages.front()?.message;
+        let (series, number) = (message.series, message.number);
+        let (more, size) = match with_run {
+            true => (message.run.len() as u64, size(message) as u64),
+            false => (0, (ITEM_OVERHEAD + message.body.len()) as u64),
+        };
         if let Some(progress) = self.progress.get_mut(&series).filter(|_| number.count > 0) {
             if number.epoch != progress.read.epoch {
                 progress.start_epoch(number);
@@ -284,9 +323,9 @@ impl InboxQueue {
             if count > 0 {
                 progress.read.count = number.count - 1;
                 self.schedule_read(series);
-                return Some(missed(series, count));
+                return Some((missed(series, count), Run::default()));
             }
-            progress.read = number;
+            progress.read = Number { count: number.count + more, ..number };
             if self.options.has_backpressure() {
                 progress.unread_bytes = progress.unread_bytes.saturating_sub(size);
                 progress.unreported_bytes += size;
@@ -296,16 +335,18 @@ impl InboxQueue {
                 }
             }
         }
-        let Incoming { is_proven, parents, form, stamp, body, .. } = self.pop_message()?;
+        let Incoming { is_proven, parents, form, stamp, body, run, .. } = self.pop_message(with_run)?;
         let topic = TopicId::received(series.topic, decode_topics(&parents));
         let from = series.from;
-        Some(Delivery::Message(Message { from, is_proven, topic, body, form, stamp, request: None }))
+        Some((Delivery::Message(Message { from, is_proven, topic, body, form, stamp, request: None }), run))
     }
 
-    fn pop_message(&mut self) -> Option<Incoming> {
-        let item = self.messages.pop_front()?;
-        self.bytes -= item.size();
-        Some(item.message)
+    fn pop_message(&mut self, with_run: bool) -> Option<Incoming> {
+        let first = if with_run { None } else { self.messages.front_mut()?.message.split_first() };
+        let message = first.or_else(|| Some(self.messages.pop_front()?.message))?;
+        self.bytes -= size(&message);
+        self.queued -= 1 + message.run.len();
+        Some(message)
     }
 
     /// Returns the number of messages missing at the end of a series.

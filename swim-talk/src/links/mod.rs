@@ -17,16 +17,16 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use bytes::BytesMut;
 use swim_codec::{LinkMessages, LinkOpen};
 use swim_core::{Instant, MemberId, Node, StreamId, StreamInput, Transmit};
 
 use self::opening::{Attempts, DialState};
 pub(crate) use self::queue::{Lane, QueueError};
 use self::queue::{LaneKey, LaneState, Lanes};
-use self::receive::{FrameReader, Reassembly};
+use self::receive::{Buffers, FrameReader, Reassembly};
 use crate::config::TalkConfig;
 use crate::header::{Payload, Received, VERSION};
+use crate::message::Run;
 use crate::stats::{TalkStats, count};
 
 /// Maximum length of a message on [`Lane::Quick`], in bytes: one frame, so no call waits for longer than that takes.
@@ -44,8 +44,7 @@ pub(crate) struct Links {
     pub(crate) lanes: Lanes,
     /// Messages received on all links, and those from this member to itself.
     pub(crate) received: VecDeque<Received>,
-    /// Memory for the next short messages.
-    buffer: BytesMut,
+    buffers: Buffers,
     /// Number of bytes of messages that are partly received.
     incomplete: usize,
     /// Links that can write their next frame.
@@ -203,12 +202,6 @@ impl Link {
             && now.since(self.used) >= DELIVERED_AFTER
     }
 
-    /// Returns whether an idle link that fails now may have lost messages. A peer that no longer knows the link resets
-    /// it as soon as the FIN arrives. A later failure means that the FIN was held up, and perhaps messages before it.
-    fn was_cut(&self, now: Instant, link_idle: Duration) -> bool {
-        now.since(self.used) > link_idle + RESET_TIME
-    }
-
     /// Returns whether the peer never learned that this stream is a link. That happens if both members dial at once:
     /// messages take the first link, and the peer drops the second one, which carried none.
     fn is_unannounced(&self) -> bool {
@@ -259,13 +252,21 @@ impl Links {
         Ok(())
     }
 
+    /// Queues encoded messages on a lane with a link and [room](Lanes::room_on_link) for them.
+    pub(crate) fn push_run(&mut self, stats: &mut TalkStats, key: LaneKey, run: Run) {
+        stats.messages_sent = stats.messages_sent.saturating_add(run.len() as u64);
+        if let Some(stream) = self.lanes.push_run(key, run) {
+            self.schedule_write(stream);
+        }
+    }
+
     pub(crate) fn has_output(&self) -> bool {
         !self.commands.is_empty() || !self.writable.is_empty()
     }
 
     /// Returns whether all messages have been written.
     pub(crate) fn is_idle(&self) -> bool {
-        self.lanes.are_empty() && !self.links.values().any(|link| link.write == WriteState::Writing)
+        self.lanes.queued == 0 && !self.links.values().any(|link| link.write == WriteState::Writing)
     }
 
     pub(crate) fn next_transmit(&mut self, cx: &mut LinkContext<'_>, buf: &mut Vec<u8>) -> Option<Transmit> {
@@ -400,7 +401,9 @@ impl Links {
             StreamInput::Failed => match self.remove(stream) {
                 Some(link) if link.is_unannounced() => self.dial_if_needed(cx, link.lane_key()),
                 Some(link) if !link.was_idle(cx.now) => self.on_broken(cx, link.lane_key(), link.phase),
-                Some(link) if link.was_cut(cx.now, cx.config.link_idle) => {
+                // A peer that no longer knows an idle link resets it as soon as the FIN arrives. A later failure means
+                // that the FIN was held up, and perhaps messages before it.
+                Some(link) if cx.now.since(link.used) > cx.config.link_idle + RESET_TIME => {
                     self.events.push_back(LinkEvent::MaybeLost(link.wire.peer()));
                 }
                 _ => {}
@@ -416,14 +419,14 @@ impl Links {
         opening: Option<&[u8]>,
         mut bytes: &mut [u8],
     ) {
-        let Self { links, received, buffer, incomplete, events, .. } = self;
+        let Self { links, received, buffers, incomplete, events, .. } = self;
         let Some(link) = links.get_mut(&stream) else { return };
         let LinkContext { node, config, stats, now } = cx;
         let (from, is_proven) = (link.wire.peer(), link.wire.is_proven());
         link.used = *now;
         let reassembly = &mut link.reassembly;
         let mut reader =
-            FrameReader { from, is_proven, reassembly, buffer, received, incomplete, events, config, stats };
+            FrameReader { from, is_proven, reassembly, buffers, received, incomplete, events, config, stats };
         let mut is_accepted = false;
         let mut is_valid = opening.is_none_or(|opening| reader.read(LinkMessages::new(opening)));
         while is_valid {

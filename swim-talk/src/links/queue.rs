@@ -3,11 +3,13 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use swim_codec::{FrameWriter, PAYLOAD_OVERHEAD};
 use swim_core::{Instant, MemberId, StreamId};
 
 use super::opening::DialState;
-use crate::header::Payload;
+use crate::header::{Payload, Received};
+use crate::message::Run;
 
 /// Maximum number of bytes queued on one lane.
 const LANE_BYTES_MAX: usize = 4 << 20;
@@ -44,7 +46,7 @@ pub(crate) enum QueueError {
 pub(crate) struct Lanes {
     all: BTreeMap<LaneKey, LaneState>,
     /// Bytes queued on all lanes together.
-    queued: usize,
+    pub(super) queued: usize,
     /// Bytes allowed beyond [`TOTAL_BYTES_MAX`], for copies of one message, which share their memory.
     pub(crate) extra_total: usize,
     /// Bytes allowed beyond [`LANE_BYTES_MAX`], for the same reason.
@@ -78,6 +80,12 @@ impl Lanes {
         size <= self.room() && self.get(key).is_none_or(|lane| lane.has_room(size, 0))
     }
 
+    /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
+    pub(crate) fn room_on_link(&self, key: LaneKey, lanes: usize) -> Option<usize> {
+        let lane = self.get(key).filter(|lane| lane.link.is_some())?;
+        Some(LANE_BYTES_MAX.saturating_sub(lane.queue.bytes).min(self.room() / lanes))
+    }
+
     fn room(&self) -> usize {
         (TOTAL_BYTES_MAX + self.extra_total).saturating_sub(self.queued)
     }
@@ -97,9 +105,17 @@ impl Lanes {
         if matches!(lane.dial, DialState::CoolingDown(until, _) if now < until) {
             return Err(QueueError::Unreachable(payload));
         }
-        lane.queue.push(payload);
+        lane.queue.push(Queued::One(payload));
         self.queued += size;
         Ok(lane)
+    }
+
+    /// Queues encoded messages, and returns the link of their lane.
+    pub(super) fn push_run(&mut self, key: LaneKey, run: Run) -> Option<StreamId> {
+        let (lane, run) = (self.all.get_mut(&key)?, Queued::Run(run));
+        self.queued += run.size();
+        lane.queue.push(run);
+        lane.link
     }
 
     /// Queues a message before all others. Does nothing if no others are queued.
@@ -144,7 +160,7 @@ impl Lanes {
 
     /// Removes and returns all messages of a lane.
     pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Payload> {
-        self.update(key, |queue| core::mem::take(queue).messages.into()).unwrap_or_default()
+        self.update(key, |queue| core::mem::take(queue).into_payloads(key.0)).unwrap_or_default()
     }
 
     /// Changes a queue, and updates the total number of queued bytes.
@@ -154,10 +170,6 @@ impl Lanes {
         let result = change(queue);
         self.queued = self.queued + queue.bytes - before;
         Some(result)
-    }
-
-    pub(super) fn are_empty(&self) -> bool {
-        self.queued == 0
     }
 
     pub(super) fn get(&self, key: LaneKey) -> Option<&LaneState> {
@@ -174,7 +186,7 @@ impl Lanes {
 
     /// Removes a lane, and returns the messages that were queued.
     pub(super) fn remove(&mut self, key: LaneKey) -> Option<Vec<Payload>> {
-        let queued = self.update(key, |queue| core::mem::take(queue).messages.into());
+        let queued = self.update(key, |queue| core::mem::take(queue).into_payloads(key.0));
         self.all.remove(&key);
         queued
     }
@@ -187,31 +199,67 @@ impl Lanes {
 /// The messages of one lane, first in, first out.
 #[derive(Default)]
 struct Queue {
-    messages: VecDeque<Payload>,
+    messages: VecDeque<Queued>,
     bytes: usize,
     /// Number of bytes of the first message that were sent as fragments.
     sent: usize,
 }
 
+enum Queued {
+    One(Payload),
+    /// Encoded messages that are written in one frame.
+    Run(Run),
+}
+
+impl Queued {
+    /// Returns at least the length on the wire, in bytes.
+    fn size(&self) -> usize {
+        match self {
+            Self::One(payload) => payload.size(),
+            Self::Run(run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
+        }
+    }
+
+    fn request(&self) -> Option<u32> {
+        if let Self::One(payload) = self { payload.request() } else { None }
+    }
+}
+
 impl Queue {
-    fn push(&mut self, payload: Payload) {
-        self.bytes += payload.size();
-        self.messages.push_back(payload);
+    fn push(&mut self, queued: Queued) {
+        self.bytes += queued.size();
+        self.messages.push_back(queued);
+    }
+
+    /// Returns the messages one by one. `peer` is their receiver.
+    fn into_payloads(self, peer: MemberId) -> Vec<Payload> {
+        let decode = |bytes: &[u8]| {
+            let received = Received::decode(peer, bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]));
+            received.map(|received| received.to_payload())
+        };
+        let mut payloads = Vec::new();
+        for queued in self.messages {
+            match queued {
+                Queued::One(payload) => payloads.push(payload),
+                Queued::Run(run) => payloads.extend(run.iter().filter_map(decode)),
+            }
+        }
+        payloads
     }
 
     /// Does nothing while the first message is partly sent: its fragments must not be interrupted.
     fn push_front(&mut self, payload: Payload) {
         if self.sent == 0 {
             self.bytes += payload.size();
-            self.messages.push_front(payload);
+            self.messages.push_front(Queued::One(payload));
         }
     }
 
-    fn pop(&mut self) -> Option<Payload> {
+    fn pop(&mut self) -> Option<Queued> {
         self.sent = 0;
-        let payload = self.messages.pop_front()?;
-        self.bytes -= payload.size();
-        Some(payload)
+        let queued = self.messages.pop_front()?;
+        self.bytes -= queued.size();
+        Some(queued)
     }
 
     /// Number of messages at the front that are partly sent: 0 or 1.
@@ -221,27 +269,40 @@ impl Queue {
 
     fn request_position(&self, call: u32) -> Option<usize> {
         let mut unsent = self.messages.iter().enumerate().skip(self.partial());
-        unsent.find(|(_, payload)| payload.request() == Some(call)).map(|(at, _)| at)
+        unsent.find(|(_, queued)| queued.request() == Some(call)).map(|(at, _)| at)
     }
 
     fn remove_request(&mut self, call: u32) -> bool {
         let request = self.request_position(call).and_then(|at| self.messages.remove(at));
-        self.bytes -= request.as_ref().map_or(0, Payload::size);
+        self.bytes -= request.as_ref().map_or(0, Queued::size);
         request.is_some()
     }
 
     fn take_requests(&mut self) -> Vec<Payload> {
-        let unsent = self.messages.split_off(self.partial().min(self.messages.len()));
-        let (requests, others): (Vec<_>, Vec<_>) =
-            unsent.into_iter().partition(|payload| payload.request().is_some());
-        self.messages.extend(others);
+        let mut requests = Vec::new();
+        for queued in self.messages.split_off(self.partial().min(self.messages.len())) {
+            match queued {
+                Queued::One(payload) if payload.request().is_some() => requests.push(payload),
+                other => self.messages.push_back(other),
+            }
+        }
         self.bytes -= requests.iter().map(Payload::size).sum::<usize>();
         requests
     }
 
     fn fill(&mut self, frame: &mut FrameWriter<'_>) {
         while let Some(first) = self.messages.front() {
-            let parts = first.encoded_parts();
+            let parts = match first {
+                Queued::One(payload) => payload.encoded_parts(),
+                Queued::Run(_) if first.size() > frame.remaining() => return,
+                Queued::Run(run) => {
+                    for message in run.iter() {
+                        let _fits = frame.push_payload(&[message]);
+                    }
+                    self.pop();
+                    continue;
+                }
+            };
             if self.sent == 0 && frame.push_payload(&parts) {
                 self.pop();
                 continue;

@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::iter::Peekable;
 
 use bytes::{Bytes, BytesMut};
 use swim_codec::{LinkMessage, LinkMessages};
@@ -9,7 +10,8 @@ use swim_core::MemberId;
 
 use super::LinkEvent;
 use crate::config::TalkConfig;
-use crate::header::Received;
+use crate::header::{Prefix, Received};
+use crate::message::RunBuilder;
 use crate::stats::{TalkStats, count};
 
 /// Maximum number of bytes of incomplete messages, over all links.
@@ -18,7 +20,33 @@ const INCOMPLETE_MAX: usize = 64 << 20;
 const OVERHEAD_MAX: usize = 64 * 1024;
 
 /// Length of the buffers that short messages share, in bytes. A program that keeps one of them keeps the whole buffer.
-pub(super) const SHARED_LEN: usize = 1024;
+const SHARED_LEN: usize = 1024;
+/// Maximum length of the messages of a run together, in bytes. They share one buffer, too.
+const RUN_BYTES_MAX: usize = 4 * SHARED_LEN;
+/// Maximum number of messages in a run: less than a program takes from its inbox at once.
+const RUN_MAX: usize = 31;
+
+/// Memory that all links reuse.
+#[derive(Default)]
+pub(super) struct Buffers {
+    /// For the next short messages; see [`SHARED_LEN`].
+    shared: BytesMut,
+    prefix: Prefix,
+    run: RunBuilder,
+}
+
+impl Buffers {
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if bytes.len() > SHARED_LEN / 4 {
+            return Bytes::copy_from_slice(bytes);
+        }
+        if self.shared.capacity() < bytes.len() {
+            self.shared = BytesMut::with_capacity(SHARED_LEN);
+        }
+        self.shared.extend_from_slice(bytes);
+        self.shared.split().freeze()
+    }
+}
 
 /// Reads the messages in the frames of one link.
 pub(super) struct FrameReader<'a> {
@@ -26,8 +54,7 @@ pub(super) struct FrameReader<'a> {
     /// Whether the frames are sealed for this pair of members.
     pub(super) is_proven: bool,
     pub(super) reassembly: &'a mut Reassembly,
-    /// For short messages; see [`SHARED_LEN`].
-    pub(super) buffer: &'a mut BytesMut,
+    pub(super) buffers: &'a mut Buffers,
     pub(super) received: &'a mut VecDeque<Received>,
     /// Number of bytes of incomplete messages, over all links.
     pub(super) incomplete: &'a mut usize,
@@ -39,20 +66,15 @@ pub(super) struct FrameReader<'a> {
 impl FrameReader<'_> {
     /// Returns `false` for a malformed message. The link must then be aborted.
     pub(super) fn read(&mut self, messages: LinkMessages<'_>) -> bool {
-        for message in messages {
+        let mut messages = messages.peekable();
+        while let Some(message) = messages.next() {
             match message {
                 Ok(LinkMessage::Payload(bytes)) => {
-                    let received = Received::decode(self.from, bytes, |from, to| {
-                        let part = &bytes[from..to];
-                        if part.len() > SHARED_LEN / 4 {
-                            return Bytes::copy_from_slice(part);
-                        }
-                        if self.buffer.capacity() < part.len() {
-                            *self.buffer = BytesMut::with_capacity(SHARED_LEN);
-                        }
-                        self.buffer.extend_from_slice(part);
-                        self.buffer.split().freeze()
-                    });
+                    let mut received =
+                        Received::decode(self.from, bytes, |from, to| self.buffers.copy(&bytes[from..to]));
+                    if let Some(first) = &mut received {
+                        self.read_run(first, bytes, &mut messages);
+                    }
                     self.push(received);
                 }
                 Ok(LinkMessage::Fragment { left, bytes }) => {
@@ -83,6 +105,26 @@ impl FrameReader<'_> {
             }
         }
         true
+    }
+
+    /// Adds the messages that directly follow a published one to its run. `encoded` is that message.
+    fn read_run(&mut self, first: &mut Received, encoded: &[u8], messages: &mut Peekable<LinkMessages<'_>>) {
+        let Buffers { prefix, run, .. } = self.buffers;
+        prefix.reset(&first.header, &[&encoded[..encoded.len() - first.body.len()]]);
+        let mut room = RUN_BYTES_MAX;
+        while run.len() < RUN_MAX
+            && let Some(prefix) = prefix.advance()
+            && let Some(Ok(LinkMessage::Payload(next))) = messages.peek()
+            && let Some(body) = next.strip_prefix(prefix).filter(|body| body.len() <= room)
+        {
+            room -= body.len();
+            run.push(&[], body);
+            messages.next();
+            count(&mut self.stats.messages_received);
+        }
+        if run.len() > 0 {
+            first.run = run.finish();
+        }
     }
 
     fn push(&mut self, received: Option<Received>) {

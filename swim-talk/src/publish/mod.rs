@@ -5,6 +5,9 @@
 //! * The first messages are lost. Where that is possible, a message says how many there were before it.
 //! * The last messages are lost, with a broken link, in a full queue, or by a member that should have forwarded them.
 //!   Readers that may be affected receive the last numbers a few times, each time over another route.
+//!
+//! Short messages that are published directly after each other form a [`Burst`], which is encoded once and queued once
+//! for each subscriber.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -16,8 +19,10 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::header::{HEADER_MAX, Header, Number, Payload};
+use crate::form::Form;
+use crate::header::{HEADER_MAX, Header, Number, Payload, Prefix};
 use crate::links::Lane;
+use crate::message::RunBuilder;
 use crate::publish::windows::Windows;
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
@@ -40,6 +45,11 @@ const REPEAT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum age of messages that may be lost with a link. Minutes, because a connection can seem open for that long in a
 /// partition.
 const RECENT: Duration = Duration::from_secs(300);
+/// Maximum number of bytes that a burst counts: a quarter of a frame, which is written early if the burst does not fit.
+const BURST_MAX: usize = 16 * 1024;
+/// Number of bytes that a message of a burst counts besides its body and ids: at least as many as in a window or a
+/// queue.
+const BURST_OVERHEAD: usize = HEADER_MAX;
 
 #[derive(Default)]
 pub(crate) struct Publisher {
@@ -53,6 +63,21 @@ pub(crate) struct Publisher {
     /// Topics and numbers for `poll_ready`, of programs that wait for room.
     waiting: Vec<(TopicKey, u64)>,
     retry: Option<Instant>,
+    burst: Burst,
+    /// Prefix of the last message of the burst, and the encoded messages. Their memory is reused.
+    prefix: Prefix,
+    run: RunBuilder,
+}
+
+/// Messages on one topic without another command or input between them.
+#[derive(Default)]
+enum Burst {
+    #[default]
+    None,
+    /// This message was just queued, and others may follow.
+    Possible(TopicId, Payload),
+    /// Each receiver has a link, and `room` more bytes in its queue and its window.
+    Open { topic: TopicId, receivers: Arc<Receivers>, last: u64, overhead: usize, room: usize },
 }
 
 /// Identifies the messages on a topic to all subscribers, or to one member.
@@ -139,14 +164,14 @@ impl Publisher {
         count - cx.fan_out((cx.id, 0), 0, receivers, &payload).len()
     }
 
-    /// Sends a message to all subscribers, and returns their number. Returns [`SendError::Full`], and sends nothing,
-    /// while one of them applies backpressure.
+    /// Sends a message to all subscribers, and returns their number and the message. Returns [`SendError::Full`], and
+    /// sends nothing, while one of them applies backpressure.
     pub(crate) fn publish(
         &mut self,
         cx: &mut Context,
         topic: &TopicId,
         body: Bytes,
-    ) -> Result<usize, SendError> {
+    ) -> Result<(usize, Payload), SendError> {
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
         let series = SeriesKey { topic: topic.raw(), to: None };
         let number = self.next_number(series);
@@ -186,7 +211,89 @@ impl Publisher {
         for member in unsent {
             self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);
         }
-        Ok(receivers.members.len())
+        Ok((receivers.members.len(), payload))
+    }
+}
+
+/// Bursts.
+impl Publisher {
+    /// Lets the next messages on a topic follow this one, which was just [published](Self::publish), in a burst.
+    pub(crate) fn start_burst(&mut self, topic: TopicId, first: Payload) {
+        self.burst = Burst::Possible(topic, first);
+    }
+
+    /// Adds a message to the burst, and returns the number of subscribers. Returns `None` if it has to be
+    /// [published](Self::publish) alone.
+    pub(crate) fn extend_burst(&mut self, cx: &mut Context, topic: &TopicId, body: &[u8]) -> Option<usize> {
+        let is_same =
+            |other: &TopicId| other == topic && other.form().map(Form::mark) == topic.form().map(Form::mark);
+        if let Burst::Possible(other, first) = &self.burst
+            && is_same(other)
+            && body.len() < BURST_MAX
+        {
+            self.burst = self.open_burst(cx, topic, &first.clone())?;
+        }
+        let Burst::Open { topic: other, receivers, last, overhead, room } = &mut self.burst else {
+            return None;
+        };
+        let left = room.checked_sub(body.len() + *overhead).filter(|_| is_same(other))?;
+        self.run.push(self.prefix.advance()?, body);
+        (*last, *room) = (*last + 1, left);
+        self.windows.record(topic.raw(), *last, body.len());
+        Some(receivers.members.len())
+    }
+
+    /// Returns a burst if no subscriber needs more than a copy on its link: no relay, forwarder or first number.
+    fn open_burst(&mut self, cx: &mut Context, topic: &TopicId, first: &Payload) -> Option<Burst> {
+        let series = self.series.get(&SeriesKey { topic: topic.raw(), to: None })?;
+        let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
+        let is_current = series.version == Some(cx.node.version())
+            && Arc::ptr_eq(series.receivers.as_ref()?, &receivers)
+            && matches!(first.header, Header::Tell { number, .. } if number.count == series.last);
+        // A member that leaves would take its links for idle.
+        if !is_current || !cx.is_running() {
+            return None;
+        }
+        let is_direct = receivers.members.len() <= cx.config.max_direct;
+        let mut room = BURST_MAX.min(self.windows.room(topic.raw()));
+        for &Receiver { id, backpressure, .. } in &receivers.members {
+            if !(is_direct || backpressure) || self.unconfirmed.contains_key(&Readers::One(id)) {
+                return None;
+            }
+            room = room.min(cx.links.lanes.room_on_link((id, Lane::Bulk), receivers.members.len())?);
+        }
+        let [header, ids, _] = first.encoded_parts();
+        self.prefix.reset(&first.header, &[header, ids]);
+        let overhead = BURST_OVERHEAD + ids.len();
+        Some(Burst::Open { topic: *topic, receivers, last: series.last, overhead, room })
+    }
+
+    /// Returns whether a burst has messages that are not queued yet.
+    pub(crate) fn has_output(&self) -> bool {
+        self.run.len() > 0
+    }
+
+    /// Queues the messages of the burst.
+    #[inline]
+    pub(crate) fn end_burst(&mut self, cx: &mut Context) {
+        // Inlined, because each command and input checks this.
+        if !matches!(self.burst, Burst::None) {
+            self.queue_burst(cx);
+        }
+    }
+
+    #[inline(never)]
+    fn queue_burst(&mut self, cx: &mut Context) {
+        let Burst::Open { topic, receivers, last, .. } = core::mem::take(&mut self.burst) else { return };
+        if let Some(series) = self.series.get_mut(&SeriesKey { topic: topic.raw(), to: None }) {
+            (series.last, series.last_sent) = (last, cx.now);
+        }
+        if self.has_output() {
+            let run = self.run.finish();
+            for receiver in &receivers.members {
+                cx.links.push_run(&mut cx.stats, (receiver.id, Lane::Bulk), run.clone());
+            }
+        }
     }
 }
 
@@ -342,7 +449,8 @@ impl Publisher {
 
     /// Handles the failure of a link, which may have lost messages to the member, or to others that it relays to.
     pub(crate) fn on_maybe_lost(&mut self, cx: &mut Context, member: MemberId) {
-        let readers: Vec<MemberId> = core::iter::once(member).chain(cx.relayed_by(member)).collect();
+        let relayed = cx.relays.iter().filter(|(_, relay)| relay.member == member).map(|(&to, _)| to);
+        let readers: Vec<MemberId> = core::iter::once(member).chain(relayed).collect();
         for reader in readers {
             self.windows.on_lost(reader);
             let series = self.series_since(reader, cx.now - RECENT);

@@ -108,6 +108,24 @@ impl Windows {
         Some(skipped)
     }
 
+    /// Returns how many more bytes all subscribers accept, in messages with their overhead.
+    pub(crate) fn room(&self, topic: TopicKey) -> usize {
+        let Some(windows) = self.topics.get(&topic) else { return usize::MAX };
+        let room = |reader: &ReaderWindow| match reader.full_since {
+            None => WINDOW.saturating_sub(windows.total - reader.read),
+            Some(_) => 0,
+        };
+        windows.readers.values().map(room).min().and_then(|room| room.try_into().ok()).unwrap_or(usize::MAX)
+    }
+
+    /// Records a message for which all subscribers have [room](Self::room).
+    pub(crate) fn record(&mut self, topic: TopicKey, number: u64, len: usize) {
+        if let Some(windows) = self.topics.get_mut(&topic) {
+            windows.total += len as u64 + MESSAGE_OVERHEAD;
+            windows.sent.push_back((number, windows.total));
+        }
+    }
+
     /// Handles a report of the last message that a subscriber has read. Returns whether senders may try again.
     pub(crate) fn on_read(&mut self, now: Instant, from: MemberId, topic: TopicKey, number: u64) -> bool {
         let Some(windows) = self.topics.get_mut(&topic) else { return false };

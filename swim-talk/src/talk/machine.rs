@@ -22,9 +22,15 @@ const RECEIVERS_MAX: usize = 4_096;
 
 /// Effects of commands and inputs.
 impl Talk {
+    /// Precedes each command and input: sets the time, and queues a burst before anything that it depends on changes.
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.cx.advance(now);
+        self.publisher.end_burst(&mut self.cx);
+    }
+
     /// Processes everything that a command or an input has caused.
     pub(super) fn process(&mut self, now: Instant) {
-        self.cx.advance(now);
+        self.begin(now);
         if self.members_version != self.cx.node.version() {
             self.members_version = self.cx.node.version();
             self.on_members_changed();
@@ -116,7 +122,10 @@ impl Talk {
                 broadcasts.start_sync(cx);
                 answers.on_broken(cx, member);
                 calls.on_broken(cx, member);
-                cx.repeat_reads_to(member);
+                // The last reports may be lost with the link, and the member would wait for them.
+                for topic in cx.inboxes.topics_read_from(member) {
+                    cx.report_read(member, topic);
+                }
             }
             LinkEvent::TooLong(received) => {
                 if let Header::Ask { call, .. } = received.header {
@@ -218,7 +227,7 @@ impl Machine for Talk {
 
     fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
         self.cx.node.handle_datagram(now, from, datagram);
-        self.cx.advance(now);
+        self.begin(now);
         while let Some((from, payload)) = self.cx.node.next_payload() {
             self.broadcasts.on_payload(&mut self.cx, from, &payload);
         }
@@ -226,7 +235,7 @@ impl Machine for Talk {
     }
 
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
-        self.cx.advance(now);
+        self.begin(now);
         if self.cx.links.owns(stream) {
             let has_finished = matches!(input, StreamInput::Finished);
             let (links, mut cx) = self.cx.split_links();
@@ -246,7 +255,7 @@ impl Machine for Talk {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.cx.advance(now);
+        self.begin(now);
         self.cx.node.handle_timeout(now);
         let (links, mut cx) = self.cx.split_links();
         links.handle_timeout(&mut cx, |member| self.answers.owes(member));
@@ -260,6 +269,7 @@ impl Machine for Talk {
     }
 
     fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
+        self.publisher.end_burst(&mut self.cx);
         // The node first, so that messages do not delay its probes.
         self.cx.node.poll_transmit(buf).or_else(|| {
             if self.cx.node.has_left() {
@@ -287,7 +297,7 @@ impl Machine for Talk {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let node = self.cx.node.poll_timeout()?;
-        if self.cx.links.has_output() {
+        if self.cx.links.has_output() || self.publisher.has_output() {
             return Some(self.cx.now);
         }
         let draining = if let Lifecycle::Draining(until) = self.cx.lifecycle { Some(until) } else { None };

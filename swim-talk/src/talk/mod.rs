@@ -1,7 +1,6 @@
 //! The public interface: [`Talk`], a node with messages.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
@@ -19,7 +18,7 @@ use crate::config::{TalkConfig, TalkConfigError};
 use crate::context::{Context, Lifecycle};
 use crate::dest::{Dest, SendError};
 use crate::inbox::Inbox;
-use crate::message::{CallId, Delivery, InboxId, RequestId, Stamp, WatchId};
+use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
 use crate::stats::TalkStats;
@@ -202,14 +201,21 @@ impl Talk {
         topic: TopicId,
         body: Bytes,
     ) -> Result<usize, SendError> {
+        self.cx.advance(now);
+        self.cx.check_length(&body)?;
+        if let Dest::All = to
+            && let Some(receivers) = self.publisher.extend_burst(&mut self.cx, &topic, &body)
+        {
+            return Ok(receivers);
+        }
+        self.begin(now);
         let Self { cx, publisher, calls, .. } = self;
-        cx.advance(now);
-        cx.check_length(&body)?;
         cx.forms.add_local(&topic);
         let member = match to {
             Dest::All => {
-                let receivers = publisher.publish(cx, &topic, body)?;
+                let (receivers, payload) = publisher.publish(cx, &topic, body)?;
                 self.process(now);
+                self.publisher.start_burst(topic, payload);
                 return Ok(receivers);
             }
             Dest::Where(_) | Dest::Nearest(_) => {
@@ -233,7 +239,7 @@ impl Talk {
     /// Returns the number that [`poll_ready`](swim_core::Machine::poll_ready) returns when a message to this topic,
     /// which has failed with [`SendError::Full`], may be tried again.
     pub fn wait_for_room(&mut self, now: Instant, topic: TopicId) -> u64 {
-        self.cx.advance(now);
+        self.begin(now);
         self.publisher.wait_for_room(&mut self.cx, &topic)
     }
 
@@ -247,7 +253,7 @@ impl Talk {
     ///
     /// [`SendError::TooLong`] for more than 64 KiB, and [`SendError::Leaving`].
     pub fn broadcast(&mut self, now: Instant, topic: TopicId, body: Bytes) -> Result<Stamp, SendError> {
-        self.cx.advance(now);
+        self.begin(now);
         self.cx.forms.add_local(&topic);
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, body)?;
         self.process(now);
@@ -260,7 +266,7 @@ impl Talk {
     /// Returns the live members that serve requests on a topic, sorted by id, including this one. Members learn of a
     /// new service after about a second.
     pub fn serving(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
-        self.cx.advance(now);
+        self.begin(now);
         let Context { subscriptions, node, now, .. } = &mut self.cx;
         let mut serving: Vec<MemberId> = subscriptions.serving(node, *now, &topic).collect();
         serving.sort_unstable();
@@ -270,7 +276,7 @@ impl Talk {
     /// Returns the [owner](Dest::Owner) of a key, and the members that would own it next, at most `count` in all. The
     /// result is the same on all members that know the same members.
     pub fn owners(&mut self, now: Instant, topic: TopicId, key: &[u8], count: usize) -> Vec<MemberId> {
-        self.cx.advance(now);
+        self.begin(now);
         let Context { subscriptions, node, now, .. } = &mut self.cx;
         ShardKey::new(key).owners(subscriptions.serving(node, *now, &topic), count)
     }
@@ -294,7 +300,7 @@ impl Talk {
         body: Bytes,
         ask: Ask,
     ) -> Result<CallId, SendError> {
-        self.cx.advance(now);
+        self.begin(now);
         self.cx.forms.add_local(&topic);
         let call = self.calls.ask(&mut self.cx, to, topic, body, ask)?;
         self.process(now);
@@ -303,7 +309,7 @@ impl Talk {
 
     /// Returns the next reply to a call; `None` until there is one, and after the last.
     pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<Reply> {
-        self.cx.advance(now);
+        self.begin(now);
         let reply = self.calls.next_reply(&mut self.cx, call);
         self.process_loopback(now);
         reply
@@ -311,7 +317,7 @@ impl Talk {
 
     /// Cancels a call, with its handlers. It has no further replies.
     pub fn cancel(&mut self, now: Instant, call: CallId) {
-        self.cx.advance(now);
+        self.begin(now);
         self.calls.cancel(&mut self.cx, call.0);
         self.process(now);
     }
@@ -329,7 +335,7 @@ impl Talk {
     /// [`AnswerError::Closed`] if the request has ended, [`AnswerError::Full`] if the part may be tried again, and
     /// [`AnswerError::Send`] if the response cannot be sent. The caller then receives a fault.
     pub fn answer(&mut self, now: Instant, request: RequestId, answer: Answer) -> Result<(), AnswerError> {
-        self.cx.advance(now);
+        self.begin(now);
         let answered = self.answers.answer(&mut self.cx, request, answer);
         self.process(now);
         answered
@@ -369,7 +375,7 @@ impl Talk {
         topics: &[TopicId],
         options: Inbox,
     ) -> Result<InboxId, RegisterError> {
-        self.cx.advance(now);
+        self.begin(now);
         let id = self.cx.open_inbox(topics, options)?;
         topics.iter().for_each(|topic| self.cx.forms.add_local(topic));
         self.broadcasts.replay(&mut self.cx, id);
@@ -379,31 +385,38 @@ impl Talk {
 
     /// Returns the next item of an inbox; `None` if it is empty.
     pub fn next_delivery(&mut self, now: Instant, inbox: InboxId) -> Option<Delivery> {
-        self.cx.advance(now);
+        self.begin(now);
         let delivery = self.answers.next_delivery(&mut self.cx, inbox);
         self.process_loopback(now);
         delivery
     }
 
-    /// Moves the next items of an inbox to `deliveries`: at most 64, and no more after 64 KiB. A program that needs more
+    /// Moves the next items of an inbox to `deliveries`: no more after 64 of them, or after 64 KiB. A program that needs more
     /// than a second for them calls [`confirm_reading`](Self::confirm_reading) once a second.
-    pub fn take_deliveries(&mut self, now: Instant, inbox: InboxId, deliveries: &mut VecDeque<Delivery>) {
-        self.cx.advance(now);
-        let (mut left, mut bytes) = (self.cx.inboxes.get_mut(inbox.0).map_or(1, |inbox| inbox.batch()), 0);
-        while left > 0
-            && bytes < BATCH_BYTES
-            && let Some(delivery) = self.answers.next_delivery(&mut self.cx, inbox)
-        {
-            bytes += if let Delivery::Message(message) = &delivery { message.body.len() } else { 0 };
-            deliveries.push_back(delivery);
-            left -= 1;
+    pub fn take_deliveries(&mut self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries) {
+        self.begin(now);
+        let batch = self.cx.inboxes.get_mut(inbox.0).map_or(1, |inbox| inbox.batch());
+        let (before, mut count, mut bytes) = (deliveries.items.len(), 0, 0);
+        while count < batch && bytes < BATCH_BYTES {
+            // Not one of an earlier call, after which a message may have been held back for its form.
+            let last = deliveries.items.back().filter(|_| deliveries.items.len() > before);
+            let run = match (last, self.cx.inboxes.get_mut(inbox.0)) {
+                (Some((Delivery::Message(last), _)), Some(queue)) => queue.next_run(last, batch),
+                _ => None,
+            };
+            let next = || Some((self.answers.next_delivery(&mut self.cx, inbox)?, Run::default()));
+            let Some((delivery, run)) = run.or_else(next) else { break };
+            let body = if let Delivery::Message(message) = &delivery { message.body.len() } else { 0 };
+            (count, bytes) = (count + 1 + run.len(), bytes + body + run.total_len());
+            deliveries.items.push_back((delivery, run));
         }
+        self.cx.report_due_reads(inbox.0);
         self.process_loopback(now);
     }
 
     /// Tells senders that wait for an inbox that its program still reads. They skip an inbox that is not read for 10 s.
     pub fn confirm_reading(&mut self, now: Instant, inbox: InboxId) {
-        self.cx.advance(now);
+        self.begin(now);
         self.cx.report_due_reads(inbox.0);
         self.process_loopback(now);
     }
@@ -417,7 +430,7 @@ impl Talk {
     /// Closes an inbox. Its messages are dropped, and its requests rejected. Requests that were delivered can still be
     /// answered.
     pub fn close(&mut self, now: Instant, inbox: InboxId) {
-        self.cx.advance(now);
+        self.begin(now);
         let (topics, usage) = self.cx.inboxes.close(inbox.0);
         for topic in topics {
             self.cx.subscriptions.remove(&mut self.cx.node, self.cx.now, topic.raw(), usage);
@@ -447,7 +460,7 @@ impl Talk {
         if self.store.is_some() {
             return self.write_store(now, initial);
         }
-        self.cx.advance(now);
+        self.begin(now);
         self.store = Some(Box::new(Store::open(&mut self.cx, config, initial)?));
         self.process(now);
         Ok(())
@@ -459,7 +472,7 @@ impl Talk {
     ///
     /// [`StoreError`] if a key, a value, or all values together exceed a limit, and after this member has left.
     pub fn write_store(&mut self, now: Instant, write: StoreWrite) -> Result<(), StoreError> {
-        self.cx.advance(now);
+        self.begin(now);
         self.store.as_mut().ok_or(StoreError::NotOpen)?.write(&mut self.cx, write)?;
         self.process(now);
         Ok(())

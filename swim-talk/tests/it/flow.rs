@@ -1,11 +1,13 @@
 //! Flow control, and the detection of lost messages.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::iter;
 use std::time::Duration;
 
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed, StreamFaults};
-use swim_talk::{Bytes, Delivery, Dest, Inbox, SendError, TalkConfig, TopicId, WhenFull};
+use swim_core::Instant;
+use swim_talk::{Bytes, Deliveries, Delivery, Dest, Inbox, SendError, TalkConfig, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, Members, NEWS, addr, cluster, cluster_of, forwarding, id, ms, run};
 
@@ -38,6 +40,21 @@ fn body(number: u64, len: usize) -> Bytes {
     let mut body = format!("{number:08}").into_bytes();
     body.resize(len.max(8), b'0');
     body.into()
+}
+
+/// Takes as many items from the last inbox as a program gets at once.
+fn take(app: &mut App, now: Instant) -> Vec<Delivery> {
+    let mut deliveries = Deliveries::default();
+    app.talk.take_deliveries(now, *app.inboxes.last().unwrap(), &mut deliveries);
+    deliveries.collect()
+}
+
+/// Publishes messages without an input between them, until one fails. Returns the number of those that were sent.
+fn publish_burst(cluster: &mut Cluster<App>, node: NodeId, bodies: &[Bytes]) -> usize {
+    let burst = |app: &mut App, now| {
+        bodies.iter().take_while(|&body| app.talk.tell(now, Dest::All, TOPIC, body.clone()).is_ok()).count()
+    };
+    cluster.with(node, burst).unwrap()
 }
 
 /// Starts a cluster whose last member has an inbox with backpressure, and does not read it.
@@ -223,7 +240,7 @@ fn publishers_wait_for_a_slow_reader_that_never_pauses() {
 #[test]
 fn publishers_wait_for_a_program_that_confirms_that_it_reads_what_it_has_taken() {
     let (mut cluster, nodes) = with_slow_reader(59, 2);
-    let (mut sent, mut taken) = (0, VecDeque::new());
+    let (mut sent, mut taken) = (0, Vec::new());
     for _ in 0..30 {
         while cluster.tell(nodes[0], Dest::All, TOPIC, body(sent + 1, 5_000)) == Ok(1) {
             sent += 1;
@@ -232,7 +249,7 @@ fn publishers_wait_for_a_program_that_confirms_that_it_reads_what_it_has_taken()
         cluster.with(nodes[1], |app, now| {
             let inbox = *app.inboxes.last().unwrap();
             if taken.is_empty() {
-                app.talk.take_deliveries(now, inbox, &mut taken);
+                taken.extend(take(app, now));
             } else {
                 app.talk.confirm_reading(now, inbox);
             }
@@ -243,11 +260,86 @@ fn publishers_wait_for_a_program_that_confirms_that_it_reads_what_it_has_taken()
     while last < taken.len() {
         last = taken.len();
         cluster.with(nodes[1], |app, now| {
-            app.talk.take_deliveries(now, *app.inboxes.last().unwrap(), &mut taken);
+            taken.extend(take(app, now));
         });
     }
     assert!(taken.iter().all(|delivery| matches!(delivery, Delivery::Message(_))));
     assert_eq!(taken.len() as u64, sent);
+}
+
+#[test]
+fn an_inbox_treats_a_burst_like_single_messages() {
+    let inboxes = [
+        Inbox::new(),
+        Inbox::new().when_full(WhenFull::Wait),
+        Inbox::new().max_messages(333),
+        Inbox::new().max_messages(333).when_full(WhenFull::DropNewest),
+        Inbox::new().max_bytes(50_000),
+        Inbox::new().max_bytes(50_000).when_full(WhenFull::DropNewest),
+        Inbox::new().coalesce(),
+    ];
+    let len = |number: usize| if number % 97 == 0 { 5_000 } else { number % 200 };
+    let bodies: Vec<Bytes> = (1..=1_000).map(|number| body(number as u64, len(number))).collect();
+    for inbox in inboxes {
+        let read = |burst: usize| {
+            let (mut cluster, nodes, _) = cluster(60, 3);
+            for &node in &nodes[1..] {
+                cluster.open(node, &[TOPIC], inbox);
+                cluster.with(node, |app, _| app.reads = false);
+            }
+            run(&mut cluster, ms(3_000));
+            for bodies in bodies.chunks(burst) {
+                assert_eq!(publish_burst(&mut cluster, nodes[0], bodies), bodies.len());
+                run(&mut cluster, ms(20));
+            }
+            run(&mut cluster, ms(1_000));
+            // One reads message by message, the other one as many as it gets.
+            cluster.read(nodes[1]);
+            let single: Vec<Delivery> =
+                cluster.app(nodes[1]).delivered.iter().map(|(_, item)| item.clone()).collect();
+            let batches = iter::from_fn(|| cluster.with(nodes[2], take).filter(|batch| !batch.is_empty()));
+            assert_eq!(
+                batches.inspect(|batch| assert!(batch.len() < 100)).flatten().collect::<Vec<_>>(),
+                single
+            );
+            single
+        };
+        let expected = read(1);
+        assert!(!expected.is_empty());
+        assert_eq!(read(300), expected, "{inbox:?}");
+    }
+}
+
+#[test]
+fn a_burst_ends_at_the_window_of_its_subscriber() {
+    let bodies: Vec<Bytes> = (1..=20_000).map(|number| body(number, 100)).collect();
+    let (mut cluster, nodes) = with_slow_reader(61, 2);
+    assert_eq!(publish_burst(&mut cluster, nodes[0], &bodies[..1]), 1);
+    run(&mut cluster, ms(100));
+    let mut sent = 1 + publish_burst(&mut cluster, nodes[0], &bodies[1..]);
+    assert_eq!(sent, (1 << 20) / (100 + 64));
+    cluster.read(nodes[1]);
+    for _ in 0..10 {
+        run(&mut cluster, ms(200));
+        sent += publish_burst(&mut cluster, nodes[0], &bodies[sent..]);
+    }
+    assert_eq!(account(cluster.app(nodes[1]), 0), (20_000, 0));
+}
+
+#[test]
+fn a_burst_that_is_queued_when_its_link_breaks_takes_a_relay() {
+    let bodies: Vec<Bytes> = (1..=5_000).map(|number| body(number, 100)).collect();
+    let (mut cluster, nodes, _) = cluster(62, 3);
+    cluster.open(nodes[2], &[TOPIC], Inbox::new());
+    run(&mut cluster, ms(3_000));
+    publish_burst(&mut cluster, nodes[0], &bodies[..1]);
+    run(&mut cluster, ms(100));
+    cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[vec![nodes[0]], vec![nodes[2]]])));
+    assert_eq!(publish_burst(&mut cluster, nodes[0], &bodies[1..]), 4_999);
+    run(&mut cluster, ms(180_000));
+    let (delivered, missed) = account(cluster.app(nodes[2]), 0);
+    assert_eq!(delivered + missed, 5_000);
+    assert!(delivered > 2_500, "{missed} messages were missed");
 }
 
 #[test]
