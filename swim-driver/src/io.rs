@@ -18,7 +18,7 @@ use swim_core::{Addr, Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::limits::{IoStats, Limits};
 use crate::outbox::Outbox;
 use crate::sockets::{self, BindParams, Sockets};
-use crate::streams::{Step, Streams};
+use crate::streams::{Step, Stream, Streams};
 use crate::system;
 
 /// Datagrams received before other sources get their turn.
@@ -382,13 +382,7 @@ impl Io {
                     self.send(&to, now);
                     Ok(())
                 }
-                Transmit::Write { stream } => {
-                    let started = self.streams.start_write(stream, mem::take(&mut self.scratch));
-                    if started.is_ok() {
-                        self.write_early(machine, now, stream);
-                    }
-                    started
-                }
+                Transmit::Write { stream } => self.start_write(machine, now, stream),
                 Transmit::Connect { stream, to } => self.dial(now, stream, &to),
                 Transmit::Finish { stream } => self.streams.finish(stream),
                 Transmit::Abort { stream } => {
@@ -402,14 +396,24 @@ impl Io {
         }
     }
 
-    /// Performs the first write of a stream in each turn immediately, instead of in the next turn. Later ones wait, and
-    /// are sent together with what is queued until then.
-    fn write_early<M: Machine>(&mut self, machine: &mut M, now: Instant, stream: StreamId) {
-        if self.streams.is_first_write(stream, self.stats.turns) {
+    /// Writes the frame in `scratch`: the first one of a stream in each turn immediately. Later ones wait for the next
+    /// turn, so that the machine puts what is queued until then into one frame.
+    fn start_write<M: Machine>(
+        &mut self,
+        machine: &mut M,
+        now: Instant,
+        stream: StreamId,
+    ) -> Result<(), StreamId> {
+        let is_first = self.streams.start_write(stream, mem::take(&mut self.scratch), self.stats.turns)?;
+        if is_first {
             let _ = self.write(machine, now, stream);
         }
-        self.scratch = self.streams.take_spare();
-        self.sources_changed |= self.streams.note_blocked(stream);
+        self.scratch = mem::take(&mut self.streams.spare);
+        if self.streams.get(stream).is_some_and(Stream::wants_to_write) {
+            self.streams.blocked.push(stream);
+            self.sources_changed = true;
+        }
+        Ok(())
     }
 
     /// Sends the datagram in `scratch`, or drops it if the socket does not accept it immediately.

@@ -42,7 +42,7 @@ pub(crate) struct Guard<'a, T: Locked> {
     holder: &'a AtomicUsize,
     // Dropped before `deferred`, so that a woken task does not wait for the lock.
     state: MutexGuard<'a, T>,
-    deferred: DeferredWakes,
+    deferred: Option<DeferredWakes>,
 }
 
 impl<T: Locked> Lock<T> {
@@ -52,7 +52,9 @@ impl<T: Locked> Lock<T> {
 
     /// Panics if this thread already holds the lock, instead of waiting forever.
     pub(crate) fn lock(&self) -> Guard<'_, T> {
-        let this = thread_id();
+        // Its address identifies the thread, faster than `thread::current().id()`.
+        thread_local! { static LOCAL: u8 = const { 0 } }
+        let this = LOCAL.with(|local| ptr::from_ref(local).addr());
         assert!(
             self.holder.load(Ordering::Relaxed) != this,
             "a function that runs on the machine, such as one for `with` or `Dest::Where`, uses a handle or its events; \
@@ -62,20 +64,8 @@ impl<T: Locked> Lock<T> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         drop(next);
         self.holder.store(this, Ordering::Relaxed);
-        Guard {
-            was_panicking: thread::panicking(),
-            holder: &self.holder,
-            state,
-            deferred: DeferredWakes::default(),
-        }
+        Guard { was_panicking: thread::panicking(), holder: &self.holder, state, deferred: None }
     }
-}
-
-/// Returns a number that is unique among running threads: the address of a thread-local variable. Faster than
-/// `thread::current().id()`.
-fn thread_id() -> usize {
-    thread_local! { static LOCAL: u8 = const { 0 } }
-    LOCAL.with(|local| ptr::from_ref(local).addr())
 }
 
 impl DeferredWakes {
@@ -107,8 +97,13 @@ impl DeferredWakes {
 
 impl Drop for DeferredWakes {
     fn drop(&mut self) {
-        mem::take(&mut self.warnings).iter().for_each(|warning| tracing::warn!("{warning}"));
-        self.first.take().into_iter().chain(mem::take(&mut self.others)).for_each(Waker::wake);
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
+        if let Some(first) = self.first.take() {
+            first.wake();
+            self.others.drain(..).for_each(Waker::wake);
+        }
     }
 }
 
@@ -117,7 +112,11 @@ impl<T: Locked> Drop for Guard<'_, T> {
         if thread::panicking() && !self.was_panicking {
             self.state.on_panic();
         }
-        self.deferred = mem::take(self.state.deferred());
+        let deferred = self.state.deferred();
+        // Most commands defer nothing. `others` is empty without a `first`.
+        if deferred.first.is_some() || !deferred.dropped.is_empty() || !deferred.warnings.is_empty() {
+            self.deferred = Some(mem::take(deferred));
+        }
         self.holder.store(0, Ordering::Relaxed);
     }
 }

@@ -305,7 +305,7 @@ impl<M: Machine> State<M> {
     }
 
     /// Panics in a forked process, where the member does not run. Destructors do not call this.
-    fn refuse_fork(&self) {
+    pub(crate) fn refuse_fork(&self) {
         let is_forked = matches!(&self.phase, Phase::Running { io, .. } if io.is_forked);
         assert!(
             !is_forked,
@@ -337,7 +337,18 @@ pub(crate) struct Batching {
     woken: usize,
     /// Values that tasks have taken from the machine since then. One task can take many.
     pub(crate) taken: usize,
+    /// Bytes of the messages that were published since then.
+    published: usize,
+    /// Messages that have waited for the driver since then.
+    delayed: usize,
 }
+
+/// Number of messages after which the start of a batch is written. The peer then works on these calls while the others
+/// are made. Otherwise caller and callee take turns, and each is idle half of the time.
+const FIRST_WRITE: usize = 8;
+/// Number of bytes after which a task that publishes without a pause lets the driver write them. Half a frame, so that
+/// subscribers read while the next messages are queued.
+const BURST_BYTES: usize = 32 * 1024;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum BatchPhase {
@@ -354,11 +365,27 @@ enum BatchPhase {
 #[cfg_attr(not(feature = "talk"), allow(dead_code, reason = "only messages are batched"))]
 impl Batching {
     /// Returns whether a message that was just queued waits for the driver, instead of being written immediately.
-    pub(crate) fn should_delay(&mut self) -> bool {
-        if self.phase == BatchPhase::Idle && self.woken.max(self.taken) > 1 {
+    /// `is_blocked` is set if an earlier one waits for the driver already.
+    pub(crate) fn should_delay(&mut self, is_blocked: bool) -> bool {
+        if self.phase == BatchPhase::Idle && (is_blocked || self.woken.max(self.taken) > 1) {
             self.phase = BatchPhase::Collecting;
         }
-        matches!(self.phase, BatchPhase::Collecting | BatchPhase::Yielded)
+        let is_delayed = matches!(self.phase, BatchPhase::Collecting | BatchPhase::Yielded);
+        self.delayed = self.delayed.saturating_add(usize::from(is_delayed));
+        // Publishers are not interrupted: their write would be one for each subscriber.
+        is_delayed && (self.delayed != FIRST_WRITE || self.published > 0)
+    }
+
+    /// Counts a message of this length that a task is about to publish. Returns whether the task first yields to the
+    /// driver, which then runs without yielding itself.
+    pub(crate) fn should_pause(&mut self, len: usize) -> bool {
+        if self.phase != BatchPhase::Disabled && self.published >= BURST_BYTES {
+            (self.phase, self.published) = (BatchPhase::Yielded, 0);
+            return true;
+        }
+        // Empty messages count, too: with a header, each takes about 16 bytes more.
+        self.published = self.published.saturating_add(len + 16);
+        false
     }
 
     /// Returns whether the driver, which is a task, lets the others run before its turn. It does so once.
@@ -378,7 +405,7 @@ impl Batching {
         if self.taken > 0 || self.phase == BatchPhase::Yielded {
             self.woken = 0;
         }
-        self.taken = 0;
+        (self.taken, self.published, self.delayed) = (0, 0, 0);
         if self.phase != BatchPhase::Disabled {
             self.phase = BatchPhase::Idle;
         }
@@ -412,13 +439,29 @@ mod tests {
 
     #[test]
     fn a_message_is_delayed_only_if_another_one_is_likely() {
-        assert!(!after_waking(0).should_delay());
-        assert!(!after_waking(1).should_delay());
+        assert!(!after_waking(0).should_delay(false));
+        assert!(!after_waking(1).should_delay(false));
         let mut batching = after_waking(2);
-        assert!(batching.should_delay() && batching.should_yield());
-        assert!(batching.should_delay() && !batching.should_yield());
+        assert!(batching.should_delay(false) && batching.should_yield());
+        assert!(batching.should_delay(false) && !batching.should_yield());
         batching.start_turn();
-        assert!(!batching.should_delay(), "the next message is alone");
+        assert!(!batching.should_delay(false), "the next message is alone");
+    }
+
+    #[test]
+    fn the_start_of_a_batch_is_written_early() {
+        let mut batching = after_waking(20);
+        let written: Vec<usize> = (1..=20).filter(|_| !batching.should_delay(false)).collect();
+        assert_eq!(written, [FIRST_WRITE]);
+    }
+
+    #[test]
+    fn a_task_that_publishes_without_a_pause_yields_to_the_driver() {
+        let mut batching = after_waking(0);
+        assert!(batching.should_delay(true), "a message waits behind another one");
+        let published = (0..).take_while(|_| !batching.should_pause(1_008)).count();
+        assert_eq!(published * 1_024, BURST_BYTES);
+        assert!(!batching.should_yield() && !batching.should_pause(1_008));
     }
 
     #[test]
@@ -426,6 +469,7 @@ mod tests {
         let mut batching = Batching::default();
         batching.start_turn();
         batching.woken += 9;
-        assert!(!batching.should_delay());
+        assert!(!batching.should_delay(true));
+        assert!(!(0..3).any(|_| batching.should_pause(BURST_BYTES)));
     }
 }

@@ -31,11 +31,11 @@ pub(crate) struct Streams {
     /// Number of times that a stream was added or removed.
     changes: u64,
     /// Streams whose write has blocked since the last turn of the driver.
-    blocked: Vec<StreamId>,
+    pub(crate) blocked: Vec<StreamId>,
     /// No stream expires before this time. It is computed again only when it has passed.
     earliest: Option<Instant>,
     /// The buffer of the last write, for the next one.
-    spare: Vec<u8>,
+    pub(crate) spare: Vec<u8>,
 }
 
 pub(crate) struct Stream {
@@ -151,33 +151,18 @@ impl Streams {
         self.changes
     }
 
-    /// If a write of this stream has blocked, remembers that and returns `true`.
-    pub(crate) fn note_blocked(&mut self, stream: StreamId) -> bool {
-        let is_blocked = self.table.get(&stream).is_some_and(Stream::wants_to_write);
-        self.blocked.extend(is_blocked.then_some(stream));
-        is_blocked
-    }
-
-    pub(crate) fn take_blocked(&mut self) -> Vec<StreamId> {
-        mem::take(&mut self.blocked)
-    }
-
-    /// Starts a write, which [`write`](Self::write) performs. Fails if another one is in progress, which violates the
-    /// contract of a machine.
-    pub(crate) fn start_write(&mut self, stream: StreamId, bytes: Vec<u8>) -> Result<(), StreamId> {
-        let Some(state) = self.table.get_mut(&stream) else { return Ok(()) };
+    /// Starts a write, which [`write`](Self::write) performs. Returns whether it is the first one of the stream in this
+    /// turn. Fails if another one is in progress, which violates the contract of a machine.
+    pub(crate) fn start_write(
+        &mut self,
+        stream: StreamId,
+        bytes: Vec<u8>,
+        turn: u64,
+    ) -> Result<bool, StreamId> {
+        let Some(state) = self.table.get_mut(&stream) else { return Ok(false) };
         let SendState::Idle = state.sending else { return Err(stream) };
         state.sending = SendState::Writing { bytes, done: 0, finish: false };
-        Ok(())
-    }
-
-    /// Returns whether this is the first write of the stream in this turn.
-    pub(crate) fn is_first_write(&mut self, stream: StreamId, turn: u64) -> bool {
-        self.table.get_mut(&stream).is_some_and(|state| state.written_in.replace(turn) != Some(turn))
-    }
-
-    pub(crate) fn take_spare(&mut self) -> Vec<u8> {
-        mem::take(&mut self.spare)
+        Ok(state.written_in.replace(turn) != Some(turn))
     }
 
     /// Sends a FIN, after a write in progress.

@@ -120,7 +120,7 @@ impl<M: Machine> Driving<M> {
         batching.start_turn();
         *sleeps_until = Instant::ZERO;
         deferred.store_waker(driver, waker);
-        let blocked = io.streams.take_blocked();
+        let blocked = mem::take(&mut io.streams.blocked);
         Some(Turn { state, now: self.clock.now(), blocked })
     }
 

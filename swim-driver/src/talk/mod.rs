@@ -29,7 +29,7 @@ use self::forms::{message_topic, request_topic};
 use crate::Error;
 use crate::handle::{Handle, unexpected_end};
 use crate::limits::{Limits, Options};
-use crate::state::{Shared, State};
+use crate::state::{Phase, Shared, State};
 use crate::tasks::Elapsed;
 
 impl Limits {
@@ -330,11 +330,13 @@ impl Shared<Talk> {
         }
         let now = self.clock.now();
         let result = command(&mut state, now);
-        if state.batching.should_delay() {
+        let is_blocked = matches!(&state.phase, Phase::Running { io, .. } if !io.streams.blocked.is_empty());
+        if state.batching.should_delay(is_blocked) {
             state.wake_driver_by(Instant::ZERO);
         } else if let Some(deadline) = state.settle(now) {
             state.wake_driver_by(deadline);
         }
+        state.refuse_fork();
         let misfit = state.machine.next_misfit().map(|(reader, _, reason)| {
             let known = state.machine.node().member_by_id(reader);
             (known.map(|member| member.name().clone()), reason)
@@ -380,13 +382,20 @@ impl Shared<Talk> {
         topic: TopicId,
         body: &Bytes,
     ) -> Poll<Result<usize, SendError>> {
-        let sent = self.send(|state, now| match state.machine.tell(now, Dest::All, topic, body.clone()) {
-            Err(SendError::Full) => {
-                let room = state.machine.wait_for_room(now, topic);
-                state.wait_until_ready(room, cx.waker());
-                Poll::Pending
+        let sent = self.send(|state, now| {
+            if state.batching.should_pause(body.len()) {
+                state.wake_driver_by(Instant::ZERO);
+                state.deferred.wake([cx.waker().clone()]);
+                return Poll::Pending;
             }
-            sent => Poll::Ready(sent),
+            match state.machine.tell(now, Dest::All, topic, body.clone()) {
+                Err(SendError::Full) => {
+                    let room = state.machine.wait_for_room(now, topic);
+                    state.wait_until_ready(room, cx.waker());
+                    Poll::Pending
+                }
+                sent => Poll::Ready(sent),
+            }
         });
         sent.unwrap_or(Poll::Ready(Err(SendError::Leaving)))
     }

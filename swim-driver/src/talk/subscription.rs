@@ -1,6 +1,5 @@
 //! Subscriptions: messages of one type, from any member.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
@@ -11,7 +10,7 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use swim_core::{Instant, MemberId};
-use swim_talk::{CodecError, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId};
+use swim_talk::{CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId};
 
 use super::decode;
 use crate::handle::Handle;
@@ -43,7 +42,7 @@ impl Drop for OpenInbox {
 pub struct Subscription<Q, F = Postcard> {
     open: OpenInbox,
     /// Messages that were taken from the machine together, so that it is locked once for all of them.
-    taken: VecDeque<Delivery>,
+    taken: Deliveries,
     taken_at: Instant,
     types: PhantomData<fn(F) -> Q>,
 }
@@ -111,7 +110,7 @@ impl<Q, F> Subscription<Q, F> {
     pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId) -> Self {
         Self {
             open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
-            taken: VecDeque::new(),
+            taken: Deliveries::default(),
             taken_at: Instant::ZERO,
             types: PhantomData,
         }
@@ -129,9 +128,10 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         poll_fn(|cx| self.poll_receive(cx)).await
     }
 
+    #[inline]
     fn poll_delivery(&mut self, cx: &mut Context<'_>) -> Poll<Option<Delivery>> {
         let Self { open: OpenInbox { shared, inbox }, taken, taken_at, .. } = self;
-        if let Some(delivery) = taken.pop_front() {
+        if let Some(delivery) = taken.next() {
             let now = shared.clock.now();
             if now.since(*taken_at) > CONFIRM_INTERVAL {
                 *taken_at = now;
@@ -142,10 +142,11 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         shared.poll_next(inbox.number(), cx, |talk, now| {
             *taken_at = now;
             talk.take_deliveries(now, *inbox, taken);
-            taken.pop_front()
+            taken.next()
         })
     }
 
+    #[inline]
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Option<Received<Q>>> {
         let lost =
             |from, topic, loss| Received { from, is_proven: false, topic, stamp: None, value: Err(loss) };
