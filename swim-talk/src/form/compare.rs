@@ -5,12 +5,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Maximum number of pairs of parts that are compared. Forms that need more count as compatible.
+/// Maximum number of pairs of parts that are compared. Forms that need more are incompatible.
 const PAIRS_MAX: usize = 20_000;
-/// Maximum depth of the comparison, beyond which forms count as compatible: cycles can have different lengths.
+/// Maximum depth of the comparison, beyond which forms are incompatible: cycles can have different lengths.
 const DEPTH_MAX: usize = 200;
 /// Maximum nesting of a received form.
-const NESTING_MAX: usize = 100;
+pub(super) const NESTING_MAX: usize = 100;
 /// Maximum length of a part in an error message, in characters.
 const EXCERPT_MAX: usize = 200;
 
@@ -54,9 +54,11 @@ struct Comparison<'c> {
 
 impl Comparison<'_> {
     fn parts(&mut self, sent: usize, read: usize, place: &str) -> Result<(), String> {
-        let has_room = self.seen.len() < PAIRS_MAX && self.depth < DEPTH_MAX;
-        if !has_room || !self.seen.insert((sent, read)) {
+        if !self.seen.insert((sent, read)) {
             return Ok(());
+        }
+        if self.seen.len() > PAIRS_MAX || self.depth >= DEPTH_MAX {
+            return Err("the two types are recursive in different ways".into());
         }
         self.depth += 1;
         let compared = self.pair(sent, read, place);
@@ -82,7 +84,9 @@ impl Comparison<'_> {
                 return self.each(a, b, place);
             }
             // The side that does not know a variant rejects its values.
-            (Kind::Variants(a), Kind::Variants(b)) if have_same_names(a, b) => return self.each(a, b, place),
+            (Kind::Variants(a), Kind::Variants(b)) if have_same_names(a, b) && !has_alias_moved(a, b) => {
+                return self.each(a, b, place);
+            }
             _ => false,
         };
         if fits {
@@ -108,6 +112,17 @@ impl Comparison<'_> {
 fn have_same_names(a: &[(&str, usize)], b: &[(&str, usize)]) -> bool {
     let is_any = |name: &str| name.is_empty() || name == "_";
     a.iter().zip(b).all(|((a, _), (b, _))| a == b || is_any(a) || is_any(b))
+}
+
+/// Returns whether a variant was inserted before one with aliases, whose name is unknown and so matches the new one:
+/// `<Run | _>` and `<Run | Pause | _>`.
+fn has_alias_moved(a: &[(&str, usize)], b: &[(&str, usize)]) -> bool {
+    let (short, long) = if a.len() < b.len() { (a, b) } else { (b, a) };
+    let is_aliased = |variant: &(&str, usize)| variant.0 == "_";
+    // Earlier releases know no name of an enum with aliases.
+    !short.iter().all(is_aliased)
+        && short.iter().zip(long).any(|(short, long)| is_aliased(short) && !is_aliased(long))
+        && long[short.len()..].iter().any(is_aliased)
 }
 
 /// A parsed form: a graph, because types can be recursive.
@@ -259,5 +274,68 @@ impl<'a> Parser<'a> {
             variants.push((name, part));
         }
         Some(variants)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_may_change_and_what_may_not() {
+        let fits = |sent: &str, read: &str| compare(sent, read).is_ok() && compare(read, sent).is_ok();
+        for (old, new) in [
+            ("<Run | Stop>", "<Run | Stop | Pause>"),
+            ("u16", "u64"),
+            ("{a: ?, b: u8}", "{a: {c: str}, b: u8}"),
+            ("(u8, str)", "{a: u8, b: str}"),
+            ("{_: u8}", "{a: u8}"),
+            ("<Run | _>", "<Run | _ | _>"),
+            ("<_ | _>", "<Run | _ | _>"),
+            ("bytes", "[u8]"),
+            ("u8", "u8 -> str"),
+            ("{next: Option<^2>}", "{next: Option<{next: Option<^2>}>}"),
+        ] {
+            assert!(fits(old, new), "{old} and {new}");
+        }
+        for (old, new) in [
+            ("i32", "u32"),
+            ("u8", "u16"),
+            ("<Run | Stop>", "<Run | Pause | Stop>"),
+            ("<Run | _>", "<Run | Pause | _>"),
+            ("{a: u8, b: u8}", "{b: u8, a: u8}"),
+            ("{a: u8}", "{a: u8, b: u8}"),
+            ("[str; 2]", "[str; 3]"),
+            ("u8 -> str", "u8 -> bytes"),
+            ("{next: Option<^2>}", "{next: Option<{next: Option<^2>, new: u8}>}"),
+        ] {
+            assert!(!fits(old, new), "{old} and {new}");
+        }
+        let (old, new) = ("{lines: [{count: u8}], a: u8}", "{lines: [{count: i8}], a: u8}");
+        let why = compare(old, new).expect_err("they differ");
+        assert_eq!(why.text, "at lines[].count its sender has u8, and its reader i8");
+    }
+
+    #[test]
+    fn forms_of_others_may_be_any_text() {
+        for damaged in
+            ["", "^1", "^0", "[^9]", "{a u8}", "<A | >", "(u8", "u8)", "u8 -> ", "[u8; ]", "Option<>", "é{"]
+        {
+            assert!(compare(damaged, "u8").is_err(), "{damaged}");
+        }
+        assert!(compare(&"[".repeat(100_000), "u8").is_err());
+        // Cycles end.
+        assert!(compare("[^1]", "[[^1]]").is_ok());
+        let text = "{id: u64, state: <Open | Paid(u64) | Sent{by: Option<str>}>, notes: [(str, [f32; 3])], next: [^2]}";
+        for end in (0..text.len()).filter(|&end| text.is_char_boundary(end)) {
+            assert!(compare(&text[..end], text).is_err(), "{end}");
+        }
+    }
+
+    #[test]
+    fn a_comparison_that_exceeds_its_limits_refuses_the_value() {
+        let cycle = |len: usize| format!("{}^{len}{}", "[".repeat(len), "]".repeat(len));
+        assert!(compare(&cycle(7), &cycle(9)).is_ok());
+        assert!(compare(&cycle(97), &cycle(99)).is_err());
     }
 }

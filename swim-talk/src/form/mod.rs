@@ -10,14 +10,21 @@
 //! | `Option<T>`, `[T]`, `[T; 3]` | an option, a list, an array. A map is a list of pairs |
 //! | `(T, U)`, `{a: T, b: U}`, `<A \| B(T)>` | a tuple, a struct, an enum |
 //! | `^1` | the enclosing type; `^2` the one that encloses that |
-//! | `?` | unknown |
+//! | `?`, `_` | an unknown part, an unknown name |
 //! | `T -> U` | a request and its response |
 //!
 //! Messages carry a hash of it, so members with the same types exchange nothing else.
+//!
+//! The form comes from the type's `Deserialize`, so it costs nothing per message, is known before a value is decoded or a
+//! request runs, and can be compared with those of earlier releases. A hash of each serialized value has none of these
+//! properties. A self-describing format makes messages much longer, and earlier releases cannot read it.
+//! `serde-reflection` needs a call for each nested enum and a sample for each type that validates its values, and
+//! overflows the stack if the first variant of an enum is recursive.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::any::type_name;
-use core::fmt;
+use core::fmt::{self, Write};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,53 +35,78 @@ use crate::sha256::first_bits;
 mod compare;
 mod trace;
 
+use self::compare::NESTING_MAX;
 pub(crate) use self::compare::{Difference, compare};
+use self::trace::{Graph, Kind, Node};
 
 /// Maximum length of a form, in bytes.
 pub(crate) const FORM_MAX: usize = 16 << 10;
 
 /// A description of a type. Members compare it with that of their own type for the topic, so that no value is decoded
 /// as one of another type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Form {
     name: &'static str,
     /// Name of the type of the response.
     answer: &'static str,
+    /// Parts of the type, without those of the response.
+    graph: Graph,
     text: String,
     mark: Mark,
     is_complete: bool,
 }
 
 impl Form {
-    /// Returns the form of a type, found by deserializing plain values. A part that accepts none of those has the form
-    /// `?`, which is compatible with all others, and so do the inner parts of a type with a form of more than 16 KiB.
+    /// Returns the form of a type, found by running its `Deserialize`. It may not be [complete](Self::is_complete).
+    ///
+    /// To reach the later elements of a tuple, the earlier ones are deserialized from samples. With `panic = "abort"`,
+    /// only types of the standard library are.
     ///
     /// # Panics
     ///
-    /// If the `Deserialize` of the type panics for a value.
+    /// If the `Deserialize` of the type panics for a sample or an error. The feature `std` catches that.
     #[must_use]
     pub fn of<T: DeserializeOwned>() -> Option<Self> {
-        let (text, is_complete) = trace::trace::<T>();
-        Self::new([type_name::<T>(), ""], text, is_complete)
+        Self::new([type_name::<T>(), ""], trace::trace::<T>(cfg!(panic = "unwind")), None)
     }
 
-    /// Returns whether the form has all parts of the type, so that all differences are detected. Types may also refuse
-    /// the values that are tried, which leaves a part unknown.
+    /// Returns whether the form has all parts of the type and their names, so that all differences are detected. It
+    /// lacks the names that have aliases, the elements of a tuple behind one that rejects all samples, and details that
+    /// exceed 16 KiB.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    /// Returns the form of a request with this response; `None` if it is too long.
+    /// Returns the form of a request with this response.
     #[must_use]
     pub fn with_answer(&self, answer: &Self) -> Option<Self> {
-        let is_complete = self.is_complete && answer.is_complete;
-        Self::new([self.name, answer.name], alloc::format!("{} -> {}", self.text, answer.text), is_complete)
+        Self::new([self.name, answer.name], self.graph.clone(), Some(&answer.graph))
     }
 
-    fn new([name, answer]: [&'static str; 2], text: String, is_complete: bool) -> Option<Self> {
-        let mark = Mark::of(&text);
-        (text.len() <= FORM_MAX).then_some(Self { name, answer, text, mark, is_complete })
+    /// Writes the form with as much detail as fits.
+    fn new([name, answer]: [&'static str; 2], graph: Graph, response: Option<&Graph>) -> Option<Self> {
+        let all = Detail { levels: usize::MAX, repeated_levels: usize::MAX, has_field_names: true };
+        // Most types are large because they repeat others, which are still compared at their first occurrence. After
+        // that, the outer parts matter most: the order of variants, and the fields of a message.
+        let fewer_repeats = [2, 1, 0].map(|repeated_levels| Detail { repeated_levels, ..all });
+        let fewer_levels = [usize::MAX, 8, 6, 4, 3, 2, 1, 0].map(|levels| Detail {
+            levels,
+            repeated_levels: 0,
+            has_field_names: false,
+        });
+        let (text, is_complete) =
+            [all].into_iter().chain(fewer_repeats).chain(fewer_levels).find_map(|detail| {
+                let (text, is_complete) = (String::new(), true);
+                let mut writer =
+                    Writer { text, is_complete, detail, enclosing: Vec::new(), is_written: Vec::new() };
+                writer.graph(&graph).ok()?;
+                if let Some(response) = response {
+                    writer.write_str(" -> ").and_then(|()| writer.graph(response)).ok()?;
+                }
+                Some((writer.text, writer.is_complete))
+            })?;
+        Some(Self { name, answer, graph, mark: Mark::of(&text), text, is_complete })
     }
 
     /// Returns the name of the type, which is not compared.
@@ -109,6 +141,121 @@ impl fmt::Display for Form {
     }
 }
 
+impl fmt::Debug for Form {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Form").field("name", &self.name).field("text", &self.text).finish_non_exhaustive()
+    }
+}
+
+/// How much of a type its form describes.
+#[derive(Clone, Copy)]
+struct Detail {
+    /// Maximum nesting of structs and enums. Deeper ones are unknown.
+    levels: usize,
+    /// The same from a struct or an enum on that was written before.
+    repeated_levels: usize,
+    /// Whether structs have their names, or are written as tuples.
+    has_field_names: bool,
+}
+
+/// Writes a form, and fails when that exceeds [`FORM_MAX`].
+struct Writer {
+    text: String,
+    is_complete: bool,
+    detail: Detail,
+    /// The nodes that are being written, the outermost first.
+    enclosing: Vec<usize>,
+    is_written: Vec<bool>,
+}
+
+impl Writer {
+    fn graph(&mut self, graph: &Graph) -> fmt::Result {
+        self.is_written = alloc::vec![false; graph.nodes.len()];
+        self.part(graph, graph.root, self.detail.levels)
+    }
+
+    fn part(&mut self, graph: &Graph, node: usize, mut levels: usize) -> fmt::Result {
+        if let Some(distance) = self.enclosing.iter().rev().position(|&enclosing| enclosing == node) {
+            return write!(self, "^{}", distance + 1);
+        }
+        let Node { kind, parts } = &graph.nodes[node];
+        let has_names = matches!(kind, Kind::Struct | Kind::Enum);
+        if has_names && self.is_written[node] {
+            levels = levels.min(self.detail.repeated_levels);
+        }
+        // A map takes two levels of nesting, and a `?` in it a third.
+        let has_room = self.enclosing.len() + 3 <= NESTING_MAX && (levels > 0 || !has_names);
+        let kind = if has_room { *kind } else { Kind::Unknown };
+        let (open, separator, close) = match kind {
+            Kind::Unknown => {
+                self.is_complete = false;
+                return self.write_str("?");
+            }
+            Kind::Plain(name) => return self.write_str(name),
+            Kind::Option => ("Option<", "", ">"),
+            Kind::List | Kind::Array(_) => ("[", "", "]"),
+            Kind::Map => ("[(", ", ", ")]"),
+            Kind::Struct if self.detail.has_field_names => ("{", ", ", "}"),
+            Kind::Struct | Kind::Tuple(_) => ("(", ", ", ")"),
+            Kind::Enum => ("<", " | ", ">"),
+        };
+        let outer = self.enclosing.len();
+        self.enclosing.push(node);
+        if kind == Kind::Map {
+            // The pair, to which nothing refers.
+            self.enclosing.push(usize::MAX);
+        }
+        self.is_written[node] = true;
+        self.write_str(open)?;
+        for (number, &(name, part)) in parts.iter().enumerate() {
+            self.write_str(if number > 0 { separator } else { "" })?;
+            match kind {
+                Kind::Struct if self.detail.has_field_names => {
+                    self.name(name)?;
+                    self.write_str(": ")?;
+                }
+                Kind::Struct => self.is_complete = false,
+                Kind::Enum => {
+                    self.name(name)?;
+                    let content = &graph.nodes[part];
+                    if content.kind != Kind::Unknown && content.parts.is_empty() {
+                        continue;
+                    }
+                }
+                _ => {}
+            }
+            self.part(graph, part, levels - usize::from(has_names))?;
+        }
+        if let Kind::Array(len) = kind {
+            write!(self, "; {len}")?;
+        }
+        self.enclosing.truncate(outer);
+        self.write_str(close)
+    }
+
+    /// Writes a name without the characters that have a meaning in a form.
+    fn name(&mut self, name: &str) -> fmt::Result {
+        let is_kept = |c: char| c.is_alphanumeric() || c == '-';
+        let mut chars = name.chars();
+        if let (Some(symbol), None) = (chars.next().filter(|&c| !is_kept(c)), chars.next()) {
+            // As `_`, it would match all names.
+            return write!(self, "U{:04X}", u32::from(symbol));
+        }
+        self.is_complete &= name.contains(is_kept);
+        if name.is_empty() {
+            return self.write_str("_");
+        }
+        name.chars().try_for_each(|c| self.write_char(if is_kept(c) { c } else { '_' }))
+    }
+}
+
+impl Write for Writer {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.text.push_str(text);
+        if self.text.len() <= FORM_MAX { Ok(()) } else { Err(fmt::Error) }
+    }
+}
+
 /// A hash of a form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Mark(u32);
@@ -132,4 +279,58 @@ impl Mark {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use alloc::collections::BTreeMap;
+    use alloc::string::ToString;
+    use core::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    fn without_panics<T: DeserializeOwned>() -> String {
+        Form::new(["", ""], trace::trace::<T>(false), None).expect("a form").to_string()
+    }
+
+    #[derive(Deserialize)]
+    #[serde(from = "u8")]
+    struct Level;
+
+    impl From<u8> for Level {
+        fn from(_: u8) -> Self {
+            CONVERSIONS.fetch_add(1, Ordering::Relaxed);
+            Self
+        }
+    }
+
+    static CONVERSIONS: AtomicU32 = AtomicU32::new(0);
+
+    #[derive(Deserialize)]
+    #[allow(dead_code, reason = "only the form is needed")]
+    enum Alarm {
+        Raised {
+            level: Level,
+            levels: BTreeMap<u8, Level>,
+            count: u32,
+        },
+        Listed(String, Vec<Level>, Level),
+        Counted(Level, u32),
+        Renamed {
+            #[serde(alias = "a")]
+            level: Level,
+        },
+    }
+
+    #[test]
+    fn a_program_that_aborts_at_a_panic_converts_no_sample() {
+        let expected = "<Raised{level: u8, levels: [(u8, u8)], count: u32} | Listed(str, [u8], u8) | Counted(u8, ?) | Renamed?>";
+        assert_eq!(without_panics::<Alarm>(), expected);
+        assert_eq!(CONVERSIONS.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_mark_stands_beside_its_topic_only() {
+        let mark = Mark::of("u8");
+        assert_eq!(Mark::find(7, [1, 2, mark.beside(7), 3].into_iter()), Some(mark));
+        assert_eq!(Mark::find(8, [1, 2, mark.beside(7), 3].into_iter()), None);
+        assert_eq!(Mark::find(0, [0, 0].into_iter()), None);
+    }
+}

@@ -1,31 +1,33 @@
-//! Determines the form of a type by deserializing it, and recording which values it requests.
+//! Determines the parts of a type by deserializing it, and recording which value it requests.
 //!
-//! Each attempt sees one variant of an enum, and ends where a type rejects a value. So the type is deserialized again,
-//! with other variants and values, until an attempt finds nothing new.
+//! Each attempt follows one route from the type to a part, such as "field 2, variant 0", and ends there with an error.
+//! So it creates no value, and runs no conversion of the program. The exception is a route to a later element of a
+//! tuple: serde requests that only after the earlier ones, for which samples are tried.
 
+#[cfg(feature = "std")]
+extern crate std;
+
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
+use alloc::{format, vec};
 use core::any::type_name;
-use core::fmt::{self, Write};
-use core::marker::PhantomData;
+use core::{fmt, mem};
 
-use serde::de::value::{U32Deserializer, U64Deserializer};
+use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
 use serde::de::{
-    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
-    VariantAccess, Visitor,
+    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-/// Maximum number of parts of a type. Further ones are unknown.
-const NODES_MAX: usize = 20_000;
-/// Maximum number of values that are deserialized.
-const READS_MAX: u32 = 500_000;
-/// Maximum nesting of parts.
-const DEPTH_MAX: usize = 64;
-/// Number of sample values for each part. If it rejects all of them, the rest of its tuple is unknown.
-const TRIES: usize = 10;
+/// Maximum number of values that are deserialized. Further parts are unknown.
+const READS_MAX: u32 = 1_000_000;
+/// Maximum nesting of values, which bounds the stack.
+const DEPTH_MAX: usize = 90;
+/// Maximum length of a tuple. The form of a longer one would not fit into a message.
+const TUPLE_MAX: usize = 4_096;
 
 /// Samples that types with a format, such as dates and addresses, may accept.
-const TEXTS: [&str; TRIES] = [
+const TEXTS: [&str; 15] = [
     "",
     "a",
     "1",
@@ -36,425 +38,422 @@ const TEXTS: [&str; TRIES] = [
     "http://a.example/",
     "127.0.0.1:1",
     "127.0.0.1",
+    "2000-01-01T00:00:00+00:00[+00:00]",
+    "2000-01-01T00:00:00",
+    "PT1S",
+    "Mon",
+    "a@a.example",
 ];
-const NUMBERS: [u8; TRIES] = [0, 1, 2, 10, 100, 0, 1, 2, 10, 100];
-const LENGTHS: [usize; TRIES] = [0, 16, 32, 12, 20, 24, 64, 8, 4, 1];
+/// Number of the `TEXTS` that earlier releases try.
+const EARLIER_SAMPLES: usize = 10;
+const NUMBERS: [u8; 5] = [0, 1, 2, 10, 100];
+const LENGTHS: [usize; 10] = [0, 16, 32, 12, 20, 24, 64, 8, 4, 1];
 
-/// Returns the form of a type as text, and whether it is complete.
-pub(super) fn trace<T: DeserializeOwned>() -> (String, bool) {
-    let mut trace = Trace { nodes: Vec::new(), news: 0, reads: 0, depth: 0 };
-    let root = trace.add();
-    loop {
-        let news = trace.news;
-        let _value = trace.read(root, None, PhantomData::<T>);
-        if trace.nodes[root].is_done || trace.news == news || trace.reads >= READS_MAX {
-            break;
-        }
-    }
-    // The outer parts matter most: the order of variants, and the fields of a message.
-    let mut levels = usize::MAX;
-    loop {
-        let mut text = String::new();
-        let _ = trace.write(root, &mut text, &mut Vec::new(), levels);
-        if text.len() <= super::FORM_MAX || levels == 0 {
-            let is_complete =
-                levels == usize::MAX && trace.nodes.len() < NODES_MAX && trace.reads < READS_MAX;
-            return (text, is_complete);
-        }
-        levels = levels.min(9) - 1;
-    }
+/// Index of the node for all unknown parts.
+const UNKNOWN: usize = 0;
+
+/// The parts of a type. A type that occurs several times is one node, so recursive types are cycles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Graph {
+    pub(super) nodes: Vec<Node>,
+    pub(super) root: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Node {
+    pub(super) kind: Kind,
+    /// Names and nodes. A name is empty unless it is known.
+    pub(super) parts: Vec<(&'static str, usize)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Unknown,
+    Plain(&'static str),
+    Option,
+    List,
+    Array(usize),
+    Map,
+    Tuple(usize),
+    Struct,
+    Enum,
+}
+
+/// Returns the parts of a type. Without `may_panic`, only types of the standard library receive samples.
+pub(super) fn trace<T: DeserializeOwned>(may_panic: bool) -> Graph {
+    let trace = Trace {
+        deserialize: |at| T::deserialize(at).is_ok(),
+        may_panic,
+        nodes: vec![Node { kind: Kind::Unknown, parts: Vec::new() }],
+        known: BTreeMap::new(),
+        samples: TEXTS.len(),
+        rejected: BTreeMap::new(),
+        reads: 0,
+        attempt: Attempt::default(),
+    };
+    trace.explore()
 }
 
 struct Trace {
+    deserialize: fn(At<'_>) -> bool,
+    may_panic: bool,
     nodes: Vec<Node>,
-    /// Number of discoveries. An attempt without one is the last.
-    news: u32,
+    /// Nodes by the name of their visitor.
+    known: BTreeMap<(&'static str, Kind, &'static [&'static str]), usize>,
+    /// Number of samples that are tried.
+    samples: usize,
+    /// Number of rejected samples, which is the index of the next one.
+    rejected: BTreeMap<Sampled, usize>,
     reads: u32,
-    /// Current nesting of values.
-    depth: usize,
+    attempt: Attempt,
 }
 
-/// A part of the type.
-#[derive(Default)]
-struct Node {
-    shape: Shape,
-    /// Whether a value of it is being deserialized.
-    is_busy: bool,
-    /// Whether it has accepted a sample.
-    is_good: bool,
-    /// Whether it is completely known, or has rejected all samples.
-    is_done: bool,
-    /// Index of the next sample.
-    sample: usize,
-    reads: u32,
-}
+/// The name of a type, and its position in a tuple. The position separates fields with `#[serde(with)]`, whose types
+/// have equal names.
+type Sampled = (&'static str, usize);
 
 #[derive(Default)]
-enum Shape {
+struct Attempt {
+    outcome: Outcome,
+    /// Identifies the last field or variant of the route. It is equal for a name and its aliases.
+    identifier: Option<String>,
+    /// Samples that were begun and not accepted, the innermost last, each with the number of choices for it.
+    open: Vec<(Sampled, usize)>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Outcome {
     #[default]
-    Unknown,
-    Plain(&'static str),
-    Option(usize),
-    List(usize),
-    Array(usize, usize),
-    Fields(Vec<(&'static str, usize)>, Style),
-    Variants(Vec<(&'static str, usize)>),
-    /// The same type as this enclosing part.
-    Same(usize),
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Style {
-    Tuple,
-    Struct,
+    Failed,
+    Found(usize),
+    /// The type has fewer parts than the last step of the route expects.
+    Absent,
 }
 
 impl Trace {
-    fn add(&mut self) -> usize {
-        self.nodes.push(Node::default());
-        self.nodes.len() - 1
-    }
-
-    /// Records the shape of a part. Later attempts find the same.
-    fn shape(&mut self, node: usize, shape: impl FnOnce(&mut Self) -> Shape) {
-        if matches!(self.nodes[node].shape, Shape::Unknown) {
-            self.news += 1;
-            self.nodes[node].shape = shape(self);
-        }
-    }
-
-    fn parts(&self, node: usize) -> Vec<usize> {
-        match &self.nodes[node].shape {
-            Shape::Unknown | Shape::Plain(_) | Shape::Same(_) => Vec::new(),
-            Shape::Option(part) | Shape::List(part) | Shape::Array(part, _) => [*part].into(),
-            Shape::Fields(parts, _) | Shape::Variants(parts) => parts.iter().map(|part| part.1).collect(),
-        }
-    }
-
-    fn read<S>(&mut self, node: usize, around: Option<&Around<'_>>, seed: S) -> Result<S::Value, Refused>
-    where
-        S: DeserializeSeed<'static>,
-    {
-        self.reading(node, |trace| seed.deserialize(At { node, trace, around }))
-    }
-
-    /// Deserializes a value, and records whether the type accepts it.
-    fn reading<T>(
-        &mut self,
-        node: usize,
-        read: impl FnOnce(&mut Self) -> Result<T, Refused>,
-    ) -> Result<T, Refused> {
-        self.reads += 1;
-        self.nodes[node].reads += 1;
-        if self.reads >= READS_MAX || self.depth >= DEPTH_MAX {
-            return Err(Refused);
-        }
-        let (news, was_busy) = (self.news, core::mem::replace(&mut self.nodes[node].is_busy, true));
-        self.depth += 1;
-        let value = read(self);
-        self.depth -= 1;
-        self.nodes[node].is_busy = was_busy;
-        self.note(node, value.is_ok(), news);
-        value
-    }
-
-    fn note(&mut self, at: usize, is_good: bool, news: u32) {
-        let parts = self.parts(at);
-        let are_known = parts.iter().all(|&part| self.nodes[part].is_done);
-        let are_good = parts.iter().all(|&part| self.nodes[part].is_good);
-        let node = &mut self.nodes[at];
-        if is_good {
-            self.news += u32::from(!node.is_good || are_known != node.is_done);
-            (node.is_good, node.is_done) = (true, node.is_done || are_known);
-        } else if self.news == news && !node.is_done {
-            // The attempt found nothing except a rejection.
-            self.news += 1;
-            if are_good && node.sample + 1 < TRIES { self.vary(at) } else { node.is_done = true }
-        }
-    }
-
-    /// Selects other samples for the next attempt.
-    fn vary(&mut self, node: usize) {
-        self.nodes[node].sample = (self.nodes[node].sample + 1) % TRIES;
-        for part in self.parts(node) {
-            self.vary(part);
-        }
-    }
-
-    /// Writes the form of a part. Parts nested deeper than `levels` are written as unknown.
-    fn write(&self, at: usize, text: &mut String, around: &mut Vec<usize>, levels: usize) -> fmt::Result {
-        if text.len() > super::FORM_MAX {
-            return Ok(());
-        }
-        let Some(levels) = levels.checked_sub(1) else { return text.write_char('?') };
-        around.push(at);
-        match &self.nodes[at].shape {
-            Shape::Unknown => text.write_char('?')?,
-            Shape::Plain(name) => text.write_str(name)?,
-            Shape::Option(part) => {
-                text.write_str("Option<")?;
-                self.write(*part, text, around, levels)?;
-                text.write_char('>')?;
-            }
-            Shape::List(part) => {
-                text.write_char('[')?;
-                self.write(*part, text, around, levels)?;
-                text.write_char(']')?;
-            }
-            Shape::Array(part, len) => {
-                text.write_char('[')?;
-                self.write(*part, text, around, levels)?;
-                write!(text, "; {len}]")?;
-            }
-            Shape::Fields(parts, style) => {
-                let (open, close) = if *style == Style::Tuple { ('(', ')') } else { ('{', '}') };
-                text.write_char(open)?;
-                for (number, &(name, part)) in parts.iter().enumerate() {
-                    text.write_str(if number > 0 { ", " } else { "" })?;
-                    if *style == Style::Struct {
-                        write_name(name, text)?;
-                        text.write_str(": ")?;
+    /// Visits all parts breadth first, so that routes are as short as possible.
+    fn explore(mut self) -> Graph {
+        let Outcome::Found(root) = self.follow(&[]).outcome else {
+            return Graph { nodes: self.nodes, root: UNKNOWN };
+        };
+        let (mut queue, mut aliased) = (VecDeque::from([(root, Vec::new())]), Vec::new());
+        while let Some((node, route)) = queue.pop_front() {
+            let (mut parts, mut previous) = (Vec::new(), None);
+            let names: Vec<_> = self.nodes[node].parts.iter().map(|part| part.0).collect();
+            for (step, &name) in names.iter().enumerate() {
+                let (route, first_new) = ([&route[..], &[step]].concat(), self.nodes.len());
+                let Attempt { outcome, identifier, .. } = self.follow(&route);
+                let part = match outcome {
+                    Outcome::Found(part) => part,
+                    Outcome::Absent
+                        if matches!(self.nodes[node].kind, Kind::Tuple(_) | Kind::Struct | Kind::Enum) =>
+                    {
+                        break;
                     }
-                    self.write(part, text, around, levels)?;
+                    Outcome::Absent | Outcome::Failed => UNKNOWN,
+                };
+                if identifier.is_some() && identifier == previous {
+                    // Serde sorts a name among its aliases, and another member may have any of them.
+                    parts.last_mut().into_iter().for_each(|(name, _)| *name = "");
+                    continue;
                 }
-                text.write_char(close)?;
-            }
-            Shape::Variants(parts) => {
-                text.write_char('<')?;
-                for (number, &(name, part)) in parts.iter().enumerate() {
-                    text.write_str(if number > 0 { " | " } else { "" })?;
-                    write_name(name, text)?;
-                    let is_unit =
-                        matches!(&self.nodes[part].shape, Shape::Fields(parts, _) if parts.is_empty());
-                    if !is_unit {
-                        self.write(part, text, around, levels)?;
-                    }
+                previous = identifier;
+                parts.push((name, part));
+                if part >= first_new {
+                    queue.push_back((part, route));
                 }
-                text.write_char('>')?;
             }
-            Shape::Same(other) => match around.iter().rev().position(|node| node == other) {
-                Some(levels) => write!(text, "^{levels}")?,
-                None => text.write_char('?')?,
-            },
+            if previous.is_some() && parts.len() < names.len() {
+                aliased.push((node, route, names));
+            }
+            self.nodes[node].parts = parts;
         }
-        around.pop();
-        Ok(())
+        self.match_earlier_releases(aliased);
+        Graph { nodes: self.nodes, root }
+    }
+
+    /// Earlier releases notice aliases only when a struct accepts their samples, or an enum rejects a number. Otherwise
+    /// they take each alias for a part, and refuse a form that does not.
+    fn match_earlier_releases(&mut self, aliased: Vec<(usize, Vec<usize>, Vec<&'static str>)>) {
+        self.samples = EARLIER_SAMPLES;
+        self.rejected.clear();
+        for (node, route, names) in aliased {
+            if self.follow(&[&route[..], &[names.len()]].concat()).outcome == Outcome::Absent {
+                continue;
+            }
+            let Node { kind, parts } = &mut self.nodes[node];
+            if *kind == Kind::Struct && !self.may_panic {
+                (*kind, *parts) = (Kind::Unknown, Vec::new());
+            } else {
+                parts.resize(names.len(), ("", UNKNOWN));
+                parts.iter_mut().zip(names).for_each(|(part, name)| part.0 = name);
+            }
+        }
+    }
+
+    /// Follows a route, and repeats that with other samples while one is rejected.
+    fn follow(&mut self, route: &[usize]) -> Attempt {
+        loop {
+            let deserialize = self.deserialize;
+            let attempt = || deserialize(At { trace: self, goal: Goal::Part(route), depth: 0 });
+            // A panic is a rejection like any other: an attempt records its results before it returns.
+            #[cfg(feature = "std")]
+            let _ = std::panic::catch_unwind(core::panic::AssertUnwindSafe(attempt));
+            #[cfg(not(feature = "std"))]
+            let _ = { attempt }();
+            let attempt = mem::take(&mut self.attempt);
+            let has_choice = |(sampled, choices): &&(Sampled, usize)| {
+                self.rejected.get(sampled).copied().unwrap_or(0) < *choices
+            };
+            match attempt.open.iter().rev().find(has_choice) {
+                Some(&(sampled, _)) if attempt.outcome == Outcome::Failed && self.reads < READS_MAX => {
+                    *self.rejected.entry(sampled).or_default() += 1;
+                }
+                _ => return attempt,
+            }
+        }
+    }
+
+    /// Records the part at the end of the route.
+    fn record(&mut self, visitor: Option<&'static str>, kind: Kind, names: &'static [&'static str]) {
+        let new = self.nodes.len();
+        let node = visitor.map_or(new, |visitor| *self.known.entry((visitor, kind, names)).or_insert(new));
+        if node == new {
+            let parts = match kind {
+                Kind::Unknown | Kind::Plain(_) => Vec::new(),
+                Kind::Option | Kind::List | Kind::Array(_) => vec![("", UNKNOWN)],
+                Kind::Map => vec![("", UNKNOWN); 2],
+                Kind::Tuple(len) => vec![("", UNKNOWN); len],
+                Kind::Struct | Kind::Enum => names.iter().map(|&name| (name, UNKNOWN)).collect(),
+            };
+            self.nodes.push(Node { kind, parts });
+        }
+        self.attempt.outcome = Outcome::Found(node);
+    }
+
+    /// Begins a sample, and returns its index. A type that has rejected none uses the index of the enclosing one, which
+    /// may have rejected the value as a whole.
+    fn begin_sample(&mut self, sampled: Sampled, choices: usize, enclosing: usize) -> usize {
+        self.attempt.open.push((sampled, choices));
+        match self.rejected.get(&sampled) {
+            Some(&rejected) if rejected < choices => rejected,
+            _ => enclosing,
+        }
     }
 }
 
-/// Replaces characters that have a meaning in a form.
-fn write_name(name: &str, text: &mut String) -> fmt::Result {
-    if name.is_empty() {
-        text.write_char('_')?;
-    }
-    name.chars().try_for_each(|c| text.write_char(if c.is_alphanumeric() || c == '-' { c } else { '_' }))
+/// Returns whether the samples of a type consist of values of the standard library only. The content of an option or a
+/// list is checked when it is needed.
+fn is_standard(name: &str) -> bool {
+    let mut paths = name.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+    name.starts_with("alloc::vec::Vec<")
+        || name.starts_with("core::option::Option<")
+        || paths.all(|path| {
+            path.split_once("::").is_none_or(|(root, _)| matches!(root, "core" | "alloc" | "std"))
+        })
 }
 
-/// Deserializer of one part.
-struct At<'t> {
-    node: usize,
-    trace: &'t mut Trace,
-    around: Option<&'t Around<'t>>,
-}
-
-/// An enclosing part, and the visitor of its type.
 #[derive(Clone, Copy)]
-struct Around<'t> {
-    node: usize,
-    visitor: &'static str,
-    outer: Option<&'t Around<'t>>,
+enum Goal<'t> {
+    /// Find the part at the end of this route.
+    Part(&'t [usize]),
+    /// Create a value from the samples with this index.
+    Sample(usize),
+}
+
+/// Deserializer of one value.
+struct At<'t> {
+    trace: &'t mut Trace,
+    goal: Goal<'t>,
     depth: usize,
 }
 
 impl<'t> At<'t> {
-    /// Starts a value that consists of others. If the same visitor already reads an enclosing one, the type is
-    /// recursive, and both are the same part.
-    fn enter<V>(&mut self) -> Result<Around<'t>, Refused> {
-        let visitor = type_name::<V>();
-        let (mut outer, mut next) = (self.around, self.around);
-        while let Some(around) = next {
-            if around.node != self.node && around.visitor == visitor {
-                self.trace.shape(self.node, |_| Shape::Same(around.node));
-                (self.node, outer) = (around.node, around.outer);
-                break;
+    /// Begins a value, or ends the attempt if the route ends here. Parts with the same `visitor` are one node.
+    fn enter(
+        self,
+        visitor: Option<&'static str>,
+        kind: Kind,
+        names: &'static [&'static str],
+    ) -> Result<Parts<'t>, Refused> {
+        let Self { trace, goal, depth } = self;
+        trace.reads = trace.reads.saturating_add(1);
+        if depth >= DEPTH_MAX || trace.reads >= READS_MAX {
+            return Err(Refused);
+        }
+        let (step, route, sample) = match goal {
+            Goal::Part([]) => {
+                trace.record(visitor, kind, names);
+                return Err(Refused);
             }
-            next = around.outer;
-        }
-        let depth = outer.map_or(0, |outer| outer.depth + 1);
-        let has_room = depth < DEPTH_MAX && self.trace.nodes.len() < NODES_MAX;
-        if has_room { Ok(Around { node: self.node, visitor, outer, depth }) } else { Err(Refused) }
+            Goal::Part([step, route @ ..]) => (Some(*step), route, 0),
+            Goal::Sample(sample) => (None, &[][..], sample),
+        };
+        let len = match kind {
+            Kind::Array(len) | Kind::Tuple(len) => len,
+            Kind::Struct | Kind::Enum => names.len(),
+            Kind::Map => step.map_or(0, |_| 2),
+            // Every second sample of a list is empty.
+            _ => step.map_or(sample % 2, |_| 1),
+        };
+        Ok(Parts { trace, step, route, sample, names, next: 0, len, depth: depth + 1 })
     }
 
-    /// Records a plain value, and returns the next sample.
-    fn plain<T: Copy>(&mut self, name: &'static str, samples: [T; TRIES]) -> T {
-        self.trace.shape(self.node, |_| Shape::Plain(name));
-        samples[self.trace.nodes[self.node].sample]
+    /// Returns the sample for a plain value.
+    fn plain<T: Copy>(self, name: &'static str, samples: &[T]) -> Result<T, Refused> {
+        Ok(samples[self.enter(None, Kind::Plain(name), &[])?.sample % samples.len()])
+    }
+}
+
+/// The fields, items or variants of a value.
+struct Parts<'t> {
+    trace: &'t mut Trace,
+    /// The part through which the route leads, and the route behind it. `None` in a sample.
+    step: Option<usize>,
+    route: &'t [usize],
+    sample: usize,
+    names: &'static [&'static str],
+    next: usize,
+    len: usize,
+    depth: usize,
+}
+
+impl Parts<'_> {
+    fn visit_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+        let value = visitor.visit_seq(&mut self)?;
+        let Some(step) = self.step else { return Ok(value) };
+        if self.route.is_empty() && self.next <= step {
+            self.trace.attempt.outcome = Outcome::Absent;
+        }
+        // Its destructor is code of the program, too.
+        mem::forget(value);
+        Err(Refused)
     }
 
-    /// Returns the content of an option or a list, unless this attempt leaves it empty.
-    fn wanted_part(&self) -> Option<usize> {
-        let &part = self.trace.parts(self.node).first()?;
-        let (node, known) = (&self.trace.nodes[self.node], &self.trace.nodes[part]);
-        (!known.is_busy && (!known.is_done || node.sample % 2 == 1)).then_some(part)
+    /// Returns the deserializer of the part through which the route leads.
+    fn on_route(&mut self) -> At<'_> {
+        At { trace: self.trace, goal: Goal::Part(self.route), depth: self.depth }
     }
 
-    fn fields<V: Visitor<'static>>(
-        mut self,
-        names: &[&'static str],
-        style: Style,
-        visitor: V,
-    ) -> Result<V::Value, Refused> {
-        let around = self.enter::<V>()?;
-        let Self { node, trace, .. } = self;
-        trace.shape(node, |trace| {
-            Shape::Fields(names.iter().map(|&name| (name, trace.add())).collect(), style)
-        });
-        let parts = trace.parts(node);
-        let is_stuck = |&part: &usize| trace.nodes[part].is_done && !trace.nodes[part].is_good;
-        if style == Style::Struct && parts.iter().any(is_stuck) {
-            // As a map with numbers for names, so that a field that rejects all samples does not hide the later ones.
-            let mut order: Vec<usize> = (0..parts.len()).collect();
-            order.sort_by_key(|&at| trace.nodes[parts[at]].is_done);
-            let order = order.into_iter();
-            return visitor.visit_map(Numbered { trace, around: &around, parts, order, at: 0 });
+    /// Returns the deserializer of the next part, which has the type of this name.
+    fn begin(&mut self, name: &'static str) -> Result<At<'_>, Refused> {
+        let position = self.next;
+        self.next += 1;
+        if self.step == Some(position) {
+            return Ok(self.on_route());
         }
-        let mut given = 0;
-        let items = Items { trace, around: &around, parts, given: &mut given };
-        let value = visitor.visit_seq(items)?;
-        if let Shape::Fields(parts, _) = &mut trace.nodes[node].shape
-            && given < parts.len()
-        {
-            // With aliases, there are more names than fields.
-            parts.truncate(given);
-            parts.iter_mut().for_each(|part| part.0 = "");
+        // A visitor may ignore the error at the end of the route, and continue.
+        if self.step.is_some_and(|step| step < position) || !(self.trace.may_panic || is_standard(name)) {
+            return Err(Refused);
         }
+        let sample = self.trace.begin_sample((name, position), self.trace.samples, self.sample);
+        Ok(At { trace: self.trace, goal: Goal::Sample(sample), depth: self.depth })
+    }
+
+    fn read<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
+        let open = self.trace.attempt.open.len();
+        let value = seed.deserialize(self.begin(type_name::<S::Value>())?)?;
+        self.trace.attempt.open.truncate(open);
         Ok(value)
     }
+
+    /// Selects a field or a variant by its name, if the type was derived. Otherwise by its number, as postcard does.
+    fn identify<S: DeserializeSeed<'static>>(&mut self, seed: S, index: usize) -> Result<S::Value, Refused> {
+        match self.names.get(index) {
+            Some(name) if type_name::<S::Value>().ends_with("::__Field") => {
+                let field = seed.deserialize(BorrowedStrDeserializer::new(name))?;
+                if self.step.is_some() && self.route.is_empty() {
+                    self.trace.attempt.identifier = Some(format!("{:?}", mem::discriminant(&field)));
+                }
+                Ok(field)
+            }
+            _ => seed.deserialize(U32Deserializer::new(u32::try_from(index).map_err(|_| Refused)?)),
+        }
+    }
 }
 
-/// Fields of a tuple or a struct, or items of a list.
-struct Items<'t> {
-    trace: &'t mut Trace,
-    around: &'t Around<'t>,
-    parts: Vec<usize>,
-    given: &'t mut usize,
-}
-
-impl SeqAccess<'static> for Items<'_> {
+impl SeqAccess<'static> for Parts<'_> {
     type Error = Refused;
 
     fn next_element_seed<S>(&mut self, seed: S) -> Result<Option<S::Value>, Refused>
     where
         S: DeserializeSeed<'static>,
     {
-        let Some(&part) = self.parts.get(*self.given) else { return Ok(None) };
-        *self.given += 1;
-        self.trace.read(part, Some(self.around), seed).map(Some)
+        if self.next < self.len { self.read(seed).map(Some) } else { Ok(None) }
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.parts.len() - *self.given)
+        Some(self.len - self.next)
     }
 }
 
-/// Fields of a struct as a map, with numbers for names.
-struct Numbered<'t> {
-    trace: &'t mut Trace,
-    around: &'t Around<'t>,
-    parts: Vec<usize>,
-    order: alloc::vec::IntoIter<usize>,
-    at: usize,
-}
-
-impl MapAccess<'static> for Numbered<'_> {
+/// A map with one entry, or a struct as a map with only the field on the route.
+impl MapAccess<'static> for Parts<'_> {
     type Error = Refused;
 
     fn next_key_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<Option<S::Value>, Refused> {
-        let Some(at) = self.order.next() else { return Ok(None) };
-        self.at = at;
-        let number: U64Deserializer<Refused> = (at as u64).into_deserializer();
-        seed.deserialize(number).map(Some)
-    }
-
-    fn next_value_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
-        self.trace.read(self.parts[self.at], Some(self.around), seed)
-    }
-}
-
-/// A map with one entry or none.
-struct Pairs<'t> {
-    trace: &'t mut Trace,
-    around: &'t Around<'t>,
-    /// The pair, and its key and value.
-    pair: Option<(usize, [usize; 2])>,
-}
-
-impl MapAccess<'static> for Pairs<'_> {
-    type Error = Refused;
-
-    fn next_key_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<Option<S::Value>, Refused> {
-        let Some((_, [key, _])) = self.pair else { return Ok(None) };
-        self.trace.read(key, Some(self.around), seed).map(Some)
-    }
-
-    fn next_value_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
-        let (pair, [_, value]) = self.pair.take().ok_or(Refused)?;
-        let news = self.trace.news;
-        let read = self.trace.read(value, Some(self.around), seed);
-        self.trace.note(pair, read.is_ok(), news);
-        read
-    }
-}
-
-/// Selects a variant.
-impl<'t> EnumAccess<'static> for At<'t> {
-    type Error = Refused;
-    type Variant = Self;
-
-    fn variant_seed<S: DeserializeSeed<'static>>(self, seed: S) -> Result<(S::Value, Self), Refused> {
-        let Self { node, trace, around } = self;
-        let parts = trace.parts(node);
-        // An unfinished one, tried least often so far, because a variant may need the value of another one. Not one that
-        // encloses this value.
-        let is_open = |&&part: &&usize| !trace.nodes[part].is_done && !trace.nodes[part].is_busy;
-        let new = parts.iter().filter(is_open).min_by_key(|&&part| trace.nodes[part].reads);
-        let chosen = new.or_else(|| parts.iter().find(|&&part| trace.nodes[part].is_good));
-        let at = parts.iter().position(|part| Some(part) == chosen).ok_or(Refused)?;
-        let number: U32Deserializer<Refused> = u32::try_from(at).map_err(|_| Refused)?.into_deserializer();
-        let Ok(variant) = seed.deserialize(number) else {
-            // With aliases, there are more names than variants.
-            trace.news += 1;
-            if let Shape::Variants(parts) = &mut trace.nodes[node].shape {
-                parts.truncate(at);
-                parts.iter_mut().for_each(|part| part.0 = "");
+        match self.step {
+            None => Ok(None),
+            Some(_) if self.next > 0 => Err(Refused),
+            Some(_) if self.names.is_empty() => self.read(seed).map(Some),
+            Some(step) => {
+                self.next = step;
+                self.identify(seed, step).map(Some)
             }
-            return Err(Refused);
-        };
-        Ok((variant, Self { node: parts[at], trace, around }))
+        }
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
+        self.read(seed)
+    }
+
+    /// Reaches the value without a sample of the key.
+    fn next_entry_seed<K, V>(&mut self, key: K, value: V) -> Result<Option<(K::Value, V::Value)>, Refused>
+    where
+        K: DeserializeSeed<'static>,
+        V: DeserializeSeed<'static>,
+    {
+        match self.step {
+            None => return Ok(None),
+            Some(0) => mem::forget(key.deserialize(self.on_route())),
+            Some(_) => mem::forget(value.deserialize(self.on_route())),
+        }
+        Err(Refused)
     }
 }
 
-/// Reads the content of a variant.
+impl<'t> EnumAccess<'static> for Parts<'t> {
+    type Error = Refused;
+    type Variant = At<'t>;
+
+    fn variant_seed<S: DeserializeSeed<'static>>(mut self, seed: S) -> Result<(S::Value, At<'t>), Refused> {
+        let index = self.step.unwrap_or(self.next);
+        let variant = self.identify(seed, index);
+        if self.step.is_some() && variant.is_err() {
+            self.trace.attempt.outcome = Outcome::Absent;
+        }
+        if index >= self.len {
+            return Err(Refused);
+        }
+        let goal = if self.step.is_some() { Goal::Part(self.route) } else { Goal::Sample(self.sample) };
+        Ok((variant?, At { trace: self.trace, goal, depth: self.depth }))
+    }
+}
+
+/// The content of a variant. It has no visitor to be recognised by, because those of one enum have equal names.
 impl VariantAccess<'static> for At<'_> {
     type Error = Refused;
 
     fn unit_variant(self) -> Result<(), Refused> {
-        self.variant(|at| {
-            at.trace.shape(at.node, |_| Shape::Fields(Vec::new(), Style::Tuple));
-            Ok(())
-        })
+        self.enter(None, Kind::Tuple(0), &[]).map(drop)
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'static>>(self, seed: S) -> Result<S::Value, Refused> {
-        self.variant(|at| {
-            at.trace.shape(at.node, |trace| Shape::Fields([("", trace.add())].into(), Style::Tuple));
-            let parts = at.trace.parts(at.node);
-            at.trace.read(*parts.first().ok_or(Refused)?, at.around, seed)
-        })
+        self.enter(None, Kind::Tuple(1), &[])?.read(seed)
     }
 
     fn tuple_variant<V: Visitor<'static>>(self, len: usize, visitor: V) -> Result<V::Value, Refused> {
-        self.variant(|at| at.deserialize_tuple(len, visitor))
+        self.enter(None, Kind::Tuple(len.min(TUPLE_MAX)), &[])?.visit_seq(visitor)
     }
 
     fn struct_variant<V: Visitor<'static>>(
@@ -462,22 +461,25 @@ impl VariantAccess<'static> for At<'_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Refused> {
-        self.variant(|at| at.fields(fields, Style::Struct, visitor))
+        visit_struct(self.enter(None, Kind::Struct, fields)?, visitor)
     }
 }
 
-impl At<'_> {
-    /// Deserializes the content of a variant, for which serde passes no seed.
-    fn variant<T>(self, read: impl FnOnce(At<'_>) -> Result<T, Refused>) -> Result<T, Refused> {
-        let Self { node, trace, around } = self;
-        trace.reading(node, |trace| read(At { node, trace, around }))
+fn visit_struct<V: Visitor<'static>>(fields: Parts<'_>, visitor: V) -> Result<V::Value, Refused> {
+    // A derived struct is also a map, so each field is reached without samples of those before it. Other visitors may
+    // only read sequences.
+    let is_derived = type_name::<V>().contains("::__Visitor");
+    if is_derived && fields.step.is_some_and(|step| step < fields.len) {
+        visitor.visit_map(fields)
+    } else {
+        fields.visit_seq(visitor)
     }
 }
 
 macro_rules! numbers {
     ($($method:ident $visit:ident $type:ident)*) => {$(
-        fn $method<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-            visitor.$visit($type::from(self.plain(stringify!($type), NUMBERS)))
+        fn $method<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+            visitor.$visit($type::from(self.plain(stringify!($type), &NUMBERS)?))
         }
     )*};
 }
@@ -515,40 +517,37 @@ impl Deserializer<'static> for At<'_> {
         false
     }
 
-    fn deserialize_i8<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_i8(self.plain("i8", NUMBERS).cast_signed())
+    fn deserialize_i8<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_i8(self.plain("i8", &NUMBERS)?.cast_signed())
     }
 
-    fn deserialize_bool<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_bool(self.plain("bool", NUMBERS) == 1)
+    fn deserialize_bool<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_bool(self.plain("bool", &[false, true])?)
     }
 
-    fn deserialize_str<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_str(self.plain("str", TEXTS))
+    fn deserialize_str<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_borrowed_str(self.plain("str", &TEXTS)?)
     }
 
     fn deserialize_string<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_bytes<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_bytes(&[0; 64][..self.plain("bytes", LENGTHS)])
+    fn deserialize_bytes<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_borrowed_bytes(&[0; 64][..self.plain("bytes", &LENGTHS)?])
     }
 
     fn deserialize_byte_buf<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
         self.deserialize_bytes(visitor)
     }
 
-    fn deserialize_option<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        let around = self.enter::<V>()?;
-        self.trace.shape(self.node, |trace| Shape::Option(trace.add()));
-        let Some(part) = self.wanted_part() else { return visitor.visit_none() };
-        let trace = self.trace;
-        trace.reading(part, |trace| visitor.visit_some(At { node: part, trace, around: Some(&around) }))
+    fn deserialize_option<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        let mut content = self.enter(Some(type_name::<V>()), Kind::Option, &[])?;
+        if content.step.is_some() { visitor.visit_some(content.on_route()) } else { visitor.visit_none() }
     }
 
     fn deserialize_unit<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
-        self.trace.shape(self.node, |_| Shape::Fields(Vec::new(), Style::Tuple));
+        self.unit_variant()?;
         visitor.visit_unit()
     }
 
@@ -560,29 +559,27 @@ impl Deserializer<'static> for At<'_> {
     }
 
     /// A newtype has the form of its content.
-    fn deserialize_newtype_struct<V>(mut self, _: &'static str, visitor: V) -> Result<V::Value, Refused>
+    fn deserialize_newtype_struct<V>(self, _name: &'static str, visitor: V) -> Result<V::Value, Refused>
     where
         V: Visitor<'static>,
     {
-        let around = self.enter::<V>()?;
-        visitor.visit_newtype_struct(At { node: self.node, trace: self.trace, around: Some(&around) })
-    }
-
-    fn deserialize_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        let around = self.enter::<V>()?;
-        self.trace.shape(self.node, |trace| Shape::List(trace.add()));
-        let parts = self.wanted_part().into_iter().collect();
-        visitor.visit_seq(Items { trace: self.trace, around: &around, parts, given: &mut 0 })
-    }
-
-    fn deserialize_tuple<V: Visitor<'static>>(mut self, len: usize, visitor: V) -> Result<V::Value, Refused> {
-        if !type_name::<V::Value>().starts_with('[') {
-            return self.fields(&alloc::vec![""; len.min(NODES_MAX)], Style::Tuple, visitor);
+        if self.depth >= DEPTH_MAX {
+            return Err(Refused);
         }
-        let around = self.enter::<V>()?;
-        self.trace.shape(self.node, |trace| Shape::Array(trace.add(), len));
-        let parts = self.trace.parts(self.node).repeat(len.min(NODES_MAX));
-        visitor.visit_seq(Items { trace: self.trace, around: &around, parts, given: &mut 0 })
+        visitor.visit_newtype_struct(Self { depth: self.depth + 1, ..self })
+    }
+
+    fn deserialize_seq<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        self.enter(Some(type_name::<V>()), Kind::List, &[])?.visit_seq(visitor)
+    }
+
+    fn deserialize_tuple<V: Visitor<'static>>(self, len: usize, visitor: V) -> Result<V::Value, Refused> {
+        let kind = match len {
+            _ if type_name::<V::Value>().starts_with('[') => Kind::Array(len),
+            ..=TUPLE_MAX => Kind::Tuple(len),
+            _ => return Err(Refused),
+        };
+        self.enter(Some(type_name::<V>()), kind, &[])?.visit_seq(visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'static>>(
@@ -594,18 +591,8 @@ impl Deserializer<'static> for At<'_> {
         self.deserialize_tuple(len, visitor)
     }
 
-    fn deserialize_map<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        let around = self.enter::<V>()?;
-        self.trace.shape(self.node, |trace| {
-            let (pair, key, value) = (trace.add(), trace.add(), trace.add());
-            trace.nodes[pair].shape = Shape::Fields([("", key), ("", value)].into(), Style::Tuple);
-            Shape::List(pair)
-        });
-        let pair = self.wanted_part().and_then(|pair| Some((pair, self.trace.parts(pair).try_into().ok()?)));
-        // A map that is nested in itself stays empty.
-        let pair = pair
-            .filter(|(_, parts): &(_, [usize; 2])| !parts.iter().any(|&part| self.trace.nodes[part].is_busy));
-        visitor.visit_map(Pairs { trace: self.trace, around: &around, pair })
+    fn deserialize_map<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_map(self.enter(Some(type_name::<V>()), Kind::Map, &[])?)
     }
 
     fn deserialize_struct<V: Visitor<'static>>(
@@ -614,24 +601,29 @@ impl Deserializer<'static> for At<'_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Refused> {
-        self.fields(fields, Style::Struct, visitor)
+        visit_struct(self.enter(Some(type_name::<V>()), Kind::Struct, fields)?, visitor)
     }
 
     fn deserialize_enum<V: Visitor<'static>>(
-        mut self,
+        self,
         _name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Refused> {
-        let around = self.enter::<V>()?;
-        self.trace.shape(self.node, |trace| {
-            Shape::Variants(variants.iter().map(|&name| (name, trace.add())).collect())
-        });
-        visitor.visit_enum(At { node: self.node, trace: self.trace, around: Some(&around) })
+        let mut parts = self.enter(Some(type_name::<V>()), Kind::Enum, variants)?;
+        if parts.step.is_none() {
+            let sampled = (type_name::<V>(), 0);
+            // A sample that contains its own enum would never end, so an enclosing one tries another variant.
+            if variants.is_empty() || parts.trace.attempt.open.iter().any(|open| open.0 == sampled) {
+                return Err(Refused);
+            }
+            parts.next = parts.trace.begin_sample(sampled, variants.len(), parts.sample) % variants.len();
+        }
+        visitor.visit_enum(parts)
     }
 }
 
-/// The type rejects a value, or requests one that cannot be sampled.
+/// Ends an attempt: the route has ended, or the type rejects a sample.
 #[derive(Debug)]
 struct Refused;
 

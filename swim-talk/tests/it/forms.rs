@@ -1,5 +1,10 @@
-//! Members that use different types for the same topic.
+//! The forms of types, and members that use different types for the same topic.
 
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sim::Cluster;
 use swim_talk::{
@@ -180,4 +185,209 @@ fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_form() {
     run(&mut cluster, ms(8_000));
     let delivered = delivered(&cluster, nodes[1]);
     assert!(matches!(&delivered[..], [Err(why)] if why.contains("its sender left")), "{delivered:?}");
+}
+
+fn form<T: DeserializeOwned>() -> String {
+    Form::of::<T>().expect("it is short").to_string()
+}
+
+#[derive(Serialize, Deserialize)]
+struct Line {
+    name: String,
+    count: u16,
+}
+
+#[derive(Serialize, Deserialize)]
+enum State {
+    Open,
+    Paid(u64),
+    Moved(i8, i8),
+    Sent { by: Option<String> },
+}
+
+#[derive(Serialize, Deserialize)]
+struct Id(u64);
+
+#[derive(Serialize, Deserialize)]
+struct Order {
+    id: Id,
+    lines: Vec<Line>,
+    state: State,
+    notes: BTreeMap<String, [f32; 3]>,
+    took: Duration,
+}
+
+#[test]
+fn a_form_has_all_fields_and_variants_and_no_names_of_types() {
+    let expected = "{id: u64, lines: [{name: str, count: u16}], \
+                    state: <Open | Paid(u64) | Moved(i8, i8) | Sent{by: Option<str>}>, \
+                    notes: [(str, [f32; 3])], took: {secs: u64, nanos: u32}}";
+    assert_eq!(form::<Order>(), expected);
+    assert_eq!(form::<(bool, char, ())>(), "(bool, char, ())");
+}
+
+#[derive(Serialize, Deserialize)]
+struct Tree {
+    value: i32,
+    children: Vec<Tree>,
+    parent: Option<Box<Tree>>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Term {
+    Sum(Box<Term>, Box<Term>),
+    Number(i32),
+    Of(Vec<Function>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Function {
+    name: String,
+    body: Option<Box<Term>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Wrapper<T>(T, u8);
+
+#[test]
+fn types_may_contain_themselves() {
+    assert_eq!(form::<Tree>(), "{value: i32, children: [^2], parent: Option<^2>}");
+    let term = "<Sum(^2, ^2) | Number(i32) | Of([{name: str, body: Option<^5>}])>";
+    assert_eq!(form::<Term>(), term);
+    assert_eq!(form::<Wrapper<Wrapper<u8>>>(), "((u8, u8), u8)");
+}
+
+#[derive(Serialize, Deserialize)]
+struct Folder {
+    name: String,
+    folders: BTreeMap<String, Folder>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Json {
+    Null,
+    Object(BTreeMap<String, Json>),
+    Array(Vec<Json>),
+    Pair(Option<Box<(Json, Folder)>>),
+}
+
+#[test]
+fn types_may_contain_themselves_in_a_map() {
+    assert_eq!(form::<Folder>(), "{name: str, folders: [(str, ^3)]}");
+    assert_eq!(
+        form::<Json>(),
+        "<Null | Object([(str, ^4)]) | Array([^3]) | Pair(Option<(^4, {name: str, folders: [(str, ^3)]})>)>"
+    );
+}
+
+/// Rejects all samples.
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "String")]
+struct Email(String);
+
+impl TryFrom<String> for Email {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        if text.ends_with("@shop.example") { Ok(Self(text)) } else { Err("no address") }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "(u8, u8)")]
+struct Range(u8, u8);
+
+impl TryFrom<(u8, u8)> for Range {
+    type Error = &'static str;
+
+    fn try_from((from, to): (u8, u8)) -> Result<Self, Self::Error> {
+        if from > 0 { Ok(Self(from, to)) } else { Err("it begins at 1") }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Strict {
+    count: NonZeroU32,
+    email: Email,
+    range: Range,
+    last: Option<State>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Aliased {
+    #[serde(alias = "a")]
+    first: u8,
+    second: u16,
+}
+
+#[test]
+fn fields_behind_one_that_rejects_all_samples_are_found() {
+    let last = "<Open | Paid(u64) | Moved(i8, i8) | Sent{by: Option<str>}>";
+    let expected = format!("{{count: u32, email: str, range: (u8, u8), last: Option<{last}>}}");
+    assert_eq!(form::<Strict>(), expected);
+    assert_eq!(form::<(Email, u8)>(), "(str, ?)");
+    assert_eq!(form::<Aliased>(), "{_: u8, second: u16}");
+}
+
+#[derive(Serialize, Deserialize)]
+struct Login {
+    #[serde(alias = "user")]
+    email: Email,
+    tries: u8,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Extensible {
+    #[serde(alias = "Put")]
+    Set(u8),
+    #[serde(other)]
+    Unknown,
+}
+
+#[test]
+fn aliases_count_as_parts_where_earlier_releases_count_them() {
+    assert_eq!(form::<Login>(), "{email: str, user: u8, tries: ?}");
+    assert_eq!(form::<Extensible>(), "<Put(u8) | Set | Unknown?>");
+}
+
+#[test]
+fn a_form_with_an_unknown_part_or_name_is_incomplete() {
+    for form in [Form::of::<(Email, u8)>(), Form::of::<Aliased>()] {
+        assert!(form.is_some_and(|form| !form.is_complete()));
+    }
+    assert!(Form::of::<Strict>().is_some_and(|form| form.is_complete()));
+}
+
+/// Defines an enum whose variants are large.
+macro_rules! large {
+    ($name:ident: $($variant:ident)+) => {
+        #[derive(Serialize, Deserialize)]
+        enum $name {
+            $($variant { one: u64, two: String, three: Vec<Line>, four: [Option<u8>; 2], five: Order, six: Order, seven: Order },)+
+        }
+    };
+}
+
+large!(Large: A0 A1 A2 A3 A4 A5 A6 A7 A8 A9 B0 B1 B2 B3 B4 B5 B6 B7 B8 B9 C0 C1 C2 C3 C4 C5 C6 C7 C8 C9 D0 D1 D2 D3 D4 D5 Last);
+large!(Swapped: A0 A1 A2 A3 A4 A5 A6 A7 A8 A9 B0 B1 B2 B3 B4 B5 B6 B7 B8 B9 C0 C1 C2 C3 C4 C5 C6 C7 C8 C9 D0 D1 D2 D3 D5 D4 Last);
+
+#[test]
+fn the_variants_of_a_large_type_are_compared() {
+    let large = Form::of::<Large>().expect("a form");
+    assert!(!large.is_complete() && Form::of::<Order>().expect("a form").is_complete());
+    assert!(large.to_string().contains("Last"), "{large}");
+    let (mut cluster, nodes) = reading(206, &[topic::<Large>()]);
+    for topic in [topic::<Large>(), topic::<Swapped>()] {
+        cluster.tell(nodes[0], Dest::All, topic, Bytes::new()).unwrap();
+    }
+    run(&mut cluster, ms(1_000));
+    assert!(matches!(delivered(&cluster, nodes[1])[..], [Ok(_), Err(_)]));
+}
+
+#[test]
+fn a_request_and_a_response_that_are_too_large_together_have_a_form() {
+    let large = Form::of::<Large>().expect("a form");
+    assert!(large.to_string().len() > 8 << 10);
+    let both = large.with_answer(&large).expect("a form").to_string();
+    assert_eq!(both.matches("Last").count(), 2);
 }
