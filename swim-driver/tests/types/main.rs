@@ -1,0 +1,146 @@
+//! A member publishes values of many types, and another one reads them with the same type or a changed one.
+
+mod cases;
+
+use std::cell::RefCell;
+use std::io::{self, Write};
+use std::rc::Rc;
+use std::sync::Mutex;
+use std::time::Duration;
+use std::{any, future, panic};
+
+use adapter_sim::talk::{Dest, Inbox, Talk, Topic, TypedDelivery};
+use adapter_sim::{Cluster, Handle};
+use tracing_subscriber::util::SubscriberInitExt;
+
+use self::cases::{Check, Value};
+
+static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+/// Panics that the hook of the program has received, and would have printed.
+static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+struct Log;
+
+impl Write for Log {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        LOG.lock().unwrap().write(line)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Returns how often the log reports that a type is not compared completely.
+fn reports<T>() -> usize {
+    let report = format!("parts of {} are not compared", any::type_name::<T>());
+    String::from_utf8_lossy(&LOG.lock().unwrap()).matches(&report).count()
+}
+
+/// A printed value, or the reason why it is unreadable.
+type Read = Result<String, String>;
+/// Publishes all values.
+type Publish = Box<dyn Fn(&Handle<Talk>)>;
+/// Subscribes, and returns a function that reads the next message.
+type Subscribe = fn(&Handle<Talk>) -> Box<dyn FnMut() -> Option<Read>>;
+
+fn subscribe<U: Value>(member: &Handle<Talk>) -> Box<dyn FnMut() -> Option<Read>> {
+    let mut values = member.subscribe(&[&Topic::<U>::new("values")], Inbox::new()).unwrap();
+    Box::new(move || match values.try_next()? {
+        TypedDelivery::Message { value, .. } => Some(Ok(format!("{value:?}"))),
+        TypedDelivery::Unreadable { error, .. } => Some(Err(error.to_string())),
+        _ => Some(Err("it was lost".into())),
+    })
+}
+
+fn publish<T: Value>(values: fn() -> Vec<T>) -> Publish {
+    Box::new(move |member| {
+        for value in values() {
+            assert_eq!(member.tell(Dest::All, &Topic::<T>::new("values"), &value), Ok(1));
+        }
+    })
+}
+
+/// Runs a publisher and a subscriber, and returns the messages that the subscriber has read. It is not generic, which
+/// shortens the compilation.
+fn exchange(publish: Publish, subscribe: Subscribe) -> Vec<Read> {
+    let (mut cluster, publish, read) = (Cluster::new(1), Rc::new(publish), Rc::new(RefCell::new(Vec::new())));
+    cluster.spawn("publisher", move |member| {
+        let publish = Rc::clone(&publish);
+        async move {
+            member.sleep(Duration::from_secs(3)).await;
+            publish(&member);
+            future::pending().await
+        }
+    });
+    let inbox = Rc::clone(&read);
+    cluster.spawn("subscriber", move |member| {
+        let inbox = Rc::clone(&inbox);
+        async move {
+            let mut next = subscribe(&member);
+            loop {
+                member.sleep(Duration::from_secs(1)).await;
+                inbox.borrow_mut().extend(std::iter::from_fn(&mut next));
+            }
+        }
+    });
+    cluster.run_for(Duration::from_secs(6));
+    read.take()
+}
+
+#[derive(Default)]
+struct Members {
+    types: usize,
+    failures: Vec<String>,
+}
+
+impl Members {
+    fn expect(&mut self, name: &str, expectation: &str, holds: bool, read: &[Read]) {
+        if !holds {
+            self.failures.push(format!("{name} {expectation}: {:.300}", format!("{read:?}")));
+        }
+    }
+}
+
+impl Check for Members {
+    fn arrives<T: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
+        let sent: Vec<Read> = values().iter().map(|value| Ok(format!("{value:?}"))).collect();
+        let read = exchange(publish(values), subscribe::<T>);
+        self.expect(name, "arrives", read == sent, &read);
+        self.types += 1;
+    }
+
+    fn differs<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
+        let read = exchange(publish(values), subscribe::<U>);
+        let refused =
+            read.iter().filter(|read| read.as_ref().is_err_and(|why| why.contains("its sender has")));
+        self.expect(name, "differs", refused.count() == values().len(), &read);
+    }
+
+    fn fits<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
+        let read = exchange(publish(values), subscribe::<U>);
+        self.expect(name, "fits", read.iter().flatten().count() == values().len(), &read);
+    }
+
+    fn is_logged<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
+        let read = exchange(publish(values), subscribe::<U>);
+        self.expect(name, "is logged once", (reports::<T>(), reports::<U>()) == (1, 1), &read);
+    }
+}
+
+#[test]
+fn values_arrive_and_changed_types_are_refused_without_a_panic() {
+    let print = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        PANICS.lock().unwrap().push(panic.to_string());
+        print(panic);
+    }));
+    let _log = tracing_subscriber::fmt().with_writer(|| Log).set_default();
+    let mut members = Members::default();
+    cases::all(&mut members);
+    let panics = PANICS.lock().unwrap().clone();
+    assert!(members.failures.is_empty(), "{}", members.failures.join("\n"));
+    assert_eq!(panics, [""; 0]);
+    assert_eq!(reports::<u32>(), 0);
+    assert!(members.types >= 100, "{}", members.types);
+}
