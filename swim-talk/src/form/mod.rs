@@ -147,12 +147,12 @@ impl fmt::Debug for Form {
     }
 }
 
-/// How much of a type its form describes.
+/// Limits that shorten a form.
 #[derive(Clone, Copy)]
 struct Detail {
     /// Maximum nesting of structs and enums. Deeper ones are unknown.
     levels: usize,
-    /// The same from a struct or an enum on that was written before.
+    /// Maximum nesting within a struct or an enum that was written before.
     repeated_levels: usize,
     /// Whether structs have their names, or are written as tuples.
     has_field_names: bool,
