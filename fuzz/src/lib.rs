@@ -1,13 +1,14 @@
 //! Fuzz targets: properties of the protocol code that must hold for any input.
 //!
 //! A target is a function that takes bytes and panics if a property is violated. [`TARGETS`] lists them all.
-//! `cargo test -p fuzz` runs each on its committed corpus. To search for new inputs, use `cargo fuzz` with the small
-//! programs in `fuzz/run`, one for each target:
+//! `cargo test -p fuzz` runs each on its committed corpus. To search for new inputs, use `cargo fuzz` with the program
+//! in `fuzz/run`:
 //!
 //! ```text
 //! cargo install cargo-fuzz
 //! fuzz/corpus.sh unpack node
-//! cargo +nightly fuzz run -s none --fuzz-dir fuzz/run node target/fuzz/corpus/node -- \
+//! export FUZZ_TARGET=node
+//! cargo +nightly fuzz run -s none --fuzz-dir fuzz/run search target/fuzz/corpus/node -- \
 //!     -max_total_time=28800 -max_len=4096
 //! ```
 //!
@@ -31,8 +32,7 @@
 //!
 //! # Adding a target
 //!
-//! Add a function here and to [`TARGETS`], a program of five lines in `fuzz/run/targets` with its `[[bin]]`, and a
-//! corpus with at least one input that the target accepts.
+//! Add a function here and to [`TARGETS`], and a corpus with at least one input that the target accepts.
 
 #![forbid(unsafe_code)]
 
