@@ -16,48 +16,48 @@ thread_local! {
     /// Set while this thread runs a coroutine in [`run`].
     static RUNNING: Cell<bool> = const { Cell::new(false) };
     /// Reused for all calls, because creating its sockets takes longer than receiving a message.
-    static SLEEPER: RefCell<Option<Arc<Sleeper>>> = const { RefCell::new(None) };
+    static PARKER: RefCell<Option<Arc<Parker>>> = const { RefCell::new(None) };
 }
 
 /// Blocks a thread until a future is woken, in a system call that signals interrupt, so that Ctrl-C works.
-struct Sleeper {
+struct Parker {
     is_woken: AtomicBool,
-    wakes: UnixStream,
-    sleeps: UnixStream,
+    writer: UnixStream,
+    reader: UnixStream,
     /// Whether the socket has a read timeout. Changing it takes a system call.
-    has_limit: AtomicBool,
+    has_timeout: AtomicBool,
     /// Id of the process. A forked process shares the sockets of its parent, and needs its own.
     process: u32,
 }
 
-impl Wake for Sleeper {
+impl Wake for Parker {
     fn wake(self: Arc<Self>) {
         if !self.is_woken.swap(true, Ordering::AcqRel) {
-            let _full_is_enough = (&self.wakes).write(&[1]);
+            let _already_readable = (&self.writer).write(&[1]);
         }
     }
 }
 
-impl Sleeper {
+impl Parker {
     fn of_this_thread() -> PyResult<Arc<Self>> {
-        let known = SLEEPER.with_borrow(Clone::clone);
-        if let Some(sleeper) = known.filter(|sleeper| sleeper.process == std::process::id()) {
-            return Ok(sleeper);
+        let known = PARKER.with_borrow(Clone::clone);
+        if let Some(parker) = known.filter(|parker| parker.process == std::process::id()) {
+            return Ok(parker);
         }
-        let (wakes, sleeps) = UnixStream::pair()?;
-        wakes.set_nonblocking(true)?;
-        let (is_woken, has_limit) = Default::default();
-        let sleeper = Arc::new(Self { is_woken, wakes, sleeps, has_limit, process: std::process::id() });
-        SLEEPER.set(Some(Arc::clone(&sleeper)));
-        Ok(sleeper)
+        let (writer, reader) = UnixStream::pair()?;
+        writer.set_nonblocking(true)?;
+        let (is_woken, has_timeout) = Default::default();
+        let parker = Arc::new(Self { is_woken, writer, reader, has_timeout, process: std::process::id() });
+        PARKER.set(Some(Arc::clone(&parker)));
+        Ok(parker)
     }
 
     /// Blocks until it is woken or a signal arrives. Returns `false` after a timeout.
-    fn sleep(&self, time: Option<Duration>) -> PyResult<bool> {
-        if self.has_limit.swap(time.is_some(), Ordering::Relaxed) || time.is_some() {
-            self.sleeps.set_read_timeout(time)?;
+    fn park(&self, time: Option<Duration>) -> PyResult<bool> {
+        if self.has_timeout.swap(time.is_some(), Ordering::Relaxed) || time.is_some() {
+            self.reader.set_read_timeout(time)?;
         }
-        match (&self.sleeps).read(&mut [0; 8]) {
+        match (&self.reader).read(&mut [0; 8]) {
             Ok(_) => self.is_woken.store(false, Ordering::Release),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
@@ -76,12 +76,12 @@ pub(crate) fn is_running() -> bool {
 
 /// Returns a waker for this thread, if it runs a coroutine in [`run`].
 pub(crate) fn waker() -> Option<Waker> {
-    let sleeper = SLEEPER.with_borrow(Clone::clone).filter(|_| is_running())?;
-    Some(Waker::from(sleeper))
+    let parker = PARKER.with_borrow(Clone::clone).filter(|_| is_running())?;
+    Some(Waker::from(parker))
 }
 
 #[allow(clippy::disallowed_methods, reason = "this measures the time of a thread, not of a machine")]
-fn present() -> Instant {
+fn now() -> Instant {
     Instant::now()
 }
 
@@ -97,23 +97,23 @@ pub(crate) fn run(py: Python<'_>, coroutine: &Bound<'_, PyAny>, timeout: Option<
 }
 
 fn run_until(py: Python<'_>, coroutine: &Bound<'_, PyAny>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
-    let sleeper = Sleeper::of_this_thread()?;
+    let parker = Parker::of_this_thread()?;
     let timeout =
         timeout.map(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX));
-    let deadline = timeout.and_then(|timeout| present().checked_add(timeout));
+    let deadline = timeout.and_then(|timeout| now().checked_add(timeout));
     loop {
         let was_running = RUNNING.replace(true);
         let step = coroutine.call_method1(intern!(py, "send"), (py.None(),));
         RUNNING.set(was_running);
         match step {
-            Ok(_waits) => {}
+            Ok(_yielded) => {}
             Err(error) if error.is_instance_of::<PyStopIteration>(py) => {
                 return Ok(error.value(py).getattr(intern!(py, "value"))?.unbind());
             }
             Err(error) => return Err(error),
         }
-        let left = deadline.map(|deadline| deadline.saturating_duration_since(present()));
-        if left.is_some_and(|left| left.is_zero()) || !py.detach(|| sleeper.sleep(left))? {
+        let left = deadline.map(|deadline| deadline.saturating_duration_since(now()));
+        if left.is_some_and(|left| left.is_zero()) || !py.detach(|| parker.park(left))? {
             return Err(PyTimeoutError::new_err(()));
         }
         py.check_signals()?;

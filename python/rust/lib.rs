@@ -3,13 +3,11 @@
 
 mod blocking;
 mod error;
-mod logging;
+mod event_loop;
 mod member;
 mod messages;
-mod process;
-mod reading;
 mod store;
-mod waiting;
+mod stream;
 
 /// The extension of the package `swim`.
 #[pyo3::pymodule]
@@ -19,17 +17,15 @@ mod _swim {
     #[pymodule_export]
     use crate::blocking::run;
     #[pymodule_export]
-    use crate::member::Member;
+    use crate::event_loop::{Awaitable, Notifier};
+    #[pymodule_export]
+    use crate::member::{Member, record_fork};
     #[pymodule_export]
     use crate::messages::{Messages, Request, topic_keys};
     #[pymodule_export]
-    use crate::process::note_fork;
-    #[pymodule_export]
-    use crate::reading::Source;
-    #[pymodule_export]
     use crate::store::Store;
     #[pymodule_export]
-    use crate::waiting::{Bell, Waiting};
+    use crate::stream::Source;
 
     #[pymodule_export]
     #[allow(non_upper_case_globals, reason = "a convention of Python")]
@@ -37,7 +33,7 @@ mod _swim {
 
     #[pymodule_init]
     fn init(_module: &Bound<'_, PyModule>) -> PyResult<()> {
-        crate::logging::begin();
+        let _first = tracing::subscriber::set_global_default(crate::event_loop::Warnings);
         Ok(())
     }
 }

@@ -1,8 +1,10 @@
-//! A running member: its registers, the other members, bans, and leaving.
+//! A running member: its registers, the other members, bans, leaving, and its protection in a forked process.
 
+use std::mem;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use adapter_std::talk::{Bytes, Talk, is_reserved, member_for_tasks};
@@ -10,22 +12,21 @@ use adapter_std::{
     Addr, Ban, BanOutcome, Config, Event, Fact, Identity, Key, Keyring, RegisterError, Roster, State,
     epoch_now,
 };
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use swim_driver::{Handle, needs_operator};
 
 use crate::error::{error, register};
+use crate::event_loop::{Awaitable, EventLoop, Notifier};
 use crate::messages::Messages;
-use crate::process::Own;
-use crate::reading::Source;
 use crate::store::Store;
-use crate::waiting::{Bell, EventLoop, Waiting};
+use crate::stream::Source;
 
 /// A running member.
 #[pyclass(frozen, module = "swim._swim")]
 pub(crate) struct Member {
-    handle: Own<Handle<Talk>>,
+    handle: ForkGuard<Handle<Talk>>,
     event_loop: Arc<EventLoop>,
     /// The events since its start.
     #[pyo3(get)]
@@ -53,11 +54,11 @@ impl<'py> IntoPyObject<'py> for Octets {
 #[pymethods]
 impl Member {
     #[new]
-    #[pyo3(signature = (bell, cluster, name, *, key, identity, require_identities, bind, advertise, join, zone, preset))]
+    #[pyo3(signature = (notifier, cluster, name, *, key, identity, require_identities, bind, advertise, join, zone, preset))]
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     fn new(
         py: Python<'_>,
-        bell: &Bell,
+        notifier: &Notifier,
         cluster: &str,
         name: &str,
         key: Option<&Bound<'_, PyAny>>,
@@ -86,11 +87,11 @@ impl Member {
             builder = builder.zone(zone);
         }
         let builder = join.into_iter().fold(builder, |builder, member| builder.join(member));
-        let event_loop = Arc::new(EventLoop::running(py, bell)?);
+        let event_loop = Arc::new(EventLoop::running(py, notifier)?);
         let (handle, events) = builder.spawn().map_err(error)?;
         let events = Py::new(py, Source::new(&event_loop, events, |event| fact(&event)))?;
         let messages = Py::new(py, Messages::new(&handle, &event_loop))?;
-        Ok(Self { handle: Own::new(handle), event_loop, events, messages })
+        Ok(Self { handle: ForkGuard::new(handle), event_loop, events, messages })
     }
 
     fn address(&self) -> PyResult<String> {
@@ -137,7 +138,7 @@ impl Member {
     }
 
     /// Leaves the cluster. Requests in progress may take `seconds`.
-    fn leave(&self, py: Python<'_>, seconds: Option<f64>) -> PyResult<Waiting> {
+    fn leave(&self, py: Python<'_>, seconds: Option<f64>) -> PyResult<Awaitable> {
         let (handle, time) = (self.handle.get()?.clone(), seconds.map(duration).transpose()?);
         self.event_loop.wait(py, async move {
             Ok(match time {
@@ -234,4 +235,57 @@ fn fact(event: &Event) -> Option<EventRecord> {
     };
     let member = event.fact.member().map(ToString::to_string);
     Some((needs_operator(&event.fact), event.fact.kind(), event.to_string(), member, key, value))
+}
+
+/// Number of forks between the first process and this one.
+static FORKS: AtomicU32 = AtomicU32::new(0);
+
+/// Called by Python in the child after each fork.
+#[pyfunction]
+pub(crate) fn record_fork() {
+    FORKS.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Keeps an object of a running member from being used in a forked process.
+///
+/// That process has a copy of it, but not the thread of the member, and a lock that the thread held is never
+/// released. So the copy must not be used, and not even dropped.
+pub(crate) struct ForkGuard<T> {
+    forks: u32,
+    /// `None` only while it is dropped.
+    value: Option<T>,
+}
+
+impl<T> ForkGuard<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self { forks: FORKS.load(Ordering::Relaxed), value: Some(value) }
+    }
+
+    pub(crate) fn get(&self) -> PyResult<&T> {
+        self.value.as_ref().filter(|_| self.is_same_process()).ok_or_else(forked)
+    }
+
+    pub(crate) fn get_mut(&mut self) -> PyResult<&mut T> {
+        let is_same_process = self.is_same_process();
+        self.value.as_mut().filter(|_| is_same_process).ok_or_else(forked)
+    }
+
+    fn is_same_process(&self) -> bool {
+        self.forks == FORKS.load(Ordering::Relaxed)
+    }
+}
+
+impl<T> Drop for ForkGuard<T> {
+    fn drop(&mut self) {
+        if !self.is_same_process() {
+            mem::forget(self.value.take());
+        }
+    }
+}
+
+fn forked() -> PyErr {
+    PyRuntimeError::new_err(
+        "this process was forked after the member was started, and cannot use it: start another member here, with another \
+         name",
+    )
 }

@@ -19,10 +19,9 @@ use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
 
 use crate::error::{error, fault, register, send_error, send_error_to, unanswered};
-use crate::member::{Octets, duration};
-use crate::process::Own;
-use crate::reading::Source;
-use crate::waiting::{EventLoop, Place, Waiting, lock};
+use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock};
+use crate::member::{ForkGuard, Octets, duration};
+use crate::stream::Source;
 
 /// The extension does not decode bodies, whatever their format.
 type Body = Topic<Bytes, Bytes, Raw>;
@@ -47,13 +46,13 @@ type Reply = (Option<String>, Option<Octets>, Option<PyErr>);
 /// Sends and receives the messages of a member.
 #[pyclass(frozen, module = "swim._swim")]
 pub(crate) struct Messages {
-    handle: Own<Handle<Talk>>,
+    handle: ForkGuard<Handle<Talk>>,
     event_loop: Arc<EventLoop>,
 }
 
 impl Messages {
     pub(crate) fn new(handle: &Handle<Talk>, event_loop: &Arc<EventLoop>) -> Self {
-        Self { handle: Own::new(handle.clone()), event_loop: Arc::clone(event_loop) }
+        Self { handle: ForkGuard::new(handle.clone()), event_loop: Arc::clone(event_loop) }
     }
 }
 
@@ -71,7 +70,7 @@ impl Messages {
         owner: Option<&[u8]>,
         timeout: f64,
         may_repeat: bool,
-    ) -> PyResult<Waiting> {
+    ) -> PyResult<Awaitable> {
         let (topic, body) = (topic(name, is_json), shared(body));
         let ask = match owner {
             // The next owner is known only after a while.
@@ -155,7 +154,7 @@ impl Messages {
         Ok(count)
     }
 
-    fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Waiting> {
+    fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Awaitable> {
         let published = self.handle.get()?.publish(&topic(name, is_json), &shared(body));
         self.event_loop.wait(py, async move { published.await.map_err(|error| send_error(&error)) })
     }
@@ -194,8 +193,9 @@ impl Messages {
         Ok(Source::new(&self.event_loop, both, move |(is_json, incoming)| {
             let (caller, body) = (name_of(&handle, incoming.from()), Octets(incoming.value().clone()));
             let is_proven = incoming.request().is_proven();
-            let asked = Own::new(Mutex::new(Some(incoming)));
-            let request = Request { event_loop: Arc::clone(&event_loop), asked, works: Mutex::default() };
+            let incoming = ForkGuard::new(Mutex::new(Some(incoming)));
+            let request =
+                Request { event_loop: Arc::clone(&event_loop), incoming, handler: Mutex::default() };
             Some((caller, is_proven, is_json, body, request))
         }))
     }
@@ -237,8 +237,8 @@ impl CallInfo {
             return Some(format!("no live member {one:?}"));
         }
         let serving = |format| names_of(handle, handle.serving(&Body::from_id(TopicId::new(name, format))));
-        let (asked, other) = if *is_json { (Json::NAME, Raw::NAME) } else { (Raw::NAME, Json::NAME) };
-        let could = serving(asked);
+        let (incoming, other) = if *is_json { (Json::NAME, Raw::NAME) } else { (Raw::NAME, Json::NAME) };
+        let could = serving(incoming);
         let is_meant = |member: &String| to.as_ref().is_none_or(|to| to.contains(member));
         if could.iter().any(is_meant) {
             return None;
@@ -324,8 +324,8 @@ impl Stream for BothFormats {
     type Item = (bool, Incoming<Bytes, Bytes, Raw>);
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        for place in 0..2 {
-            let (is_json, requests) = &mut self.0[place];
+        for index in 0..2 {
+            let (is_json, requests) = &mut self.0[index];
             let next = pin!(requests.next()).poll(cx).map(|next| next.map(|next| (*is_json, next)));
             if next.is_ready() {
                 self.0.swap(0, 1); // so that neither starves
@@ -340,27 +340,27 @@ impl Stream for BothFormats {
 #[pyclass(frozen, module = "swim._swim")]
 pub(crate) struct Request {
     event_loop: Arc<EventLoop>,
-    asked: Own<Asked>,
+    incoming: ForkGuard<PendingRequest>,
     /// Cancels the task of the handler.
-    works: Mutex<Option<Arc<Place>>>,
+    handler: Mutex<Option<Arc<WaiterHandle>>>,
 }
 
 /// `None` after the response.
-type Asked = Mutex<Option<Incoming<Bytes, Bytes, Raw>>>;
+type PendingRequest = Mutex<Option<Incoming<Bytes, Bytes, Raw>>>;
 
 #[pymethods]
 impl Request {
     /// Cancels a task when the caller no longer waits.
     fn cancels(&self, task: Py<PyAny>) -> PyResult<()> {
-        if let Some(incoming) = &*lock(self.asked.get()?) {
-            *lock(&self.works) = Some(self.event_loop.cancel_when(task, incoming.cancelled())?);
+        if let Some(incoming) = &*lock(self.incoming.get()?) {
+            *lock(&self.handler) = Some(self.event_loop.cancel_when(task, incoming.cancelled())?);
         }
         Ok(())
     }
 
     /// Sends one of several responses when the caller has read enough. Returns `False` if it no longer waits.
-    fn send(&self, py: Python<'_>, body: PyBackedBytes) -> PyResult<Waiting> {
-        let answers = lock(self.asked.get()?).as_ref().map(Incoming::answers);
+    fn send(&self, py: Python<'_>, body: PyBackedBytes) -> PyResult<Awaitable> {
+        let answers = lock(self.incoming.get()?).as_ref().map(Incoming::answers);
         let body = shared(body);
         self.event_loop.wait(py, async move {
             let Some(mut answers) = answers else { return Ok(false) };
@@ -372,7 +372,7 @@ impl Request {
     }
 
     /// Completes a request with several responses.
-    fn end(&self, py: Python<'_>) -> PyResult<Waiting> {
+    fn end(&self, py: Python<'_>) -> PyResult<Awaitable> {
         let incoming = self.take()?;
         self.event_loop.wait(py, async move {
             if let Some(incoming) = incoming {
@@ -408,10 +408,10 @@ impl Request {
 
     /// Returns the request, unless it was answered. Its task is no longer cancelled.
     fn take(&self) -> PyResult<Option<Incoming<Bytes, Bytes, Raw>>> {
-        if let Some(place) = lock(&self.works).take() {
-            place.clear();
+        if let Some(handler) = lock(&self.handler).take() {
+            handler.clear();
         }
-        Ok(lock(self.asked.get()?).take())
+        Ok(lock(self.incoming.get()?).take())
     }
 }
 

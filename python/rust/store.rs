@@ -14,16 +14,15 @@ use swim_driver::talk::StoreChanges;
 use swim_driver::{Handle, Watch};
 
 use crate::error::{register, store_error};
-use crate::member::{Octets, duration};
+use crate::event_loop::EventLoop;
+use crate::member::{ForkGuard, Octets, duration};
 use crate::messages::{name_of, shared};
-use crate::process::Own;
-use crate::reading::Source;
-use crate::waiting::EventLoop;
+use crate::stream::Source;
 
 /// The key-values of a member, and its copies of those of the others.
 #[pyclass(frozen, module = "swim._swim")]
 pub(crate) struct Store {
-    handle: Own<Handle<Talk>>,
+    handle: ForkGuard<Handle<Talk>>,
     event_loop: Arc<EventLoop>,
 }
 
@@ -31,7 +30,7 @@ impl Store {
     /// Opens the store of a member, unless it is open.
     pub(crate) fn open(handle: &Handle<Talk>, event_loop: &Arc<EventLoop>) -> PyResult<Self> {
         handle.store(StoreConfig::new()).map_err(|error| store_error(&error))?;
-        Ok(Self { handle: Own::new(handle.clone()), event_loop: Arc::clone(event_loop) })
+        Ok(Self { handle: ForkGuard::new(handle.clone()), event_loop: Arc::clone(event_loop) })
     }
 }
 

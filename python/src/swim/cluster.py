@@ -38,7 +38,7 @@ A = TypeVar("A")
 Q = TypeVar("Q")
 T = TypeVar("T")
 
-os.register_at_fork(after_in_child=_swim.note_fork)
+os.register_at_fork(after_in_child=_swim.record_fork)
 
 
 def member(
@@ -95,7 +95,7 @@ def member(
     def start() -> Cluster:
         try:
             started = _swim.Member(
-                _bell(),
+                _notifier(),
                 cluster,
                 name,
                 key=key,
@@ -578,17 +578,17 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-# Weak references: the event loop owns its bell, and both can be collected.
-_bells = WeakKeyDictionary[asyncio.AbstractEventLoop, ref[_swim.Bell]]()
+# Weak references: the event loop owns its notifier, and both can be collected.
+_notifiers = WeakKeyDictionary[asyncio.AbstractEventLoop, ref[_swim.Notifier]]()
 
 
-def _bell() -> _swim.Bell:
-    """Return the bell of the running event loop, which wakes its tasks. Install it if there is none."""
+def _notifier() -> _swim.Notifier:
+    """Return the notifier of the running event loop, which wakes its tasks. Install it if there is none."""
     loop = asyncio.get_running_loop()
-    known = _bells.get(loop)
-    bell = None if known is None else known()
-    if bell is None:
-        bell = _swim.Bell()
-        loop.add_reader(bell.fileno(), bell.answer)
-        _bells[loop] = ref(bell)
-    return bell
+    known = _notifiers.get(loop)
+    notifier = None if known is None else known()
+    if notifier is None:
+        notifier = _swim.Notifier()
+        loop.add_reader(notifier.fileno(), notifier.dispatch)
+        _notifiers[loop] = ref(notifier)
+    return notifier

@@ -11,8 +11,8 @@ use pyo3::IntoPyObjectExt as _;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 
-use crate::process::Own;
-use crate::waiting::{EventLoop, Waiting, lock};
+use crate::event_loop::{Awaitable, EventLoop, lock};
+use crate::member::ForkGuard;
 
 /// A stream of events, members, messages, requests or responses. Only one task at a time can read it. Dropping it ends
 /// it.
@@ -24,9 +24,9 @@ pub(crate) struct Source {
 
 /// The stream, unless a task is reading it.
 enum Slot {
-    In(Own<Items>),
+    Idle(ForkGuard<Items>),
     /// A task is reading it.
-    Out,
+    Reading,
     Closed,
 }
 
@@ -35,11 +35,11 @@ type Items = Pin<Box<dyn Stream<Item = PyResult<Py<PyAny>>> + Send>>;
 #[pymethods]
 impl Source {
     /// Returns the next item, or `None` after the last one.
-    fn next(&self, py: Python<'_>) -> PyResult<Waiting> {
+    fn next(&self, py: Python<'_>) -> PyResult<Awaitable> {
         let mut slot = lock(&self.slot);
-        let items = match mem::replace(&mut *slot, Slot::Out) {
-            Slot::In(items) => Some(items),
-            Slot::Out => {
+        let items = match mem::replace(&mut *slot, Slot::Reading) {
+            Slot::Idle(items) => Some(items),
+            Slot::Reading => {
                 return Err(PyRuntimeError::new_err(
                     "another task already waits for the next item: read it in one task, or open one for each task",
                 ));
@@ -73,19 +73,22 @@ impl Source {
         T: for<'py> IntoPyObject<'py>,
     {
         let items: Items = Box::pin(Converted { stream, convert });
-        Self { event_loop: Arc::clone(event_loop), slot: Arc::new(Mutex::new(Slot::In(Own::new(items)))) }
+        Self {
+            event_loop: Arc::clone(event_loop),
+            slot: Arc::new(Mutex::new(Slot::Idle(ForkGuard::new(items)))),
+        }
     }
 }
 
 /// Holds the stream while a task waits for the next item. Dropping it returns the stream.
 struct Reader {
     slot: Arc<Mutex<Slot>>,
-    items: Option<Own<Items>>,
+    items: Option<ForkGuard<Items>>,
 }
 
 impl Reader {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<PyResult<Py<PyAny>>>> {
-        match self.items.as_mut().map(Own::get_mut) {
+        match self.items.as_mut().map(ForkGuard::get_mut) {
             Some(Ok(items)) => items.as_mut().poll_next(cx),
             Some(Err(error)) => Poll::Ready(Some(Err(error))),
             None => Poll::Ready(None),
@@ -97,8 +100,8 @@ impl Drop for Reader {
     fn drop(&mut self) {
         let Some(items) = self.items.take() else { return };
         let mut slot = lock(&self.slot);
-        if let Slot::Out = *slot {
-            *slot = Slot::In(items);
+        if let Slot::Reading = *slot {
+            *slot = Slot::Idle(items);
         }
     }
 }
