@@ -16,8 +16,7 @@ use swim_core::{
     Transmit,
 };
 
-/// How long one socket is waited for while others may have input. A node that is called late works more slowly, and
-/// correctly.
+/// Maximum wait for one socket while others may have input. A late call delays the node, but breaks nothing.
 const POLL: Duration = Duration::from_millis(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -64,7 +63,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // 3. Let deadlines expire.
         driver.node.handle_timeout(driver.now());
 
-        // 4. Send what the node wants to send.
+        // 4. Flush the output of the node.
         while let Some(transmit) = driver.node.poll_transmit(&mut bytes) {
             driver.transmit(&udp, &transmit, &bytes);
         }

@@ -22,7 +22,7 @@ struct Member {
     driving: Driving<Node>,
 }
 
-/// A socket of a member, and what it waits for, or what it is ready for.
+/// A socket of a member, with its interest before `poll` and its readiness after.
 struct Pending {
     member: usize,
     source: Source,
@@ -80,10 +80,10 @@ fn wait(waiting: Vec<Pending>, timeout: Duration) -> io::Result<Vec<Pending>> {
         let write = if interest.write { PollFlags::OUT } else { PollFlags::empty() };
         fds.push(PollFd::new(socket, read | write));
     }
-    // A member that has ended has no deadline, and then the other one has.
+    // At least one member is still running, so there is a deadline.
     let timeout = Timespec::try_from(timeout.min(Duration::from_secs(1))).map_err(io::Error::other)?;
     poll(&mut fds, Some(&timeout))?;
-    // To read in vain is harmless, so it is enough to know that a socket is ready for something.
+    // A spurious read is harmless, so the kind of readiness does not matter.
     let are_ready: Vec<bool> = fds.iter().map(|fd| !fd.revents().is_empty()).collect();
     let ready = waiting.into_iter().zip(are_ready).filter(|(_, is_ready)| *is_ready);
     Ok(ready.map(|(pending, _)| pending).collect())

@@ -1,4 +1,4 @@
-//! A member on tokio, which follows what happens in its cluster:
+//! A member on tokio, which prints the events of its cluster:
 //!
 //! ```text
 //! cargo run --example member_tokio

@@ -1,5 +1,5 @@
 //! One port for the cluster and for the clients of a program, which can be the only one that a firewall opens. The
-//! first byte of a connection tells whose it is:
+//! first byte of a connection selects the protocol:
 //!
 //! ```text
 //! cargo run --example one_port
@@ -72,7 +72,7 @@ impl Transport for OnePort {
     }
 
     fn abort(writer: OwnedWriteHalf) {
-        // The other side gets an error instead of the end.
+        // The other side gets an error instead of EOF.
         let _closed = writer.as_ref().set_zero_linger();
     }
 }

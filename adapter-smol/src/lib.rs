@@ -57,8 +57,8 @@
 //! | implementing a machine | [`Machine`], [`Membership`], [`SetRegisters`] |
 //!
 //! The pages in `docs/` explain more: `tutorial.md` starts a cluster, `guide.md` describes the adapters, `messaging.md`
-//! the messages, and `terms.md` lists the terms. Tests run the same programs on virtual time with the crate
-//! `adapter_sim`.
+//! the messages, and `terms.md` lists the terms. `simulator.md` shows how the crates `sim_kernel` and `adapter_sim`
+//! test the same programs on virtual time.
 //!
 //! All other items of the crate `swim_core` are available, too. Its `Key` is called [`SuiteKey`] here.
 //!

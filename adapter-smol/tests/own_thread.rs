@@ -6,5 +6,5 @@ mod own_thread;
 /// The executor has one thread, unless `SMOL_THREADS` is set.
 #[test]
 fn a_member_with_its_own_thread_responds_while_a_handler_blocks() {
-    smol::block_on(own_thread::goes_on_while_a_handler_blocks(adapter_smol::talk::member));
+    smol::block_on(own_thread::responds_while_a_handler_blocks(adapter_smol::talk::member));
 }

@@ -83,8 +83,8 @@ impl<M: Machine> Handle<M> {
     }
 
     /// Ends the machine immediately, without leaving the cluster, as in a crash. When it returns, the driver's thread
-    /// has ended and all sockets are closed. It waits only for the machine's own computing. Has no effect after the
-    /// end.
+    /// has ended and all sockets are closed. It waits only for a running call of the machine, never for the network.
+    /// Has no effect after the end.
     pub fn shutdown(&self) {
         self.owner.shutdown();
     }

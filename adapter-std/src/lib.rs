@@ -49,7 +49,8 @@
 //! | implementing a machine | [`Machine`], [`Membership`], [`SetRegisters`] |
 //!
 //! The pages in `docs/` explain more: `tutorial.md` starts a cluster, `guide.md` describes the adapters, `messaging.md`
-//! the messages, and `terms.md` lists the terms. The crate `sim` tests machines on virtual time.
+//! the messages, and `terms.md` lists the terms. `simulator.md` shows how the crates `sim_kernel` and `sim` test
+//! programs and machines on virtual time.
 //!
 //! All other items of the crate `swim_core` are available, too. Its `Key` is called [`SuiteKey`] here.
 //!
@@ -62,7 +63,7 @@
 //! use adapter_std::{BanOutcome, Key, Name, OperatorKey, member};
 //!
 //! # fn main() -> Result<(), adapter_std::Error> {
-//! // Of good randomness, at the present time in milliseconds since 1970. It belongs on no host of the cluster.
+//! // Use a random secret, and the current time in milliseconds since 1970. Keep this key off the hosts of the cluster.
 //! let operator = OperatorKey::new([1; 32], 1_800_000_000_000);
 //! let alice = operator.identity(Name::new("alice")?, [2; 32], 1_800_000_001_000);
 //!

@@ -183,7 +183,7 @@ impl Server {
 pub struct Peer(server::Peer);
 
 impl Peer {
-    /// Blocks until the client's next message. The first one is already there.
+    /// Blocks until the client's next message. The first call never blocks.
     pub fn recv<T: Decode>(&mut self) -> Result<T, RecvError> {
         block_on(self.0.recv())
     }
@@ -235,7 +235,7 @@ impl Client {
         Self::connect_with(server, None, Options::default())
     }
 
-    /// Like [`connect`](Self::connect), with an own address. Uses only the options for the file and for receiving.
+    /// Like [`connect`](Self::connect), with a local address. Uses only the options for the file and for receiving.
     pub fn connect_with(server: impl Into<Addr>, local: Option<&Addr>, options: Options) -> io::Result<Self> {
         Ok(Self { connection: Connection::open(local, &server.into(), options)? })
     }

@@ -81,8 +81,8 @@ impl Handle<Talk> {
         self.inner().tell(to, topic, value)
     }
 
-    /// Sends a message to all subscribers of the topic. Blocks while an inbox is full whose subscriber lets senders
-    /// [wait](WhenFull::Wait). Returns the number of receivers, which can be 0.
+    /// Sends a message to all subscribers of the topic. Blocks while a subscriber that applies
+    /// [backpressure](WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
     ///
     /// # Errors
     ///
@@ -170,8 +170,8 @@ impl Handle<Talk> {
         self.inner().serving(topic)
     }
 
-    /// Returns at most `count` members: the [owner](Dest::Owner) of a key, followed by those that would own it without
-    /// the ones before them. Replicas of a value should be stored on these members.
+    /// Returns at most `count` members: the [owner](Dest::Owner) of a key, followed by its successors, each of which
+    /// would own it if those before it failed. Replicas of a value should be stored on these members.
     #[must_use]
     pub fn owners<Q, A, F: FormatName>(
         &self,

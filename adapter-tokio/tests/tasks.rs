@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_member_with_its_own_thread_responds_while_a_handler_blocks() {
-    own_thread::goes_on_while_a_handler_blocks(member).await;
+    own_thread::responds_while_a_handler_blocks(member).await;
 }
 
 async fn double(cluster: Handle<Talk>, text: String) -> Result<u32, Fault> {

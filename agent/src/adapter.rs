@@ -14,7 +14,7 @@ use swim_core::{Addr, Member, Name, Node};
 use swim_talk::Talk;
 use tokio::runtime;
 
-use crate::lock::Mutex;
+use crate::sync::Mutex;
 
 /// Number of members that are read while the node is locked.
 const CHUNK: usize = 256;
@@ -84,7 +84,7 @@ pub(crate) fn own_name<M: Membership>(handle: &Handle<M>) -> Name {
     handle.look(|node| node.local().name().clone())
 }
 
-/// Reads these members for a list. Locks the node for a few hundred of them at a time, because a large cluster takes a
+/// Maps these members with `read`. Locks the node for a few hundred of them at a time, because a large cluster takes a
 /// while.
 pub(crate) fn read_members<T>(
     handle: &Handle,
@@ -148,7 +148,7 @@ pub(crate) fn detect_address(
     let of_host_name = || {
         let mut ips = host.iter().map(SocketAddr::ip).filter(has_family);
         // Debian maps the host name to an address of the loopback interface.
-        ips.find(|ip| !ip.is_loopback() && is_of_this_host(*ip))
+        ips.find(|ip| !ip.is_loopback() && is_local_ip(*ip))
     };
     let towards_internet = || INTERNET.into_iter().filter(has_family).find_map(source_address);
     let ip = towards_members().or_else(of_host_name).or_else(towards_internet)?;
@@ -156,13 +156,13 @@ pub(crate) fn detect_address(
 }
 
 fn is_bound_by_wildcard(bound: SocketAddr, addr: SocketAddr) -> bool {
-    bound.ip().is_unspecified() && addr.port() == bound.port() && is_of_this_host(addr.ip())
+    bound.ip().is_unspecified() && addr.port() == bound.port() && is_local_ip(addr.ip())
 }
 
-/// Whether this host sends to `ip` from `ip`. That a socket can be bound to it does not prove that this host has it:
-/// where addresses move between hosts, `ip_nonlocal_bind` allows any. An IPv4 address of another host then has no route
-/// to itself, and for IPv6 the kernel chooses another source address.
-fn is_of_this_host(ip: IpAddr) -> bool {
+/// Whether `ip` is an address of this host, which then uses it as the source address towards `ip`. A successful bind
+/// would not prove that the address is local, because `ip_nonlocal_bind` allows any. But a foreign IPv4 address has no
+/// route to itself, and for IPv6 the kernel chooses another source address.
+fn is_local_ip(ip: IpAddr) -> bool {
     let from = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
     source_address_from(from, ip).is_some_and(|source| source == ip)
 }
@@ -194,7 +194,7 @@ mod tests {
         for (ip, expected) in
             [("127.0.0.1", true), ("127.0.0.9", true), ("192.0.2.7", false), ("2001:db8::7", false)]
         {
-            assert_eq!(is_of_this_host(ip.parse().expect(ip)), expected, "{ip}");
+            assert_eq!(is_local_ip(ip.parse().expect(ip)), expected, "{ip}");
         }
     }
 

@@ -209,10 +209,15 @@ pub(crate) fn parse() -> Result<Cli, ExitCode> {
 
 /// Describes an error of the command line in one line, without the usage.
 fn explain(error: &clap::Error) -> String {
-    if let Some(text) =
-        explain_word(error).or_else(|| suggest_option(error)).or_else(|| suggest_command(error))
-    {
+    if let Some(text) = explain_word(error).or_else(|| suggest_option(error)) {
         return text;
+    }
+    if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand)
+        && typed_command().as_ref() == Some(word)
+        && let Some((_, command)) =
+            SYNONYMS.iter().find(|(words, _)| words.split(' ').any(|known| known == word))
+    {
+        return format!("unknown command {word}; did you mean `swim {command}`?");
     }
     // The standard library's text for a word instead of a number.
     let text = error.render().to_string().replace("invalid digit found in string", "expected a whole number");
@@ -240,14 +245,6 @@ fn typed_args() -> impl Iterator<Item = String> {
 
 fn typed_command() -> Option<String> {
     typed_args().find(|arg| !arg.starts_with('-'))
-}
-
-/// Suggests a command for one that other programs have.
-fn suggest_command(error: &clap::Error) -> Option<String> {
-    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else { return None };
-    let has_word = |(words, _): &&(&str, &str)| words.split(' ').any(|known| known == word);
-    let (_, command) = SYNONYMS.iter().find(has_word).filter(|_| typed_command().as_ref() == Some(word))?;
-    Some(format!("unknown command {word}; did you mean `swim {command}`?"))
 }
 
 /// Options of Serf's commands, and their equivalents.
@@ -310,7 +307,7 @@ fn suggest_option(error: &clap::Error) -> Option<String> {
     })
 }
 
-/// Explains a word behind the value of a setting, as in `--on member-failed ./page.sh`.
+/// Explains a word after the value of a setting, as in `--on member-failed ./page.sh`.
 fn explain_second_value(word: &str) -> Option<String> {
     let args: Vec<String> = typed_args().collect();
     let option = args.get(args.iter().position(|arg| arg == word)?.checked_sub(2)?)?;

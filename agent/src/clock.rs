@@ -32,13 +32,6 @@ pub(crate) fn today() -> SystemTime {
     SystemTime::now().max(UNIX_EPOCH)
 }
 
-/// Whether the date can be right. A board without a battery starts in 1970, or at the date of its system image.
-pub(crate) fn is_believable() -> bool {
-    /// Start of 2026, in seconds since 1970. No release with this check is older.
-    const FIRST: Duration = Duration::from_secs(1_767_225_600);
-    today() >= UNIX_EPOCH + FIRST
-}
-
 /// Returns the date in milliseconds since 1970, the unit of signed documents.
 pub(crate) fn now() -> u64 {
     today().duration_since(UNIX_EPOCH).map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
@@ -49,18 +42,18 @@ const TOLERANCE: Duration = Duration::from_secs(60);
 
 /// Difference between two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Apart {
+pub(crate) enum Skew {
     Ahead(Duration),
     Behind(Duration),
 }
 
 /// Compares two dates in milliseconds since 1970. Returns `None` if the difference is at most a minute.
-pub(crate) fn apart(clock: u64, from: u64) -> Option<Apart> {
+pub(crate) fn skew(clock: u64, from: u64) -> Option<Skew> {
     let by = Duration::from_millis(clock.abs_diff(from));
-    (by > TOLERANCE).then_some(if clock > from { Apart::Ahead(by) } else { Apart::Behind(by) })
+    (by > TOLERANCE).then_some(if clock > from { Skew::Ahead(by) } else { Skew::Behind(by) })
 }
 
-impl Apart {
+impl Skew {
     pub(crate) fn in_words(self) -> String {
         let (by, word) = match self {
             Self::Ahead(by) => (by, "ahead"),
@@ -94,7 +87,7 @@ mod tests {
     #[test]
     fn clocks_may_differ_by_a_minute() {
         let hour = 3_600_000;
-        let words = |clock, from| apart(clock, from).map(Apart::in_words);
+        let words = |clock, from| skew(clock, from).map(Skew::in_words);
         assert_eq!(words(hour, hour + 59_000), None);
         assert_eq!(words(30 * hour, 0).as_deref(), Some("1day 6h ahead"));
         assert_eq!(words(0, 2 * hour).as_deref(), Some("2h behind"));

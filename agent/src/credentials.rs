@@ -122,7 +122,7 @@ fn read_secret_document<T: FromStr<Err = InvalidDocument>>(
     kind: &DocumentKind,
 ) -> Result<T, Problem> {
     let document = read_document(file, kind)?;
-    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::cure_of_openness(file, &found)) {
+    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
         let (name, file) = (kind.name, file.display());
         warn(&format!("other users can read the {name} in {file}. To prevent this: {remedy}"));
     }
@@ -139,7 +139,7 @@ fn read_document<T: FromStr<Err = InvalidDocument>>(file: &Path, kind: &Document
     text.parse().map_err(|why| {
         let why = match why {
             InvalidDocument::NoDocument if parse_key(&text).is_ok() => {
-                "it contains the key of the cluster, which belongs into key_file".into()
+                "it contains the key of the cluster, which belongs in key_file".into()
             }
             why => why.to_string(),
         };
@@ -151,7 +151,7 @@ fn read_document<T: FromStr<Err = InvalidDocument>>(file: &Path, kind: &Document
 pub(crate) struct KeygenArgs {
     /// Output file, readable only by you (on Windows, by those who can read its folder); standard output if not given
     pub(crate) file: Option<PathBuf>,
-    /// How the key protects frames: hmac-sha256 authenticates them, chacha20-poly1305 and aes-256-gcm also encrypt them
+    /// Protection of frames: hmac-sha256 authenticates them, chacha20-poly1305 and aes-256-gcm also encrypt them
     #[arg(long, value_name = "SUITE", default_value_t = Suite::default(), value_parser = parse_suite)]
     pub(crate) suite: Suite,
     /// Create the key with which an operator signs identities and bans; keep it off the hosts of the cluster
@@ -271,7 +271,7 @@ pub(crate) fn read_key_file(file: &Path) -> Result<Key, Problem> {
         }
     })?;
     let key = parse_key(key_in(&text)).map_err(|error| malformed(&explain_key(&text, error)))?;
-    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::cure_of_openness(file, &found)) {
+    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
         warn(&format!("other users can read the key in {}. To prevent this: {remedy}", file.display()));
     }
     Ok(key)

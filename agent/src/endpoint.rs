@@ -1,5 +1,5 @@
-//! Endpoints in settings and commands. The library parses them; this adds defaults, and advice for what users mistype.
-//! Also DNS names that list the members of a cluster.
+//! Endpoints in settings and commands. The library parses them; this adds defaults, and advice for common typos. It
+//! also parses DNS names that list the members of a cluster.
 
 use std::fmt;
 use std::io;

@@ -1,5 +1,5 @@
-//! Files: reads text as editors, Windows and secret stores save it, writes atomically without overwriting files of
-//! other programs, and explains errors.
+//! Files: reads text in the encodings of editors, Windows and secret stores, writes atomically without overwriting
+//! files of other programs, and explains errors.
 
 use std::env;
 use std::fs::{self, File};
@@ -155,7 +155,7 @@ pub(crate) fn record_error(file: &Path, error: &RecordError) -> Problem {
     }
 }
 
-/// A word with letters and digits is more likely a secret than a file name from this length on.
+/// Minimum length at which a word of letters and digits is more likely a secret than a file name.
 const SECRET_MIN: usize = 12;
 
 const IS_DIRECTORY: &str = "it is a directory: give the path of a file";
@@ -248,7 +248,7 @@ pub(crate) fn read_error(file: &Path, error: &io::Error) -> String {
 pub(crate) fn write_error(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::NotFound => "its directory does not exist: create it first".into(),
-        io::ErrorKind::NotADirectory => "a file is where its directory should be: choose another path".into(),
+        io::ErrorKind::NotADirectory => "a component of the path is not a directory: choose another path".into(),
         io::ErrorKind::IsADirectory | io::ErrorKind::InvalidFilename => IS_DIRECTORY.into(),
         // The unit of the packages hides most of the disk.
         io::ErrorKind::ReadOnlyFilesystem => {

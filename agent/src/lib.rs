@@ -27,9 +27,7 @@ mod endpoint;
 mod files;
 mod handlers;
 mod http;
-mod hub;
 mod json;
-mod lock;
 mod log;
 mod mismatch;
 mod overrides;
@@ -42,6 +40,7 @@ mod run;
 mod serf_events;
 mod services;
 mod signals;
+mod sync;
 #[cfg_attr(windows, path = "system_windows.rs")]
 mod system;
 mod tasks;

@@ -57,7 +57,7 @@ impl<S: Subscriber> Layer<S> for ToStderr {
         let text = one_line(&Text::of(event).whole());
         print(priority, kind.word(), &text, || {
             let line = Line::new(kind, event.metadata().target(), &*text);
-            if is_journal(io::stderr()) { line.in_columns() } else { line.at(self.0.now()) }
+            if is_journal(io::stderr()) { line.in_columns() } else { line.with_time(today(), self.0.now()) }
         });
     }
 }

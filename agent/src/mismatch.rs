@@ -45,13 +45,13 @@ const CAUSES: [(DropReason, Mismatch); 8] = [
     (DropReason::BadSignature, Mismatch::Operator),
 ];
 
-/// Counters at the previous call of [`news`](Self::news).
+/// Counters at the previous call of [`new_cause`](Self::new_cause).
 #[derive(Default)]
 pub(crate) struct Counters([u64; CAUSES.len()]);
 
 impl Counters {
     /// Returns the most frequent cause since the previous call. `cluster` is the name of this node's cluster.
-    pub(crate) fn news(&mut self, stats: &Stats, cluster: &str) -> Option<Mismatch> {
+    pub(crate) fn new_cause(&mut self, stats: &Stats, cluster: &str) -> Option<Mismatch> {
         let now = CAUSES.map(|(reason, _)| stats.dropped(reason));
         let before = std::mem::replace(&mut self.0, now);
         let grown = now.iter().zip(before).map(|(now, before)| now.saturating_sub(before));
@@ -127,7 +127,7 @@ const SERF_PING: &[u8] = b"\x00\x82\xa4Node\xa0\xa5SeqNo\x01";
 const SERF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether an agent of Serf or Consul listens at this address. Blocks for up to 1.5 s.
-pub(crate) fn is_of_serf(addr: &Addr) -> bool {
+pub(crate) fn is_serf_agent(addr: &Addr) -> bool {
     let Some(Ok(response)) = addr.as_ip().map(ping_serf) else { return false };
     // Unencrypted messages (ack, error, compressed) start with their type and a MessagePack map, encrypted ones with
     // their type and the length of the message in four bytes.
@@ -179,8 +179,8 @@ mod tests {
             received.truncate(len);
             received
         });
-        let is_of_serf = is_of_serf(&addr);
-        (server.join().expect("it ends"), is_of_serf)
+        let is_serf_agent = is_serf_agent(&addr);
+        (server.join().expect("it ends"), is_serf_agent)
     }
 
     #[test]

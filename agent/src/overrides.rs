@@ -28,9 +28,9 @@ use zeroize::Zeroizing;
 use crate::adapter::Handle;
 use crate::credentials::{fingerprints, read_key};
 use crate::files::{self, follow_links, replace, with_suffix};
-use crate::lock::Mutex;
 use crate::problem::{Problem, warn};
 use crate::registers::is_maintenance;
+use crate::sync::Mutex;
 
 /// Extensions of the files, which follow the name of the state file.
 const KEYS: &str = ".keys";

@@ -15,8 +15,8 @@ use smol::{Timer, unblock};
 
 use crate::discovery::Backoff;
 use crate::endpoint::Host;
-use crate::lock::Mutex;
 use crate::problem::{Problem, warn};
+use crate::sync::Mutex;
 use crate::system;
 use crate::tasks;
 use crate::trouble::{TroubleKind, Troubles};
@@ -183,7 +183,7 @@ impl ClientSlot {
     }
 
     /// Frees the slot while the client waits for an event that may take long.
-    pub(crate) async fn lend<T>(&mut self, wait: impl Future<Output = T>) -> T {
+    pub(crate) async fn release_during<T>(&mut self, wait: impl Future<Output = T>) -> T {
         let sender = self.limit.0.lock().taken.remove(&self.rank);
         let done = wait.await;
         if let Some(sender) = sender {
@@ -209,7 +209,7 @@ impl Drop for ClientSlot {
 }
 
 /// Retries with a backoff until a socket can be opened, and reports a trouble meanwhile. `why` is the first error.
-pub(crate) async fn open_late<T, O>(
+pub(crate) async fn retry_open<T, O>(
     setting: &'static str,
     troubles: &Troubles,
     mut why: String,
@@ -271,7 +271,7 @@ impl<T: Send + 'static> Port<T> {
                 // Resolving the host name may block.
                 unblock(move || open(&host).map_err(|error| explain_listen_error(setting, &host, &error)))
             };
-            serve(open_late(setting, &troubles, why, open).await);
+            serve(retry_open(setting, &troubles, why, open).await);
         })
         .detach();
     }
@@ -316,7 +316,7 @@ mod tests {
     fn a_waiting_client_uses_no_slot() {
         let limit = ClientLimit::new(1);
         let mut waiting = limit.admit();
-        let other = block_on(waiting.lend(async { limit.admit() }));
+        let other = block_on(waiting.release_during(async { limit.admit() }));
         assert!(!is_evicted(&waiting) && is_evicted(&other));
     }
 }

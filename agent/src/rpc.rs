@@ -153,14 +153,6 @@ fn mistyped_right(line: &str) -> Option<(&str, &'static str)> {
     (right != word).then_some((word, right))
 }
 
-/// Returns the first directory for sockets that belongs to this user alone, and creates it if necessary.
-pub(crate) fn own_folder() -> Result<PathBuf, String> {
-    let folders = system::socket_folders();
-    let usable = folders.iter().find(|folder| system::create_private_folder(folder));
-    let names = || folders.iter().map(|folder| folder.display().to_string()).collect::<Vec<_>>().join(", ");
-    usable.cloned().ok_or_else(|| format!("none of {} belongs to this user alone", names()))
-}
-
 /// Returns the name of a node's socket without the extension.
 pub(crate) fn stem(name: &Name) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
@@ -196,7 +188,7 @@ pub(crate) fn find_sockets() -> Vec<PathBuf> {
 }
 
 /// Finds a directory with sockets that this user may not open.
-pub(crate) fn find_closed() -> Option<PathBuf> {
+pub(crate) fn find_inaccessible() -> Option<PathBuf> {
     let is_denied = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
     system::all_socket_folders().into_iter().find(|folder| match fs::read_dir(folder) {
         Ok(files) => files

@@ -10,9 +10,9 @@ use serf_rpc::Change;
 use swim_core::{Entry, Fact, Name, ZONE, read_zone};
 
 use crate::clock::Clock;
-use crate::hub::{Hub, Item, News, Queue};
 use crate::reports::messages::{Query, UserEvent};
 use crate::reports::{Feed, Membership, Report};
+use crate::sync::{Hub, Item, Queue, Received};
 use crate::tasks;
 use crate::trouble::Trouble;
 
@@ -62,10 +62,10 @@ async fn convert(events: &Hub<SerfEvent>, reports: &Queue<Report>, clock: Clock)
         let until_due = coalescer.due().map(|due| due.saturating_sub(clock.now()));
         match tasks::within(until_due, reports.next()).await {
             None => publish(coalescer.take_due(clock.now())),
-            Some(Some(News::Item(report))) => {
+            Some(Some(Received::Item(report))) => {
                 publish(coalescer.add(&report, clock.now()).into_iter().collect());
             }
-            Some(Some(News::Missed(count))) => events.miss(count),
+            Some(Some(Received::Missed(count))) => events.miss(count),
             Some(None) => break,
         }
     }

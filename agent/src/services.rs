@@ -19,10 +19,10 @@ use crate::clock::Clock;
 use crate::config::{Check, LocalService};
 use crate::endpoint::Host;
 use crate::handlers::{CommandOutcome, CommandResult, run_check};
-use crate::lock::Mutex;
 use crate::problem::{Problem, warn};
 use crate::registers::{self, SERVICE_PREFIX, ServiceStatus};
-use crate::tasks::{self, End, Worker, within};
+use crate::sync::Mutex;
+use crate::tasks::{self, StopSignal, Worker, within};
 
 /// The services of this host. Clones share their state.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ impl Services {
         for service in services {
             if !running.iter().any(|known| known.service == *service) {
                 let (publisher, wanted) = (self.0.publisher.clone(), service.clone());
-                let check = move |end: End| publisher.check_until(&wanted, interval, &end);
+                let check = move |stop: StopSignal| publisher.check_until(&wanted, interval, &stop);
                 let worker = Worker::start("swim-service", check)?;
                 running.push(CheckedService { service: service.clone(), interval, worker });
             }
@@ -102,7 +102,7 @@ fn stop(mut services: Vec<CheckedService>) -> Vec<String> {
 }
 
 impl Publisher {
-    fn check_until(&self, service: &LocalService, interval: Duration, end: &End) {
+    fn check_until(&self, service: &LocalService, interval: Duration, stop: &StopSignal) {
         // After a reload, the service may be published already.
         let key = format!("{SERVICE_PREFIX}{}", service.name);
         let published = self.handle.look(|node| node.local().register(&key).and_then(ServiceStatus::parse));
@@ -110,11 +110,11 @@ impl Publisher {
         let mut health = Health::new(published == Some(healthy));
         loop {
             let next = self.clock.now() + interval;
-            let Some(result) = check_once(&service.check, self.clock, end) else { return };
+            let Some(result) = check_once(&service.check, self.clock, stop) else { return };
             health.record(result);
             let now = ServiceStatus { port: service.port, failing: health.failing().map(Into::into) };
             self.publish(&service.name, Some(&now));
-            if end.comes_within(next.saturating_sub(self.clock.now())) {
+            if stop.wait_timeout(next.saturating_sub(self.clock.now())) {
                 return;
             }
         }
@@ -225,28 +225,31 @@ impl Health {
     }
 }
 
-/// Runs a check. Returns `None` if `end` comes first.
-fn check_once(check: &Check, clock: Clock, end: &End) -> Option<Result<(), String>> {
+/// Runs a check. Returns `None` if the worker is stopped first.
+fn check_once(check: &Check, clock: Clock, stop: &StopSignal) -> Option<Result<(), String>> {
     let result = match check {
-        Check::Command(command) => command_result(command, clock, end),
-        Check::Tcp(host) => with_timeout(async { connect(host).await.map(drop) }, end)?,
-        Check::Http { host, target } => with_timeout(get(host, target), end)?,
+        Check::Command(command) => command_result(command, clock, stop),
+        Check::Tcp(host) => with_timeout(async { connect(host).await.map(drop) }, stop)?,
+        Check::Http { host, target } => with_timeout(get(host, target), stop)?,
     };
-    (!end.has_come()).then_some(result)
+    (!stop.is_set()).then_some(result)
 }
 
-fn with_timeout(response: impl Future<Output = Result<(), String>>, end: &End) -> Option<Result<(), String>> {
+fn with_timeout(
+    response: impl Future<Output = Result<(), String>>,
+    stop: &StopSignal,
+) -> Option<Result<(), String>> {
     let response =
         async { Some(within(Some(TIMEOUT), response).await.unwrap_or_else(|| Err(TIMED_OUT.into()))) };
     let ended = async {
-        end.wait().await;
+        stop.wait().await;
         None
     };
     block_on(response.or(ended))
 }
 
-fn command_result(command: &str, clock: Clock, end: &End) -> Result<(), String> {
-    let result = run_check(command, TIMEOUT, clock, || end.has_come()).map_err(|error| describe(&error))?;
+fn command_result(command: &str, clock: Clock, stop: &StopSignal) -> Result<(), String> {
+    let result = run_check(command, TIMEOUT, clock, || stop.is_set()).map_err(|error| describe(&error))?;
     let CommandOutcome::Exited(status) = result.outcome else { return Err(TIMED_OUT.into()) };
     if status.success() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Handling of Ctrl-C, SIGTERM, SIGHUP and SIGUSR1.
 //!
-//! Handlers are installed first thing: the kernel does not apply the default action of a signal to the first process of
+//! Handlers are installed first: the kernel does not apply the default action of a signal to the first process of
 //! a container, which a node often is, so that process must exit by itself.
 
 use std::io;
@@ -84,7 +84,7 @@ impl Signals {
     }
 
     /// Returns a function with the effect of the first Ctrl-C.
-    pub(crate) fn leaver(&self) -> impl Fn() + Send + Sync + 'static {
+    pub(crate) fn leave_trigger(&self) -> impl Fn() + Send + Sync + 'static {
         let actions = Arc::clone(&self.actions);
         move || actions.leave()
     }

@@ -35,7 +35,7 @@ pub(crate) fn private() -> OpenOptions {
 }
 
 /// Returns a command that keeps other users from reading a file, if they can.
-pub(crate) fn cure_of_openness(file: &Path, found: &Metadata) -> Option<String> {
+pub(crate) fn permissions_fix(file: &Path, found: &Metadata) -> Option<String> {
     let mode = safer_mode(found.mode(), found.uid(), geteuid().as_raw())?;
     Some(format!("chmod {mode} {}", file.display()))
 }
@@ -80,7 +80,7 @@ pub(crate) fn prints_to_pipe() -> bool {
 }
 
 /// Waits until the reader of that pipe has closed it. Returns false if `poll` fails.
-pub(crate) fn wait_until_unread() -> bool {
+pub(crate) fn wait_until_pipe_closed() -> bool {
     let stdout = io::stdout();
     // Without requested events, `poll` returns only for errors, such as a pipe without a reader.
     let mut pipe = [PollFd::new(&stdout, PollFlags::empty())];
@@ -194,14 +194,14 @@ impl SocketFile {
         &self.path
     }
 
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         id_of(&self.path).is_ok_and(|id| id == self.id)
     }
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if self.is_there() {
+        if self.exists() {
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -34,7 +34,7 @@ pub(crate) fn private() -> OpenOptions {
 }
 
 /// Returns nothing: the folder protects the file.
-pub(crate) fn cure_of_openness(_file: &Path, _found: &Metadata) -> Option<String> {
+pub(crate) fn permissions_fix(_file: &Path, _found: &Metadata) -> Option<String> {
     None
 }
 
@@ -58,13 +58,13 @@ pub(crate) fn descriptors_max() -> Option<u64> {
     Some(65_536)
 }
 
-/// Always true: writing to anything else than a pipe does not fail in the way for which callers check.
+/// Always true: callers check for a broken pipe, which other outputs never report.
 pub(crate) fn prints_to_pipe() -> bool {
     true
 }
 
 /// Returns at once: Windows reports a closed pipe only when something is written.
-pub(crate) fn wait_until_unread() -> bool {
+pub(crate) fn wait_until_pipe_closed() -> bool {
     false
 }
 
@@ -143,14 +143,14 @@ impl SocketFile {
         &self.path
     }
 
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         fs::read_to_string(&self.path).is_ok_and(|text| text == self.text)
     }
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if self.is_there() {
+        if self.exists() {
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -37,7 +37,7 @@ fn spawn_joinable(name: &str, body: impl FnOnce() + Send + 'static) -> Result<Jo
 }
 
 /// Returns `None` if the future is not ready within `time`. No limit applies if that is `None`.
-pub(crate) async fn within<T>(time: Option<Duration>, coming: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn within<T>(time: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
     let late = async {
         match time {
             Some(time) => Timer::after(time).await,
@@ -45,12 +45,12 @@ pub(crate) async fn within<T>(time: Option<Duration>, coming: impl Future<Output
         };
         None
     };
-    async { Some(coming.await) }.or(late).await
+    async { Some(future.await) }.or(late).await
 }
 
 /// Limits the time of a fallible future, which then fails with `TimedOut`.
-pub(crate) async fn in_time<T>(time: Duration, coming: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    within(Some(time), coming).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+pub(crate) async fn timeout<T>(time: Duration, future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    within(Some(time), future).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
 }
 
 /// A thread that is asked to stop and joined when this is dropped.
@@ -59,13 +59,13 @@ pub(crate) struct Worker {
     running: Option<Sender<Infallible>>,
 }
 
-/// Tells a worker to stop.
-pub(crate) struct End(Receiver<Infallible>);
+/// Set when a worker is asked to stop.
+pub(crate) struct StopSignal(Receiver<Infallible>);
 
 impl Worker {
-    pub(crate) fn start(name: &str, body: impl FnOnce(End) + Send + 'static) -> Result<Self, Problem> {
-        let (running, end) = channel::bounded(1);
-        let thread = spawn_joinable(name, move || body(End(end)))?;
+    pub(crate) fn start(name: &str, body: impl FnOnce(StopSignal) + Send + 'static) -> Result<Self, Problem> {
+        let (running, stop) = channel::bounded(1);
+        let thread = spawn_joinable(name, move || body(StopSignal(stop)))?;
         Ok(Self { thread: Some(thread), running: Some(running) })
     }
 
@@ -85,18 +85,18 @@ impl Drop for Worker {
     }
 }
 
-impl End {
+impl StopSignal {
     pub(crate) async fn wait(&self) {
         // Returns once the sender is dropped. Nothing is ever sent.
         let _closed = self.0.recv().await;
     }
 
-    pub(crate) fn has_come(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.is_closed()
     }
 
     /// Whether the worker is asked to stop within this time.
-    pub(crate) fn comes_within(&self, time: Duration) -> bool {
+    pub(crate) fn wait_timeout(&self, time: Duration) -> bool {
         block_on(within(Some(time), self.wait())).is_some()
     }
 }

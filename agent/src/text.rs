@@ -6,8 +6,6 @@ use std::time::{Duration, SystemTime};
 use anstyle::{AnsiColor, Style};
 use swim_core::{Addr, Fact, Name, Peer, Stats};
 
-use crate::clock::today;
-
 /// A line of output in columns: label, subject, detail.
 pub(crate) struct Line {
     kind: Label,
@@ -43,7 +41,7 @@ impl Label {
         Self { word, color: Some(AnsiColor::Blue) }
     }
 
-    pub(crate) const fn news(word: &'static str) -> Self {
+    pub(crate) const fn info(word: &'static str) -> Self {
         Self { word, color: Some(AnsiColor::Cyan) }
     }
 
@@ -67,14 +65,14 @@ impl Line {
             Fact::Refuted { member } => about(Label::good("refuted"), member, "it is alive"),
             Fact::Restarted { member } => about(Label::good("restarted"), member, "it started again"),
             Fact::AddressChanged { member, from } => {
-                about(Label::news("moved"), member, &format!("previously at {from}"))
+                about(Label::info("moved"), member, &format!("previously at {from}"))
             }
             Fact::Failed { member, by } => {
                 about(Label::bad("failed"), member, &format!("declared by {}", reporter(by.as_ref())))
             }
             Fact::Left { member } => about(Label::gone("left"), member, ""),
             Fact::Updated { member, key, value } => {
-                Self::new(Label::news("updated"), show(member), assignment(key, value.as_deref()))
+                Self::new(Label::info("updated"), show(member), assignment(key, value.as_deref()))
             }
             Fact::Forgotten { member } => Self::new(
                 Label::gone("forgotten"),
@@ -138,11 +136,7 @@ impl Line {
     }
 
     /// Returns the columns, after the date in UTC and the time since the start.
-    pub(crate) fn at(&self, time: Duration) -> String {
-        self.with_time(today(), time)
-    }
-
-    fn with_time(&self, date: SystemTime, time: Duration) -> String {
+    pub(crate) fn with_time(&self, date: SystemTime, time: Duration) -> String {
         let date = humantime::format_rfc3339_seconds(date);
         let time = format!("+{:.3}s", time.as_secs_f64());
         format!("{date} {time:>10}  {}", self.in_columns())

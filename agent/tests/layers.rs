@@ -5,8 +5,8 @@ mod layers;
 
 /// A module may use those in the lines above its own, but not those in the same line.
 const LAYERS: &[&[&str]] = &[
-    &["clock", "lock", "system"],
-    &["adapter", "endpoint", "hub", "text"],
+    &["clock", "sync", "system"],
+    &["adapter", "endpoint", "text"],
     &["registers"],
     &["json"],
     &["problem", "trouble"],

@@ -110,7 +110,7 @@ fn a_node_creates_the_folders_of_its_files() {
     let below = format!("{state}/state");
     let refused = run(&["config", "--check", "--plain", "--state", &below]);
     let why = format!(
-        "error: cannot write the state to {below}: a file is where its directory should be: choose another path"
+        "error: cannot write the state to {below}: a component of the path is not a directory: choose another path"
     );
     assert_eq!(refused, (Some(1), why));
 }

@@ -164,7 +164,10 @@ pub fn message(bytes: &[u8]) -> bool {
     let has_messages = !encoded.is_empty();
     while !encoded.is_empty() {
         let message = first_message(encoded);
-        rest = skip_unknown(rest);
+        // Like a decoder, skip messages of unknown types by their length.
+        while !KINDS.contains(&rest[0]) {
+            rest = &rest[first_message(rest).len()..];
+        }
         assert_eq!(rest[0], message[0], "a known message was skipped");
         rest = rest.strip_prefix(message).unwrap_or_else(|| {
             panic!("{message:02x?} was decoded from {rest:02x?}");
@@ -176,27 +179,14 @@ pub fn message(bytes: &[u8]) -> bool {
 
 /// Returns the encoding of the first message.
 fn first_message(body: &[u8]) -> &[u8] {
-    let (length, digits) = read_varint(&body[1..]);
+    // The length follows the type, as a varint.
+    let digits = 1 + body[1..].iter().take_while(|&byte| byte & 0x80 != 0).count();
+    let length = body[1..=digits].iter().rev().fold(0, |value, byte| value << 7 | usize::from(byte & 0x7f));
     &body[..1 + digits + length]
-}
-
-/// Skips messages of unknown types by their length, like a decoder.
-fn skip_unknown(mut bytes: &[u8]) -> &[u8] {
-    while !KINDS.contains(&bytes[0]) {
-        bytes = &bytes[first_message(bytes).len()..];
-    }
-    bytes
 }
 
 /// Message types in `docs/wire.md`.
 const KINDS: [u8; 12] = [1, 2, 3, 4, 16, 17, 32, 33, 34, 48, 80, 81];
-
-/// Returns the value of a varint and its length in bytes.
-fn read_varint(bytes: &[u8]) -> (usize, usize) {
-    let digits = 1 + bytes.iter().take_while(|&byte| byte & 0x80 != 0).count();
-    let value = bytes[..digits].iter().rev().fold(0, |value, byte| value << 7 | usize::from(byte & 0x7f));
-    (value, digits)
-}
 
 /// A frame, and its changes in transit.
 #[derive(Arbitrary, Debug)]

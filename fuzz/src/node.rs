@@ -330,7 +330,10 @@ impl Peers {
     fn receive(&mut self, keyring: &mut Keyring, transmit: &Transmit, bytes: &[u8]) {
         let frame = match transmit {
             Transmit::Datagram { .. } => bytes,
-            _ => first_frame(bytes),
+            _ => bytes
+                .split_first_chunk::<STREAM_PREFIX_LEN>()
+                .and_then(|(length, rest)| rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?))
+                .unwrap_or_default(),
         };
         let mut frame = frame.to_vec();
         let Ok(opened) = keyring.open(cluster(), &mut frame) else { return };
@@ -389,14 +392,6 @@ fn with_body(body: &[u8], first: Vec<Message<'_>>, write: impl FnOnce(&[Message<
     let mut bytes = framed(body);
     let frame = keyring(0).open(cluster(), &mut bytes).expect("a valid checksum").messages();
     write(&first.into_iter().chain(frame.map_while(Result::ok)).collect::<Vec<_>>())
-}
-
-fn first_frame(stream: &[u8]) -> &[u8] {
-    let Some((length, rest)) = stream.split_first_chunk::<STREAM_PREFIX_LEN>() else { return &[] };
-    usize::try_from(u32::from_be_bytes(*length))
-        .ok()
-        .and_then(|length| rest.get(..length))
-        .unwrap_or_default()
 }
 
 /// Takes all output of a node.

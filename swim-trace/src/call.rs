@@ -10,8 +10,8 @@ use swim_core::{
     Addr, Ban, Event, Instant, KeyId, Machine as _, MemberId, Node, StreamId, StreamInput, Told, Transmit,
 };
 
-use crate::birth::{Keys, Secrets};
 use crate::encoding::{self, Listed, Named, StreamEncoding};
+use crate::initial_state::{Keys, Secrets};
 use crate::replay::ReplayError;
 
 /// An input of a node. `Display` describes it, without its content.

@@ -11,9 +11,13 @@ use swim_core::{
     SetRegisters, StreamId, StreamInput, Transmit,
 };
 
-use crate::birth::Birth;
 use crate::call::Digest;
+use crate::initial_state::InitialState;
 use crate::record::{RecordError, Recording, Stopped, record};
+
+/// See [`InitialState`].
+#[deprecated(note = "use `InitialState`")]
+pub type Birth = InitialState;
 
 /// See [`Digest`].
 #[deprecated(note = "use `Digest`")]
@@ -32,8 +36,8 @@ impl Recorder {
     /// # Errors
     ///
     /// Fails like [`record`].
-    pub fn create(path: &Path, limit: u64, birth: &Birth) -> Result<Self, RecordError> {
-        record(path, limit, birth).map(|(node, recording)| Self { node, recording })
+    pub fn create(path: &Path, limit: u64, initial: &InitialState) -> Result<Self, RecordError> {
+        record(path, limit, initial).map(|(node, recording)| Self { node, recording })
     }
 
     /// See [`Recording::check`].

@@ -8,7 +8,7 @@
 //!
 //! ```
 //! use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Machine, Name};
-//! use swim_trace::{Birth, Ending, Trace, record};
+//! use swim_trace::{Ending, InitialState, Trace, record};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let local = Local {
@@ -18,9 +18,9 @@
 //!     epoch: Epoch::new(1).unwrap(),
 //! };
 //! let (config, keyring) = (Config::lan(), Keyring::plain());
-//! let birth = Birth { config, local, keyring, seed: [7; 32], now: Instant::ZERO, snapshot: None };
+//! let initial = InitialState { config, local, keyring, seed: [7; 32], now: Instant::ZERO, snapshot: None };
 //! let file = std::env::temp_dir().join(format!("alice-{}.trace", std::process::id()));
-//! let (mut node, _recording) = record(&file, 1 << 20, &birth)?;
+//! let (mut node, _recording) = record(&file, 1 << 20, &initial)?;
 //!
 //! // In a program, an adapter does this: adapter_tokio::spawn(node, sockets).
 //! node.set(Instant::from_nanos(5), "role", b"primary")?;
@@ -61,17 +61,17 @@
 
 #![forbid(unsafe_code)]
 
-mod birth;
 mod call;
 mod deprecated;
 mod encoding;
+mod initial_state;
 mod record;
 mod replay;
 
-pub use birth::Birth;
 pub use call::{Call, Digest, Output};
 #[allow(deprecated, reason = "exports them for earlier users")]
-pub use deprecated::{Recorder, Said};
+pub use deprecated::{Birth, Recorder, Said};
+pub use initial_state::InitialState;
 pub use record::{RecordError, Recording, Stopped, record};
 pub use replay::{
     Comparison, Difference, Differences, Ending, ReplayError, Replayed, Seen, Trace, TraceError,

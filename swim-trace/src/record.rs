@@ -9,9 +9,9 @@ use std::sync::{Arc, OnceLock};
 use serde::{Deserialize, Serialize};
 use swim_core::{Event, Instant, Journal, Node, RestoreError, Told, Transmit};
 
-use crate::birth::{Birth, Header};
 use crate::call::{Call, Kind, Output};
 use crate::encoding::Named;
+use crate::initial_state::{Header, InitialState};
 
 /// First line of a trace. Increase the number with any change that this version could not read, such as a new [`Kind`].
 pub(crate) const MAGIC: &[u8] = b"swim trace 5\n";
@@ -59,13 +59,13 @@ pub(crate) enum Record<'a> {
 /// # Errors
 ///
 /// [`RecordError`], if the node cannot be created or the file is not available.
-pub fn record(path: &Path, limit: u64, birth: &Birth) -> Result<(Node, Recording), RecordError> {
-    let mut node = birth.node().map_err(RecordError::Node)?;
+pub fn record(path: &Path, limit: u64, initial: &InitialState) -> Result<(Node, Recording), RecordError> {
+    let mut node = initial.node().map_err(RecordError::Node)?;
     let recording = Recording::default();
     let (mut start, mut frame) = (MAGIC.to_vec(), Vec::new());
     append_frame(VERSION, &mut frame, &mut start)
         .and_then(|()| {
-            append_frame(&(Named(birth.config.clone()), Header::of(birth)), &mut frame, &mut start)
+            append_frame(&(Named(initial.config.clone()), Header::of(initial)), &mut frame, &mut start)
         })
         .map_err(RecordError::File)?;
     if start.len() as u64 + RESERVE > limit {
@@ -75,7 +75,7 @@ pub fn record(path: &Path, limit: u64, birth: &Birth) -> Result<(Node, Recording
 
     Recording::check(path)?;
     let new = with_suffix(path, NEW);
-    let mut file = TraceFile::create(&new, limit, birth.now, start).map_err(RecordError::File)?;
+    let mut file = TraceFile::create(&new, limit, initial.now, start).map_err(RecordError::File)?;
     if let Err(error) = file.flush() {
         fs::remove_file(new).map_err(RecordError::File)?;
         recording.stop(Stopped::Failed(error));
@@ -166,7 +166,14 @@ impl TraceJournal {
 
 impl Journal for TraceJournal {
     fn told(&mut self, now: Instant, told: &Told<'_>) {
-        self.write(|file| Kind::of(told).map_or(Ok(()), |call| file.write_call(now, call)));
+        self.write(|file| {
+            let Some(call) = Kind::of(told) else { return Ok(()) };
+            let after = now.as_nanos().wrapping_sub(file.nanos);
+            file.nanos = now.as_nanos();
+            file.append(&Record::Call { after, call: Call(call) })?;
+            // One `write(2)` for each call: after a crash, the last call of the trace is the one that crashed the node.
+            file.flush().map_err(Stopped::Failed)
+        });
     }
 
     fn sent(&mut self, transmit: Option<&Transmit>, bytes: &[u8], deadline: Option<Instant>) {
@@ -210,14 +217,6 @@ impl TraceFile {
             frame: Vec::new(),
             ends_without_event: false,
         })
-    }
-
-    fn write_call(&mut self, now: Instant, call: Kind<'_>) -> Result<(), Stopped> {
-        let after = now.as_nanos().wrapping_sub(self.nanos);
-        self.nanos = now.as_nanos();
-        self.append(&Record::Call { after, call: Call(call) })?;
-        // One `write(2)` for each call: after a crash, the last call of the trace is the one that crashed the node.
-        self.flush().map_err(Stopped::Failed)
     }
 
     fn write_output(&mut self, output: Output) -> Result<(), Stopped> {

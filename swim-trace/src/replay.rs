@@ -5,9 +5,9 @@ use std::fmt;
 use serde::Deserialize;
 use swim_core::{Addr, Config, Event, Identity, Instant, Key, Machine as _, Node, RestoreError};
 
-use crate::birth::{Header, Secrets};
 use crate::call::{Call, Output};
 use crate::encoding::{Named, Positional};
+use crate::initial_state::{Header, Secrets};
 use crate::record::{MAGIC, MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_PREFIX, Record, VERSION};
 
 /// A trace written by [`record`](crate::record).
@@ -304,8 +304,8 @@ impl Trace<'_> {
         continue_after_difference: bool,
     ) -> Result<Comparison, ReplayError> {
         let secrets = Secrets { keys, identity: self.identity.as_ref() };
-        let birth = self.header.to_birth(&self.config, &secrets)?;
-        let (mut node, mut until, mut calls) = (birth.node().map_err(ReplayError::Node)?, birth.now, 0);
+        let initial = self.header.to_initial_state(&self.config, &secrets)?;
+        let (mut node, mut until, mut calls) = (initial.node().map_err(ReplayError::Node)?, initial.now, 0);
         let (mut records, mut buf, mut after) = (self.records.clone(), Vec::new(), None);
         let mut differences: Option<Differences> = None;
         let ending = loop {

@@ -12,7 +12,8 @@ use swim_core::{
     OperatorKey, StreamId, StreamInput, Transmit,
 };
 use swim_trace::{
-    Birth, Ending, RecordError, Recording, ReplayError, Replayed, Seen, Stopped, Trace, TraceError, record,
+    Ending, InitialState, RecordError, Recording, ReplayError, Replayed, Seen, Stopped, Trace, TraceError,
+    record,
 };
 
 const NO_LIMIT: u64 = 1 << 30;
@@ -49,9 +50,9 @@ fn addr(port: u16) -> Addr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()
 }
 
-fn birth(name: &str, port: u16) -> Birth {
+fn initial(name: &str, port: u16) -> InitialState {
     let (cluster, name) = (ClusterId::from_name("traces"), Name::new(name).expect("a name"));
-    Birth {
+    InitialState {
         config: Config::lan(),
         local: Local { cluster, name, addr: addr(port), epoch: Epoch::new(5).expect("an epoch") },
         keyring: Keyring::sealed(key()),
@@ -73,8 +74,8 @@ struct Pair {
 
 impl Pair {
     fn start(file: &Path, limit: u64) -> Self {
-        let (node, recording) = record(file, limit, &birth("alice", 1)).expect("a node");
-        let other = birth("bob", 2).node().expect("a node");
+        let (node, recording) = record(file, limit, &initial("alice", 1)).expect("a node");
+        let other = initial("bob", 2).node().expect("a node");
         Self { node, recording, other, now: Instant::from_nanos(11), received: Vec::new() }
     }
 
@@ -193,7 +194,7 @@ fn an_identity_is_needed_for_a_replay_and_bans_are_replayed() {
     let operator = OperatorKey::new([3; 32], 0);
     let name = |name| Name::new(name).expect("a name");
     let identity = |issued| operator.identity(name("alice"), [9; 32], issued);
-    let mut with_identity = birth("alice", 1);
+    let mut with_identity = initial("alice", 1);
     with_identity.keyring.set_identity(identity(77), true).expect("it has a key");
     let keyring = with_identity.keyring.clone();
     let (mut node, _) = record(&scratch.file(), NO_LIMIT, &with_identity).expect("a node");
@@ -343,7 +344,7 @@ fn a_trace_is_never_longer_than_its_limit() {
     };
     for limit in 0..header + 64 {
         let file = scratch.file().with_file_name(limit.to_string());
-        let (mut node, recording) = record(&file, limit, &birth("alice", 1)).expect("a node");
+        let (mut node, recording) = record(&file, limit, &initial("alice", 1)).expect("a node");
         node.join(Instant::from_nanos(12), &[addr(2)]);
         let has_stopped = recording.stopped().is_some();
         drop(node);
@@ -373,7 +374,7 @@ fn a_limit_below_the_length_of_the_initial_state_leaves_older_traces_unchanged()
     let scratch = Scratch::new();
     drop(Pair::start(&scratch.file(), NO_LIMIT));
     let before = fs::read(scratch.file()).expect("a trace");
-    let (node, recording) = record(&scratch.file(), 64, &birth("alice", 1)).expect("a node");
+    let (node, recording) = record(&scratch.file(), 64, &initial("alice", 1)).expect("a node");
     assert!(matches!(recording.stopped(), Some(Stopped::Full(64))));
     drop(node);
     assert_eq!(fs::read(scratch.file()).expect("a trace"), before);
@@ -383,13 +384,13 @@ fn a_limit_below_the_length_of_the_initial_state_leaves_older_traces_unchanged()
 #[test]
 fn a_recording_stops_when_its_file_is_truncated_and_the_next_one_can_replace_it() {
     let scratch = Scratch::new();
-    let (mut node, recording) = record(&scratch.file(), NO_LIMIT, &birth("alice", 1)).expect("a node");
+    let (mut node, recording) = record(&scratch.file(), NO_LIMIT, &initial("alice", 1)).expect("a node");
     fs::write(scratch.file(), "").expect("the file is writable");
     node.handle_timeout(Instant::ZERO);
     assert!(matches!(recording.stopped(), Some(Stopped::Failed(_))));
     drop(node);
     assert_eq!(fs::read(scratch.file()).expect("it is there"), b"");
-    record(&scratch.file(), NO_LIMIT, &birth("alice", 1)).expect("the next");
+    record(&scratch.file(), NO_LIMIT, &initial("alice", 1)).expect("the next");
 }
 
 #[test]
@@ -401,7 +402,7 @@ fn the_previous_trace_is_kept_and_only_the_owner_can_read_a_trace() {
     assert_eq!(fs::read(scratch.file().with_file_name("trace.last")).expect("the first"), first);
     let mode = fs::metadata(scratch.file()).expect("the second").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let folder = record(&scratch.0, NO_LIMIT, &birth("alice", 1));
+    let folder = record(&scratch.0, NO_LIMIT, &initial("alice", 1));
     assert!(
         matches!(folder, Err(RecordError::File(error)) if error.kind() == std::io::ErrorKind::IsADirectory)
     );
@@ -413,7 +414,7 @@ fn a_file_that_is_not_a_trace_is_not_overwritten() {
     let last = scratch.file().with_file_name("trace.last");
     for foreign in [scratch.file(), last] {
         fs::write(&foreign, "precious").expect("a file");
-        let refused = record(&scratch.file(), NO_LIMIT, &birth("alice", 1));
+        let refused = record(&scratch.file(), NO_LIMIT, &initial("alice", 1));
         assert!(matches!(refused, Err(RecordError::Foreign(path)) if path == foreign));
         assert_eq!(fs::read(&foreign).expect("it is there"), b"precious");
         fs::remove_file(&foreign).expect("it is there");
@@ -421,16 +422,16 @@ fn a_file_that_is_not_a_trace_is_not_overwritten() {
     // A crash during the first write leaves such a file.
     for torn in ["", "swim tr"] {
         fs::write(scratch.file(), torn).expect("a file");
-        record(&scratch.file(), NO_LIMIT, &birth("alice", 1)).expect("a node");
+        record(&scratch.file(), NO_LIMIT, &initial("alice", 1)).expect("a node");
     }
 }
 
 #[test]
 fn a_node_restored_from_a_snapshot_can_be_replayed() {
     let scratch = Scratch::new();
-    let mut before = birth("alice", 1).node().expect("a node");
+    let mut before = initial("alice", 1).node().expect("a node");
     before.set(Instant::ZERO, "role", b"web").expect("a register");
-    let again = Birth { snapshot: Some(before.snapshot()), ..birth("alice", 1) };
+    let again = InitialState { snapshot: Some(before.snapshot()), ..initial("alice", 1) };
     let (mut node, _) = record(&scratch.file(), NO_LIMIT, &again).expect("a node");
     let mut buf = Vec::new();
     node.handle_timeout(Instant::from_nanos(20_000_000_000));
@@ -461,12 +462,12 @@ fn a_trace_of_a_newer_format_is_rejected_with_a_hint_to_use_a_newer_version() {
 
 #[test]
 fn the_seed_does_not_appear_in_debug_output() {
-    let birth = Birth { seed: [0xa7; 32], ..birth("alice", 1) };
+    let initial = InitialState { seed: [0xa7; 32], ..initial("alice", 1) };
     let scratch = Scratch::new();
-    drop(record(&scratch.file(), NO_LIMIT, &birth).expect("a node"));
+    drop(record(&scratch.file(), NO_LIMIT, &initial).expect("a node"));
     let bytes = fs::read(scratch.file()).expect("a file");
     let trace = Trace::parse(&bytes).expect("a trace");
-    for printed in [format!("{birth:?}"), format!("{trace:?}")] {
+    for printed in [format!("{initial:?}"), format!("{trace:?}")] {
         assert!(printed.contains("alice"), "{printed}");
         assert!(!printed.contains("167, 167") && !printed.to_lowercase().contains("a7a7"), "{printed}");
     }
@@ -475,7 +476,7 @@ fn the_seed_does_not_appear_in_debug_output() {
 #[test]
 fn a_trace_contains_the_events_after_the_last_input() {
     let scratch = Scratch::new();
-    let (mut node, _) = record(&scratch.file(), NO_LIMIT, &birth("alice", 1)).expect("a node");
+    let (mut node, _) = record(&scratch.file(), NO_LIMIT, &initial("alice", 1)).expect("a node");
     let polled = std::iter::from_fn(|| node.poll_event()).count();
     drop(node);
     let (bytes, mut events) = (fs::read(scratch.file()).expect("a file"), 0);

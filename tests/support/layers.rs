@@ -35,7 +35,7 @@ fn check_folder(src: &Path, folder: &Path, layers: Layers<'_>) {
                 continue;
             }
             let is_below = used == own || layer(used, layers) < layer(&own, layers);
-            assert!(is_below, "{} uses {used}, which does not stand below {own}", path.display());
+            assert!(is_below, "{} uses {used}, which is not in a layer below {own}", path.display());
         }
     }
 }

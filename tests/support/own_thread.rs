@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 type Member = Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Must run where all tasks share one thread, which the handler then blocks.
-pub(crate) async fn goes_on_while_a_handler_blocks(member: fn(&str, &str, Key) -> Member) {
+pub(crate) async fn responds_while_a_handler_blocks(member: fn(&str, &str, Key) -> Member) {
     let member = |name| member("threads", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0").own_thread();
     let (alice, _) = member("alice").spawn().expect("it starts");
     let (begin, has_begun) = channel();

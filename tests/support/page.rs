@@ -21,8 +21,8 @@ pub(crate) fn trial(section: &'static str, table: String) -> Trial {
 }
 
 fn show(section: &str, table: &str) -> Result<(), Failed> {
-    static PAGE_IS_MINE: Mutex<()> = Mutex::new(());
-    let _one_at_a_time = PAGE_IS_MINE.lock();
+    static PAGE_LOCK: Mutex<()> = Mutex::new(());
+    let _one_at_a_time = PAGE_LOCK.lock();
     let page = fs::read_to_string(PAGE)?;
     let title = format!("\n## {section}\n");
     let (above, rest) = page.split_once(&title).ok_or("the page has no such section")?;

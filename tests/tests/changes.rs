@@ -53,7 +53,7 @@ async fn changes_are_those_of_the_members_that_match() {
 }
 
 #[tokio::test]
-async fn a_member_tells_why_it_has_ended_and_a_weak_handle_does_not_keep_it() {
+async fn a_member_reports_why_it_ended_and_a_weak_handle_does_not_keep_it_running() {
     let alice = start("alice", "client", None);
     let weak = alice.downgrade();
     let bob = start("bob", "client", Some(&alice));

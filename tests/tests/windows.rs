@@ -136,7 +136,7 @@ fn unsupported_features_of_windows_are_refused_with_advice() {
     let home = Home::new("refused");
     let settings = home.0.join("swim.toml");
     fs::write(&settings, r#"state = "C:\swim\state""#).expect("a file");
-    for (args, cure) in [
+    for (args, remedy) in [
         ("--bind unix:/run/swim.sock", "use HOST:PORT"),
         (r"--bind C:\swim.sock", "expected HOST:PORT"),
         ("--join unix:/run/swim.sock", "use HOST:PORT"),
@@ -144,7 +144,7 @@ fn unsupported_features_of_windows_are_refused_with_advice() {
         (&format!("--config {}", settings.display()), "write state = 'C:"),
     ] {
         let (code, output) = home.run(&format!("run --plain --name alice {args}"));
-        assert!(matches!(code, Some(1 | 2)) && output.contains(cure), "{args}: {output}");
+        assert!(matches!(code, Some(1 | 2)) && output.contains(remedy), "{args}: {output}");
         assert_eq!(output.lines().count(), 1, "{output}");
     }
 }

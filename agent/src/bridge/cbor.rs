@@ -1,6 +1,6 @@
 //! `swim bridge cbor`: clients and services of CBOR-RPC call members, and members call them.
 //!
-//! The method `add` is the topic `cbor/add`. A request carries the list of arguments as it is, and its answer the
+//! The method `add` is the topic `cbor/add`. A request carries the array of arguments unchanged, and its response the
 //! result.
 
 use std::collections::BTreeMap;
@@ -17,10 +17,10 @@ use smol::{Async, Timer};
 use swim_talk::{Fault, FaultKind, FormatName, Raw, TopicId};
 
 use crate::adapter::Handle;
-use crate::bridge::{self, Subscription, THEIRS};
+use crate::bridge::{self, OTHER_SYSTEM, Subscription};
 use crate::endpoint::{Endpoint, PORT, parse_endpoint, parse_peer};
-use crate::lock::Mutex;
 use crate::problem::Problem;
+use crate::sync::Mutex;
 use crate::tasks::{self, within};
 
 /// Maximum number of pending calls in each direction.
@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval for probing an unresponsive service.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// Method for probes. No service has it, and each one reports that.
+/// Method for probes. No service implements it, so a live one responds with an error.
 const NO_SUCH_METHOD: &str = "swim/are-you-there";
 /// Interval for announcing the services of this bridge.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,11 +40,11 @@ const DATAGRAM_MAX: usize = 65_507;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Where clients send calls to, by UDP. Members of this cluster answer them
-    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| parse_endpoint(text, PORT), help_heading = THEIRS)]
+    /// UDP address for the calls of clients, which members of this cluster serve
+    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| parse_endpoint(text, PORT), help_heading = OTHER_SYSTEM)]
     listen: Endpoint,
-    /// A method that a service there has, for members of this cluster to call. May be repeated
-    #[arg(long, value_name = "METHOD=HOST:PORT", value_parser = parse_service, help_heading = THEIRS)]
+    /// A method of a CBOR-RPC service, and its address, for members of this cluster to call. May be repeated
+    #[arg(long, value_name = "METHOD=HOST:PORT", value_parser = parse_service, help_heading = OTHER_SYSTEM)]
     service: Vec<(String, Endpoint)>,
 }
 

@@ -1,7 +1,7 @@
 //! `swim bridge`: a node that is also a peer of another system.
 //!
-//! Several bridges may connect the same two systems. The oldest one forwards what would otherwise arrive twice, and the
-//! next one replaces it when it is gone.
+//! Several bridges may connect the same two systems. Only the oldest one forwards broadcasts, which would otherwise
+//! arrive twice. The next one takes over when it is gone.
 
 mod cbor;
 mod swim_protocol;
@@ -21,7 +21,7 @@ use crate::problem::Problem;
 use crate::run::{self, RunArgs};
 
 /// Heading in `--help` for the options of the other system.
-const THEIRS: &str = "The other side";
+const OTHER_SYSTEM: &str = "The other system";
 
 const SWIM_PROTOCOL_EXAMPLES: &str = "\
 Examples:

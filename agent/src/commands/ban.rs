@@ -8,7 +8,7 @@ use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::Ban;
 
 use super::{ClientArgs, failed, members};
-use crate::clock::{self, Apart, apart, show_date};
+use crate::clock::{self, Skew, show_date, skew};
 use crate::control::KEEPS_STATE;
 use crate::credentials::{Signer, parse_name, read_ban};
 use crate::files::write_new;
@@ -72,7 +72,7 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
     let members = members::list(&mut node, &MembersFiltered::default())?;
     let stats = node.stats().map_err(failed)?;
     let was_known = node.ban(&ban.to_string()).map_err(failed)?;
-    if let Some(Apart::Ahead(by)) = apart(ban.at(), clock::now()) {
+    if let Some(Skew::Ahead(by)) = skew(ban.at(), clock::now()) {
         warn(&format!(
             "the ban is dated {}, {} in the future, because the operator's clock is ahead. {member} can only return with an \
              identity that is signed after that time. Correct the clock, and wait until then",

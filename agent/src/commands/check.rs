@@ -257,7 +257,7 @@ pub(super) fn debug(client: &ClientArgs) -> Result<(), Problem> {
         let texts = report.as_mut().map_err(|why| why.clone());
         let text =
             texts.and_then(|texts| texts.remove(name).ok_or_else(|| "the node did not return it".into()));
-        // Members may have written parts of it.
+        // Parts of it come from other members, and may contain control characters.
         (name, text.map(|text| text.lines().map(one_line).collect::<Vec<_>>().join("\n")))
     });
     let checked = check(&Args { expect: None, wait: None, client: client.clone() });
@@ -271,7 +271,7 @@ pub(super) fn debug(client: &ClientArgs) -> Result<(), Problem> {
 
     let version = env!("CARGO_PKG_VERSION");
     let text = || {
-        // The system is that of this command, and the node may run on another one.
+        // This is the operating system of the client. The node may run on another one.
         let head = format!("swim {version} on {OS} {ARCH}, {}", humantime::format_rfc3339_seconds(today()));
         let parts = parts.iter().map(|(name, text)| match text {
             Ok(text) => format!("\n--- {name}\n{text}"),

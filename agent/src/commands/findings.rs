@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use serf_rpc::{Member, Status};
 
 use super::maintenance::in_maintenance;
-use crate::clock::apart;
+use crate::clock::skew;
 use crate::control::{RemoteTrouble, View, members};
 use crate::registers::MAINTENANCE;
 use crate::text::printable;
@@ -55,7 +55,7 @@ impl Finding {
         Self { member: member.into(), kind: kind.into(), is_fault: ![TOO_OLD, BANNED].contains(&kind), text }
     }
 
-    /// Whether this is not only an update that some members have not received yet. `previous` are the findings of a
+    /// Whether this finding persists, unlike an update that is still being gossiped. `previous` are the findings of a
     /// check some seconds earlier; a member that was silent then may have failed since.
     pub(super) fn persists_since(&self, previous: &[Self]) -> bool {
         [FAILED, BANNED].contains(&&*self.kind) || previous.iter().any(|other| other.member == self.member)
@@ -172,7 +172,7 @@ impl ClusterView {
             return Some(Finding::new(name, MISSING, format!("missing at {without}, alive at {with}")));
         }
         if alive.is_some() && !matches!(view, Some(Some(_))) {
-            let why = "cannot respond: it runs a release before 0.2.0, or a program with the library";
+            let why = "cannot respond: it runs a release before 0.2.0, or is an application that embeds the library";
             return Some(Finding::new(name, TOO_OLD, why.into()));
         }
         let failed = member.filter(|member| member.status == Status::Failed && with.is_empty())?;
@@ -194,16 +194,16 @@ impl ClusterView {
         abbreviate(self.known_views().filter(|(_, view)| has_one(view)).map(|(name, _)| name))
     }
 
-    /// Finds members with another list of alive members that did not return it.
+    /// Finds members whose list of alive members differs, and who did not return the list.
     fn unlisted(&self) -> Vec<Finding> {
         let hashes: BTreeSet<_> = self.known_views().map(|(_, view)| view.alive).collect();
         let unlisted =
             self.known_views().filter(|(_, view)| hashes.len() > 1 && !self.lists.contains_key(&view.alive));
-        let text = "considers other members alive than the rest of the cluster";
+        let text = "its list of alive members differs from that of the others";
         unlisted.map(|(name, _)| Finding::new(name, "differs", text.into())).collect()
     }
 
-    /// Finds members that seal with another key than most.
+    /// Finds members whose active key differs from that of the majority.
     fn other_keys(&self) -> Vec<Finding> {
         let keys = self.known_views().map(|(_, view)| view.key.as_deref());
         let Some(usual) = most_frequent(keys) else { return Vec::new() };
@@ -231,7 +231,7 @@ impl ClusterView {
         sorted.sort_unstable();
         let Some(&median) = sorted.get(sorted.len() / 2) else { return Vec::new() };
         let off = times().filter_map(|(name, time)| {
-            let trouble = Trouble::new(TroubleKind::Clock, name).because(apart(time, median)?.in_words());
+            let trouble = Trouble::new(TroubleKind::Clock, name).because(skew(time, median)?.in_words());
             Some(Finding::new(name, trouble.kind.as_str(), trouble.text()))
         });
         off.collect()

@@ -130,7 +130,7 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     ))
 }
 
-/// Returns the report, and whether all members have succeeded. Otherwise, it is part of the refusal.
+/// Returns the report, which a refusal also contains, and whether all members have succeeded.
 fn unwrap_report(report: Result<KeyReport, Error>) -> Result<(KeyReport, bool), Problem> {
     match report {
         Ok(report) => Ok((report, true)),

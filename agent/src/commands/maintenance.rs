@@ -8,7 +8,7 @@ use serf_rpc::{Member, MembersFiltered, Status};
 
 use super::check::query_views;
 use super::{ClientArgs, Connection, failed, members, table, unknown_member};
-use crate::clock::{self, Apart, apart};
+use crate::clock::{self, Skew, skew};
 use crate::control::View;
 use crate::problem::{Problem, warn};
 use crate::registers::{MAINTENANCE, Maintenance, maintained_member, maintenance_of};
@@ -18,7 +18,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   # Report no failures of this host for two hours
   swim maintenance 2h new disk
-  # End the maintenance early
+  # StopSignal the maintenance early
   swim maintenance off
   # For a host that has failed, on any other host
   swim maintenance 2h new disk --member db-3
@@ -73,11 +73,11 @@ fn register(args: &Args) -> String {
 
 fn begin(args: &Args, maintenance: &Maintenance) -> Result<(), Problem> {
     let mut node = args.client.connect()?;
-    if let Some(apart) = clock_difference(&mut node)? {
+    if let Some(skew) = clock_difference(&mut node)? {
         return Err(Problem::failed(format!(
             "the clock of this host is {}, so the maintenance would end at another time for the other members; set the clock \
              first",
-            apart.in_words()
+            skew.in_words()
         )));
     }
     if let Some(name) = &args.member {
@@ -100,7 +100,7 @@ fn begin(args: &Args, maintenance: &Maintenance) -> Result<(), Problem> {
 }
 
 /// Compares the clock of this host with the median of the other members' clocks.
-fn clock_difference(node: &mut Connection) -> Result<Option<Apart>, Problem> {
+fn clock_difference(node: &mut Connection) -> Result<Option<Skew>, Problem> {
     let stats = node.stats().map_err(failed)?;
     let own = stats.get("agent").and_then(|agent| agent.get("name"));
     // An agent of Serf does not support the query.
@@ -108,7 +108,7 @@ fn clock_difference(node: &mut Connection) -> Result<Option<Apart>, Problem> {
     let others = views.iter().filter(|(from, _)| Some(from) != own);
     let mut clocks: Vec<_> = others.filter_map(|(_, view)| View::read(view)?.time).collect();
     clocks.sort_unstable();
-    Ok(clocks.get(clocks.len() / 2).and_then(|median| apart(clock::now(), *median)))
+    Ok(clocks.get(clocks.len() / 2).and_then(|median| skew(clock::now(), *median)))
 }
 
 fn end(args: &Args) -> Result<(), Problem> {

@@ -307,7 +307,7 @@ pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
     args.client.print(|| format!("set {}", count(number, "value")), || json!({"set": number}))
 }
 
-/// Explains why other nodes cannot use a value to which they give a meaning.
+/// Explains why the value of a well-known register, such as that of a service, will not have its effect.
 fn explain_unusable(key: &str, value: &str) -> Option<&'static str> {
     if key == VERSION {
         return Some("is shown as the version of the program; choose another key");

@@ -136,7 +136,7 @@ pub(super) fn query(args: &QueryArgs) -> Result<(), Problem> {
         name: args.name.clone(),
         payload,
         filter_nodes: args.node.clone(),
-        // Without anchors, a query also reaches members of whose value a part matches.
+        // Without anchors, the expression would also select members by a part of their value.
         filter_tags: filter.tags.into_iter().map(|(key, value)| (key, format!("^(?:{value})$"))).collect(),
         until_answered: true,
         ..Query::default()

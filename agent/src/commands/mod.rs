@@ -29,7 +29,7 @@ use crate::control::SUSPECT;
 use crate::files::unquoted;
 use crate::problem::{Problem, StandardOutput};
 use crate::reports::output::on_output_closed;
-use crate::rpc::{SUFFIX, find_closed, find_sockets, read_token, stem};
+use crate::rpc::{SUFFIX, find_inaccessible, find_sockets, read_token, stem};
 use crate::system;
 use crate::text::printable;
 
@@ -229,7 +229,7 @@ fn find_named(name: &str, token: Option<&str>) -> Result<String, Problem> {
     let stem = Name::new(name).map(|name| stem(&name)).map_err(|error| Problem::usage(error.to_string()))?;
     let is_it = |path: &PathBuf| match path.file_stem().and_then(|file| file.to_str()?.strip_prefix(&stem)) {
         Some("") => true,
-        // The socket has a number if another node had the name first. Or this is a node with a longer name.
+        // A suffix is either the number of a second node with this name, or part of a longer name.
         Some(rest) => rest.starts_with('-') && name_at(path, token).is_some_and(|found| found == name),
         None => false,
     };
@@ -266,7 +266,7 @@ fn name_at(path: &Path, token: Option<&str>) -> Option<String> {
 
 /// Adds a hint if nodes of another user may be running, such as one that systemd has started.
 fn not_found(why: &str) -> Problem {
-    let hint = find_closed().map(|folder| {
+    let hint = find_inaccessible().map(|folder| {
         let folder = folder.display();
         format!(
             ". This user cannot access {folder}, which may contain its socket: try sudo -u OWNER swim ..."

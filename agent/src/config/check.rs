@@ -213,6 +213,9 @@ pub(crate) fn describe(keyring: &Keyring) -> String {
     }
 }
 
+/// Start of 2026, in milliseconds since 1970. No release with this check is older, so an earlier date is wrong.
+const EARLIEST_DATE: u64 = 1_767_225_600_000;
+
 /// Returns how to treat plain frames, and until when on the node's clock.
 pub(crate) fn mode(settings: &Settings, now: Instant) -> Result<Mode, Problem> {
     let mode = match settings.plain_frames {
@@ -223,8 +226,9 @@ pub(crate) fn mode(settings: &Settings, now: Instant) -> Result<Mode, Problem> {
     let until = settings.plain_until.ok_or_else(|| {
         Problem::usage("plain_frames needs an end, such as plain_until = \"2030-01-31T12:00:00Z\"")
     })?;
-    if !clock::is_believable() {
-        // The host sets its clock soon, and the node then calls this function again.
+    if clock::now() < EARLIEST_DATE {
+        // A board without a battery starts in 1970, or at the date of its system image. The host sets its clock soon,
+        // and the node then calls this function again.
         return Ok(mode(now.as_nanos().saturating_add(PLAIN_MAX)));
     }
     let remaining = until.duration_since(clock::today()).unwrap_or_default();

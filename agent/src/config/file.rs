@@ -214,8 +214,8 @@ fn expected(shape: Shape, value: &DeValue<'_>) -> String {
     let form = match shape {
         Shape::One => "one value, such as \"text\", 7 or \"2s\"",
         Shape::Flag => "true or false",
-        Shape::List => "a list of texts, such as [\"one\", \"two\"]",
-        Shape::Pairs => "a table of texts, such as { role = \"web\" }",
+        Shape::List => "a list of strings, such as [\"one\", \"two\"]",
+        Shape::Pairs => "a table of strings, such as { role = \"web\" }",
         Shape::Rules => "a list of tables, such as [{ event = \"member-failed\", run = \"./page.sh\" }]",
         Shape::Services => "a list of tables, each below [[service]]",
     };

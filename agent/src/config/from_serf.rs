@@ -20,7 +20,7 @@ use crate::text::printable;
 
 const KEY: &str = "/etc/swim/cluster.key";
 const TOKEN: &str = "/etc/swim/rpc.token";
-/// Behind the name of the token file, if Serf has no token.
+/// Comment after the name of the token file, if Serf has no token.
 const NEW_TOKEN: &str = "  # new: write a token into this file, and give it to `serf` with -rpc-auth";
 
 /// Options of an agent, by their keys in its files.
@@ -90,8 +90,8 @@ pub(super) fn text(words: &[OsString]) -> Result<String, Problem> {
     Ok(text.join("\n"))
 }
 
-/// Reads options as `serf agent` does: those of the command line count before those of the files, and a later file
-/// before an earlier one. A word that is not an option is a file or a folder.
+/// Reads options as `serf agent` does: the command line overrides the files, and a later file overrides an earlier one.
+/// A word that is not an option is a file or a folder.
 fn read_options(words: &[OsString]) -> Result<Agent, Problem> {
     let (mut files, mut flags, mut words) = (Vec::new(), Agent::new(), words.iter());
     while let Some(word) = words.next() {
@@ -234,7 +234,7 @@ enum SerfShape {
 enum Equivalent {
     /// `swim config --from-serf` sets this setting.
     Setting(&'static str),
-    /// This setting is similar, but the value cannot be taken over.
+    /// This setting is similar, but the value cannot be converted.
     Similar(&'static str),
     Advice(&'static str),
 }

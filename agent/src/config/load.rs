@@ -209,7 +209,8 @@ impl Loaded {
         self.given.get(key).map(|given| &given.origin)
     }
 
-    /// Adds the origin of the invalid value to an error. A default is valid, so the other of two settings is wrong.
+    /// Adds the origin of the invalid value to an error. If two settings conflict and one has its default, the error
+    /// names the other.
     fn out_of_range(&self, error: &ConfigError) -> Problem {
         let origin = match error {
             ConfigError::Below { field, .. } | ConfigError::Above { field, .. } => self.origin(field),
@@ -221,7 +222,7 @@ impl Loaded {
     }
 }
 
-/// Rejects values with a variable, which nothing replaces. Where any text is valid, it only warns.
+/// Rejects values that contain a variable, because none is expanded. Where any text is valid, it only warns.
 fn check_variables(setting: &Setting, values: &[&str], origin: &Origin) -> Result<(), Problem> {
     let is_command = matches!(setting.shape, Shape::Rules | Shape::Services);
     let is_secret = !setting.is_option;
@@ -231,11 +232,12 @@ fn check_variables(setting: &Setting, values: &[&str], origin: &Origin) -> Resul
     else {
         return Ok(());
     };
-    let cure = match setting.key {
+    let remedy = match setting.key {
         "name" => "remove it, and the node has the name of its host",
         _ => "write the value itself",
     };
-    let why = format!("{origin}: {}", refusal(text, format_args!("variables are not replaced here; {cure}")));
+    let why =
+        format!("{origin}: {}", refusal(text, format_args!("variables are not expanded here; {remedy}")));
     match setting.key {
         "cluster" | "set" | "zone" => warn(&why),
         _ => return Err(Problem::usage(why)),
@@ -431,8 +433,8 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_cannot_be_meant_is_refused_with_its_cure() {
-        let host_name = "variables are not replaced here; remove it, and the node has the name of its host";
+    fn an_implausible_value_is_refused_with_a_remedy() {
+        let host_name = "variables are not expanded here; remove it, and the node has the name of its host";
         for (key, value, why) in [
             ("name", "${HOSTNAME}", host_name),
             ("name", "$HOSTNAME", host_name),
@@ -443,7 +445,7 @@ mod tests {
             ("bind", "eth99:7946", "this is a network interface; use its address, see `ip addr`"),
             ("bind", "*:7946", "use 0.0.0.0 for all addresses of this host, or [::] if it has IPv6"),
             ("bind", "10.0.0.5/24", "this is a network; use one address, such as 10.0.0.5"),
-            ("bind", "{{ GetPrivateIP }}", "variables are not replaced here; write the value itself"),
+            ("bind", "{{ GetPrivateIP }}", "variables are not expanded here; write the value itself"),
             ("advertise", "auto", "expected HOST:PORT, such as 127.0.0.1:7001"),
             ("join", "db-1 db-2", "separate several hosts with commas"),
             ("join", "true", "expected HOST:PORT, such as 127.0.0.1:7001"),
@@ -452,8 +454,8 @@ mod tests {
             ("serve_dns", "on", "expected a port, such as 8600; without this setting there is no server"),
             ("rpc", "true", "expected HOST:PORT, the /PATH of a socket, or off"),
             ("state", "true", "expected the path of a file"),
-            ("state", "~/swim.state", "only a shell replaces ~; write the whole path"),
-            ("record", "$HOME/trace", "variables are not replaced here; write the value itself"),
+            ("state", "~/swim.state", "only a shell expands ~; write the full path"),
+            ("record", "$HOME/trace", "variables are not expanded here; write the value itself"),
             ("key_file", "yes", "expected the path of a file"),
             ("record_limit", "1GB", "expected a number of MiB, such as 1024"),
             (

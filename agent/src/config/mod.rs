@@ -21,8 +21,8 @@ use swim_core::{Bound, ConfigError, Instant};
 
 use crate::config::load::Origin;
 use crate::config::settings::{Preset, Section};
-use crate::lock::Mutex;
 use crate::problem::{Problem, StandardOutput};
+use crate::sync::Mutex;
 
 pub(crate) use check::{
     check, check_files, check_own, check_peers, check_rpc, describe, identify, keyring, mode, unreachable,

@@ -112,7 +112,7 @@ impl Settings {
     }
 }
 
-/// How a node with a key treats frames without a seal.
+/// Policy of a node with a key for unsealed frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum PlainFrames {
     /// Refuse them

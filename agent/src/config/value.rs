@@ -159,7 +159,7 @@ pub(crate) fn file(text: &str) -> Result<PathBuf, String> {
     } else if text.is_empty() || is_switch(text) {
         "expected the path of a file"
     } else if text.starts_with("~/") {
-        "only a shell replaces ~; write the whole path"
+        "only a shell expands ~; write the full path"
     } else {
         return Ok(file);
     };
@@ -180,7 +180,7 @@ pub(crate) fn has_variable(text: &str) -> bool {
 /// Parses a duration with a unit.
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text)
-        .map_err(|_| refusal(text, "expected a time with its unit, such as 500ms, 2s or 1h 30m"))
+        .map_err(|_| refusal(text, "expected a duration with a unit, such as 500ms, 2s or 1h 30m"))
 }
 
 /// Parses a date and time in UTC.

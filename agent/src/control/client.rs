@@ -1,4 +1,4 @@
-//! Connection of one client, the records that it receives, and the log of what clients command.
+//! Connection of one client, the records that it receives, and the audit log of commands.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -20,17 +20,16 @@ use swim_talk::AnswerError;
 use super::{Agent, members, stores};
 use crate::clock::{show_log_date, today};
 use crate::credentials::{read_key, without_keys};
-use crate::hub::{Hub, News};
 use crate::json;
-use crate::lock::Mutex;
 use crate::ports::ClientSlot;
 use crate::reports::messages::{Answers, INTERNAL, Query, QueryReply};
 use crate::reports::{Feed, LogLine, Report};
 use crate::serf_events::SerfEvent;
-use crate::tasks::{self, in_time};
+use crate::sync::{Hub, Mutex, Received};
+use crate::tasks::{self, timeout};
 use crate::text::{self, Label, Line, printable};
 
-/// Maximum number of queued records. While the queue is full, the streams behind it wait.
+/// Maximum number of queued records. While the queue is full, the streams that feed it wait.
 const RECORDS_MAX: usize = 64;
 /// Time for a client to read what is sent at once.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,7 +98,7 @@ impl Client {
                 pending = Some((call, self.handle_request(call.seq(), request)));
             }
             if self.session.poll_transmit(&mut output) {
-                in_time(WRITE_TIMEOUT, stream.write_all(&output)).await?;
+                timeout(WRITE_TIMEOUT, stream.write_all(&output)).await?;
                 // The session may have buffered another request.
                 continue;
             }
@@ -303,15 +302,15 @@ fn event_records(
 ) -> impl Stream<Item = Record> + use<> {
     let reports_losses = filter.accepts(&Record::Missed(0));
     let is_wanted = move |event: &SerfEvent| record(event).is_some_and(|record| filter.accepts(&record));
-    events.subscribe(EVENTS_MAX, is_wanted).news().filter_map(move |news| match news {
-        News::Item(event) => {
+    events.subscribe(EVENTS_MAX, is_wanted).into_stream().filter_map(move |received| match received {
+        Received::Item(event) => {
             let mut record = record(&event)?;
             if let (Record::Query { id, .. }, SerfEvent::Query(query)) = (&mut record, &*event) {
                 *id = queries.add(query);
             }
             Some(record)
         }
-        News::Missed(count) => {
+        Received::Missed(count) => {
             tracing::warn!("a client for commands reads too slowly: it missed {count} events");
             reports_losses.then_some(Record::Missed(count))
         }
@@ -353,12 +352,12 @@ fn record(event: &SerfEvent) -> Option<Record> {
 /// Returns recent log lines, and then new ones.
 fn log_records(feed: &Feed, least: LogLevel) -> impl Stream<Item = Record> + use<> {
     let record = |line: &LogLine| Record::Log(format!("{} {}", stamp(line), line.text));
-    feed.subscribe_to_log(least).news().filter_map(move |news| match news {
-        News::Item(report) => match &*report {
+    feed.subscribe_to_log(least).into_stream().filter_map(move |received| match received {
+        Received::Item(report) => match &*report {
             Report::Log(line) => Some(record(line)),
             _ => None,
         },
-        News::Missed(count) => {
+        Received::Missed(count) => {
             let text = format!("this client reads too slowly: up to {count} lines are missing here");
             Some(record(&LogLine { at: today(), level: LogLevel::Warn, text, public: None }))
         }

@@ -10,9 +10,9 @@ use swim_core::{Key, KeyId, Keyring, KeyringError, Name, Suite};
 use super::Agent;
 use super::client::fingerprint;
 use crate::credentials::{fingerprints, read_key};
-use crate::hub::News;
 use crate::reports::Report;
 use crate::reports::messages::{INTERNAL, QueryReply};
+use crate::sync::Received;
 
 /// Time for the members to respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,8 +25,8 @@ const ERROR: u8 = 0;
 /// Handles internal events and queries until the node ends.
 pub(super) async fn handle_internal_messages(agent: Arc<Agent>) {
     let reports = agent.messages.internal().subscribe();
-    while let Some(news) = reports.next().await {
-        let News::Item(report) = news else { continue };
+    while let Some(received) = reports.next().await {
+        let Received::Item(report) = received else { continue };
         match &*report {
             Report::Event(event) if event.name == format!("{INTERNAL}force-leave") => {
                 if let Some((prune, name)) = event.payload.split_first() {

@@ -27,16 +27,15 @@ use swim_core::{Addr, Name};
 use crate::adapter::{Handle, own_name};
 use crate::config::{Settings, Shown};
 use crate::endpoint::{Endpoint, listen};
-use crate::hub::Hub;
-use crate::lock::Mutex;
 use crate::overrides::Overrides;
-use crate::ports::{self, ClientLimit, open_late};
+use crate::ports::{self, ClientLimit, retry_open};
 use crate::problem::{Problem, warn};
 use crate::reports::Feed;
 use crate::reports::messages::Messages;
 use crate::reports::output::Output;
 use crate::rpc::{self, Rpc};
 use crate::serf_events::SerfEvent;
+use crate::sync::{Hub, Mutex};
 use crate::system::{self, SocketFile};
 use crate::tasks;
 use crate::trouble::{TroubleKind, Troubles};
@@ -262,7 +261,7 @@ impl CommandPort {
             let sockets = match bound {
                 Ok(sockets) => sockets,
                 // Binds in this task, because a thread would continue after the task is cancelled.
-                Err(why) => open_late(RPC, &self.0.agent.troubles, why, || ready(self.bind())).await,
+                Err(why) => retry_open(RPC, &self.0.agent.troubles, why, || ready(self.bind())).await,
             };
             if let Some(file) = self.0.current.lock().file.as_ref().filter(|_| was_lost) {
                 let path = file.path().display();
@@ -288,7 +287,7 @@ impl CommandPort {
                 }
             };
             let file_removed = async {
-                while self.0.current.lock().file.as_ref().is_none_or(SocketFile::is_there) {
+                while self.0.current.lock().file.as_ref().is_none_or(SocketFile::exists) {
                     Timer::after(CHECK_INTERVAL).await;
                 }
             };
@@ -323,12 +322,17 @@ impl CommandPort {
 
 /// Opens a socket named after the node. If other nodes of this user have the same name, a number is appended.
 fn listen_by_name(name: &Name, token: Option<&str>) -> Result<(system::LocalListener, SocketFile), String> {
-    let (folder, stem) = (rpc::own_folder()?, rpc::stem(name));
-    let mut file = rpc::file(&folder, &stem);
+    let folders = system::socket_folders();
+    let Some(folder) = folders.iter().find(|folder| system::create_private_folder(folder)) else {
+        let names: Vec<_> = folders.iter().map(|folder| folder.display().to_string()).collect();
+        return Err(format!("none of {} belongs to this user alone", names.join(", ")));
+    };
+    let stem = rpc::stem(name);
+    let mut file = rpc::file(folder, &stem);
     for number in 2..=SAME_NAME_MAX {
         match system::listen_locally(&file, token) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                file = rpc::file(&folder, &format!("{stem}-{number}"));
+                file = rpc::file(folder, &format!("{stem}-{number}"));
             }
             bound => return bound.map_err(|error| format!("cannot listen on {}: {error}", file.display())),
         }

@@ -1,4 +1,4 @@
-//! Requests that a client sends once and that have one reply.
+//! Requests with a single reply, as opposed to streams.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,11 +21,11 @@ use crate::clock::{self, show_date};
 use crate::credentials::fingerprints;
 use crate::discovery::explain_own_addrs;
 use crate::endpoint::{Endpoint, parse_peer};
-use crate::hub::News;
-use crate::mismatch::{Mismatch, is_of_serf};
+use crate::mismatch::{Mismatch, is_serf_agent};
 use crate::registers::{self, Maintenance, VERSION, check_zone, is_maintenance, is_reserved};
 use crate::reports::messages::INTERNAL;
 use crate::reports::{Membership, Report, node_metrics};
+use crate::sync::Received;
 use crate::tasks;
 use crate::text::printable;
 
@@ -159,7 +159,7 @@ impl Agent {
                     }
                     outcome => {
                         let addr = seed.clone();
-                        if smol::unblock(move || is_of_serf(&addr)).await {
+                        if smol::unblock(move || is_serf_agent(&addr)).await {
                             Mismatch::Serf.in_words().into_owned()
                         } else if let Some(Err(reason)) = outcome {
                             reason.to_string()
@@ -361,8 +361,8 @@ impl Agent {
 /// Reports members as left that die after an operator has removed them, until the node ends.
 pub(super) async fn watch_removed_members(agent: Arc<Agent>) {
     let reports = agent.feed.subscribe();
-    while let Some(news) = reports.next().await {
-        let News::Item(report) = news else { continue };
+    while let Some(received) = reports.next().await {
+        let Received::Item(report) = received else { continue };
         let Report::Membership(Membership { fact: Fact::Failed { member: failed, .. }, member }) = &*report
         else {
             continue;

@@ -81,8 +81,8 @@ fn values(
     Ok(stream::once_future(records).flatten().chain(stream::once(Record::Done)).boxed())
 }
 
-/// Waits until this node has a copy of the values of each live member, and at first also of those of failed ones. Maybe
-/// no other member has these.
+/// Waits until this node has a copy of the values of each live member, and at first also of those of failed ones. The
+/// latter may no longer exist anywhere.
 async fn wait_for_copies(handle: &Handle, with_failed: bool) {
     for _ in 0..COPY_TIMEOUT.as_millis() / COPY_POLL_INTERVAL.as_millis() {
         let is_complete = handle.with(|talk, _| {

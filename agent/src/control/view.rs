@@ -12,7 +12,7 @@ use swim_core::{Member, Name, Node};
 use super::Agent;
 use super::keys::response_text;
 use crate::adapter::own_name;
-use crate::clock::{self, Apart, apart};
+use crate::clock::{self, Skew, skew};
 use crate::registers::VERSION;
 use crate::reports::messages::QueryReply;
 use crate::trouble::{Trouble, TroubleKind};
@@ -29,8 +29,7 @@ const OPERATOR_DIGITS: usize = 16;
 /// Interval for comparing this node with others.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of members that each node queries. They follow it in the order of names, so each member receives as many
-/// queries.
+/// Number of members that each node queries. They follow it in the order of names, so the load is equal on all members.
 const COMPARED_MEMBERS: usize = 3;
 /// Consecutive queries without a response after which TCP to a live member is considered blocked.
 const MISSED_RESPONSES: u32 = 2;
@@ -183,15 +182,15 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
     }
 }
 
-/// Returns the members whose clocks differ from this node's, or this node if all of several do.
+/// Returns the members whose clocks differ from this node's, or this node if there are several and all differ.
 fn wrong_clocks(clocks: &[(Name, u64)], own: &str) -> Vec<Trouble> {
     let now = clock::now();
-    let trouble = |name: &str, apart: Apart| Trouble::new(TroubleKind::Clock, name).because(apart.in_words());
-    let others = clocks.iter().filter_map(|(name, time)| Some(trouble(name.as_str(), apart(*time, now)?)));
+    let trouble = |name: &str, skew: Skew| Trouble::new(TroubleKind::Clock, name).because(skew.in_words());
+    let others = clocks.iter().filter_map(|(name, time)| Some(trouble(name.as_str(), skew(*time, now)?)));
     let others: Vec<_> = others.collect();
     match clocks {
         [(_, time), _, ..] if others.len() == clocks.len() => {
-            apart(now, *time).map(|apart| trouble(own, apart)).into_iter().collect()
+            skew(now, *time).map(|skew| trouble(own, skew)).into_iter().collect()
         }
         _ => others,
     }

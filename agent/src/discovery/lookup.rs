@@ -224,20 +224,24 @@ fn resolve_by_system(host: &str) -> LookupResult {
 
 /// Returns the addresses of a host in the hosts file, with an arbitrary port.
 pub(crate) fn read_hosts_file(host: &str) -> Vec<SocketAddr> {
-    let text = fs::read_to_string(HOSTS_FILE).unwrap_or_default();
+    find_in_hosts(&fs::read_to_string(HOSTS_FILE).unwrap_or_default(), host)
+}
+
+fn find_in_hosts(text: &str, host: &str) -> Vec<SocketAddr> {
     let host = host.trim_end_matches('.');
-    let listed: Vec<_> = text.lines().filter_map(|line| parse_hosts_line(line, host)).collect();
+    let mut listed = Vec::new();
+    for line in text.lines() {
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        if let Some(Ok(ip)) = words.next().map(str::parse::<IpAddr>)
+            && words.any(|name| name.eq_ignore_ascii_case(host))
+        {
+            listed.push((ip, 0).into());
+        }
+    }
     if listed.is_empty() && host.eq_ignore_ascii_case("localhost") {
         return vec![(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()];
     }
     listed
-}
-
-/// Returns the address in a line of the hosts file if one of its names is `host`.
-fn parse_hosts_line(line: &str, host: &str) -> Option<SocketAddr> {
-    let mut words = line.split('#').next()?.split_whitespace();
-    let ip: IpAddr = words.next()?.parse().ok()?;
-    words.any(|name| name.eq_ignore_ascii_case(host)).then_some((ip, 0).into())
 }
 
 const DNS_PORT: u16 = 53;
@@ -438,10 +442,19 @@ mod tests {
 
     #[test]
     fn a_line_of_the_hosts_file_has_an_address_and_its_names() {
-        let of = |line| parse_hosts_line(line, "db-1").map(|addr| addr.ip().to_string());
+        let of = |line| find_in_hosts(line, "db-1").first().map(|addr| addr.ip().to_string());
         assert_eq!(of("10.0.0.5\tdb-1.example.org DB-1 # the first"), Some("10.0.0.5".into()));
         for other in ["10.0.0.5 db-2 # db-1", "# 10.0.0.5 db-1", "db-1 10.0.0.5", ""] {
             assert_eq!(of(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn localhost_is_the_loopback_interface_unless_the_hosts_file_lists_it() {
+        let ips = |text| {
+            find_in_hosts(text, "localhost.").iter().map(|addr| addr.ip().to_string()).collect::<Vec<_>>()
+        };
+        assert_eq!(ips(""), ["127.0.0.1", "::1"]);
+        assert_eq!(ips("127.0.0.2 localhost"), ["127.0.0.2"]);
     }
 }

@@ -319,8 +319,8 @@ mod tests {
             (&["b"], &[]),
             (&["a", "b"], &["a"]),
         ];
-        for (failed, news) in rounds {
-            assert_eq!(failing.update(&failures(failed)), failures(news), "{failed:?}");
+        for (failed, reported) in rounds {
+            assert_eq!(failing.update(&failures(failed)), failures(reported), "{failed:?}");
         }
     }
 

@@ -8,8 +8,8 @@ use swim_core::{Member, Name, Node, State};
 
 use crate::adapter::{Handle, own_name, read_members};
 use crate::endpoint::to_ascii;
-use crate::lock::Mutex;
 use crate::registers::{Maintenance, SERVICE_PREFIX, ServiceStatus};
+use crate::sync::Mutex;
 use crate::trouble::Troubles;
 
 /// Top-level domain of all names.

@@ -19,7 +19,7 @@ use crate::endpoint::{self, Host};
 use crate::json;
 use crate::ports::{self, ACCEPT_PAUSE, ClientLimit, ClientSlot};
 use crate::reports::output::Output;
-use crate::tasks::{self, in_time};
+use crate::tasks::{self, timeout};
 use crate::text::{Label, Line};
 
 pub(crate) use index::MemberIndex;
@@ -103,7 +103,7 @@ async fn serve_stream(
             let len = u16::try_from(response.len()).map_err(io::Error::other)?;
             stream.write_all(&[&len.to_be_bytes(), &*response].concat()).await
         };
-        in_time(TCP_TIMEOUT, exchange).await?;
+        timeout(TCP_TIMEOUT, exchange).await?;
         slot.renew(false);
     }
 }

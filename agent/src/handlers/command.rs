@@ -4,7 +4,7 @@ use std::io::{self, PipeReader};
 use std::process::{Command, ExitStatus, Stdio};
 
 use serde_json::{Value, json};
-use swim_core::{Addr, Entry, Member, Name, Node, State};
+use swim_core::{Addr, Entry, Name, Node, State};
 
 use crate::adapter::Handle;
 use crate::registers::is_reserved;
@@ -48,11 +48,21 @@ impl CommandInput {
                 (TROUBLE, vec![], format!("{}\n", trouble_object(trouble, *begins)).into_bytes())
             }
         };
-        let mut environment = handle.look(|node| local_variables(&node.local()));
+        let mut environment = handle.look(|node| {
+            let local = node.local();
+            let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
+            let mut variables = vec![
+                ("SERF_SELF_NAME".into(), local.name().to_string()),
+                ("SERF_SELF_ROLE".into(), local.register("role").map(text).unwrap_or_default()),
+            ];
+            let tags = local.registers().filter(|(key, _)| !is_reserved(key));
+            variables.extend(tags.map(|(key, value)| (tag_variable(key), text(value))));
+            variables
+        });
         environment.push(("SERF_EVENT".into(), event.into()));
         environment.extend(more.into_iter().map(|(name, value)| (name.into(), value)));
         for (_, value) in &mut environment {
-            // A variable cannot contain it.
+            // An environment variable cannot contain NUL.
             value.retain(|c| c != '\0');
         }
         Self { event, environment, stdin, kills_group: false }
@@ -68,15 +78,6 @@ impl CommandInput {
         shell.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer);
         Ok(output)
     }
-}
-
-/// Returns the variables about this node.
-fn local_variables(local: &Member<'_>) -> Vec<(String, String)> {
-    let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
-    let role = local.register("role").map(text).unwrap_or_default();
-    let about = [("SERF_SELF_NAME".into(), local.name().to_string()), ("SERF_SELF_ROLE".into(), role)];
-    let tags = local.registers().filter(|(key, _)| !is_reserved(key));
-    about.into_iter().chain(tags.map(|(key, value)| (tag_variable(key), text(value)))).collect()
 }
 
 fn tag_variable(key: &str) -> String {

@@ -24,11 +24,10 @@ use crate::adapter::Handle;
 use crate::clock::Clock;
 use crate::config::Rule;
 use crate::handlers::command::CommandInput;
-use crate::hub::{Hub, News, Queue};
-use crate::lock::Mutex;
 use crate::problem::Problem;
 use crate::reports::messages::Query;
 use crate::serf_events::SerfEvent;
+use crate::sync::{Hub, Mutex, Queue, Received};
 use crate::tasks::spawn_thread;
 use crate::text::{printable, readable};
 use crate::trouble::{TROUBLE, TroubleKind, Troubles};
@@ -160,15 +159,15 @@ impl Handlers {
     }
 
     fn handle_events(&self, events: &Queue<SerfEvent>) {
-        while let Some(news) = block_on(events.next()) {
-            match news {
-                News::Item(event) => {
+        while let Some(received) = block_on(events.next()) {
+            match received {
+                Received::Item(event) => {
                     let Rules { all, timeout, .. } = self.0.rules.lock().clone();
                     for rule in all.iter().filter(|rule| rule.matches(&event)) {
                         self.run(&rule.command, timeout, &event);
                     }
                 }
-                News::Missed(count) => {
+                Received::Missed(count) => {
                     self.count(Count::Dropped, count);
                     tracing::warn!(
                         "dropped {count} events without running a command, because more than {QUEUE_MAX} were waiting"

@@ -18,7 +18,7 @@ use smol::{Async, Timer};
 
 use crate::clock::Clock;
 use crate::handlers::command::{CommandInput, CommandOutcome, CommandOutput, CommandResult};
-use crate::lock::Mutex;
+use crate::sync::Mutex;
 use crate::tasks;
 
 /// Maximum interval for checking whether a command has ended. The pipes do not show it, because background processes
@@ -88,7 +88,11 @@ pub(crate) fn run(
             child.0.wait()?;
             return Ok(written.into_result(CommandOutcome::TimedOut));
         }
-        wait_for_pipes(is_open.then_some(&output), stdin.as_ref(), interval.min(left));
+        let readable = is_open.then(|| PollFd::from_borrowed_fd(output.as_fd(), PollFlags::IN));
+        let writable = stdin.as_ref().map(|pipe| PollFd::from_borrowed_fd(pipe.as_fd(), PollFlags::OUT));
+        let mut pipes: Vec<_> = readable.into_iter().chain(writable).collect();
+        // An interruption only causes an earlier check.
+        let _ = poll(&mut pipes, Timespec::try_from(interval.min(left)).ok().as_ref());
         interval = (interval * 2).min(CHECK_INTERVAL);
     }
 }
@@ -129,14 +133,6 @@ fn read_output(output: &mut PipeReader, written: &mut CommandOutput) -> bool {
         }
     }
     true
-}
-
-fn wait_for_pipes(output: Option<&PipeReader>, stdin: Option<&ChildStdin>, time: Duration) {
-    let output = output.map(|pipe| PollFd::from_borrowed_fd(pipe.as_fd(), PollFlags::IN));
-    let stdin = stdin.map(|pipe| PollFd::from_borrowed_fd(pipe.as_fd(), PollFlags::OUT));
-    let mut pipes: Vec<_> = output.into_iter().chain(stdin).collect();
-    // An interruption only causes an earlier check.
-    let _ = poll(&mut pipes, Timespec::try_from(time).ok().as_ref());
 }
 
 fn has_ended(child: &Child) -> bool {

@@ -30,7 +30,7 @@ use crate::json;
 use crate::ports::{self, ClientLimit, ClientSlot};
 use crate::reports::output::Output;
 use crate::reports::{Feed, node_metrics};
-use crate::tasks::{self, in_time, within};
+use crate::tasks::{self, timeout, within};
 use crate::text::{Label, Line, hexadecimal, printable};
 use crate::trouble::{Trouble, TroubleKind, Troubles};
 
@@ -64,10 +64,10 @@ pub(crate) fn serve(listeners: Vec<TcpListener>, site: Site, output: &Output) {
 async fn serve_client(mut stream: TcpStream, mut slot: ClientSlot, site: Arc<Site>) -> io::Result<()> {
     let is_loopback = stream.local_addr()?.ip().to_canonical().is_loopback();
     let access = if is_loopback { Access::LocalOnly(&site.host_names) } else { Access::Any };
-    let (response, has_body) = match in_time(TIMEOUT, read_request(&mut stream, access)).await? {
+    let (response, has_body) = match timeout(TIMEOUT, read_request(&mut stream, access)).await? {
         Ok(request) => {
             if request.path == "/members" && request.pairs().any(|(key, _)| key == "wait") {
-                slot.lend(wait_for_members(&site, &request)).await;
+                slot.release_during(wait_for_members(&site, &request)).await;
             }
             let has_body = request.has_body;
             // Listing a large cluster takes a while.
@@ -75,7 +75,7 @@ async fn serve_client(mut stream: TcpStream, mut slot: ClientSlot, site: Arc<Sit
         }
         Err(Rejection { response, has_body }) => (response, has_body),
     };
-    in_time(TIMEOUT, stream.write_all(response.encode(has_body).as_bytes())).await
+    timeout(TIMEOUT, stream.write_all(response.encode(has_body).as_bytes())).await
 }
 
 /// Data for all pages.

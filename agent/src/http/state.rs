@@ -11,11 +11,10 @@ use swim_core::{Coordinate, Fact, Instant, Member, Name, Node, Peer, State, ZONE
 use crate::adapter::read_members;
 use crate::clock::{Clock, today};
 use crate::http::Site;
-use crate::hub::{Latest, News, Queue};
 use crate::json::{self, Object, seconds};
-use crate::lock::Mutex;
 use crate::registers::is_reserved;
 use crate::reports::Report;
+use crate::sync::{Latest, Mutex, Queue, Received};
 use crate::tasks;
 use crate::trouble::Trouble;
 
@@ -179,8 +178,8 @@ impl Journal {
         let journal = Self(Arc::default());
         let writer = journal.clone();
         tasks::spawn(async move {
-            while let Some(news) = reports.next().await {
-                if let News::Item(report) = news {
+            while let Some(received) = reports.next().await {
+                if let Received::Item(report) = received {
                     writer.read().add(&report, clock);
                 }
             }
@@ -236,8 +235,8 @@ impl Events {
 
     /// Returns the events after a sequence number, and the number of the last event.
     pub(crate) fn after(&self, number: u64) -> (Vec<Value>, u64) {
-        let news = self.recent.all.iter().filter(|(at, _)| *at > number);
-        (news.map(|(_, event)| event.clone()).collect(), self.last)
+        let later = self.recent.all.iter().filter(|(at, _)| *at > number);
+        (later.map(|(_, event)| event.clone()).collect(), self.last)
     }
 }
 

@@ -22,11 +22,10 @@ use swim_talk::{
 };
 
 use crate::adapter::Handle;
-use crate::hub::Latest;
 use crate::json;
-use crate::lock::Mutex;
 use crate::reports::output::Output;
 use crate::reports::{Feed, Report};
+use crate::sync::{Latest, Mutex};
 use crate::tasks;
 use crate::text::{self, Label, Line, printable};
 
@@ -47,7 +46,8 @@ const NO_RESPONSE: &str = "no answer";
 /// Prefix of the events and queries that agents send to each other. Users do not see them.
 pub(crate) const INTERNAL: &str = "_serf_";
 /// Describes a node that has no room for its topics.
-pub(crate) const DISABLED: &str = "node has no events and queries; it needs room for one more register";
+pub(crate) const DISABLED: &str =
+    "node cannot handle events and queries; it needs room for one more register";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UserEvent {

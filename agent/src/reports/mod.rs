@@ -11,9 +11,8 @@ use swim_core::{Entry, Fact, Member, Membership as _, MetricKind, Metrics};
 
 use crate::adapter::Handle;
 use crate::clock::today;
-use crate::hub::{Hub, Item, Latest, Queue};
-use crate::lock::Mutex;
 use crate::reports::messages::{Query, UserEvent};
+use crate::sync::{Hub, Item, Latest, Mutex, Queue};
 use crate::trouble::{Trouble, Troubles};
 
 /// Maximum number of reports that wait for a reader. A slow reader loses the oldest ones, and learns their number.
@@ -148,7 +147,7 @@ mod tests {
     use smol::future::block_on;
 
     use super::*;
-    use crate::hub::News;
+    use crate::sync::Received;
 
     #[test]
     fn a_new_reader_of_the_log_gets_the_last_lines_of_its_level() {
@@ -159,12 +158,12 @@ mod tests {
         let [all, warnings] = [LogLevel::Trace, LogLevel::Warn].map(|least| feed.subscribe_to_log(least));
         feed.log_line(LogLevel::Err, "last".into());
         feed.end();
-        let text = |news| match news {
-            News::Item(report) => match &*report {
+        let text = |received| match received {
+            Received::Item(report) => match &*report {
                 Report::Log(line) => line.text.clone(),
                 other => panic!("{other:?} is not a line"),
             },
-            News::Missed(count) => panic!("{count} lines are lost"),
+            Received::Missed(count) => panic!("{count} lines are lost"),
         };
         let lines = |queue: &Queue<Report>| -> Vec<String> {
             std::iter::from_fn(|| block_on(queue.next())).map(text).collect()

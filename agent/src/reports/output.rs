@@ -10,9 +10,9 @@ use serf_rpc::LogLevel;
 
 use crate::clock::{Clock, today};
 use crate::json::{self, Object};
-use crate::lock::Mutex;
 use crate::problem::{Problem, StandardOutput, warn};
 use crate::reports::Feed;
+use crate::sync::Mutex;
 use crate::system::{self, Priority, is_journal};
 use crate::tasks::spawn_thread;
 use crate::text::Line;
@@ -115,7 +115,11 @@ impl Output {
     }
 
     fn line(&self, line: &Line) -> String {
-        let text = if is_journal(io::stdout()) { line.in_columns() } else { line.at(self.clock.now()) };
+        let text = if is_journal(io::stdout()) {
+            line.in_columns()
+        } else {
+            line.with_time(today(), self.clock.now())
+        };
         format!("{}{text}", priority(Some(line)))
     }
 
@@ -160,7 +164,7 @@ pub(crate) fn on_output_closed(end: impl FnOnce() + Send + 'static) -> Result<()
         return Ok(());
     }
     spawn_thread("swim-reader", move || {
-        if system::wait_until_unread() {
+        if system::wait_until_pipe_closed() {
             end();
         }
     })

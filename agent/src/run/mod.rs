@@ -41,10 +41,10 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(crate) struct RunArgs {
-    /// A file of settings, see `swim config --example`; read again after a SIGHUP
+    /// Settings file, see `swim config --example`; reloaded on SIGHUP
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
@@ -71,7 +71,7 @@ pub(crate) fn run_with<B>(
     warn_of_typos();
     let bans = read_bans(&settings.bans)?;
     let output = Output::new(args.json, clock)?;
-    on_output_closed(signals.leaver())?;
+    on_output_closed(signals.leave_trigger())?;
     let PreparedNode { node, sockets, http, dns, state, overrides, recording } = loop {
         match PreparedNode::new(&settings, &output, &signals) {
             Ok(prepared) => break prepared,
@@ -131,7 +131,7 @@ pub(crate) fn run_with<B>(
         &overrides,
         &serf_events,
         &troubles,
-        signals.leaver(),
+        signals.leave_trigger(),
     )?);
     signals.before_exit({
         let port = control.port();

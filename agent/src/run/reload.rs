@@ -85,8 +85,8 @@ impl Reloader {
         })
     }
 
-    /// Updates the deadline for plain frames. It is a date, while the node has a monotonic clock, which stands still
-    /// during suspend and does not notice that the date has been set.
+    /// Updates the deadline for plain frames. It is a wall-clock time, while the node has a monotonic clock, which
+    /// stands still during suspend and does not notice that the date has been set.
     fn update_mode(&self) {
         if self.handle.look(|node| matches!(node.keyring().mode(), None | Some(Mode::Strict))) {
             return;
@@ -234,7 +234,7 @@ fn print_reloaded(output: &Output, ReloadOutcome { changed, needs_restart }: &Re
         if !needs_restart.is_empty() {
             parts.push(format!("restart to change {}", needs_restart.join(", ")));
         }
-        Line::new(Label::news("reloaded"), "", parts.join("; "))
+        Line::new(Label::info("reloaded"), "", parts.join("; "))
     };
     let object =
         || json::object(json!({"event": "reloaded", "changed": changed, "needs_restart": needs_restart}));

@@ -9,10 +9,10 @@ use smol::future::block_on;
 use swim_core::{Addr, Ban, Event, Fact, JoinFailure, Mode, Name, Node, Roster, ZONE, read_zone};
 
 use crate::adapter::{Events, Handle, has_route, own_name};
-use crate::clock::{self, Apart, apart, show_date};
+use crate::clock::{self, Skew, show_date, skew};
 use crate::config::{Settings, describe, word};
 use crate::json;
-use crate::mismatch::{Counters, Mismatch, is_of_serf};
+use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
 use crate::registers::is_reserved;
 use crate::reports::output::{FirstLine, Output};
@@ -204,8 +204,8 @@ impl<'a> Session<'a> {
     fn find_mismatch(&mut self, fact: &Fact) -> Option<Mismatch> {
         let Fact::JoinFailed { seed, reason, .. } = fact else { return None };
         let mut counted =
-            || self.handle.look(|node| self.counters.news(node.stats(), &self.settings.cluster));
-        let serf = || is_of_serf(seed).then_some(Mismatch::Serf);
+            || self.handle.look(|node| self.counters.new_cause(node.stats(), &self.settings.cluster));
+        let serf = || is_serf_agent(seed).then_some(Mismatch::Serf);
         match reason {
             // If several seeds respond at once, all responses are counted before the first failure is reported.
             JoinFailure::BadAnswer => {
@@ -276,7 +276,7 @@ impl<'a> Session<'a> {
                     let mut bans = node.keyring().bans().map(|(ban, _)| ban);
                     bans.find(|ban| *ban.name() == self.name).map(Ban::at)
                 });
-                let is_future = |at: &u64| matches!(apart(*at, clock::now()), Some(Apart::Ahead(_)));
+                let is_future = |at: &u64| matches!(skew(*at, clock::now()), Some(Skew::Ahead(_)));
                 let condition = signed_at.filter(is_future).map_or_else(String::new, |at| {
                     let at = show_date(at);
                     format!(

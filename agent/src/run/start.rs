@@ -13,7 +13,7 @@ use serde_json::json;
 use smol::net::TcpListener;
 use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Origin, Record, Snapshot};
 use swim_talk::{Talk, TalkConfigError};
-use swim_trace::{Birth, RecordError, Recording, record};
+use swim_trace::{InitialState, RecordError, Recording, record};
 
 use crate::adapter::{Handle, detect_address};
 use crate::config::{Settings, check, identify, keyring, missing, unreachable};
@@ -73,8 +73,8 @@ impl PreparedNode {
         let state = settings.state.as_ref().map(|file| StateFile::open(file, &local.name)).transpose()?;
         let overrides = Overrides::open(settings.state.as_deref())?;
         let keyring = overrides.keys.apply(keyring);
-        let birth = Birth { config, local, keyring, seed: *random()?, now, snapshot: None };
-        let (node, recording) = create_node(settings, birth, state.as_ref(), &overrides.tags, output)?;
+        let initial = InitialState { config, local, keyring, seed: *random()?, now, snapshot: None };
+        let (node, recording) = create_node(settings, initial, state.as_ref(), &overrides.tags, output)?;
         let http = settings.http.clone().map(|host| Port::open("http", host, listen));
         let dns = settings.serve_dns.clone().map(|host| Port::open("serve_dns", host, dns::listen));
         let (http, dns) = (http.transpose()?, dns.transpose()?);
@@ -103,30 +103,30 @@ pub(crate) fn targets(settings: &Settings) -> Targets {
 
 fn create_node(
     settings: &Settings,
-    mut birth: Birth,
+    mut initial: InitialState,
     state: Option<&StateFile>,
     tags: &TagOverrides,
     output: &Output,
 ) -> Result<(Talk, Recording), Problem> {
     if let Some(state) = state {
-        birth.snapshot = state.restore(|snapshot| {
-            let snapshot = match rename_snapshot(&snapshot, &birth.local, &settings.cluster) {
+        initial.snapshot = state.restore(|snapshot| {
+            let snapshot = match rename_snapshot(&snapshot, &initial.local, &settings.cluster) {
                 Some(renamed) => renamed,
                 None => snapshot,
             };
-            let attempt = Birth { snapshot: Some(snapshot.clone()), ..birth.clone() };
+            let attempt = InitialState { snapshot: Some(snapshot.clone()), ..initial.clone() };
             attempt.node().map(|_| snapshot).map_err(|error| {
                 let error = error.to_string();
                 error.strip_suffix("; start empty").unwrap_or(&error).to_owned()
             })
         })?;
     }
-    let node = birth.node().map_err(|error| Problem::usage(error.to_string()))?;
+    let node = initial.node().map_err(|error| Problem::usage(error.to_string()))?;
     // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
     if let Some(state) = state {
         state.write_initial(&node.snapshot())?;
     }
-    if birth.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot))
+    if initial.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot))
         && settings.peers.is_empty()
         && settings.discover.is_empty()
     {
@@ -138,7 +138,7 @@ fn create_node(
     let (node, recording) = match &settings.record {
         Some(file) => make_folder(file)
             .map_err(RecordError::File)
-            .and_then(|()| record(file, u64::from(settings.record_limit) << 20, &birth))
+            .and_then(|()| record(file, u64::from(settings.record_limit) << 20, &initial))
             .map_err(|error| record_error(file, &error))?,
         None => (node, Recording::default()),
     };
@@ -206,15 +206,15 @@ impl AddressResolver<'_> {
                 Some(mode) => Sockets::bind_with_mode(addr, mode),
                 None => Sockets::bind(addr),
             };
-            let ipv4_wildcard = addr.as_ip().and_then(ipv4_wildcard);
-            match bind(addr) {
-                Err(error)
-                    if is_ipv6_unsupported(&error)
-                        && let Some(addr) = ipv4_wildcard =>
-                {
-                    return bind(addr.into())
-                        .map_err(|error| Problem::failed(explain_bind_error(&error, endpoint)).into());
-                }
+            let ip = addr.as_ip();
+            let bound = bind(addr);
+            if let Err(error) = &bound
+                && let Some(addr) = ip.and_then(|addr| ipv4_fallback(addr, error))
+            {
+                return bind(addr.into())
+                    .map_err(|error| Problem::failed(explain_bind_error(&error, endpoint)).into());
+            }
+            match bound {
                 Ok(sockets) => return Ok(sockets),
                 Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
                     let why = explain_bind_error(&error, endpoint);
@@ -345,15 +345,14 @@ fn is_reachable_from(bound: SocketAddr, ip: IpAddr) -> bool {
     }
 }
 
-/// Returns 0.0.0.0 in endpoint of [::], for systems without IPv6.
-fn ipv4_wildcard(addr: SocketAddr) -> Option<SocketAddr> {
-    let is_ipv6_wildcard = addr.is_ipv6() && addr.ip().is_unspecified();
-    is_ipv6_wildcard.then(|| (Ipv4Addr::UNSPECIFIED, addr.port()).into())
-}
-
-fn is_ipv6_unsupported(error: &BindError) -> bool {
-    let code = error.source().and_then(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
-    code == Some(Errno::AFNOSUPPORT.raw_os_error())
+/// Returns 0.0.0.0 if [::] cannot be bound because the system has no IPv6.
+fn ipv4_fallback(addr: SocketAddr, error: &BindError) -> Option<SocketAddr> {
+    let code = error.source()?.downcast_ref::<io::Error>()?.raw_os_error()?;
+    if code == Errno::AFNOSUPPORT.raw_os_error() && addr.ip() == Ipv6Addr::UNSPECIFIED {
+        Some((Ipv4Addr::UNSPECIFIED, addr.port()).into())
+    } else {
+        None
+    }
 }
 
 fn explain_bind_error(error: &BindError, endpoint: &Endpoint) -> String {
@@ -398,12 +397,13 @@ mod tests {
 
     #[test]
     fn a_system_without_ipv6_binds_the_ipv4_wildcard() {
-        let [v4, v6, one] = ["0.0.0.0:1", "[::]:1", "[::1]:1"].map(|text| text.parse().expect(text));
-        assert_eq!([v4, v6, one].map(ipv4_wildcard), [None, Some(v4), None]);
+        let [v4, v6, one] =
+            ["0.0.0.0:1", "[::]:1", "[::1]:1"].map(|text| text.parse::<SocketAddr>().expect(text));
         let error = |code: Errno| BindError::Datagrams { addr: v6.into(), error: code.into() };
         assert_eq!(
-            [Errno::AFNOSUPPORT, Errno::ADDRINUSE].map(|code| is_ipv6_unsupported(&error(code))),
-            [true, false]
+            [v4, v6, one].map(|addr| ipv4_fallback(addr, &error(Errno::AFNOSUPPORT))),
+            [None, Some(v4), None]
         );
+        assert_eq!(ipv4_fallback(v6, &error(Errno::ADDRINUSE)), None);
     }
 }

@@ -14,11 +14,11 @@ use crate::adapter::Handle;
 use crate::files::{
     self, NEW, backup_of, follow_links, is_path_error, make_folder, replace, state_error, with_suffix,
 };
-use crate::lock::Mutex;
 use crate::problem::{Problem, warn};
 use crate::registers::{VERSION as VERSION_REGISTER, is_maintenance};
+use crate::sync::Mutex;
 use crate::system;
-use crate::tasks::{End, Worker};
+use crate::tasks::{StopSignal, Worker};
 use crate::text::printable;
 use crate::trouble::{TroubleKind, Troubles};
 
@@ -96,7 +96,7 @@ impl StateFile {
         Ok(snapshot)
     }
 
-    /// Whether the content may be needed again: by a later release of this program, or because it is something else.
+    /// Whether the content may be needed again: by a later release of this program, or because it is not a state file.
     fn must_be_kept(&self) -> bool {
         let Ok(bytes) = read_bounded(&self.file) else { return false };
         match Snapshot::open(&bytes) {
@@ -121,8 +121,8 @@ impl StateFile {
 
     /// Writes the state soon after important changes, after each `interval`, and when the worker is dropped.
     pub(crate) fn keep(self, troubles: Troubles, interval: Duration) -> Result<Worker, Problem> {
-        Worker::start("swim-state", move |end| {
-            self.write_until(&end, &troubles, interval);
+        Worker::start("swim-state", move |stop| {
+            self.write_until(&stop, &troubles, interval);
             // Only a warning: if the process failed, its service manager would restart a node that was told to leave.
             if let Err(problem) = self.write(troubles.handle()) {
                 warn(&format!("{problem}. The next start restores an older state"));
@@ -130,11 +130,11 @@ impl StateFile {
         })
     }
 
-    fn write_until(&self, end: &End, troubles: &Troubles, interval: Duration) {
+    fn write_until(&self, stop: &StopSignal, troubles: &Troubles, interval: Duration) {
         let handle = troubles.handle();
         let (mut has_failed, mut elapsed) = (false, Duration::ZERO);
         let mut written = (0, handle.look(|node| (vec![node.local().addr()], maintenance(node))));
-        while !end.comes_within(CHECK_INTERVAL) {
+        while !stop.wait_timeout(CHECK_INTERVAL) {
             elapsed += CHECK_INTERVAL;
             let has_others = handle.look(|node| (!node.has_left()).then(|| node.members().len() > 1));
             if let Some(has_others) = has_others {
@@ -201,8 +201,8 @@ pub(crate) fn has_other_members(snapshot: &[u8]) -> bool {
     })
 }
 
-/// Removes the version of this program, which each start publishes. Up to 0.3.0 a program keeps the one in its state,
-/// also that of a later release.
+/// Removes the version of this program, which each start publishes. After a downgrade, releases up to 0.3.0 would keep
+/// publishing the version in the state.
 fn without_version(snapshot: &[u8]) -> Option<Vec<u8>> {
     let snapshot = Snapshot::open(snapshot).ok()?;
     copy_snapshot(

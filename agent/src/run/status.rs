@@ -11,13 +11,13 @@ use swim_core::{Entry, Instant, Node, Roster};
 use swim_trace::Recording;
 
 use crate::adapter::Handle;
-use crate::hub::Hub;
 use crate::json;
 use crate::overrides::KeyOverrides;
 use crate::registers::is_reserved;
 use crate::reports::Feed;
 use crate::reports::output::Output;
 use crate::serf_events::SerfEvent;
+use crate::sync::Hub;
 use crate::tasks;
 use crate::text::{self, Label, Line, printable};
 use crate::trouble::{TROUBLE, TROUBLES_MAX, Trouble, TroubleKind, Troubles};
@@ -25,7 +25,8 @@ use crate::trouble::{TROUBLE, TROUBLES_MAX, Trouble, TroubleKind, Troubles};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time in which an operator can add a new key to the key file after `swim keys use` has activated it.
 const KEY_FILE_GRACE: Duration = Duration::from_secs(30);
-/// A trouble that returns within this time after its end is reported as ended again only after as long without it.
+/// Flap damping: if a trouble recurs within this time, its next end is reported only after it has been absent this
+/// long.
 const FLAPPING: Duration = Duration::from_secs(120);
 
 /// Queues the members and counters for output.
@@ -126,7 +127,7 @@ fn print_trouble(trouble: &Trouble, begins: bool, feed: &Feed, output: &Output) 
     output.log(feed, line, object);
 }
 
-/// Keeps troubles that come and go from flooding operators.
+/// Keeps flapping troubles from flooding operators.
 #[derive(Default)]
 struct Debounce(BTreeMap<Trouble, Phase>);
 

@@ -243,7 +243,7 @@ const PERSISTENT: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(45);
 /// Maximum number of sources that are recorded for each reason.
 const SOURCES_MAX: usize = 8;
-/// If this node drops the messages of more members than this, it is the one that differs.
+/// If this node drops the messages of more members than this, it is misconfigured itself.
 const MEMBERS_MAX: usize = 3;
 
 /// Series of drops for each reason.

@@ -33,7 +33,7 @@ pub(crate) struct TroubleInfo {
     pub(crate) kind: TroubleKind,
     /// Identifier in metrics, JSON and settings.
     pub(crate) name: &'static str,
-    /// Predicate for the member or zone, which precedes it: `db-1: does not respond`.
+    /// Text that follows the name of the member or zone: `db-1: does not respond`.
     pub(crate) fault: &'static str,
     pub(crate) advice: &'static str,
     /// Reasons for drops that indicate this trouble if they persist.
@@ -188,7 +188,7 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
             TroubleKind::Busy,
             "busy",
             "has reached a limit, and rejects other members",
-            "raise max_members, newcomers_per_minute or streams_per_source, or give it more processor time",
+            "raise max_members, newcomers_per_minute or streams_per_source, or give it more CPU time",
         ),
     )),
     printed(with_drops(
@@ -244,7 +244,7 @@ impl TroubleKind {
             DropReason::TableFull => "raise max_members",
             DropReason::TooManyNewcomers => "raise newcomers_per_minute",
             DropReason::TooManyStreamsFromAddress => "raise streams_per_source",
-            DropReason::TooManyStreams | DropReason::OutboxFull => "give it more processor time",
+            DropReason::TooManyStreams | DropReason::OutboxFull => "give it more CPU time",
             DropReason::TooShort | DropReason::BadMagic => "another program sends this: give it another port",
             DropReason::UnknownVersion => "run the same release on all members",
             _ => return None,

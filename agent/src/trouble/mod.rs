@@ -2,7 +2,7 @@
 //! same list.
 //!
 //! Troubles that the node's own table and counters show end with their cause. Those known only from an event expire
-//! after a while. Other parts of the program report what they cannot do.
+//! after a while. Other parts of the program report their own failures.
 
 mod evidence;
 mod kind;
@@ -19,8 +19,8 @@ use serf_rpc::Status;
 use swim_core::{Addr, Epoch, Fact, Instant, Member, Name, Node, Peer, State};
 
 use crate::adapter::{Handle, is_own, own_name};
-use crate::lock::Mutex;
 use crate::registers::in_maintenance;
+use crate::sync::Mutex;
 use crate::trouble::evidence::{Connectivity, Drops, Outages, Reach};
 
 pub(crate) use kind::TroubleKind;
@@ -286,7 +286,7 @@ impl Troubles {
         };
         let failed = node.departed().filter(|member| self.0.removed.has_failed(member) && should_run(member));
         let failed: Vec<_> = failed.collect();
-        // A zone without a member that should run may be unreachable.
+        // An unreachable zone is a trouble only if one of its members is expected to run.
         let expected = || node.members().filter(should_run).chain(failed.iter().copied());
         let zones: Vec<_> = outages
             .unreachable_zones()

@@ -1,4 +1,4 @@
-//! One port of QUIC for the cluster and for the requests of a program. The first byte of a stream tells whose it is.
+//! One port of QUIC for the cluster and for the requests of a program. The first byte of a stream selects the protocol.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -57,16 +57,16 @@ class Bulk:
             return True, reference, reference
         return is_json, whole(body), None
 
-    def answer(self, is_json: bool, body: Body, question: bytes | None) -> bytes:
-        """Return the body of a response. `question` is `None` if the request was not JSON.
+    def answer(self, is_json: bool, body: Body, request: bytes | None) -> bytes:
+        """Return the body of a response. `request` is the body of the request, or `None` if that was not JSON.
 
         Raises `Refused` with a reference if the caller has to fetch the response.
         """
         size = size_of(body)
-        reads_all = question is not None and question.endswith(READS_ALL)
+        reads_all = request is not None and request.endswith(READS_ALL)
         if reads_all and size > ANSWER_MAX:
             return self.keep(is_json, body)
-        if not isinstance(body, Packed) and is_json == (question is not None) and size <= MESSAGE_MAX:
+        if not isinstance(body, Packed) and is_json == (request is not None) and size <= MESSAGE_MAX:
             return bytes(body)
         if reads_all:
             return (body if isinstance(body, Packed) else pack_bytes(body)).join()
@@ -131,11 +131,11 @@ class Bulk:
             await piece(-1)
         return is_json, Packed(parts[0], parts[1:]) if is_packed else parts[0]
 
-    async def _ask(self, owner: str, question: bytes, timeout: float) -> bytes:
+    async def _ask(self, owner: str, request: bytes, timeout: float) -> bytes:
         pause, ends = 0.01, time.monotonic() + timeout
         while True:
             try:
-                return await self._cluster._call(TOPIC, False, question, [owner], None, timeout, True)
+                return await self._cluster._call(TOPIC, False, request, [owner], None, timeout, True)
             except Refused as refused:
                 if "reason" not in refused.context or time.monotonic() + pause > ends:
                     raise
@@ -164,8 +164,8 @@ class Bulk:
             _forget_oldest(self._found)
         return name or None
 
-    def _answer(self, question: bytes) -> bytes | memoryview:
-        first, second = question.decode().split()
+    def _answer(self, request: bytes) -> bytes | memoryview:
+        first, second = request.decode().split()
         if first == "name":
             return self._names[int(second)].encode()
         number, index = int(first), int(second)
@@ -181,8 +181,8 @@ class Bulk:
     def _serve(self) -> None:
         if not self._is_served:
 
-            async def answer(question: bytes) -> bytes | memoryview:
-                return self._answer(question)
+            async def answer(request: bytes) -> bytes | memoryview:
+                return self._answer(request)
 
             self._cluster.serve(TOPIC, answer, at_once=256)
             self._is_served = True

@@ -178,10 +178,10 @@ async def _answer(
     unfit: Unfit,
 ) -> None:
     _caller.set(asks)
-    question = body if is_json else None
+    json_body = body if is_json else None
 
     async def send(answer: Any) -> None:
-        if not await request.send(bulk.answer(*topic.encode_answer(answer), question)):
+        if not await request.send(bulk.answer(*topic.encode_answer(answer), json_body)):
             raise asyncio.CancelledError
 
     try:
@@ -195,7 +195,7 @@ async def _answer(
         if answer is _SENT:
             await request.end()
         else:
-            request.answer(bulk.answer(*topic.encode_answer(answer), question))
+            request.answer(bulk.answer(*topic.encode_answer(answer), json_body))
     except Refused as refused:
         context = [(clean(key), clean(value)) for key, value in refused.context.items()]
         request.refuse(clean(str(refused)), context)

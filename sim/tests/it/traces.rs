@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Machine as _, Name, Transmit};
-use swim_trace::Birth;
+use swim_trace::InitialState;
 
 use crate::command_line::{Ended, folder, program};
 
@@ -45,8 +45,8 @@ fn record(file: &Path) {
         epoch: Epoch::new(1).expect("an epoch"),
     };
     let (config, keyring) = (Config::lan(), Keyring::sealed(Key::from_bytes([7; 32])));
-    let birth = Birth { config, local, keyring, seed: [1; 32], now: Instant::ZERO, snapshot: None };
-    let (mut alice, _recording) = swim_trace::record(file, 1 << 20, &birth).expect("a recorder");
+    let initial = InitialState { config, local, keyring, seed: [1; 32], now: Instant::ZERO, snapshot: None };
+    let (mut alice, _recording) = swim_trace::record(file, 1 << 20, &initial).expect("a recorder");
     alice.join(Instant::ZERO, &[addr(7002)]);
     let (mut now, mut buf) = (Instant::ZERO, Vec::new());
     for round in 0..40 {

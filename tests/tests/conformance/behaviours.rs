@@ -156,7 +156,9 @@ fn a_consumer_that_is_too_slow_learns_how_many_events_it_missed(world: &World) {
     }
     // The first event is the node itself.
     let received = (0..16).filter(|_| member.events.next().is_some()).count();
-    let Fact::Lagged { missed } = member.events.next().unwrap().fact else { panic!("no word of the loss") };
+    let Fact::Lagged { missed } = member.events.next().unwrap().fact else {
+        panic!("the loss was not reported")
+    };
     assert_eq!(received as u64 + missed, 1_001);
     member.handle.set("count", b"last");
     let last = member.wait_for(|_| true);

@@ -40,16 +40,16 @@ pub(crate) fn trials() -> impl Iterator<Item = Trial> {
                 let other = format!("another node at {} has", bob.handle.local_addr());
                 assert_eq!(log::lines_with("WARN", &other), 1);
             }),
-            trial("an_address_that_cannot_be_had_is_refused_with_a_cure", |adapter| {
+            trial("an_unavailable_address_is_refused_with_a_remedy", |adapter| {
                 let alice = start(adapter, "alice", None::<&str>);
                 let taken = alice.handle.local_addr().to_string();
                 let mut refused = vec![(&*taken, "choose another"), (r"C:\swim.sock", "write HOST:PORT")];
                 if cfg!(windows) {
                     refused.push(("unix:/run/swim.sock", "write HOST:PORT"));
                 }
-                for (addr, cure) in refused {
+                for (addr, remedy) in refused {
                     let error = try_start(adapter, "bob", addr, None::<&str>).err().expect(addr).to_string();
-                    assert!(error.contains(cure), "{error}");
+                    assert!(error.contains(remedy), "{error}");
                 }
             }),
         ]

@@ -81,13 +81,13 @@ struct Carrier {
     interfaces: Vec<Tun>,
     map: Map,
     rng: SmallRng,
-    under_way: BinaryHeap<Reverse<Parcel>>,
+    under_way: BinaryHeap<Reverse<Packet>>,
     /// Number of packets so far. Packets that are due at the same time keep their order.
     carried: u64,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Parcel {
+struct Packet {
     due: Instant,
     number: u64,
     to: usize,
@@ -141,7 +141,7 @@ impl Carrier {
             let early = faults.delay.saturating_sub(faults.jitter);
             let due = now() + self.rng.random_range(early..=faults.delay + faults.jitter);
             self.carried += 1;
-            self.under_way.push(Reverse(Parcel { due, number: self.carried, to, packet }));
+            self.under_way.push(Reverse(Packet { due, number: self.carried, to, packet }));
         }
     }
 

@@ -88,7 +88,7 @@ impl Hosts {
         Ok(all)
     }
 
-    /// Hosts with a node each, of which all know all.
+    /// Hosts with a node each, after the cluster has formed.
     fn with_cluster(count: usize, options: impl Fn(usize) -> String) -> Result<Self, String> {
         let mut hosts = Self::new(count)?;
         for host in 1..=count {
@@ -184,7 +184,7 @@ impl Hosts {
         })
     }
 
-    /// The troubles that a node reports: the kind, the member, and what of it.
+    /// The troubles that a node reports: kind, member and subject.
     fn troubles(&self, host: usize) -> Vec<String> {
         let metrics = self.metrics(host).unwrap_or_default();
         let labels = metrics.lines().filter_map(|line| line.strip_prefix("swim_trouble{cluster="));
@@ -220,7 +220,7 @@ struct Scrapes {
 }
 
 impl Scrapes {
-    /// Scrapes all nodes, of which only what the rules use is stored.
+    /// Scrapes all nodes, and stores the series that the rules use.
     fn add(&mut self, hosts: &Hosts, rules: &str) {
         for host in 1..=hosts.hosts.len() {
             for line in hosts.metrics(host).expect("all nodes serve").lines() {
@@ -315,7 +315,7 @@ fn both_sides_of_a_split_name_the_smaller_one() -> Result<(), String> {
     Ok(())
 }
 
-/// Its own connections still reach others, so it takes their datagrams for lost.
+/// Its own connections still reach others, so it reports lost datagrams.
 fn a_host_whose_ports_were_closed_reports_no_other() -> Result<(), String> {
     let hosts = Hosts::with_cluster(20, |_| String::new())?;
     hosts.drop_input(3, "meta l4proto { tcp, udp } th dport 7946");
@@ -353,7 +353,7 @@ fn a_node_that_listens_on_ipv4_only_is_named() -> Result<(), String> {
     Ok(())
 }
 
-/// Virtual machines behind a translator all have 10.0.2.15.
+/// Virtual machines behind NAT all have 10.0.2.15.
 fn an_address_that_every_host_has_is_reported() -> Result<(), String> {
     let mut hosts = Hosts::new(3)?;
     for host in 1..=3 {

@@ -185,7 +185,7 @@ impl Wire {
             });
             let mut arrived = Arrived::default();
             loop {
-                match self.next().expect("the last words arrive") {
+                match self.next().expect("an end marker arrives") {
                     Ok(END_MARKER) => return arrived,
                     Ok(number) => arrived.order.push(number),
                     Err(()) => arrived.damaged += 1,

@@ -272,7 +272,7 @@ fn flapping(cluster: &mut Cluster) -> Times {
     cluster.set(0, "word", "spoken");
     cluster.run_for(FLAP);
     cluster.rig.heal();
-    let healed = cluster.wait("all hear it and are back", HEALED, |cluster| {
+    let healed = cluster.wait("all receive the update and are alive", HEALED, |cluster| {
         cluster.all_see(0, "word", "spoken") && cluster.all_know_all()
     });
     let wrong = no_false_deaths(cluster, mark, |death| death.by == 0 || death.subject == 0);

@@ -35,7 +35,7 @@ fn live_and_end(world: &World, round: usize) {
     let idle_streams = members.each_ref().map(idle_stream);
     members.rotate_left(round);
     let [leaver, stopped, dropped] = members;
-    assert!(leaver.handle.leave(), "the others are there to hear it");
+    assert!(leaver.handle.leave(), "the others confirm the leave");
     stopped.handle.shutdown();
     drop(dropped);
     drop(idle_streams);

@@ -271,7 +271,7 @@ fn with_long_timeout() -> Ask {
     Ask::new().timeout(TIMEOUT).wait_for_handler(TIMEOUT)
 }
 
-/// Gossip is fast, and no member is declared dead: what a call needs, it learns from its link. In larger clusters some
+/// Gossip is fast, and no member is declared dead: a call detects a failure through its link. In larger clusters some
 /// members miss updates, which only probes reveal.
 fn config(members: usize) -> Config {
     if members > 8 {

@@ -45,7 +45,7 @@ impl Python {
 
     /// Waits for a matching value, also among earlier ones.
     pub(crate) fn wait_for(&mut self, wanted: impl Fn(&Value) -> bool) -> Value {
-        self.wait_within(&wanted, TIMEOUT).unwrap_or_else(|| panic!("it has told only {:?}", self.seen))
+        self.wait_within(&wanted, TIMEOUT).unwrap_or_else(|| panic!("it has printed only {:?}", self.seen))
     }
 
     /// [`Self::wait_for`] that returns `None` if no value arrives within `pause`.

@@ -210,7 +210,7 @@ fn a_cache_is_complete_after_any_faults() {
 #[test]
 fn a_loss_is_found_and_shrunk_and_its_seed_repeats_it() {
     let run = |cluster: &mut Cluster| caches_under_faults(cluster, Cache::forgetful);
-    let failure = search(0..100, run).expect_err("without a question to others, what was missed is lost");
+    let failure = search(0..100, run).expect_err("without anti-entropy, missed changes are lost");
     println!("{failure}");
     assert!(failure.text().starts_with("they differ"), "{failure}");
     assert_eq!(failure.faults().len(), 1, "{failure}");

@@ -74,12 +74,12 @@ pub(crate) fn quotes(release: &Release) {
     let mut old = release.node("old", &format!("--plain --config {settings}"));
     let join = format!("run --plain --name new --bind 127.0.0.1:0 --join {}", old.addr());
     let mut other = Swim::start_in(&[("SWIM_CLUSTER", "\"orders\"")], join.split_whitespace());
-    let (refused, cure) =
+    let (refused, remedy) =
         (other.wait_for_text("join failed"), "write cluster = '\"orders\"' in the settings file");
-    assert!(refused.contains(cure), "{refused}");
+    assert!(refused.contains(remedy), "{refused}");
     let mut other = Swim::start(format!("{join} --json --cluster orders").split_whitespace());
     let refused = other.wait_for("join_failed", |_| true);
-    assert!(refused["text"].as_str().is_some_and(|text| text.contains(cure)), "{refused}");
+    assert!(refused["text"].as_str().is_some_and(|text| text.contains(remedy)), "{refused}");
     let mut new = Swim::start(format!("{join} --json --config {settings}").split_whitespace());
     new.wait_for_member("joined", "old");
 }

@@ -30,7 +30,7 @@ while read -r name rest; do
 done
 "#;
 
-/// What the client can expect. It holds the lock while it asks.
+/// Expected DNS responses. The client holds the lock during its queries.
 struct Expected {
     /// Name servers of the running nodes.
     servers: Vec<SocketAddr>,

@@ -148,8 +148,8 @@ fn a_handler_that_fails_or_panics_ends_no_other(world: &World) {
     let server = world.serve(async |mut peer: Peer| {
         let bytes: Vec<u8> = peer.recv().await?;
         match &bytes[..] {
-            b"fail" => Err("as it was told to".into()),
-            b"panic" => std::panic::resume_unwind(Box::new("as it was told to")),
+            b"fail" => Err("failure on request".into()),
+            b"panic" => std::panic::resume_unwind(Box::new("failure on request")),
             _ => Ok(peer.send(bytes)?),
         }
     });
@@ -162,7 +162,7 @@ fn a_handler_that_fails_or_panics_ends_no_other(world: &World) {
     assert_eq!(server.stats().handlers_failed, 2);
     let peer = format!("peer={}", client.local_addr());
     eventually(|| log::lines_with(&peer, "a handler failed") == 1);
-    assert_eq!(log::lines_with(&peer, "as it was told to"), 1);
+    assert_eq!(log::lines_with(&peer, "failure on request"), 1);
     eventually(|| log::lines_with(&peer, "a handler panicked") == 1);
 }
 
@@ -172,7 +172,7 @@ fn a_handler_that_panics_without_its_peer_is_counted_and_logged(world: &World) {
         let bytes: Vec<u8> = peer.recv().await?;
         peer.send(bytes)?;
         drop(peer);
-        std::panic::resume_unwind(Box::new("as it was told to"))
+        std::panic::resume_unwind(Box::new("failure on request"))
     });
     let mut client = world.client(&server);
     assert_eq!(client.ask(b"panic"), b"panic");

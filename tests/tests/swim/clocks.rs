@@ -106,10 +106,10 @@ fn a_ban_with_a_time_in_the_future_prints_when_it_ends() {
     let given = alice.command(&format!("ban {file}"));
     assert!(given.stderr.contains(" from now: the operator's clock is ahead. "), "{}", given.stderr);
 
-    let cure = "because the operator's clock was ahead when it signed the ban";
+    let remedy = "because the operator's clock was ahead when it signed the ban";
     let ended = bob.end();
-    assert!(ended.stderr.contains(cure), "{}", ended.stderr);
+    assert!(ended.stderr.contains(remedy), "{}", ended.stderr);
     std::fs::remove_file(operator.scratch.path("bob.id")).expect("the old one");
     let rebuilt = operator.start("bob", &join).end();
-    assert!(rebuilt.stderr.contains(cure), "{}", rebuilt.stderr);
+    assert!(rebuilt.stderr.contains(remedy), "{}", rebuilt.stderr);
 }

@@ -135,7 +135,7 @@ fn no_command_prints_a_secret() {
 #[test]
 fn a_node_can_be_configured_by_the_environment_alone() {
     let scratch = Scratch::new();
-    let mut alice = Swim::node("alice", &scratch.hiding_key("key"));
+    let mut alice = Swim::node("alice", &scratch.encrypting_key("key"));
     let peers = alice.addr().to_string();
     let environment = [
         ("SWIM_NAME", "bob"),

@@ -71,7 +71,7 @@ fn members_send_events_and_respond_to_queries() {
         answer = alice.output("query version now --node bob --timeout 1h");
         !answer.is_empty()
     }));
-    assert_eq!(answer, "bob: 1.2 now\\u{1b}[2J", "what members write stays text");
+    assert_eq!(answer, "bob: 1.2 now\\u{1b}[2J", "control characters are escaped");
     for event in ["other", "deploy v1 --no-coalesce", "deploy v2 --no-coalesce"] {
         alice.output(&format!("event {event}"));
     }
@@ -209,7 +209,7 @@ fn the_log_of_a_node_can_be_followed_at_any_level() {
 fn a_node_without_room_for_events_runs_and_reports_the_reason() {
     let values: String = (0..REGISTERS_MAX).map(|number| format!(" --set key-{number}=v")).collect();
     let [alice] = Swim::cluster([("alice", &format!("--plain {values}"))]);
-    let why = "this node has no events and queries; it needs room for one more register";
+    let why = "this node cannot handle events and queries; it needs room for one more register";
     alice.wait_for_warning(&why[5..]);
     for args in ["event deploy", "query up"] {
         assert!(alice.command(args).refused(1).ends_with(why), "{args}");
@@ -476,7 +476,7 @@ fn malformed_input_and_idle_clients_do_not_disturb_others() {
 #[test]
 fn a_member_that_missed_a_new_key_is_listed() {
     let scratch = Scratch::new();
-    let [old, _new] = ["old.key", "new.key"].map(|name| scratch.hiding_key(name));
+    let [old, _new] = ["old.key", "new.key"].map(|name| scratch.encrypting_key(name));
     // A member that does not respond is declared dead only after this test.
     let more = format!("{old} --probe-interval 1h");
     let [alice, bob] = Swim::cluster([("alice", &more), ("bob", &more)]);
@@ -489,7 +489,7 @@ fn a_member_that_missed_a_new_key_is_listed() {
 #[test]
 fn the_key_of_a_running_cluster_is_replaced() {
     let scratch = Scratch::new();
-    let [own, _] = ["old.key", "new.key"].map(|name| scratch.hiding_key(name));
+    let [own, _] = ["old.key", "new.key"].map(|name| scratch.encrypting_key(name));
     let new = scratch.path("new.key");
     let [alice, bob] = Swim::cluster([("alice", &own), ("bob", &own)]);
     let keys = |node: &Swim| -> Vec<(String, String)> {

@@ -150,7 +150,7 @@ fn an_invalid_identity_is_refused_with_the_reason_and_without_a_secret() {
         (
             "db-1",
             format!("--identity {cluster_key}"),
-            "it contains the key of the cluster, which belongs into key_file",
+            "it contains the key of the cluster, which belongs in key_file",
         ),
         ("db-1", "--identity /nonexistent.id".into(), "no such file"),
         ("db-1", format!("--identity {secret}"), "this is the content of a file, not its name"),
@@ -230,8 +230,9 @@ fn a_stolen_host_is_banned_by_one_command_and_returns_with_a_new_identity() {
         node.wait_for_member("failed", "db-3");
     }
     let ended = stolen.end();
-    let cure = "an operator has banned db-3. To return, it needs a new identity, see `swim keygen --member`";
-    assert!(ended.refused(1).ends_with(cure), "{}", ended.stderr);
+    let remedy =
+        "an operator has banned db-3. To return, it needs a new identity, see `swim keygen --member`";
+    assert!(ended.refused(1).ends_with(remedy), "{}", ended.stderr);
     assert_eq!(others[0].command(&format!("ban {ban}")).lines, ["db-3 was already banned"]);
     // A ban is not reported as trouble.
     others[0].output("check");

@@ -39,7 +39,7 @@ const EVENTS: [&str; 13] = [
 #[test]
 fn the_public_interface_is_unchanged() {
     let scratch = Scratch::new();
-    let key = scratch.hiding_key("key");
+    let key = scratch.encrypting_key("key");
     let mut alice = Swim::node("alice", &format!("{key} --http 0 --serve-dns 0 --set role=web"));
     let mut bob = Swim::node("bob", &format!("{key} --set role=db --join {}", alice.addr()));
     alice.wait_for("updated", |event| event["name"] == "bob");

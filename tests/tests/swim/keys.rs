@@ -45,7 +45,7 @@ fn a_key_that_cannot_be_written_leaves_no_file_behind() {
 }
 
 #[test]
-fn without_a_file_the_key_is_printed_and_every_key_is_another() {
+fn without_a_file_the_key_is_printed_and_differs_each_time() {
     let [one, other] = [(); 2].map(|()| Swim::run(["keygen"]).lines.concat());
     assert!(is_key(&one) && is_key(&other));
     assert_ne!(one, other);
@@ -94,7 +94,7 @@ struct Cluster {
 impl Cluster {
     fn new(keeps_state: bool) -> Self {
         let scratch = Scratch::new();
-        let _options = ["old.key", "new.key"].map(|name| scratch.hiding_key(name));
+        let _options = ["old.key", "new.key"].map(|name| scratch.encrypting_key(name));
         Self { scratch, keeps_state }
     }
 
@@ -173,7 +173,7 @@ fn a_changed_key_file_decides_which_key_is_used() {
     alice.addr();
     assert_ne!(sealing(&cluster), old);
     assert_eq!(alice.leave().code(), Some(0));
-    cluster.scratch.hiding_key("third.key");
+    cluster.scratch.encrypting_key("third.key");
     fs::copy(cluster.scratch.path("third.key"), cluster.scratch.path("old.key")).expect("a file");
     let mut alice = cluster.start("alice", "");
     alice.addr();

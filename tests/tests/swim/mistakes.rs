@@ -13,8 +13,8 @@ const USAGE: i32 = 2;
 /// Something failed while the program ran.
 const FAILED: i32 = 1;
 
-/// Asserts that the program ends with this code and this one line. `DIR` stands for a fresh folder with a valid `key`,
-/// and with `swim.toml`.
+/// Asserts that the program ends with this code and this one line. `DIR` is replaced by a fresh folder with a valid
+/// `key`, and with `swim.toml`.
 fn refused(toml: &str, environment: &[(&str, &str)], args: &str, code: i32, line: &str) {
     let scratch = Scratch::new();
     let folder = scratch.path(".").trim_end_matches("/.").to_owned();
@@ -148,7 +148,7 @@ mistakes! { option;
     an_adapter_that_is_not_there: "--adapter stt" => USAGE,
         "--adapter: 'stt': expected one of std, tokio, smol; did you mean std?";
     a_record_below_a_file: "--record DIR/key/trace" => FAILED,
-        "cannot write the record to DIR/key/trace: a file is where its directory should be: choose another path";
+        "cannot write the record to DIR/key/trace: a component of the path is not a directory: choose another path";
     a_record_that_is_a_folder: "--record DIR" => FAILED,
         "cannot write the record to DIR: it is a directory: give the path of a file";
     a_record_over_a_file_of_something_else: "--record DIR/key" => USAGE,
@@ -166,7 +166,7 @@ mistakes! { option;
     a_register_with_a_long_value: format!("--set role={}", "v".repeat(513)) => USAGE,
         "--set: role=...: value must have at most 512 bytes, this one has 513";
     a_time_without_a_unit: "--probe-interval 2" => USAGE,
-        "--probe-interval: '2': expected a time with its unit, such as 500ms, 2s or 1h 30m";
+        "--probe-interval: '2': expected a duration with a unit, such as 500ms, 2s or 1h 30m";
     a_number_that_is_none: "--gossip-fanout many" => USAGE,
         "--gossip-fanout: 'many': expected a whole number";
     a_number_that_is_too_large: "--gossip-fanout 300" => USAGE,
@@ -197,7 +197,7 @@ mistakes! { option;
     a_moment_that_is_none: "--plain-until tomorrow" => USAGE,
         "--plain-until: 'tomorrow': expected a time in UTC, such as 2030-01-31T12:00:00Z";
     a_state_below_a_file: "--state DIR/key/state" => FAILED,
-        "cannot write the state to DIR/key/state: a file is where its directory should be: choose another path";
+        "cannot write the state to DIR/key/state: a component of the path is not a directory: choose another path";
     a_state_that_is_a_folder: "--state DIR" => FAILED,
         "cannot write the state to DIR: it is a directory: give the path of a file";
     a_state_over_a_file_of_something_else: "--state DIR/key" => USAGE,
@@ -262,7 +262,7 @@ mistakes! { file;
     a_value_that_is_a_table: "name = { first = 'a' }" => USAGE,
         "DIR/swim.toml:1: name: expected one value, such as \"text\", 7 or \"2s\", not a value of type table";
     registers_that_are_no_table: "registers = 'role=web'" => USAGE,
-        "DIR/swim.toml:1: registers: expected a table of texts, such as { role = \"web\" }, not a value of type \
+        "DIR/swim.toml:1: registers: expected a table of strings, such as { role = \"web\" }, not a value of type \
          string";
     a_register_with_an_equals_sign: "registers = { 'a=b' = 'c' }" => USAGE,
         "DIR/swim.toml:1: registers: 'a=b': a key cannot contain an equals sign";
@@ -320,7 +320,7 @@ fn a_secret_in_place_of_its_file_is_not_shown() {
 }
 
 /// Asserts that a node waits for this address, and listens there once it is free.
-fn is_waited_for<T>(taken: T, addr: SocketAddr) {
+fn assert_waits_for<T>(taken: T, addr: SocketAddr) {
     let mut alice = Swim::node("alice", &format!("--plain --bind {addr}"));
     let reported = alice.wait_for("in_use", |event| event["addr"] == addr.to_string());
     let reason = reported["reason"].as_str().expect("a reason");
@@ -333,10 +333,10 @@ fn is_waited_for<T>(taken: T, addr: SocketAddr) {
 fn a_node_waits_for_a_port_that_is_in_use() {
     let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let addr = udp.local_addr().expect("its address");
-    is_waited_for(udp, addr);
+    assert_waits_for(udp, addr);
     let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let addr = tcp.local_addr().expect("its address");
-    is_waited_for(tcp, addr);
+    assert_waits_for(tcp, addr);
 }
 
 #[test]

@@ -196,18 +196,18 @@ impl Swim {
         Self::start_in(environment, args).end()
     }
 
-    /// Where the node listens: it says so in its first line.
+    /// Returns the bound address, from the first line of the node.
     pub(crate) fn addr(&mut self) -> SocketAddr {
         self.place().parse().expect("an IP address")
     }
 
-    /// As [`Self::addr`], and it may be a Unix socket.
+    /// Like [`Self::addr`], also for a Unix socket.
     pub(crate) fn place(&mut self) -> String {
         let listening = self.wait_for("listening", |_| true);
         listening["addr"].as_str().expect("an address").to_owned()
     }
 
-    /// Waits for an event of this kind that satisfies `wanted`, and looks at those that were seen already first.
+    /// Waits for an event of this kind that satisfies `wanted`, including those that were already read.
     pub(crate) fn wait_for(&mut self, event: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let is_it = |value: &Value| value["event"] == event && wanted(value);
         if let Some(seen) = self.events().into_iter().find(&is_it) {
@@ -221,7 +221,7 @@ impl Swim {
         self.wait_for(event, |value| value["name"] == name)
     }
 
-    /// Waits for a line that holds `text`.
+    /// Waits for a line that contains `text`.
     pub(crate) fn wait_for_text(&mut self, text: &str) -> String {
         let deadline = now() + TIMEOUT;
         loop {
@@ -232,7 +232,7 @@ impl Swim {
         }
     }
 
-    /// Waits for a warning that holds `text`.
+    /// Waits for a warning that contains `text`.
     #[allow(dead_code, reason = "one of the tests that share this file uses it")]
     pub(crate) fn wait_for_warning(&self, text: &str) -> String {
         let deadline = now() + TIMEOUT;
@@ -322,7 +322,7 @@ impl Swim {
         Ended { status, lines, stderr: stderr.join("\n") }
     }
 
-    /// Has the node leave, and waits until it has ended.
+    /// Makes the node leave, and waits until it has ended.
     pub(crate) fn leave(self) -> Ended {
         self.signal(Signal::TERM);
         self.end()
@@ -406,7 +406,7 @@ impl Ended {
     pub(crate) fn stats(&self) -> Value {
         let events = self.events();
         let ended = events.last().filter(|last| last["event"] == "ended");
-        ended.unwrap_or_else(|| panic!("the last line tells the counters: {:?}", self.lines))["stats"].clone()
+        ended.unwrap_or_else(|| panic!("the last line has the counters: {:?}", self.lines))["stats"].clone()
     }
 }
 

@@ -47,7 +47,7 @@ impl Scratch {
     }
 
     /// Generates a key for encryption, and returns it as an option for `swim run`.
-    pub(crate) fn hiding_key(&self, name: &str) -> String {
+    pub(crate) fn encrypting_key(&self, name: &str) -> String {
         self.generate(name, "chacha20-poly1305")
     }
 

@@ -20,7 +20,8 @@ fn pair() -> [Swim; 2] {
 
 #[test]
 fn ctrl_c_and_sigterm_leave_and_simultaneous_signals_count_once() {
-    // They wait while the process is stopped, as where a program passes on to its child what the terminal told both.
+    // Both stay pending while the process is stopped, like a signal that reaches a child from the terminal and its
+    // parent.
     let together = [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT];
     for signals in [&[Signal::INT][..], &together] {
         let [mut alice, bob] = pair();
@@ -90,7 +91,7 @@ fn a_node_continues_when_its_output_socket_is_closed() {
     let listening: Value = serde_json::from_str(&first).expect("JSON");
     let addr = listening["addr"].as_str().expect("an address");
     for number in 0..5 {
-        // It comes in through alice, who has more to say each time.
+        // Each one joins through alice, who then prints more lines.
         let mut newcomer = Swim::node(&format!("newcomer-{number}"), &format!("--plain --join {addr}"));
         newcomer.wait_for("has_joined", |_| true);
     }
@@ -114,12 +115,12 @@ fn a_node_in_the_background_of_a_script_leaves_at_each_signal() {
 #[test]
 fn a_node_leaves_when_its_terminal_is_closed() {
     let mut bob = Swim::node("bob", "--plain");
-    // It makes a terminal for what it runs, and closes it when it is killed.
+    // It runs its command in a terminal, which closes when it is killed.
     let terminal = ["sh", "-c", "exec script -qfc \"exec $*\" /dev/null", "sh"];
     let args = format!("run --name alice --bind 127.0.0.1:0 --plain --json --join {}", bob.addr());
     let mut alice = Swim::start_wrapped(&terminal, args.split(' '));
     bob.wait_for_member("joined", "alice");
-    // Before alice knows bob, there is no one to tell that she leaves.
+    // Before alice knows bob, no member would receive her leave.
     alice.wait_for_member("joined", "bob");
     alice.crash();
     bob.wait_for_member("left", "alice");
@@ -220,7 +221,7 @@ fn a_node_ends_and_saves_its_state_even_if_its_output_is_not_read() {
     bob.wait_for_member("left", "alice");
     assert_eq!(alice.end().code(), Some(1));
     let bytes = fs::read(state).expect("the state");
-    assert!(bytes.windows(3).any(|window| window == b"bob"), "it knew him in the end");
+    assert!(bytes.windows(3).any(|window| window == b"bob"), "the last state contains bob");
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn an_unusable_state_causes_a_warning_and_the_node_starts_empty() {
         run(name, &format!("--cluster {cluster} --state {path}-{name}-{cluster}"));
     }
     let good = fs::read(format!("{path}-bob-swim")).expect("a state");
-    assert_eq!(warned(&scratch, &good), "", "a good one is used without a word");
+    assert_eq!(warned(&scratch, &good), "", "a valid state causes no warning");
     let reported = "warning: cannot restore the state in STATE, so this node starts empty: ";
     for torn in [&good[..good.len() / 2], &good[..good.len() - 1], &good[..9], &good[..4], &[]] {
         assert_eq!(warned(&scratch, torn), format!("{reported}the snapshot is cut short or damaged"));

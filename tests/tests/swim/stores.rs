@@ -26,7 +26,7 @@ fn the_first_list_of_key_values_is_complete_and_a_node_has_no_copies_before() {
     let bob = program("bob", &mut alice);
     let listed = alice.command("store list").success();
     assert!(listed.lines.is_empty() && listed.stderr.contains("no member"), "{}", listed.stderr);
-    assert!(!has_store(&bob, "alice"), "nobody uses stores");
+    assert!(!has_store(&bob, "alice"), "no client has used stores");
 
     let keys = |write: StoreWrite, number: u32| write.set(format!("task:{number:04}"), vec![b'x'; 1_000]);
     bob.store_with(StoreConfig::new(), (0..2_000).fold(StoreWrite::new(), keys)).expect("room");

@@ -102,7 +102,7 @@ fn a_setting_has_one_name_everywhere_and_its_earlier_names_are_read_as_well() {
 }
 
 #[test]
-fn what_comparable_systems_call_a_setting_is_answered_with_its_name() {
+fn the_name_of_a_setting_in_another_system_leads_to_a_suggestion() {
     let scratch = Scratch::new();
     for (word, option) in [("tags", "set"), ("seeds", "join"), ("node-name", "name"), ("keyring", "key-file")]
     {
@@ -177,7 +177,7 @@ fn a_file_of_settings_is_read_as_editors_and_windows_save_it() {
 }
 
 #[test]
-fn a_file_that_is_no_toml_is_refused_with_what_to_write() {
+fn invalid_toml_is_refused_with_a_correction() {
     let scratch = Scratch::new();
     for (text, why) in [
         ("name = n1", "text needs quotes; write name = \"...\""),

@@ -140,7 +140,7 @@ fn bad_frames(genuine: &[u8]) -> Vec<Vec<u8>> {
     ]
 }
 
-fn throw_datagrams(to: SocketAddr, frames: &[Vec<u8>]) {
+fn send_bad_datagrams(to: SocketAddr, frames: &[Vec<u8>]) {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     for frame in frames.iter().cycle().take(frames.len() * REPEATS) {
         // A full buffer counts as ordinary packet loss.
@@ -149,10 +149,10 @@ fn throw_datagrams(to: SocketAddr, frames: &[Vec<u8>]) {
 }
 
 /// Writes each of these to a new stream. The node must send no more than its first frame.
-fn throw_streams(to: SocketAddr, contents: &[Vec<u8>], greeting: usize) {
+fn send_bad_streams(to: SocketAddr, contents: &[Vec<u8>], greeting: usize) {
     for content in contents {
         let response = response_to(to, content);
-        assert!(response.len() <= greeting, "a stranger gets no answer");
+        assert!(response.len() <= greeting, "an unknown peer gets no response");
     }
 }
 
@@ -173,14 +173,14 @@ fn a_node_survives_and_counts_a_flood_of_malformed_frames() {
 
     let whole = genuine_frame(&key);
     let frames = bad_frames(&whole[PREFIX..]);
-    throw_datagrams(addr, &frames);
-    throw_streams(addr, &frames, whole.len());
-    throw_streams(addr, &frames.iter().map(|frame| prefixed(frame)).collect::<Vec<_>>(), whole.len());
-    throw_streams(addr, &[whole[..whole.len() / 2].to_vec(), vec![0xff; 1 << 20]], whole.len());
+    send_bad_datagrams(addr, &frames);
+    send_bad_streams(addr, &frames, whole.len());
+    send_bad_streams(addr, &frames.iter().map(|frame| prefixed(frame)).collect::<Vec<_>>(), whole.len());
+    send_bad_streams(addr, &[whole[..whole.len() / 2].to_vec(), vec![0xff; 1 << 20]], whole.len());
     let connections: Vec<_> = (0..CONNECTIONS)
         .filter_map(|_| TcpStream::connect_timeout(&addr, Duration::from_secs(1)).ok())
         .collect();
-    throw_datagrams(addr, &frames);
+    send_bad_datagrams(addr, &frames);
     drop(connections);
 
     let mut carol = Swim::node("carol", &format!("{key} --join {addr}"));

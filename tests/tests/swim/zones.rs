@@ -60,7 +60,7 @@ fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
     let join = alice.addr();
     let bob = format!("run --name bob --bind 127.0.0.1:0 {here} --join {join}");
     let mut bob = Swim::start(bob.split(' '));
-    // Half of all remain, so it is not theirs that is cut off.
+    // Half of the members remain, so they do not consider their own zone isolated.
     let _carol = Swim::node("carol", &format!("{here} --join {join}"));
     alice.wait_for_member("joined", "carol");
     let lost = LOST.map(|name| {
@@ -77,7 +77,7 @@ fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
     assert_eq!(reported.len(), LOST.len(), "{reported:?}");
     let addr = site(&mut alice);
     assert_eq!(troubles(addr), ["zone us-1"]);
-    // They are gone for good.
+    // The members of the zone do not return.
     LOST.iter().for_each(|name| drop(alice.output(&format!("force-leave {name}"))));
     assert_eq!(troubles(addr), [""; 0]);
     let lines = bob.leave().lines;

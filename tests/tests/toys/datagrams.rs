@@ -176,7 +176,7 @@ fn a_machine_that_panicked_is_not_called_again(on: Adapter) {
 
 fn a_command_that_panics_ends_the_driver_at_once(on: Adapter) {
     let (a, mut events) = toy(on);
-    let panic = || a.with::<()>(|_, _| resume_unwind(Box::new("as it was told to")));
+    let panic = || a.with::<()>(|_, _| resume_unwind(Box::new("panic on request")));
     catch_unwind(AssertUnwindSafe(panic)).unwrap_err();
     eventually("its address is free, although no thread looks", || UdpSocket::bind(ip(&a)).is_ok());
     assert_eq!(events.next(), None);

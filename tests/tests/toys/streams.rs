@@ -180,7 +180,7 @@ fn an_abort_at_a_deadline_wakes_a_blocked_reader(on: Adapter) {
     let Seen::Accepted(stream) = next(&mut events) else { panic!("not accepted") };
     a.with(|toy, now| toy.abort_at(now + SOON, stream));
     assert!(is_closed(&mut peer));
-    assert_eq!(events.next_timeout(SOON), None, "nothing is said about a stream after its end");
+    assert_eq!(events.next_timeout(SOON), None, "a stream has no events after its end");
 }
 
 fn a_peer_that_resets_the_connection_is_a_failure(on: Adapter) {

@@ -128,7 +128,7 @@ pub(crate) fn ip(handle: &Handle) -> SocketAddr {
 
 /// Returns the next event. Panics after the timeout.
 pub(crate) fn next(events: &mut Events) -> Seen {
-    events.next_timeout(TIMEOUT).expect("an event within the test's patience")
+    events.next_timeout(TIMEOUT).expect("an event before the timeout")
 }
 
 /// Polls `done` until it returns true, because no event announces it.

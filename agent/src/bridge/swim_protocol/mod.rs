@@ -20,7 +20,7 @@ use smol::{Async, Task, Timer};
 
 use self::members::{ExportedMembers, ImportedMembers, ORIGIN};
 use crate::adapter::Handle;
-use crate::bridge::{self, THEIRS};
+use crate::bridge::{self, OTHER_SYSTEM};
 use crate::clock::Clock;
 use crate::config::Settings;
 use crate::credentials::random;
@@ -28,7 +28,7 @@ use crate::endpoint::{Endpoint, PORT, parse_endpoint, parse_peer};
 use crate::files;
 use crate::ports::{self, ClientLimit, ClientSlot};
 use crate::problem::{Problem, warn};
-use crate::tasks::{End, Worker, in_time};
+use crate::tasks::{StopSignal, Worker, timeout};
 
 /// Maximum number of received packets that are queued.
 const PACKETS_MAX: usize = 256;
@@ -51,15 +51,15 @@ const TCP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Where the Python members reach this node, which is also its name there; UDP and TCP. The members of this cluster
-    /// take the thousand ports behind it
-    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen, help_heading = THEIRS)]
+    /// UDP and TCP address of this node for the Python members, which also use it as its name. The members of this
+    /// cluster use the next 1000 ports
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen, help_heading = OTHER_SYSTEM)]
     listen: Endpoint,
     /// A Python member to join. May be repeated
-    #[arg(long, value_name = "HOST:PORT", value_parser = parse_peer, help_heading = THEIRS)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_peer, help_heading = OTHER_SYSTEM)]
     peer: Vec<Endpoint>,
-    /// A file with the secret that the Python members share
-    #[arg(long, value_name = "FILE", help_heading = THEIRS)]
+    /// File with the secret that the Python members share
+    #[arg(long, value_name = "FILE", help_heading = OTHER_SYSTEM)]
     peer_secret_file: PathBuf,
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn start(options: &Args, settings: &Settings, ours: &Handle) -> Resul
         last_warning: None,
         silent_peers: options.peer.iter().map(ToString::to_string).collect(),
     };
-    Worker::start("swim-bridge", move |end| block_on(bridge.run(end)))
+    Worker::start("swim-bridge", move |stop| block_on(bridge.run(stop)))
 }
 
 /// Reads the secret without the final line break, like the Python members.
@@ -127,7 +127,7 @@ fn read_secret(file: &Path) -> Result<Secret, Problem> {
 }
 
 impl SwimProtocolBridge {
-    async fn run(mut self, end: End) {
+    async fn run(mut self, stop: StopSignal) {
         loop {
             self.theirs.handle_timeout(self.clock.now());
             self.sync();
@@ -141,13 +141,13 @@ impl SwimProtocolBridge {
                 None
             };
             let ended = async {
-                end.wait().await;
+                stop.wait().await;
                 None
             };
             if let Some(NamedPacket { to, bytes }) = ended.or(packet).or(timer).await {
                 self.theirs.handle_packet(self.clock.now(), &to, &bytes);
             }
-            if end.has_come() {
+            if stop.is_set() {
                 return self.imported.leave().await;
             }
         }
@@ -252,7 +252,7 @@ impl NameSockets {
             _ => {
                 let udp = Arc::clone(&self.udp);
                 let sending = async {
-                    if let Err(error) = in_time(TCP_TIMEOUT, resolve_and_send(udp, packet)).await {
+                    if let Err(error) = timeout(TCP_TIMEOUT, resolve_and_send(udp, packet)).await {
                         tracing::debug!(%error, "a packet was lost");
                     }
                 };
@@ -290,7 +290,7 @@ async fn receive_datagrams(udp: Arc<Async<UdpSocket>>, to: Arc<str>, packets: Se
 async fn accept_connections(tcp: TcpListener, to: Arc<str>, packets: Sender<NamedPacket>) {
     let read = |connection: smol::net::TcpStream, slot| {
         let (to, packets) = (Arc::clone(&to), packets.clone());
-        in_time(TCP_TIMEOUT, async move {
+        timeout(TCP_TIMEOUT, async move {
             let mut bytes = Vec::new();
             connection.take(PACKET_MAX).read_to_end(&mut bytes).await?;
             // Fails if the bridge has ended.

@@ -16,7 +16,7 @@ use super::network::Network;
 use crate::adapter::Handle;
 use crate::bridge;
 use crate::clock::Clock;
-use crate::lock::Mutex;
+use crate::sync::Mutex;
 use crate::tasks::within;
 
 /// Bit in the number of a request that marks the negotiation about it. A request is offered to all repliers, and sent
@@ -257,7 +257,8 @@ const FULL_TIMEOUT: Duration = Duration::from_secs(10);
 const FULL_MAX: usize = 4096;
 
 /// Backpressure in sync mode. Subscribers repeatedly send `full` or `ok`, and publishers wait while any queue is full.
-/// To the other system, all subscribers of one appear as one, which is full as long as any of them is.
+/// The bridge presents the subscribers of each system to the other as a single one, whose queue is full while any of
+/// theirs is.
 pub(super) struct FullQueues<S> {
     clock: Clock,
     /// Time of the last `full`, by slot and subscriber.

@@ -26,11 +26,11 @@ use swim_talk::{FormatName, Raw, TopicId};
 use self::channels::{FullQueues, PendingCalls, StateChannels};
 use self::network::{Network, ReceivedPackage};
 use crate::adapter::Handle;
-use crate::bridge::{self, Subscription, THEIRS};
+use crate::bridge::{self, OTHER_SYSTEM, Subscription};
 use crate::clock::Clock;
 use crate::credentials::random;
-use crate::lock::Mutex;
 use crate::problem::Problem;
+use crate::sync::Mutex;
 use crate::tasks;
 
 /// Register with the id of a bridge's context.
@@ -45,23 +45,23 @@ const BRIDGES_MAX: usize = 256;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Where contexts connect to, any number of them
-    #[arg(long, value_name = "HOST:PORT", help_heading = THEIRS, required_unless_present = "connect")]
+    /// Address to listen on for any number of contexts
+    #[arg(long, value_name = "HOST:PORT", help_heading = OTHER_SYSTEM, required_unless_present = "connect")]
     listen: Option<String>,
-    /// A context that listens. May be repeated
-    #[arg(long, value_name = "HOST:PORT", help_heading = THEIRS)]
+    /// Address of a context to connect to. May be repeated
+    #[arg(long, value_name = "HOST:PORT", help_heading = OTHER_SYSTEM)]
     connect: Vec<String>,
     /// A channel to publish and subscribe, such as chat.txt; the type is txt, bin or obj. May be repeated
-    #[arg(long, value_name = "NAME.TYPE", help_heading = THEIRS)]
+    #[arg(long, value_name = "NAME.TYPE", help_heading = OTHER_SYSTEM)]
     channel: Vec<String>,
     /// A state channel. May be repeated
-    #[arg(long, value_name = "NAME.TYPE", help_heading = THEIRS)]
+    #[arg(long, value_name = "NAME.TYPE", help_heading = OTHER_SYSTEM)]
     state_channel: Vec<String>,
-    /// Requests of contexts that members of this cluster answer. May be repeated
-    #[arg(long, value_name = "NAME", help_heading = THEIRS)]
+    /// A request channel of contexts that members of this cluster serve. May be repeated
+    #[arg(long, value_name = "NAME", help_heading = OTHER_SYSTEM)]
     answer: Vec<String>,
-    /// Requests of members that contexts answer. May be repeated
-    #[arg(long, value_name = "NAME", help_heading = THEIRS)]
+    /// A request channel that contexts serve for members. May be repeated
+    #[arg(long, value_name = "NAME", help_heading = OTHER_SYSTEM)]
     ask: Vec<String>,
 }
 
@@ -153,7 +153,7 @@ fn topic(name: &str) -> TopicId {
 
 fn slot(name: &str, pattern: &str) -> Result<u64, Problem> {
     let slot = yoton::slot(&format!("{name}.{pattern}"));
-    slot.ok_or_else(|| Problem::usage("the name of a channel has at most 900 letters"))
+    slot.ok_or_else(|| Problem::usage("the name of a channel has at most 900 characters"))
 }
 
 /// Parses `HOST:PORT`. The port may be a name, which contexts convert to a number.
@@ -198,7 +198,7 @@ impl YotonBridge {
                 }
             }
             self.states.receive(is_oldest.then_some(&self.ours), package.slot, &body);
-            // What another bridge of this cluster publishes comes from our members.
+            // Messages from another bridge of this cluster originate from our own members.
             let is_broadcast = is_oldest && !self.bridges.contains(package.source);
             match slots.get(&package.slot) {
                 Some(Route::Publish { topic, .. }) if is_broadcast => {

@@ -15,10 +15,10 @@ use smol::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use smol::net::TcpListener;
 use smol::{Async, Timer};
 
-use crate::lock::Mutex;
 use crate::ports::{self, ClientLimit, ClientSlot};
 use crate::problem::warn;
-use crate::tasks::{in_time, within};
+use crate::sync::Mutex;
+use crate::tasks::{timeout, within};
 
 /// Maximum number of queued packages for one connection. Others are dropped.
 const WAITING_MAX: usize = 10_000;
@@ -200,7 +200,7 @@ async fn read_greeting(mut connection: &Async<TcpStream>) -> io::Result<Option<G
         }
         Ok(Greeting::read(&line))
     };
-    in_time(GREETING_TIMEOUT, read).await
+    timeout(GREETING_TIMEOUT, read).await
 }
 
 async fn write(mut connection: &Async<TcpStream>, queue: Receiver<Arc<Vec<u8>>>) -> io::Result<()> {

@@ -164,7 +164,7 @@ impl Node {
             return;
         }
         // Any packet shows that its sender is online.
-        self.handle_sign_of_life(now, source, packet.source.validity);
+        self.handle_contact(now, source, packet.source.validity);
         match &packet.content {
             Content::Ping => self.send(source, local, Content::Ack),
             Content::PingReq { target } => self.handle_ping_request(now, source, target),
@@ -181,8 +181,8 @@ impl Node {
         }
     }
 
-    /// Ends a probe of the sender, and responds to those who requested it.
-    fn handle_sign_of_life(&mut self, now: Duration, source: usize, validity: [u8; 8]) {
+    /// Ends a probe of the sender, and responds to the members that requested it.
+    fn handle_contact(&mut self, now: Duration, source: usize, validity: [u8; 8]) {
         let row = &mut self.table[source];
         if row.validity.replace(validity) != Some(validity) {
             // The member has restarted, so it has lost all records.
@@ -202,7 +202,7 @@ impl Node {
         }
     }
 
-    /// Pings the target. Its response is forwarded by [`handle_sign_of_life`](Self::handle_sign_of_life).
+    /// Pings the target. Its response is forwarded by [`handle_contact`](Self::handle_contact).
     fn handle_ping_request(&mut self, now: Duration, requester: usize, target: &str) {
         let Some(target) = self.find_or_add(now, target) else { return };
         if self.table[target].is_local {

@@ -67,10 +67,6 @@ impl Class {
             Self::Status => ("swimprotocol.status", "Status"),
         }
     }
-
-    fn from_path(module: &str, name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|class| class.path() == (module, name))
-    }
 }
 
 /// Appends the pickle of a packet. Unlike Python's pickler, it repeats equal strings instead of using the memo.

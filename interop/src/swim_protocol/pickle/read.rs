@@ -105,7 +105,7 @@ impl<'a> Machine<'a> {
                     self.push(if is_getattr {
                         Value::GetAttr
                     } else {
-                        Value::Class(Class::from_path(module, name)?)
+                        Value::Class(Class::ALL.into_iter().find(|class| class.path() == (module, name))?)
                     })?;
                 }
                 op::NEWOBJ => match (self.stack.pop()?, self.stack.pop()?) {

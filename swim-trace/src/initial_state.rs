@@ -12,7 +12,7 @@ use crate::replay::ReplayError;
 
 /// The initial state of a node: the arguments of [`Node::new`] and [`Node::restore`].
 #[derive(Clone)]
-pub struct Birth {
+pub struct InitialState {
     /// Settings.
     pub config: Config,
     /// Cluster, name, address and epoch.
@@ -27,7 +27,7 @@ pub struct Birth {
     pub snapshot: Option<Vec<u8>>,
 }
 
-impl Birth {
+impl InitialState {
     /// Creates the node.
     ///
     /// # Errors
@@ -42,11 +42,11 @@ impl Birth {
     }
 }
 
-impl fmt::Debug for Birth {
+impl fmt::Debug for InitialState {
     // Without the seed, which must not appear in logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { config, local, keyring, seed: _, now, snapshot } = self;
-        f.debug_struct("Birth")
+        f.debug_struct("InitialState")
             .field("config", config)
             .field("local", local)
             .field("keyring", keyring)
@@ -56,7 +56,7 @@ impl fmt::Debug for Birth {
     }
 }
 
-/// A [`Birth`] without its settings, as encoded in a trace.
+/// An [`InitialState`] without its settings, as encoded in a trace.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Header {
     cluster: [u8; 8],
@@ -72,15 +72,15 @@ pub(crate) struct Header {
 }
 
 impl fmt::Debug for Header {
-    // Without the seed, like `Birth`.
+    // Without the seed, like `InitialState`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Header").field("name", &self.name).field("addr", &self.addr).finish_non_exhaustive()
     }
 }
 
 impl Header {
-    pub(crate) fn of(birth: &Birth) -> Self {
-        let Birth { config: _, local, keyring, seed, now, snapshot } = birth;
+    pub(crate) fn of(initial: &InitialState) -> Self {
+        let InitialState { config: _, local, keyring, seed, now, snapshot } = initial;
         Self {
             cluster: *local.cluster.as_bytes(),
             name: local.name.to_string(),
@@ -93,12 +93,16 @@ impl Header {
         }
     }
 
-    pub(crate) fn to_birth(&self, config: &Config, secrets: &Secrets<'_>) -> Result<Birth, ReplayError> {
+    pub(crate) fn to_initial_state(
+        &self,
+        config: &Config,
+        secrets: &Secrets<'_>,
+    ) -> Result<InitialState, ReplayError> {
         let name = Name::new(&self.name).map_err(|why| ReplayError::Header(why.to_string()))?;
         let epoch = Epoch::new(self.epoch).ok_or_else(|| ReplayError::Header("the epoch is 0".into()))?;
         let local =
             Local { cluster: ClusterId::from_bytes(self.cluster), name, addr: self.addr.clone(), epoch };
-        Ok(Birth {
+        Ok(InitialState {
             config: config.clone(),
             local,
             keyring: self.keys.to_keyring(secrets)?,

@@ -1,14 +1,27 @@
-//! Broadcast channel. Each subscriber has a bounded queue, so a slow one delays neither the publisher nor the others.
+//! Synchronisation between the parts of the program: a mutex and a broadcast channel.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::sync::{self, Arc, MutexGuard, PoisonError, Weak};
 
 use smol::channel::{self, Receiver, Sender};
 use smol::stream::{self, Stream};
 
-use crate::lock::Mutex;
+/// A mutex that ignores poisoning: no thread panics while the data is inconsistent.
+#[derive(Debug, Default)]
+pub(crate) struct Mutex<T>(sync::Mutex<T>);
 
-/// Publisher of a channel. Clones share the subscribers.
+impl<T> Mutex<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self(sync::Mutex::new(value))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Publisher of a broadcast channel. Each subscriber has a bounded queue, so a slow one delays neither the publisher nor
+/// the others. Clones share the subscribers.
 pub(crate) struct Hub<T>(Arc<Mutex<Vec<Weak<Queue<T>>>>>);
 
 pub(crate) trait Item {
@@ -39,7 +52,7 @@ pub(crate) struct Latest<T> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum News<T> {
+pub(crate) enum Received<T> {
     Item(Arc<T>),
     /// Number of items that the queue has dropped before the next one.
     Missed(u64),
@@ -99,16 +112,16 @@ impl<T> Default for Hub<T> {
 
 impl<T: Item> Queue<T> {
     /// Waits for the next item; `None` after the end. Only one task may wait at a time. Cancel-safe.
-    pub(crate) async fn next(&self) -> Option<News<T>> {
+    pub(crate) async fn next(&self) -> Option<Received<T>> {
         loop {
             {
                 let mut state = self.state.lock();
                 let missed = std::mem::take(&mut state.missed);
                 if missed > 0 {
-                    return Some(News::Missed(missed));
+                    return Some(Received::Missed(missed));
                 }
                 if let Some(item) = state.items.all.pop_front() {
-                    return Some(News::Item(item));
+                    return Some(Received::Item(item));
                 }
                 if state.is_closed {
                     return None;
@@ -120,7 +133,7 @@ impl<T: Item> Queue<T> {
     }
 
     /// Returns the items as a stream.
-    pub(crate) fn news(self: Arc<Self>) -> impl Stream<Item = News<T>> {
+    pub(crate) fn into_stream(self: Arc<Self>) -> impl Stream<Item = Received<T>> {
         stream::unfold(self, |queue| async { Some((queue.next().await?, queue)) })
     }
 
@@ -172,12 +185,12 @@ mod tests {
         }
     }
 
-    fn rest(queue: &Queue<Version>) -> Vec<News<Version>> {
+    fn rest(queue: &Queue<Version>) -> Vec<Received<Version>> {
         std::iter::from_fn(|| block_on(queue.next())).collect()
     }
 
-    fn item(name: &'static str, number: u32) -> News<Version> {
-        News::Item(Arc::new(Version(name, number)))
+    fn item(name: &'static str, number: u32) -> Received<Version> {
+        Received::Item(Arc::new(Version(name, number)))
     }
 
     #[test]
@@ -189,7 +202,7 @@ mod tests {
             assert_eq!(block_on(quick.next()), Some(item("", number)));
         }
         hub.end();
-        assert_eq!(rest(&slow), [News::Missed(2), item("", 3), item("", 4), item("", 5)]);
+        assert_eq!(rest(&slow), [Received::Missed(2), item("", 3), item("", 4), item("", 5)]);
         assert!(rest(&quick).is_empty() && !hub.has_readers());
     }
 
@@ -202,6 +215,6 @@ mod tests {
         }
         hub.miss(7);
         hub.end();
-        assert_eq!(rest(&queue), [News::Missed(7), item("restart", 1), item("deploy", 5)]);
+        assert_eq!(rest(&queue), [Received::Missed(7), item("restart", 1), item("deploy", 5)]);
     }
 }
