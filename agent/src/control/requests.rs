@@ -16,7 +16,7 @@ use super::Agent;
 use super::client::{OpenQuery, stamp};
 use super::members::{self, Filter};
 use super::view::VIEW;
-use crate::adapter::{Handle, is_own, own_name};
+use crate::adapter::{Handle, has_route, is_own, own_name};
 use crate::clock::{self, show_date};
 use crate::credentials::fingerprints;
 use crate::discovery::explain_own_addrs;
@@ -153,6 +153,9 @@ impl Agent {
                     Some(Ok(())) => {
                         joined += 1;
                         continue;
+                    }
+                    Some(Err(JoinFailure::Unreachable)) if !has_route(seed) => {
+                        Mismatch::NoRoute.in_words().into_owned()
                     }
                     Some(Err(reason)) if !matches!(reason, JoinFailure::Refused | JoinFailure::TimedOut) => {
                         reason.to_string()

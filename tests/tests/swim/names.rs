@@ -217,6 +217,16 @@ fn a_failed_join_names_a_missing_route_of_this_host() {
     assert!(failed["text"].as_str().expect("words").starts_with("this host has no route to it"), "{failed}");
 }
 
+#[test]
+fn the_command_join_names_a_missing_route_of_the_host_of_its_node() {
+    let Some(machine) = Machine::new("", "") else { return };
+    let machine = machine.offline();
+    let mut node = machine.node("alice", "");
+    node.addr();
+    let ended = node.command("join 192.0.2.1:7946");
+    assert!(ended.refused(1).contains("192.0.2.1:7946: this host has no route to it"), "{}", ended.stderr);
+}
+
 /// Wrapper and host name for programs on this machine.
 pub(crate) struct Machine {
     scratch: Scratch,
