@@ -118,6 +118,27 @@ fn the_program_knows_each_command_of_the_documents() {
     );
 }
 
+#[test]
+fn the_program_accepts_each_settings_file_of_the_documents() {
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("documents-{}.toml", std::process::id()));
+    for page in [
+        include_str!("../../docs/configuration.md"),
+        include_str!("../../docs/operations.md"),
+        include_str!("../../docs/services.md"),
+    ] {
+        assert!(blocks(page, "```toml\n").next().is_some(), "the page has no settings");
+        for settings in blocks(page, "```toml\n") {
+            fs::write(&file, settings).expect("a file");
+            // Unlike `--check`, this does not open the files that the settings name.
+            let mut show = Command::new(env!("CARGO_BIN_EXE_swim-under-test"));
+            let output = show.args(["config", "--show"]).arg(&file).output().expect("the program starts");
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success() && errors.is_empty(), "{settings}\n{errors}");
+        }
+    }
+    fs::remove_file(&file).expect("the file exists");
+}
+
 /// The command of the first host, for another one.
 fn on_host(host: usize, command: &str) -> String {
     command.replace("--name db-1 --bind 10.0.0.1", &format!("--name db-{host} --bind 10.0.0.{host}"))
