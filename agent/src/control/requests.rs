@@ -1,4 +1,4 @@
-//! Requests that a client sends once and that have one reply.
+//! Requests with a single reply, as opposed to streams.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,16 +16,16 @@ use super::Agent;
 use super::client::{OpenQuery, stamp};
 use super::members::{self, Filter};
 use super::view::VIEW;
-use crate::adapter::{Handle, is_own, own_name};
+use crate::adapter::{Handle, has_route, is_own, own_name};
 use crate::clock::{self, show_date};
 use crate::credentials::fingerprints;
 use crate::discovery::explain_own_addrs;
 use crate::endpoint::{Endpoint, parse_peer};
-use crate::hub::News;
-use crate::mismatch::{Mismatch, is_of_serf};
+use crate::mismatch::{Mismatch, is_serf_agent};
 use crate::registers::{self, Maintenance, VERSION, check_zone, is_maintenance, is_reserved};
 use crate::reports::messages::INTERNAL;
 use crate::reports::{Membership, Report, node_metrics};
+use crate::sync::Received;
 use crate::tasks;
 use crate::text::printable;
 
@@ -154,12 +154,15 @@ impl Agent {
                         joined += 1;
                         continue;
                     }
+                    Some(Err(JoinFailure::Unreachable)) if !has_route(seed) => {
+                        Mismatch::NoRoute.in_words().into_owned()
+                    }
                     Some(Err(reason)) if !matches!(reason, JoinFailure::Refused | JoinFailure::TimedOut) => {
                         reason.to_string()
                     }
                     outcome => {
                         let addr = seed.clone();
-                        if smol::unblock(move || is_of_serf(&addr)).await {
+                        if smol::unblock(move || is_serf_agent(&addr)).await {
                             Mismatch::Serf.in_words().into_owned()
                         } else if let Some(Err(reason)) = outcome {
                             reason.to_string()
@@ -361,8 +364,8 @@ impl Agent {
 /// Reports members as left that die after an operator has removed them, until the node ends.
 pub(super) async fn watch_removed_members(agent: Arc<Agent>) {
     let reports = agent.feed.subscribe();
-    while let Some(news) = reports.next().await {
-        let News::Item(report) = news else { continue };
+    while let Some(received) = reports.next().await {
+        let Received::Item(report) = received else { continue };
         let Report::Membership(Membership { fact: Fact::Failed { member: failed, .. }, member }) = &*report
         else {
             continue;
