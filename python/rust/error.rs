@@ -45,6 +45,10 @@ pub(crate) fn register(error: &RegisterError) -> PyErr {
         RegisterError::Leaving => {
             PyRuntimeError::new_err("this member has left the cluster: start another one")
         }
+        // Half as many as in Rust, because each one has an id for JSON and one for bytes.
+        RegisterError::TooManyTopics => PyValueError::new_err(
+            "a member reads and serves at most 252 topics: a name that ends in / stands for all topics below it",
+        ),
         error => PyValueError::new_err(error.to_string()),
     }
 }

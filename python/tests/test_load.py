@@ -103,3 +103,21 @@ with swim.blocking.member("tests", "alice", key=None, bind="127.0.0.1:0") as ali
         print("interrupted, and reads on:", inbox.next(100).value)
 """)
     assert told == "interrupted, and reads on: 1\n"
+
+
+async def test_large_responses_at_once_wait_for_the_connection(member):
+    async with member("alice") as alice, member("bob", alice) as bob:
+        alice.serve("zeros", lambda length: bytes(length))
+        await bob.serving("zeros")
+        responses = await asyncio.gather(*(bob.ask("zeros", 8 << 20, timeout=100) for _ in range(12)))
+        assert [len(response) for response in responses] == [8 << 20] * 12
+
+
+async def test_a_member_has_as_many_subscriptions_as_its_limit_says(member):
+    async with member("alice") as alice, member("bob", alice) as bob:
+        rooms = [alice.subscribe(f"room-{number}/") for number in range(252)]
+        with pytest.raises(ValueError, match="at most 252 topics"):
+            alice.subscribe("hall/")
+        await bob.reading("room-251/door")
+        await bob.publish("room-251/door", "open")
+        assert (await anext(rooms[251])).value == "open"

@@ -4,7 +4,6 @@
 use std::io;
 use std::mem;
 use std::net::SocketAddr;
-use std::process;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -65,10 +64,19 @@ pub(crate) struct Io {
     buffer: Box<[u8]>,
     /// The frame that the machine wants to transmit.
     scratch: Vec<u8>,
-    /// Id of the process that has bound the sockets.
-    process: u32,
-    /// Set in a forked process, which transmits nothing: it would use the sockets and the nonces of its parent.
-    pub(crate) is_forked: bool,
+    process: Process,
+}
+
+/// The process in which this value was created.
+#[derive(Default)]
+pub(crate) struct Process(forkguard::Guard);
+
+impl Process {
+    /// Returns whether this is a child of that process. Takes no system call.
+    pub(crate) fn is_forked(&self) -> bool {
+        // A guard reports a fork only once.
+        self.0.clone().detected_fork()
+    }
 }
 
 /// Identifies a set of sources: see [`Io::sources_version`].
@@ -104,8 +112,7 @@ impl Io {
             wakes: Vec::new(),
             buffer: vec![0; BUFFER].into(),
             scratch: Vec::new(),
-            process: process::id(),
-            is_forked: false,
+            process: Process::default(),
         }
     }
 
@@ -346,12 +353,9 @@ impl Io {
 impl Io {
     /// Transmits everything that the machine has to send. The machine's own limits bound this loop.
     pub(crate) fn flush<M: Machine>(&mut self, machine: &mut M, now: Instant) {
-        let mut is_checked = false;
         while let Some(transmit) = machine.poll_transmit(&mut self.scratch) {
-            if !is_checked {
-                (is_checked, self.is_forked) = (true, self.process != process::id());
-            }
-            if self.is_forked {
+            // It would use the sockets and the nonces of its parent.
+            if self.process.is_forked() {
                 self.scratch.clear();
                 continue;
             }
@@ -472,8 +476,10 @@ fn connect(to: &Addr, datagram_limit: u16) -> io::Result<Socket> {
     }
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
+    use fork::{Fork, fork, waitpid};
     use swim_core::{ClusterId, Config, Epoch, Keyring, Local, Name, Node};
 
     use super::*;
@@ -492,10 +498,13 @@ mod tests {
             Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).expect("a node");
         let addr = sockets.local_addr().clone();
         let mut io = Io::new(Binding::Bound(sockets), &addr, Limits::default());
-        io.process += 1;
         node.join(Instant::ZERO, &[seed]);
+        let forked = fork().expect("a process");
         io.flush(&mut node, Instant::ZERO);
-        assert!(io.is_forked);
-        assert_eq!((io.stats.datagrams_sent, io.streams.changes()), (0, 0));
+        let has_transmitted = io.stats.datagrams_sent + io.streams.changes() > 0;
+        match forked {
+            Fork::Child => std::process::exit(has_transmitted.into()),
+            Fork::Parent(child) => assert_eq!((has_transmitted, waitpid(child).ok()), (true, Some(0))),
+        }
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use swim_core::{Addr, Instant, Machine, Roster};
 
 use crate::clock::Time;
-use crate::io::Io;
+use crate::io::{Io, Process};
 use crate::limits::IoStats;
 use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiters};
 
@@ -33,6 +33,7 @@ pub(crate) struct Shared<M: Machine> {
     /// Name of the cluster, if the program set it. The machine only has its hash.
     pub(crate) cluster: OnceLock<String>,
     pub(crate) runtime: OnceLock<Box<dyn Runtime>>,
+    process: Process,
 }
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
@@ -130,11 +131,23 @@ impl<M: Machine> Shared<M> {
             local_addr,
             cluster: OnceLock::new(),
             runtime: OnceLock::new(),
+            process: Process::default(),
         }
     }
 
     pub(crate) fn lock(&self) -> Guard<'_, State<M>> {
         self.state.lock()
+    }
+
+    /// Like [`lock`](Self::lock), but panics in a forked process, where the member does not run. Destructors do not call
+    /// this.
+    pub(crate) fn lock_for_command(&self) -> Guard<'_, State<M>> {
+        // Before the lock, which a thread of the parent may have held at the fork.
+        assert!(
+            !self.process.is_forked(),
+            "the member runs in the process from which this one was forked: start another member here"
+        );
+        self.lock()
     }
 
     pub(crate) fn runtime(&self) -> &dyn Runtime {
@@ -146,21 +159,13 @@ impl<M: Machine> Shared<M> {
 
     /// Calls `f` with the machine and the current time, then transmits what results.
     pub(crate) fn with<R>(&self, f: impl FnOnce(&mut M, Instant) -> R) -> R {
-        let mut state = self.lock();
-        let result = self.command(&mut state, f);
-        state.refuse_fork();
-        result
+        self.command(&mut self.lock_for_command(), f)
     }
 
     /// Like [`with`](Self::with), but returns `None` if the machine has ended.
     pub(crate) fn while_running<R>(&self, f: impl FnOnce(&mut M, Instant) -> R) -> Option<R> {
-        let mut state = self.lock();
-        if state.has_ended() {
-            return None;
-        }
-        let result = self.command(&mut state, f);
-        state.refuse_fork();
-        Some(result)
+        let mut state = self.lock_for_command();
+        if state.has_ended() { None } else { Some(self.command(&mut state, f)) }
     }
 
     /// Like [`while_running`](Self::while_running), but also returns `None` if a simulator has the machine. For
@@ -302,15 +307,6 @@ impl<M: Machine> State<M> {
         {
             self.deferred.wake([reader]);
         }
-    }
-
-    /// Panics in a forked process, where the member does not run. Destructors do not call this.
-    pub(crate) fn refuse_fork(&self) {
-        let is_forked = matches!(&self.phase, Phase::Running { io, .. } if io.is_forked);
-        assert!(
-            !is_forked,
-            "the member runs in the process from which this one was forked: start another member here"
-        );
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -147,7 +147,7 @@ impl<M: Machine> Driving<M> {
         // Without a turn, no other member knows it.
         let is_known = self.shared.lock().stats().turns > 0 && !thread::panicking();
         let Some(farewell) = self.farewell.filter(|_| is_known) else { return };
-        if self.shared.while_running(farewell).is_none() {
+        if self.shared.while_lent(farewell).is_none() {
             return;
         }
         let started = monotonic();

@@ -324,7 +324,7 @@ impl Shared<Talk> {
     /// Executes a command that sends a message. The message is written immediately, or with others in the driver's next
     /// turn. Returns `None` if the machine has ended.
     fn send<T>(&self, command: impl FnOnce(&mut State<Talk>, Instant) -> T) -> Option<T> {
-        let mut state = self.lock();
+        let mut state = self.lock_for_command();
         if state.has_ended() {
             return None;
         }
@@ -336,7 +336,6 @@ impl Shared<Talk> {
         } else if let Some(deadline) = state.settle(now) {
             state.wake_driver_by(deadline);
         }
-        state.refuse_fork();
         let misfit = state.machine.next_misfit().map(|(reader, _, reason)| {
             let known = state.machine.node().member_by_id(reader);
             (known.map(|member| member.name().clone()), reason)
@@ -357,7 +356,7 @@ impl Shared<Talk> {
         cx: &mut Context<'_>,
         next: impl FnOnce(&mut Talk, Instant) -> Option<T>,
     ) -> Poll<Option<T>> {
-        let mut state = self.lock();
+        let mut state = self.lock_for_command();
         let now = self.clock.now();
         if let Some(next) = next(&mut state.machine, now) {
             state.batching.taken += 1;

@@ -278,7 +278,7 @@ fn an_inbox_treats_a_burst_like_single_messages() {
         Inbox::new().max_bytes(50_000).when_full(WhenFull::DropNewest),
         Inbox::new().coalesce(),
     ];
-    let len = |number: usize| if number % 97 == 0 { 5_000 } else { number % 200 };
+    let len = |number: usize| if number.is_multiple_of(97) { 5_000 } else { number % 200 };
     let bodies: Vec<Bytes> = (1..=1_000).map(|number| body(number as u64, len(number))).collect();
     for inbox in inboxes {
         let read = |burst: usize| {

@@ -168,3 +168,17 @@ fn members_with_and_without_messages_form_one_cluster() {
         }
     }
 }
+
+#[test]
+fn each_subscription_counts_once_towards_the_limit_of_topics() {
+    let (mut cluster, nodes, _) = cluster(9, 2);
+    let room = |number: usize, below: &str| TopicId::new(&format!("room-{number}/{below}"), "raw");
+    let open = |number| move |app: &mut App, now| app.talk.open(now, &[room(number, "")], Inbox::new());
+    for number in 0..504 {
+        assert!(cluster.with(nodes[0], open(number)).unwrap().is_ok(), "{number}");
+    }
+    let error = cluster.with(nodes[0], open(504)).unwrap().unwrap_err();
+    assert!(error.to_string().contains("504 topics"), "{error}");
+    run(&mut cluster, ms(10_000));
+    assert_eq!(cluster.tell(nodes[1], Dest::All, room(503, "door"), Bytes::new()), Ok(1));
+}
