@@ -111,7 +111,6 @@ extern crate alloc;
 
 mod addr;
 mod deprecated;
-mod document;
 mod frame;
 mod id;
 mod identity;
@@ -125,19 +124,18 @@ mod seal;
 mod sequence;
 mod snapshot;
 mod trust;
-#[cfg(test)]
-mod vectors;
 mod wire;
 
 pub use addr::{Addr, AddrRef, InvalidUnixAddr};
 #[expect(deprecated, reason = "former names stay available")]
 pub use deprecated::Met;
-pub use document::{DOCUMENT_MAX, Document, InvalidDocument};
 pub use frame::{
     BadFrameLength, Frame, FrameWriter, HEADER_LEN, Header, Mark, OpenError, STREAM_PREFIX_LEN, StreamDecoder,
 };
 pub use id::{ClusterId, Destination, Fingerprint, InvalidName, MemberId, Name, Nonce};
-pub use identity::{Ban, Certificate, Identity, Operator, OperatorKey, Proof, Proofs};
+pub use identity::{
+    Ban, Certificate, DOCUMENT_MAX, Document, Identity, InvalidDocument, Operator, OperatorKey, Proof, Proofs,
+};
 pub use key::{InvalidKey, Key, KeyFingerprint, KeyId, Suite};
 pub use keyring::{KeyMismatch, KeyMismatches, Keyring, KeyringError, Mode};
 pub use link::{LinkMessage, LinkMessages, LinkOpen, PAYLOAD_OVERHEAD};

@@ -54,11 +54,11 @@ pub(crate) fn validate_addr(addr: &Addr) -> Result<(), ConfigError> {
 pub struct Config {
     /// Interval between probes of one member each. It determines how soon a crash is detected, and how much an idle
     /// node sends. 1 ms to 1 h.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub probe_interval: Duration,
     /// Time to wait for a direct ack before other members are asked to ping the target. It should be a little longer
     /// than the slowest usual round trip. At least 1 ms, and below `probe_interval`.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub probe_timeout: Duration,
     /// Number of members that are asked to ping one that does not respond (k in SWIM §3.1). Each reduces the
     /// probability that a lost packet looks like a failure. 0 to 8.
@@ -76,7 +76,7 @@ pub struct Config {
     /// length. 0 to 32; 0 disables local health.
     pub health_max: u8,
     /// Interval between gossip rounds, while there are updates to send. 1 ms to 1 min.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub gossip_interval: Duration,
     /// Number of members that receive gossip in a round. 1 to 16. With 2 instead of 3, updates take a quarter longer
     /// for 3 % fewer packets. With 4, they arrive at most a round sooner, and each round costs a third more.
@@ -86,7 +86,7 @@ pub struct Config {
     /// arrive no sooner than with 4.
     pub retransmit_multiplier: u8,
     /// Time for which a dead member still receives some gossip, so that it can refute if it is alive. 0 to 1 h.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub gossip_to_dead: Duration,
     /// Maximum length of datagrams in bytes, including the frame. 1 024 to 65 507. 1 232 fits the minimum MTU of IPv6,
     /// which tunnels have. Such paths may silently drop longer datagrams, and updates then arrive later, over streams.
@@ -94,18 +94,18 @@ pub struct Config {
     pub datagram_limit: u16,
     /// Interval between attempts to reach members that failed, and maximum pause between attempts to join. 10 ms to 1
     /// h. With 5 s instead of 10 s, a partition heals half a second sooner, for twice as many pings to dead members.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub heal_interval: Duration,
     /// Time after which a member that failed or left is forgotten. Until then, old claims cannot bring it back, so this
     /// should be much longer than the lifetime of old packets. 1 s to 30 days.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub tombstone: Duration,
     /// Maximum time for which a leaving node announces its leave. It is doubled if nothing was sent by then. 10 ms to 1
     /// min.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub leave_timeout: Duration,
     /// Maximum duration of an exchange over a stream. 10 ms to 10 min.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::readable::duration"))]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub stream_timeout: Duration,
     /// Number of inbound streams that an IP address, or all Unix sockets together, can keep while others need them.
     /// Increase it if many members share an address. 1 to 64.
@@ -389,6 +389,84 @@ impl fmt::Display for Bound {
 }
 
 impl core::error::Error for ConfigError {}
+
+/// Durations in configuration files: `"2s"`, `"500ms"`, `"1m 30s"`, or as serde writes them.
+#[cfg(feature = "serde")]
+mod readable {
+    use core::fmt;
+    use core::time::Duration;
+
+    use serde::de::value::MapAccessDeserializer;
+    use serde::de::{Deserialize, Deserializer, Error, MapAccess, Unexpected, Visitor};
+
+    /// For `#[serde(deserialize_with)]`. Binary formats have only the form that serde writes.
+    pub(super) fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(Readable)
+        } else {
+            Duration::deserialize(deserializer)
+        }
+    }
+
+    struct Readable;
+
+    impl<'de> Visitor<'de> for Readable {
+        type Value = Duration;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a duration such as \"2s\", \"500ms\" or \"1m 30s\"")
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
+            parse(text).ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Duration, A::Error> {
+            Duration::deserialize(MapAccessDeserializer::new(map))
+        }
+    }
+
+    /// Parses numbers that are each followed by a unit.
+    fn parse(text: &str) -> Option<Duration> {
+        let mut rest = text.trim();
+        let mut total = None::<Duration>;
+        while !rest.is_empty() {
+            let digits = rest.find(|c: char| !c.is_ascii_digit())?;
+            let number: u32 = rest[..digits].parse().ok()?;
+            let unit = rest[digits..].trim_start();
+            let letters = unit.find(|c: char| !c.is_alphabetic()).unwrap_or(unit.len());
+            let length = match &unit[..letters] {
+                "ms" => Duration::from_millis(1),
+                "s" | "sec" => Duration::from_secs(1),
+                "m" | "min" => Duration::from_secs(60),
+                "h" => Duration::from_secs(3_600),
+                "d" => Duration::from_secs(86_400),
+                _ => return None,
+            };
+            total = Some(total.unwrap_or_default().checked_add(length.checked_mul(number)?)?);
+            rest = unit[letters..].trim_start();
+        }
+        total
+    }
+
+    #[cfg(test)]
+    mod tests {
+        use super::*;
+
+        #[test]
+        fn durations_have_a_number_and_a_unit() {
+            let ms = |text| parse(text).map(|time| time.as_millis());
+            assert_eq!(
+                ["2s", "500ms", "1m 30s", "1h", " 3 d "].map(ms),
+                [2_000, 500, 90_000, 3_600_000, 259_200_000].map(Some)
+            );
+            assert_eq!(
+                ["", "2", "s", "-1s", "1.5s", "2 weeks", "99999999999s", "4294967295d 1x"].map(ms),
+                [None; 8]
+            );
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -39,6 +39,20 @@ pub(crate) struct Gossip {
     agreements: u8,
 }
 
+/// An update to queue. Its content is read from the table when it is sent.
+#[derive(Clone, Copy)]
+pub(crate) enum Update {
+    /// A new claim about a member.
+    Claim(MemberIndex),
+    /// Another accuser of a suspect. The claim, which is sent `limit` times when it is new, is sent a few more times.
+    Confirmation {
+        suspect: MemberIndex,
+        limit: u16,
+    },
+    OwnRegister(RegisterIndex),
+    ForeignRegister(RegisterIndex),
+}
+
 #[derive(Clone, Copy)]
 enum Kind {
     /// Separate from the registers of others, because every member with the key can fill their queue.
@@ -62,27 +76,29 @@ impl Gossip {
         self.queues[Kind::OwnRegister as usize].len() + self.queues[Kind::ForeignRegister as usize].len()
     }
 
-    /// Queues a new claim about a member.
-    pub(crate) fn push_claim(&mut self, member: MemberIndex) {
-        self.agreements = 0;
-        self.queues[Kind::Claim as usize].push(member.subject());
+    pub(crate) fn push(&mut self, update: Update) {
+        match update {
+            Update::Claim(member) => {
+                self.agreements = 0;
+                self.queues[Kind::Claim as usize].push(member.subject());
+            }
+            Update::Confirmation { suspect, limit } => {
+                self.queues[Kind::Claim as usize].push_again(suspect.subject(), CONFIRMATION_REPEATS, limit);
+            }
+            Update::OwnRegister(register) => self.queues[Kind::OwnRegister as usize].push(register.get()),
+            Update::ForeignRegister(register) => {
+                self.queues[Kind::ForeignRegister as usize].push(register.get());
+            }
+        }
     }
 
-    /// Queues the claim about a suspect a few more times, because there is another accuser.
-    pub(crate) fn push_confirmation(&mut self, member: MemberIndex, limit: u16) {
-        self.queues[Kind::Claim as usize].push_again(member.subject(), CONFIRMATION_REPEATS, limit);
-    }
-
-    /// Queues a new value of a register.
-    pub(crate) fn push_register(&mut self, register: RegisterIndex, is_own: bool) {
-        let kind = if is_own { Kind::OwnRegister } else { Kind::ForeignRegister };
-        self.queues[kind as usize].push(register.get());
-    }
-
-    /// Records that another member sent the claim that this node has about a member.
+    /// Records that another member sent the claim that this node has about a member. In a large cluster, a claim that
+    /// many members send needs no more gossip.
     #[inline]
-    pub(crate) fn record_known_claim(&mut self, member: MemberIndex) {
-        self.queues[Kind::Claim as usize].record_received(member.subject());
+    pub(crate) fn on_known_claim(&mut self, table: &Table, member: MemberIndex) {
+        if table.live() > FEW {
+            self.queues[Kind::Claim as usize].record_received(member.subject());
+        }
     }
 
     /// Records whether the table of a member equals this node's.

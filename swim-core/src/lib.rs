@@ -130,25 +130,18 @@ mod buggify;
 mod config;
 mod context;
 mod detector;
-mod display;
 mod event;
 mod gossip;
 mod limits;
 mod machine;
 mod members;
-mod membership;
-mod metrics;
 mod node;
-#[cfg(feature = "serde")]
-mod readable;
 mod refutation;
 mod replay;
-mod reserved;
 mod rng;
 mod roster;
 mod stats;
 mod sync;
-mod time;
 mod timers;
 mod transport;
 mod verify;
@@ -156,17 +149,17 @@ mod verify;
 #[cfg(buggify)]
 pub use buggify::{SWITCHES, fired};
 pub use config::{Bound, Config, ConfigError, Local};
-pub use event::{Event, Fact, JoinFailure, Peer};
-pub use machine::{Machine, StreamId, StreamInput, Transmit};
-pub use members::registers::{REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError};
-pub use members::view::{Member, Members};
-pub use membership::{Membership, SetRegisters};
-pub use metrics::{MetricKind, Metrics};
+pub use event::{Event, Fact, JoinFailure};
+pub use machine::{Instant, Machine, StreamId, StreamInput, Transmit};
+pub use members::registers::{
+    IDENTITY, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, ZONE, ZONE_MAX, is_reserved, read_zone,
+};
+pub use members::view::{Member, Members, Peer};
 pub use node::Node;
-pub use node::commands::{Journal, Told};
+pub use node::commands::{Journal, Membership, SetRegisters, Told};
 pub use node::links::{AcceptedLink, BrokenLink, Link};
+pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;
-pub use reserved::{IDENTITY, ZONE, ZONE_MAX, is_reserved, read_zone};
 pub use roster::{Entry, Lost, Roster};
 pub use stats::{DropReason, Histogram, Load, Stats};
 pub use swim_codec::limits::PLAIN_MAX;
@@ -175,4 +168,3 @@ pub use swim_codec::{
     InvalidKey, InvalidName, Key, KeyFingerprint, KeyId, Keyring, KeyringError, MemberId, Mode, Name,
     Operator, OperatorKey, Origin, Record, Snapshot, SnapshotError, SnapshotWriter, State, Suite,
 };
-pub use time::Instant;

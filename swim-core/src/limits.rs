@@ -8,8 +8,8 @@ use core::time::Duration;
 use swim_codec::{Addr, MemberId};
 
 use crate::config::Config;
+use crate::machine::Instant;
 use crate::rng::Rng;
-use crate::time::Instant;
 
 /// Allows an action at most `TIMES` times in a window, which starts with the first of them.
 #[derive(Default)]
@@ -141,12 +141,9 @@ impl Inbound {
         self.from.as_ip().map(|ip| ip.ip())
     }
 
-    pub(crate) fn record_bytes(&mut self, bytes: usize) {
+    /// Counts bytes that the stream has carried, and returns when it is closed unless it carries more until then.
+    pub(crate) fn deadline_after(&mut self, bytes: usize, config: &Config) -> Instant {
         self.bytes = self.bytes.saturating_add(bytes as u64);
-    }
-
-    /// Returns when the stream is closed, unless it carries more bytes until then.
-    pub(crate) fn deadline(&self, config: &Config) -> Instant {
         let initial = INITIAL_TIME_MIN.max(config.probe_timeout * 2);
         let earned = Duration::from_secs(self.bytes) / RATE_MIN;
         self.since + initial.saturating_add(earned).min(config.stream_timeout)
@@ -214,12 +211,14 @@ mod tests {
     fn an_inbound_stream_gets_time_for_the_bytes_that_it_carries() {
         let config = Config::lan();
         let mut inbound = Inbound::new(addr(1, 7), Instant::ZERO);
-        assert_eq!(inbound.deadline(&config), Instant::ZERO + INITIAL_TIME_MIN);
-        inbound.record_bytes(32 * 1024);
-        assert_eq!(inbound.deadline(&config), Instant::ZERO + INITIAL_TIME_MIN + Duration::from_secs(2));
-        inbound.record_bytes(usize::MAX);
-        inbound.record_bytes(usize::MAX);
-        assert_eq!(inbound.deadline(&config), Instant::ZERO + config.stream_timeout);
+        assert_eq!(inbound.deadline_after(0, &config), Instant::ZERO + INITIAL_TIME_MIN);
+        assert_eq!(
+            inbound.deadline_after(32 * 1024, &config),
+            Instant::ZERO + INITIAL_TIME_MIN + Duration::from_secs(2)
+        );
+        for _ in 0..2 {
+            assert_eq!(inbound.deadline_after(usize::MAX, &config), Instant::ZERO + config.stream_timeout);
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::limits::RateLimit;
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::registers::Register;
 use crate::members::row::{
@@ -17,7 +18,6 @@ use crate::members::row::{
     is_implausible_stamp,
 };
 use crate::stats::{DropReason, add};
-use crate::time::Instant;
 use crate::timers::Timer;
 use crate::transport::Outgoing;
 

@@ -26,9 +26,9 @@ use swim_codec::{
 use crate::buggify::Site;
 use crate::context::Context;
 use crate::limits::RateLimit;
+use crate::machine::Instant;
 use crate::rng::Rng;
 use crate::stats::DropReason;
-use crate::time::Instant;
 use crate::transport::{Outgoing, Piggyback, Query, Recipient};
 
 /// Maximum number of pending requests. A node usually has a few.

@@ -6,8 +6,8 @@ use core::fmt;
 
 use swim_codec::Name;
 
-use crate::event::{Event, Fact, Peer};
-use crate::members::view::Member;
+use crate::event::{Event, Fact};
+use crate::members::view::{Member, Peer};
 use crate::node::Node;
 
 /// A copy of a node's [`members`](Node::members) for another thread, a cache or a test. Events keep it up to date, so

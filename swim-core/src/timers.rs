@@ -2,9 +2,9 @@
 
 use alloc::vec::Vec;
 
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::zones::ZoneIndex;
-use crate::time::Instant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {

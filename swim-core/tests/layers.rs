@@ -5,18 +5,15 @@ mod layers;
 
 /// Each may use what stands before it. Those in one line do not use each other.
 const LAYERS: &[&[&str]] = &[
-    &["readable"],
-    &["config", "reserved", "rng", "time"],
-    &["buggify", "limits", "machine"],
-    &["event", "stats"],
-    &["display", "members"],
-    &["gossip", "timers", "transport"],
+    &["config", "machine", "rng"],
+    &["buggify", "limits", "stats"],
+    &["members"],
+    &["event", "gossip", "timers", "transport"],
     &["context"],
     &["detector", "refutation", "replay", "sync"],
     &["verify"],
     &["node"],
-    &["metrics", "roster"],
-    &["membership"],
+    &["roster"],
 ];
 
 #[test]

@@ -3,28 +3,22 @@
 use core::cmp::Ordering;
 use core::time::Duration;
 
-use swim_codec::{Coordinate, MemberId, State, Status};
+use swim_codec::{MemberId, State, Status};
 
-use crate::context::Context;
-use crate::context::events::Before;
-use crate::detector::indirect::RelayedPings;
-use crate::detector::probe::Probe;
-use crate::detector::suspicion::{FalseAlarms, Suspicions};
-use crate::detector::zones::ZoneChecks;
+use crate::context::{Before, Context};
+use crate::detector::probe::{Probe, RelayedPings};
+use crate::detector::suspicion::{FalseAlarms, Suspicions, ZoneChecks};
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::members::MemberIndex;
-use crate::members::coordinate::RoundTrips;
-use crate::members::coordinate::{Neighbour, Point, Position, apart};
+use crate::members::coordinate::{Position, RoundTrips};
 use crate::members::row::Belief;
-use crate::stats::{DropReason, add};
+use crate::stats::add;
 use crate::timers::Timer;
 use crate::transport::Recipient;
 
-mod indirect;
 mod probe;
 pub(crate) mod suspicion;
-mod zones;
 
 #[derive(Default)]
 pub(crate) struct Detector {
@@ -42,24 +36,6 @@ pub(crate) struct Detector {
     first_round_trips: Option<RoundTrips>,
 }
 
-impl Detector {
-    /// Number of pings for other members without an ack.
-    pub(crate) fn relayed_pings(&self) -> usize {
-        self.relayed.len()
-    }
-
-    #[inline]
-    pub(crate) fn coordinate(&self) -> Coordinate {
-        self.position.coordinate()
-    }
-
-    #[inline]
-    pub(crate) fn has_suspects(&self) -> bool {
-        !self.suspicions.is_empty()
-    }
-}
-
-/// Members.
 impl Detector {
     /// Changes the status of a member after an observation of this node.
     pub(crate) fn declare(&mut self, cx: &mut Context, index: MemberIndex, status: Status) {
@@ -137,29 +113,5 @@ impl Detector {
         cx.gossip.forget_member(index);
         cx.stop_gossip_of_registers(index);
         cx.table.remove(index, &mut cx.registers);
-    }
-}
-
-/// Network coordinates.
-impl Detector {
-    /// Handles the coordinate that follows an ack. It counts only after a direct ack: one through a helper took another
-    /// path, so its round trip was not measured.
-    pub(crate) fn on_coordinate(&mut self, cx: &mut Context, sender: MemberId, coordinate: &Coordinate) {
-        let Some(point) = Point::from_coordinate(coordinate) else {
-            return cx.stats.drop(DropReason::ImplausibleCoordinate);
-        };
-        let Some((_, rtt)) = self.last_round_trip.take_if(|(member, _)| *member == sender) else { return };
-        let local = cx.id();
-        let Some(neighbour) = cx.table.find_id(sender).and_then(|index| cx.table.neighbour_mut(index)) else {
-            return;
-        };
-        let first = &mut self.first_round_trips;
-        let neighbour = neighbour.get_or_insert_with(|| {
-            let _median = first.get_or_insert_with(|| RoundTrips::new(rtt)).add(rtt);
-            Neighbour { coordinate: *coordinate, round_trips: RoundTrips::new(rtt) }
-        });
-        neighbour.coordinate = *coordinate;
-        let rtt = neighbour.round_trips.add(rtt);
-        self.position.observe(&point, rtt, || apart(sender, local));
     }
 }

@@ -1,4 +1,5 @@
-//! The probe of each interval (SWIM §3.1 and §4.3).
+//! The probe of each interval (SWIM §3.1 and §4.3), and pings on behalf of other members, with the nacks of Lifeguard
+//! §IV-A.
 //!
 //! ```text
 //!  interval                                            interval
@@ -20,23 +21,22 @@
 //! The stream is opened at the same time. It costs about ten packets, and by then most helpers have responded. It
 //! detects networks that lose only datagrams: that is reported, and the member stays alive.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Ack, Epoch, Incarnation, MemberId, Nack, Nonce, State, Status};
+use swim_codec::{Ack, Coordinate, Epoch, Incarnation, MemberId, Nack, Nonce, PingReq, State, Status};
 
 use crate::context::{Context, Lifecycle};
 use crate::detector::Detector;
-use crate::detector::indirect::Helpers;
 use crate::event::Fact;
-use crate::machine::StreamId;
+use crate::machine::{Instant, StreamId};
 use crate::members::MemberIndex;
-use crate::members::coordinate::RTT_MAX;
+use crate::members::coordinate::{Neighbour, Point, RTT_MAX, RoundTrips, apart};
 use crate::members::row::RowRef;
 use crate::stats::{DropReason, add};
-use crate::time::Instant;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
-use crate::transport::{Outgoing, Piggyback, PingPurpose};
+use crate::transport::{Outgoing, Piggyback, PingPurpose, Recipient};
 
 /// The shortest wait for a direct ack is the timeout divided by this, so that a short pause of the target does not look
 /// like a loss.
@@ -174,7 +174,12 @@ impl Detector {
         cx.send(Outgoing::Ping { to: target, nonce: repeat_nonce, piggyback: Piggyback::Allowed });
         if let Some(helpers) = &probe.helpers {
             cx.ping_with_cluster_key(target, repeat_nonce);
-            helpers.ask_again(cx, id, nonce);
+            // Some of the first requests may have been lost.
+            for helper in helpers.helpers.iter().flatten() {
+                if let Some(to) = cx.table.find_id(helper.id) {
+                    cx.send(Outgoing::PingReq { to, target: id, nonce });
+                }
+            }
         } else {
             probe.helpers = Some(Helpers::ask(cx, target, id, nonce));
             probe.is_extended = false;
@@ -238,7 +243,9 @@ impl Detector {
     pub(crate) fn on_nack(&mut self, cx: &mut Context, sender: MemberId, nack: &Nack) {
         let probe = self.probe.as_mut().filter(|probe| probe.is_answered_by(sender, nack.nonce));
         if let Some(helpers) = probe.and_then(|probe| probe.helpers.as_mut()) {
-            helpers.record_nack(sender);
+            for helper in helpers.helpers.iter_mut().flatten() {
+                helper.has_nacked |= helper.id == sender;
+            }
             self.conclude_if_decided(cx);
         } else if !self.suspicions.has_final_probe(nack.nonce) {
             cx.stats.drop(DropReason::UnexpectedAnswer);
@@ -249,7 +256,8 @@ impl Detector {
     /// a nack. Without a nack, it waits: this node's own network may be down.
     fn conclude_if_decided(&mut self, cx: &mut Context) {
         let is_decided = |probe: &Probe| {
-            probe.has_helper(Helpers::all_nacked) && matches!(probe.stream, StreamProbe::Failed)
+            probe.has_helper(|helpers| helpers.nacks() == Nacks::All)
+                && matches!(probe.stream, StreamProbe::Failed)
         };
         if self.probe.as_ref().is_some_and(is_decided) {
             let _target = self.conclude_probe(cx);
@@ -264,7 +272,7 @@ impl Detector {
         let is_blocked =
             !cx.receives_datagrams() || cx.table.get(probe.target).is_some_and(|row| row.datagrams_blocked());
         let is_answered = is_blocked && matches!(probe.stream, StreamProbe::Answered { .. });
-        if is_answered || probe.has_helper(Helpers::any_nacked) {
+        if is_answered || probe.has_helper(|helpers| helpers.nacks() != Nacks::None) {
             cx.health.improve();
         } else {
             cx.health.worsen();
@@ -317,6 +325,35 @@ impl Detector {
         for timer in [Timer::Probe, Timer::ProbeTimeout].into_iter().chain(stream.map(Timer::Stream)) {
             cx.postpone(timer, stall);
         }
+    }
+}
+
+/// Network coordinates.
+impl Detector {
+    #[inline]
+    pub(crate) fn coordinate(&self) -> Coordinate {
+        self.position.coordinate()
+    }
+
+    /// Handles the coordinate that follows an ack. It counts only after a direct ack: one through a helper took another
+    /// path, so its round trip was not measured.
+    pub(crate) fn on_coordinate(&mut self, cx: &mut Context, sender: MemberId, coordinate: &Coordinate) {
+        let Some(point) = Point::from_coordinate(coordinate) else {
+            return cx.stats.drop(DropReason::ImplausibleCoordinate);
+        };
+        let Some((_, rtt)) = self.last_round_trip.take_if(|(member, _)| *member == sender) else { return };
+        let local = cx.id();
+        let Some(neighbour) = cx.table.find_id(sender).and_then(|index| cx.table.neighbour_mut(index)) else {
+            return;
+        };
+        let first = &mut self.first_round_trips;
+        let neighbour = neighbour.get_or_insert_with(|| {
+            let _median = first.get_or_insert_with(|| RoundTrips::new(rtt)).add(rtt);
+            Neighbour { coordinate: *coordinate, round_trips: RoundTrips::new(rtt) }
+        });
+        neighbour.coordinate = *coordinate;
+        let rtt = neighbour.round_trips.add(rtt);
+        self.position.observe(&point, rtt, || apart(sender, local));
     }
 }
 
@@ -387,5 +424,182 @@ pub(super) fn schedule_probe(cx: &mut Context) {
     if !cx.timers.is_set(Timer::Probe) && cx.lifecycle == Lifecycle::Running {
         let delay = cx.rng.duration_up_to(cx.config.probe_interval);
         cx.timers.set(Timer::Probe, cx.now + delay);
+    }
+}
+
+/// Upper bound of [`Config::indirect_probes`](crate::Config::indirect_probes).
+const HELPERS_MAX: usize = 8;
+/// Maximum number of pending pings for other members.
+const RELAYED_MAX: u8 = 64;
+
+/// Members that were asked to ping a target.
+#[derive(Default)]
+pub(super) struct Helpers {
+    helpers: [Option<Helper>; HELPERS_MAX],
+    /// Set if the outbox had no room for one of the requests.
+    is_dropped: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Helper {
+    id: MemberId,
+    has_nacked: bool,
+}
+
+/// Number of helpers that have sent a nack. A single one shows that this node's own network works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Nacks {
+    None,
+    Some,
+    All,
+}
+
+impl Helpers {
+    pub(super) fn ask(cx: &mut Context, target: MemberIndex, id: MemberId, nonce: Nonce) -> Self {
+        let mut picked = [MemberIndex::LOCAL; HELPERS_MAX];
+        let wanted = usize::from(cx.config.indirect_probes);
+        // The sender of the last datagram is certainly alive. If most members have died at once, random helpers would
+        // mostly be dead, too.
+        let last_sender = cx.last_datagram.filter(|_| cx.receives_datagrams()).map(|(sender, _)| sender);
+        let alive = last_sender.and_then(|sender| cx.table.find_id(sender)).filter(|&member| {
+            let is_alive = cx.table.get(member).is_some_and(|row| row.state() == State::Alive);
+            is_alive && member != target && wanted > 0
+        });
+        alive.iter().for_each(|&member| picked[0] = member);
+        let certain = usize::from(alive.is_some());
+        // The others are random. Helpers near the target would be worse: if the link to the target's site is bad, all
+        // of them are behind it.
+        let others = &mut picked[certain..wanted];
+        let count = certain + cx.pick_members(others, |member| member != target && Some(member) != alive);
+        let mut asked = Self::default();
+        for (&to, helper) in picked[..count].iter().zip(&mut asked.helpers) {
+            *helper = cx.table.get(to).map(|row| Helper { id: row.id, has_nacked: false });
+            asked.is_dropped |= !cx.send(Outgoing::PingReq { to, target: id, nonce });
+        }
+        asked
+    }
+
+    pub(super) fn contains(&self, id: MemberId) -> bool {
+        self.helpers.iter().flatten().any(|helper| helper.id == id)
+    }
+
+    fn nacks(&self) -> Nacks {
+        let mut helpers = self.helpers.iter().flatten();
+        if !helpers.clone().any(|helper| helper.has_nacked) {
+            Nacks::None
+        } else if helpers.all(|helper| helper.has_nacked) {
+            Nacks::All
+        } else {
+            Nacks::Some
+        }
+    }
+}
+
+/// Pings for other members. Each keeps its slot, which also identifies its timer.
+#[derive(Default)]
+pub(super) struct RelayedPings(Vec<Option<RelayedPing>>);
+
+struct RelayedPing {
+    requester: Recipient,
+    /// Nonce of the request, which the response repeats.
+    request_nonce: Nonce,
+    target: MemberId,
+    /// Nonce of this node's ping.
+    nonce: Nonce,
+    /// Set after the nack was due. A late ack is still forwarded.
+    has_nacked: bool,
+}
+
+impl RelayedPings {
+    fn add(&mut self, ping: RelayedPing) -> Option<u8> {
+        let slot = self.0.iter().position(Option::is_none).unwrap_or(self.0.len());
+        let number = u8::try_from(slot).ok().filter(|&number| number < RELAYED_MAX)?;
+        if slot == self.0.len() {
+            self.0.push(None);
+        }
+        self.0[slot] = Some(ping);
+        Some(number)
+    }
+}
+
+/// Pings for other members.
+impl Detector {
+    /// Returns the number of those without an ack.
+    pub(crate) fn relayed_pings(&self) -> usize {
+        self.relayed.0.iter().flatten().count()
+    }
+
+    /// Pings a member for another one. The target must be known, and receives no more bytes than the request had, so
+    /// that this node cannot be used to attack a third party.
+    #[cold]
+    pub(crate) fn on_ping_req(&mut self, cx: &mut Context, requester: Recipient, ping_req: &PingReq) {
+        let target = cx.table.find_id(ping_req.target).filter(|&index| {
+            index != MemberIndex::LOCAL && cx.table.get(index).is_some_and(|row| row.is_live())
+        });
+        let Some(to) = target else { return cx.stats.drop(DropReason::UnknownTarget) };
+        let nonce = PingPurpose::Relay.nonce(&mut cx.rng);
+        let ping = RelayedPing {
+            requester,
+            request_nonce: ping_req.nonce,
+            target: ping_req.target,
+            nonce,
+            has_nacked: false,
+        };
+        let Some(slot) = self.relayed.add(ping) else { return cx.stats.drop(DropReason::TooManyRelays) };
+        if cx.send(Outgoing::Ping { to, nonce, piggyback: Piggyback::Forbidden }) {
+            cx.timers.set(Timer::Relay(slot), cx.now + cx.config.probe_timeout * 4 / 5);
+        } else {
+            self.relayed.0[usize::from(slot)] = None;
+        }
+    }
+
+    /// Forwards the ack of a relayed ping. Returns `false` if it answers none.
+    pub(crate) fn on_relayed_ack(&mut self, cx: &mut Context, sender: MemberId, nonce: Nonce) -> bool {
+        let is_answered = |ping: &RelayedPing| ping.nonce == nonce && ping.target == sender;
+        for (slot, relayed) in (0..=u8::MAX).zip(&mut self.relayed.0) {
+            if let Some(ping) = relayed.take_if(|ping| is_answered(ping)) {
+                cx.timers.clear(Timer::Relay(slot));
+                cx.send(Outgoing::Ack { to: ping.requester, nonce: ping.request_nonce, request_len: 0 });
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Sends the nack when the ack is late, and forgets the ping an interval later.
+    pub(crate) fn on_relay_timeout(&mut self, cx: &mut Context, slot: u8) {
+        let Some(relayed) = self.relayed.0.get_mut(usize::from(slot)) else { return };
+        let Some(ping) = relayed.as_mut().filter(|ping| !ping.has_nacked) else {
+            *relayed = None;
+            return;
+        };
+        ping.has_nacked = true;
+        // The target was not silent if the driver has not sent the ping yet.
+        if !cx.outbox.holds_query(ping.nonce) {
+            cx.send(Outgoing::Nack { to: ping.requester.clone(), nonce: ping.request_nonce });
+        }
+        cx.timers.set(Timer::Relay(slot), cx.now + cx.config.probe_interval);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn helpers(nacked: &[bool]) -> Helpers {
+        let mut helpers = Helpers::default();
+        for ((helper, &has_nacked), byte) in helpers.helpers.iter_mut().zip(nacked).zip(0..) {
+            *helper = Some(Helper { id: MemberId::from_bytes([byte; 8]), has_nacked });
+        }
+        helpers
+    }
+
+    #[test]
+    fn all_helpers_have_nacked_only_if_there_are_any() {
+        assert_eq!(helpers(&[true, true]).nacks(), Nacks::All);
+        assert_eq!(helpers(&[true, false]).nacks(), Nacks::Some);
+        assert_eq!(helpers(&[]).nacks(), Nacks::None);
+        assert_eq!(helpers(&[false, true]).nacks(), Nacks::Some);
+        assert_eq!(helpers(&[false, false]).nacks(), Nacks::None);
     }
 }

@@ -181,10 +181,6 @@ impl Slot {
         number.checked_sub(1).map(MemberIndex::new)
     }
 
-    fn may_be_of(self, hash: u64) -> bool {
-        self.0 >> MEMBER_BITS == Self::tag(hash) >> MEMBER_BITS
-    }
-
     /// Returns the part of a hash that the slot does not determine.
     #[allow(clippy::cast_possible_truncation, reason = "the lower half")]
     fn tag(hash: u64) -> u32 {
@@ -245,7 +241,8 @@ impl IndexSet {
     fn search(&self, hash: u64, is_it: impl Fn(MemberIndex) -> bool) -> Result<(usize, MemberIndex), usize> {
         let mut at = self.home(hash);
         while let Some(member) = self.at(at) {
-            if self.slots[at].may_be_of(hash) && is_it(member) {
+            let has_tag = self.slots[at].0 >> MEMBER_BITS == Slot::tag(hash) >> MEMBER_BITS;
+            if has_tag && is_it(member) {
                 return Ok((at, member));
             }
             at = self.behind(at);

@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use swim_codec::{Coordinate, DIMENSIONS, MemberId};
 
-use crate::time::nanos;
+use crate::machine::nanos;
 
 /// Maximum and initial error.
 const ERROR_MAX: f64 = 1.5;

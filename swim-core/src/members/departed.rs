@@ -85,20 +85,12 @@ impl LostAddresses {
         self.next -= usize::from(place < self.next);
     }
 
-    /// Starts the next pass if all addresses were pinged in this one, and returns whether that is the case.
-    pub(crate) fn end_pass(&mut self) -> bool {
-        let is_done = self.next >= self.addrs.len();
-        if is_done {
-            self.next = 0;
-        }
-        is_done
-    }
-
-    /// Returns the next addresses of this pass.
-    pub(crate) fn take_next(&mut self, count: usize) -> Vec<Addr> {
+    /// Returns the next addresses of this pass, and whether they are its last ones. The next call then starts another.
+    pub(crate) fn take_next(&mut self, count: usize) -> (Vec<Addr>, bool) {
         let addrs: Vec<_> = self.addrs.iter().skip(self.next).take(count).cloned().collect();
-        self.next += addrs.len();
-        addrs
+        let is_last = self.next + addrs.len() >= self.addrs.len();
+        self.next = if is_last { 0 } else { self.next + addrs.len() };
+        (addrs, is_last)
     }
 }
 

@@ -9,16 +9,15 @@ use core::num::NonZeroU32;
 use siphasher::sip::SipHasher13;
 use swim_codec::{Addr, Bucket, ClusterId, Epoch, Fingerprint, MemberId, Name, State, Status};
 
+use crate::machine::Instant;
 use crate::members::buckets::BucketRows;
 use crate::members::containers::{IndexSet, Pages, Slab, push_tightly};
 use crate::members::coordinate::Neighbour;
 use crate::members::departed::RecentlyDeparted;
 use crate::members::registers::{Owned, Register, Registers};
 use crate::members::row::{Belief, Extra, Row, RowRef, is_live, row_sum};
-use crate::members::zones::Moved;
-use crate::members::zones::{ZoneIndex, Zones};
+use crate::members::zones::{Moved, ZoneIndex, Zones};
 use crate::rng::Rng;
-use crate::time::Instant;
 
 pub(crate) mod buckets;
 pub(crate) mod containers;
@@ -129,15 +128,14 @@ impl Table {
         known.is_some_and(|row| row.addr_ref() == addr.as_ref())
     }
 
-    /// Finds a member by its id, if it is suspect, dead or left.
-    pub(crate) fn find_not_alive(&self, id: MemberId) -> Option<(MemberIndex, RowRef<'_>)> {
-        let index = self.find_id(id)?;
-        Some((index, self.get(index).filter(|row| row.state() != State::Alive)?))
-    }
-
     /// Live members other than this node, in the order in which they are probed.
     pub(crate) fn others(&self) -> &Zones {
         &self.others
+    }
+
+    /// The same, to [retain](Zones::retain) and [release](Zones::release) a zone.
+    pub(crate) fn others_mut(&mut self) -> &mut Zones {
+        &mut self.others
     }
 
     /// Members that failed or left and are still remembered.
@@ -205,13 +203,6 @@ impl Table {
         self.get(index).map_or(ZoneIndex::NONE, |row| row.zone())
     }
 
-    /// Returns whether this node and the member with this id are in different zones.
-    #[inline]
-    pub(crate) fn is_in_other_zone(&self, id: MemberId) -> bool {
-        self.others.has_own()
-            && self.find_id(id).is_some_and(|index| self.others.is_other(self.zone_of(index)))
-    }
-
     /// Moves a member to the zone with this name.
     pub(crate) fn set_zone(&mut self, index: MemberIndex, name: Option<&str>, rng: &mut Rng) {
         let before = self.zone_of(index);
@@ -230,15 +221,6 @@ impl Table {
             }
         }
         self.others.release(before);
-    }
-
-    /// Prevents that the index of a zone is reused, until [`release_zone`](Self::release_zone).
-    pub(crate) fn retain_zone(&mut self, zone: ZoneIndex) {
-        self.others.retain(zone);
-    }
-
-    pub(crate) fn release_zone(&mut self, zone: ZoneIndex) {
-        self.others.release(zone);
     }
 
     /// Adds a new member. Returns `None` if another name has its id.

@@ -13,11 +13,11 @@ use core::ops::Deref;
 use siphasher::sip::SipHasher13;
 use swim_codec::{Addr, AddrRef, Claim, Epoch, Incarnation, MemberId, Name, State, Status};
 
-use crate::event::Peer;
+use crate::machine::Instant;
 use crate::members::containers::Slab;
 use crate::members::registers::Owned;
+use crate::members::view::Peer;
 use crate::members::zones::ZoneIndex;
-use crate::time::Instant;
 
 pub(crate) struct Row {
     pub(crate) name: Name,
@@ -184,12 +184,6 @@ impl<'a> RowRef<'a> {
             State::Dead => Status::Dead { by },
             State::Left => Status::Left,
         }
-    }
-
-    /// Returns whether there may be registers or an accuser.
-    #[inline]
-    pub(crate) fn has_extra(&self) -> bool {
-        self.extra.is_some()
     }
 
     /// The member's registers of this epoch.

@@ -4,13 +4,11 @@ use core::fmt;
 
 use swim_codec::{Addr, AddrRef, Epoch, Incarnation, Name, State};
 
-use crate::event::Peer;
-use crate::members::registers::Registers;
+use crate::machine::Instant;
+use crate::members::registers::{IDENTITY, Registers, ZONE, read_zone};
 use crate::members::row::RowRef;
 use crate::members::zones::ZoneIndex;
 use crate::members::{MemberIndex, Table};
-use crate::reserved::{IDENTITY, ZONE, read_zone};
-use crate::time::Instant;
 
 /// Consecutive probes answered only through helpers after which the direct path counts as broken. Random loss does not
 /// last as long.
@@ -128,6 +126,21 @@ impl fmt::Debug for Member<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_peer().fmt(f)
     }
+}
+
+/// Record of a member at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Name of the member.
+    pub name: Name,
+    /// Address at which the member is reachable.
+    pub addr: Addr,
+    /// Epoch of the member's last start. It is larger after each restart.
+    pub epoch: Epoch,
+    /// Incarnation, which the member raises for each refutation.
+    pub incarnation: Incarnation,
+    /// Whether the member is alive, suspect, dead or left.
+    pub state: State,
 }
 
 /// Iterator over the live members, from [`Node::members`](crate::Node::members).

@@ -111,7 +111,7 @@ impl Zones {
 
     /// Returns the next member to probe. Members of a zone that `is_unreachable` do not count as far: they are probed
     /// more often, until one responds.
-    pub(crate) fn next(
+    pub(super) fn next(
         &mut self,
         is_unreachable: impl Fn(ZoneIndex) -> bool,
         rng: &mut Rng,
@@ -119,12 +119,19 @@ impl Zones {
     ) -> Option<MemberIndex> {
         let is_far = |zones: &Self, zone| zones.is_far(zone) && !is_unreachable(zone);
         let far = self.count(|zone| is_far(self, zone), Ring::len);
-        let goes_far = far > 0 && self.is_far_turn(far);
+        let mut goes_far = false;
+        if let Some(members_per_far) = self.len.checked_div(far) {
+            let between = FAR_ONE_IN.max(members_per_far) - 1;
+            let left = self.near_turns.min(between);
+            self.near_turns = left.checked_sub(1).unwrap_or(between);
+            goes_far = left == 0;
+        }
         let has_turn = |zones: &Self, zone| is_far(zones, zone) == goes_far;
         if self.count(|zone| has_turn(self, zone), Ring::waiting) == 0 {
+            // Each of them has had its turn, so a new round starts.
             for zone in (0..=u8::MAX).map(ZoneIndex).take(self.zones.len() + 1) {
                 if has_turn(self, zone) {
-                    self.members_mut(zone).start_round();
+                    self.members_mut(zone).done = 0;
                 }
             }
         }
@@ -132,14 +139,6 @@ impl Zones {
         let chosen = rng.below(self.count(|zone| has_turn(self, zone), Ring::waiting));
         let (zone, chosen) = self.locate(chosen, |zone| has_turn(self, zone), Ring::waiting)?;
         self.members_mut(zone).take(chosen, moved)
-    }
-
-    /// Counts a turn, and returns whether a far member comes next.
-    fn is_far_turn(&mut self, far: usize) -> bool {
-        let between = FAR_ONE_IN.max(self.len / far) - 1;
-        let left = self.near_turns.min(between);
-        self.near_turns = left.checked_sub(1).unwrap_or(between);
-        left == 0
     }
 
     fn get_among(&self, place: usize, counts: impl Fn(ZoneIndex) -> bool) -> Option<MemberIndex> {
@@ -183,7 +182,7 @@ impl Zones {
         zone != ZoneIndex::NONE && zone != self.own
     }
 
-    pub(crate) fn insert(
+    pub(super) fn insert(
         &mut self,
         member: MemberIndex,
         zone: ZoneIndex,
@@ -198,7 +197,7 @@ impl Zones {
         self.members_mut(zone).insert(member, had_turn, moved);
     }
 
-    pub(crate) fn remove(&mut self, place: usize, zone: ZoneIndex, moved: impl FnMut(Moved)) {
+    pub(super) fn remove(&mut self, place: usize, zone: ZoneIndex, moved: impl FnMut(Moved)) {
         self.len -= 1;
         self.members_mut(zone).remove(place, moved);
     }
@@ -207,7 +206,7 @@ impl Zones {
 /// Names.
 impl Zones {
     /// Sets this node's zone.
-    pub(crate) fn set_own(&mut self, own: ZoneIndex) {
+    pub(super) fn set_own(&mut self, own: ZoneIndex) {
         self.own = own;
     }
 
@@ -216,29 +215,23 @@ impl Zones {
         self.zones.get(place).map(|zone| &zone.name)
     }
 
-    /// Returns the zone with this name, and adds a reference to it.
-    pub(crate) fn retain_named(&mut self, name: &str) -> ZoneIndex {
+    /// Returns the zone with this name, and adds a reference to it. Returns [`ZoneIndex::NONE`] if it is new and all
+    /// indexes are in use.
+    pub(super) fn retain_named(&mut self, name: &str) -> ZoneIndex {
         let known = self.zones.iter().position(|zone| zone.references > 0 && *zone.name == *name);
-        let place = known.or_else(|| self.add(name));
-        let zone = place.and_then(|place| u8::try_from(place + 1).ok()).map_or(ZoneIndex::NONE, ZoneIndex);
-        self.retain(zone);
-        zone
-    }
-
-    fn add(&mut self, name: &str) -> Option<usize> {
-        let zone = Zone { name: name.into(), members: Ring::default(), references: 0 };
-        if let Some(free) = self.zones.iter().position(|zone| zone.references == 0) {
-            self.zones[free] = zone;
-            return Some(free);
+        let free = || self.zones.iter().position(|zone| zone.references == 0);
+        let place = known.or_else(free).unwrap_or(self.zones.len());
+        let Ok(number) = u8::try_from(place + 1) else { return ZoneIndex::NONE };
+        let new = || Zone { name: name.into(), members: Ring::default(), references: 1 };
+        match self.zones.get_mut(place) {
+            Some(zone) if known.is_some() => zone.references += 1,
+            Some(free) => *free = new(),
+            None => self.zones.push(new()),
         }
-        let has_room = self.zones.len() < usize::from(u8::MAX);
-        has_room.then(|| {
-            self.zones.push(zone);
-            self.zones.len() - 1
-        })
+        ZoneIndex(number)
     }
 
-    /// Adds a reference to a zone.
+    /// Adds a reference to a zone, so that its index is not reused until it is [released](Self::release).
     pub(crate) fn retain(&mut self, zone: ZoneIndex) {
         self.references_mut(zone).into_iter().for_each(|references| *references += 1);
     }
@@ -312,10 +305,6 @@ impl Ring {
         }
         self.swap(hole, self.order.len() - 1, &mut moved);
         self.order.pop();
-    }
-
-    pub(crate) fn start_round(&mut self) {
-        self.done = 0;
     }
 
     /// Returns one of the waiting members, by its position among them. The caller chooses it at random.
@@ -492,7 +481,7 @@ mod tests {
 
         fn next(&mut self) -> Option<MemberIndex> {
             if self.ring.waiting() == 0 {
-                self.ring.start_round();
+                self.ring.done = 0;
             }
             let (places, chosen) = (&mut self.places, self.rng.below(self.ring.waiting()));
             self.ring.take(chosen, |moved| {

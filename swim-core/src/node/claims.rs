@@ -10,7 +10,6 @@ use crate::members::row::{Precedence, Source, belief_of, is_implausible_epoch, i
 use crate::members::{MemberIndex, NameHash};
 use crate::node::Node;
 use crate::stats::{DropReason, add};
-use crate::verify::SilentDuplicate;
 
 impl Node {
     /// Merges the claim of another member. Returns the claim's subject if the sender needs a correction: one that has
@@ -91,7 +90,7 @@ impl Node {
             // A leave is always gossiped as often as the limit allows, because a member that misses it detects a
             // failure instead.
             (Ordering::Equal, Status::Left) => {}
-            (Ordering::Equal, _) => self.cx.on_known_claim(index),
+            (Ordering::Equal, _) => self.cx.gossip.on_known_claim(&self.cx.table, index),
             (Ordering::Less, _) => {}
             (Ordering::Greater, _)
                 if claim.epoch > row.epoch
@@ -117,14 +116,21 @@ impl Node {
     }
 
     fn on_claim_about_self(&mut self, sender: MemberId, claim: &Claim<'_>) {
-        let local = self.cx.table.local();
+        let (local, state) = (self.cx.table.local(), claim.status.state());
         if claim.addr == local.addr_ref() {
-            self.on_leave_claim(sender, claim);
-            self.refutation.on_claim(&mut self.cx, claim);
-        } else if claim.epoch != local.epoch || claim.incarnation >= local.incarnation {
-            self.verify.on_claim_about_duplicate(&mut self.cx, claim);
+            // A member that repeats this node's leave has received the announcement.
+            let is_own_leave = self.cx.is_leaving() && state == State::Left && claim.epoch == local.epoch;
+            if is_own_leave && self.cx.table.find_id(sender).is_some() {
+                self.leave_confirmed_by.insert(sender);
+            }
+            return self.refutation.on_claim(&mut self.cx, claim);
         }
-        // Otherwise the claim contains a former address of this node.
+        // Another address is a former one of this node, or that of another node with its name.
+        let is_former = claim.epoch == local.epoch && claim.incarnation < local.incarnation;
+        let has_ended = claim.epoch < local.epoch && state > State::Suspect;
+        if !is_former && !has_ended {
+            self.verify.look_for_duplicate(&mut self.cx, claim.addr.to_addr(), Some(claim.epoch));
+        }
     }
 
     /// Pings a member at its known address before a claim that it has moved is accepted.
@@ -134,7 +140,8 @@ impl Node {
 
     /// Pings the subject of a claim that only the member itself can confirm or refute.
     fn ping_subject(&mut self, index: MemberIndex) {
-        if self.verify.may_ping_subject(&self.cx) {
+        // Once per interval, so that a flood of claims does not cause a flood of pings.
+        if !self.cx.is_leaving() && self.subject_pings.allows(self.cx.now, self.cx.config.probe_interval) {
             self.sync.reconnect_to(&mut self.cx, index);
         }
     }
@@ -178,17 +185,6 @@ impl Node {
             if relay == Relay::Forward {
                 self.cx.gossip_claim(index);
             }
-        }
-    }
-
-    /// Handles a node with this node's name that did not respond.
-    pub(crate) fn on_duplicate_silent(&mut self, SilentDuplicate { addr, epoch }: SilentDuplicate) {
-        if epoch >= self.cx.table.local().epoch {
-            self.refutation.raise_epoch_above(&mut self.cx, epoch);
-        } else if !self.verify.is_known(&self.cx) {
-            // If no member knows this node, responses may have been lost, and no other member would report the
-            // duplicate.
-            self.verify.schedule_duplicate_check(&mut self.cx, addr, epoch);
         }
     }
 }

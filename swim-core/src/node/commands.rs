@@ -1,17 +1,20 @@
-//! Commands of the application, and journals, which record them with all other calls of a node.
+//! Commands of the application, the traits through which adapters call them, and journals, which record them with all
+//! other calls of a node.
 
-use swim_codec::{Addr, Ban, KeyId, Keyring, MemberId};
+use core::time::Duration;
+
+use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
 use crate::event::{Event, JoinFailure};
 use crate::gossip::Relay;
-use crate::machine::{StreamId, StreamInput, Transmit};
+use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
 use crate::members::registers::{Register, RegisterError, validate};
 use crate::node::Node;
+use crate::node::metrics::Metrics;
 use crate::sync::seed_timeout;
-use crate::time::Instant;
 use crate::timers::Timer;
 
 /// Commands.
@@ -37,7 +40,8 @@ impl Node {
     /// yet, or if another seed responded first.
     #[must_use]
     pub fn joined_through(&self, seed: &Addr) -> Option<Result<(), JoinFailure>> {
-        self.sync.join_result(&seed.clone().canonical())
+        let seed = seed.clone().canonical();
+        self.sync.seeds().find(|(addr, _)| **addr == seed).and_then(|(_, result)| result)
     }
 
     /// Leaves the cluster. The other members learn that this node has left, instead of detecting a failure.
@@ -45,7 +49,7 @@ impl Node {
     /// [`Fact::HasLeft`](crate::Fact::HasLeft) reports the end, once a few members have confirmed the leave (see
     /// [`leave_confirmations`](Self::leave_confirmations)), and at the latest after
     /// [`leave_timeout`](Config::leave_timeout), or twice that time if the driver is so late that nothing was sent.
-    /// Then the node has ended, and [`poll_timeout`](crate::Machine::poll_timeout) returns `None`.
+    /// Then the node has ended, and [`poll_timeout`](Machine::poll_timeout) returns `None`.
     pub fn leave(&mut self, now: Instant) {
         self.record(now, &Told::Leave);
         self.advance(now);
@@ -113,21 +117,9 @@ impl Node {
         self.record(now, &Told::Reconfigure(&config));
         config.validate()?;
         self.advance(now);
-        self.cx.config = config;
-        self.cx.health.set_max(self.cx.config.health_max);
-        self.cx.events.set_capacity(self.cx.config.max_events);
-        self.replay.make_room(self.cx.config.max_members);
-        let [interval, timeout] = [self.cx.config.probe_interval, self.cx.config.probe_timeout]
-            .map(|time| self.cx.health.stretch(time));
-        self.cx.bring_forward(Timer::Probe, interval);
-        self.cx.bring_forward(Timer::ProbeTimeout, timeout);
-        self.cx.bring_forward(Timer::Gossip, self.cx.config.gossip_interval);
-        self.cx.bring_forward(Timer::Refute, self.cx.config.gossip_interval);
-        self.cx.bring_forward(Timer::LostAddresses, self.cx.config.gossip_interval);
-        self.cx.bring_forward(Timer::Heal, self.cx.config.heal_interval);
-        self.cx.bring_forward(Timer::Join, self.cx.config.heal_interval);
+        self.cx.reconfigure(config);
         self.cx.bring_forward(Timer::Seed, seed_timeout(&self.cx));
-        self.cx.bring_forward(Timer::Leave, self.cx.config.leave_timeout);
+        self.replay.make_room(self.cx.config.max_members);
         self.bring_streams_forward();
         for slot in self.verify.resting() {
             self.cx.bring_forward(Timer::Conflict(slot), self.cx.config.heal_interval);
@@ -168,7 +160,7 @@ impl Node {
     }
 
     /// Returns the keys, to add, use or remove one, or to set another [`Mode`](crate::Mode), whose end is in
-    /// nanoseconds of [`Instant`](crate::Instant). Changes apply from the next datagram on, including queued ones.
+    /// nanoseconds of [`Instant`]. Changes apply from the next datagram on, including queued ones.
     ///
     /// A [journal](Self::keep_journal) does not record them. Use [`set_keyring`](Self::set_keyring) if there is one.
     #[must_use]
@@ -183,11 +175,11 @@ pub trait Journal: Send + Sync {
     /// Records a call that may change the node.
     fn told(&mut self, now: Instant, told: &Told<'_>);
 
-    /// Records the result of [`poll_transmit`](crate::Machine::poll_transmit) with its data, and the node's next
+    /// Records the result of [`poll_transmit`](Machine::poll_transmit) with its data, and the node's next
     /// deadline.
     fn sent(&mut self, transmit: Option<&Transmit>, bytes: &[u8], deadline: Option<Instant>);
 
-    /// Records the result of [`poll_event`](crate::Machine::poll_event).
+    /// Records the result of [`poll_event`](Machine::poll_event).
     fn event(&mut self, event: Option<&Event>);
 }
 
@@ -212,4 +204,77 @@ pub enum Told<'a> {
     KeyMismatch { sender: MemberId, key: Option<KeyId> },
     Ban(&'a Ban),
     Advertise(&'a Addr),
+}
+
+/// A machine that is a member of a cluster: a [`Node`], or a machine around a node.
+pub trait Membership: Machine<Event = Event> {
+    /// Returns the node, for queries.
+    fn node(&self) -> &Node;
+    /// [`Node::join`].
+    fn join(&mut self, now: Instant, seeds: &[Addr]);
+    /// [`Node::leave`].
+    fn leave(&mut self, now: Instant);
+    /// Leaves within this time. A machine with other work, such as open requests, completes it first.
+    fn leave_within(&mut self, now: Instant, time: Duration) {
+        let _: Duration = time;
+        self.leave(now);
+    }
+    /// [`Node::ban`]. The default implementation rejects all bans.
+    fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
+        let _: (Instant, &Ban) = (now, ban);
+        BanOutcome::Untrusted
+    }
+    /// [`Node::advertise`]. The default implementation keeps the address.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError::UnusableAddress`] if nothing can be sent to `addr`.
+    fn advertise(&mut self, now: Instant, addr: &Addr) -> Result<(), ConfigError> {
+        let _: (Instant, &Addr) = (now, addr);
+        Ok(())
+    }
+    /// Adds the metrics of the node, and of the machine's other work.
+    fn add_metrics(&self, metrics: &mut Metrics) {
+        self.node().add_metrics(metrics);
+    }
+}
+
+/// A machine whose application can write registers.
+pub trait SetRegisters {
+    /// [`Node::set`].
+    fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError>;
+    /// [`Node::remove`].
+    fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError>;
+}
+
+impl Membership for Node {
+    fn node(&self) -> &Node {
+        self
+    }
+
+    fn join(&mut self, now: Instant, seeds: &[Addr]) {
+        Self::join(self, now, seeds);
+    }
+
+    fn leave(&mut self, now: Instant) {
+        Self::leave(self, now);
+    }
+
+    fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
+        Self::ban(self, now, ban)
+    }
+
+    fn advertise(&mut self, now: Instant, addr: &Addr) -> Result<(), ConfigError> {
+        Self::advertise(self, now, addr)
+    }
+}
+
+impl SetRegisters for Node {
+    fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError> {
+        Self::set(self, now, key, value)
+    }
+
+    fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
+        Self::remove(self, now, key)
+    }
 }

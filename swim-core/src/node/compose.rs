@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{
     Ack, Addr, Buckets, Claim, Digest, Echo, Fingerprint, FrameWriter, Header, Keyring, LinkOpen, Message,
-    Nack, Nonce, Ping, PingReq, Proof,
+    Nack, Nonce, Ping, PingReq, Proof, State,
 };
 
 use crate::context::{Context, Lifecycle, all_bans, own_certificate};
@@ -290,7 +290,10 @@ impl Node {
             let _fits = is_leaving && frame.push(&Message::Claim(claim_of(&self.cx.table.local())));
             // A member that counts as suspect or dead is notified first, so that it can refute at once (the buddy
             // system of Lifeguard §IV-C). If the claim does not fit, the next datagram contains it.
-            let suspect = may_be_suspect.then(|| self.cx.table.find_not_alive(to.id)).flatten();
+            let recipient = if may_be_suspect { self.cx.table.find_id(to.id) } else { None };
+            let suspect = recipient
+                .and_then(|member| Some((member, self.cx.table.get(member)?)))
+                .filter(|(_, row)| row.state() != State::Alive);
             let included = suspect
                 .filter(|(_, row)| frame.push(&Message::Claim(claim_of(row))))
                 .map(|(member, _)| member);
@@ -353,7 +356,6 @@ impl Node {
 
     /// Writes the next frame of a stream: a part of the handshake, the request or response, and as many records as fit.
     fn write_stream(&mut self, stream: StreamId, buf: &mut Vec<u8>) -> Option<Transmit> {
-        let has_links = self.has_links();
         let slot = self.cx.exchanges.find(stream)?;
         let Context { keyring, table, registers, exchanges, stats, headers, switches, .. } = &mut self.cx;
         let exchange = exchanges.get_mut(slot)?;
@@ -388,7 +390,7 @@ impl Node {
             exchange.handshake.write(&mut frame).then_some(())?;
             let _fits = certificate.is_some_and(|certificate| frame.push_proof(&certificate));
             // The dialer of a link then waits until this node has accepted it.
-            let _fits = has_links && frame.push_link(LinkOpen::new(0, 0));
+            let _fits = self.has_links && frame.push_link(LinkOpen::new(0, 0));
         }
         frame.seal();
         self.extend_stream(slot, buf.len());

@@ -15,11 +15,11 @@ use swim_codec::{
 };
 
 use crate::event::Fact;
+use crate::machine::Instant;
+use crate::members::registers::IDENTITY;
 use crate::node::Node;
 use crate::node::commands::Told;
-use crate::reserved::IDENTITY;
 use crate::stats::DropReason;
-use crate::time::Instant;
 use crate::timers::Timer;
 use crate::transport::{Outgoing, Recipient};
 

@@ -14,13 +14,12 @@
 //! The machine around a node dials and accepts links, and owns their streams.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
 use swim_codec::{
-    Addr, Challenge, Cookie, Echo, Epoch, Frame, FrameWriter, Header, LinkMessage, LinkMessages, Malformed,
-    MemberId, Message, Nonce, STREAM_PREFIX_LEN, StreamDecoder,
+    Addr, Challenge, Cookie, Echo, Epoch, Frame, FrameWriter, Header, LinkMessage, LinkMessages, MemberId,
+    Message, Nonce, STREAM_PREFIX_LEN,
 };
 
 use crate::machine::StreamId;
@@ -28,7 +27,7 @@ use crate::node::Node;
 use crate::node::commands::Told;
 use crate::node::compose::write_certificate;
 use crate::stats::DropReason;
-use crate::transport::exchange::Handshake;
+use crate::transport::exchange::{Exchange, Phase, Request};
 use crate::transport::{Outgoing, PAYLOADS_MAX};
 
 /// Maximum length of a frame, in bytes. With its prefix, it fits one read of a driver.
@@ -85,14 +84,6 @@ pub struct AcceptedLink {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokenLink;
 
-#[derive(Default)]
-pub(crate) struct Links {
-    is_enabled: bool,
-    /// Epoch and body of a frame that opens a link, until its stream is handed over.
-    opening: Option<(Epoch, Vec<u8>)>,
-    accepted: VecDeque<AcceptedLink>,
-}
-
 impl Link {
     /// Returns the link's stream.
     #[must_use]
@@ -141,7 +132,8 @@ impl Order {
         match frame.messages().next() {
             Some(Ok(Message::Challenge(challenge))) if self.echo.is_none() => {
                 self.echo = Some(u64::from_be_bytes(*challenge.cookie.as_bytes()));
-                self.confirms = LinkMessages::new(frame.body).any(|message| is_open(&message));
+                self.confirms =
+                    LinkMessages::new(frame.body).any(|message| matches!(message, Ok(LinkMessage::Open(_))));
             }
             Some(Ok(Message::Echo(echo))) if *echo.cookie.as_bytes() == self.expected.to_be_bytes() => {
                 self.expected = self.expected.wrapping_add(1);
@@ -152,10 +144,6 @@ impl Order {
         self.epoch = frame.header.epoch;
         Ok(())
     }
-}
-
-fn is_open(message: &Result<LinkMessage<'_>, Malformed>) -> bool {
-    matches!(message, Ok(LinkMessage::Open(_)))
 }
 
 impl Partial {
@@ -211,16 +199,16 @@ impl Node {
     /// this after each [`handle_datagram`](crate::Machine::handle_datagram) until it returns `None`.
     #[must_use]
     pub fn next_payload(&mut self) -> Option<(MemberId, Box<[u8]>)> {
-        self.payloads.0.pop_front()
+        self.payloads.pop_front()
     }
 
     /// Stores the payloads of a datagram for [`next_payload`](Self::next_payload).
     pub(crate) fn keep_payloads(&mut self, frame: &Frame<'_>) {
         for message in LinkMessages::new(frame.body) {
             if let Ok(LinkMessage::Payload(payload)) = message
-                && self.payloads.0.len() < PAYLOADS_MAX
+                && self.payloads.len() < PAYLOADS_MAX
             {
-                self.payloads.0.push_back((frame.header.sender, payload.into()));
+                self.payloads.push_back((frame.header.sender, payload.into()));
             }
         }
     }
@@ -231,7 +219,7 @@ impl Node {
     /// Enables links. From now on, [`accept_link`](Self::accept_link) returns inbound ones.
     pub fn open_links(&mut self) {
         self.record(self.cx.now, &Told::OpenLinks);
-        if !mem::replace(&mut self.links.is_enabled, true) {
+        if !mem::replace(&mut self.has_links, true) {
             self.cx.headers.begin_links(self.cx.rng.u64());
         }
     }
@@ -261,7 +249,7 @@ impl Node {
     /// [`handle_stream`](crate::Machine::handle_stream) until it returns `None`.
     #[must_use]
     pub fn accept_link(&mut self) -> Option<AcceptedLink> {
-        self.links.accepted.pop_front()
+        self.accepted_links.pop_front()
     }
 
     /// Starts the next frame of a link at the end of `buf`. Add as many payloads as fit, and then seal it. Returns
@@ -333,38 +321,11 @@ impl Node {
 
 /// Conversion of a stream into a link.
 impl Node {
-    pub(crate) fn has_links(&self) -> bool {
-        self.links.is_enabled
-    }
-
-    /// Returns whether a frame opens a link, which is then handed over. Without links, such a frame is handled like any
-    /// other.
-    pub(crate) fn opens_link(&mut self, frame: &Frame<'_>) -> bool {
-        let is_requested = || LinkMessages::new(frame.body).next().is_some_and(|message| is_open(&message));
-        if self.links.is_enabled && is_requested() {
-            self.links.opening = Some((frame.header.epoch, frame.body.to_vec()));
-        }
-        self.links.opening.is_some()
-    }
-
-    /// Returns whether the stream that is being read has become a link.
-    pub(crate) fn has_opened_link(&self) -> bool {
-        self.links.opening.is_some()
-    }
-
-    /// Hands a stream over to the machine around this node.
-    pub(crate) fn hand_over_link(
-        &mut self,
-        stream: StreamId,
-        from: Option<Addr>,
-        handshake: &Handshake,
-        decoder: StreamDecoder,
-    ) {
-        let (Some((epoch, opening)), Some((peer, ours, theirs))) =
-            (self.links.opening.take(), handshake.cookies())
-        else {
-            return;
-        };
+    /// Hands a stream that has requested a link over to the machine around this node.
+    pub(super) fn hand_over_link(&mut self, exchange: Exchange) {
+        let Exchange { stream, phase, handshake, decoder, inbound, .. } = exchange;
+        let Phase::AwaitingRequest(Request::Link { epoch, opening }) = phase else { return };
+        let Some((peer, ours, theirs)) = handshake.cookies() else { return };
         let order = Order {
             peer,
             epoch,
@@ -375,7 +336,8 @@ impl Node {
             confirms: false,
         };
         let link = Link { stream, order, partial: Partial::default() };
-        self.links.accepted.push_back(AcceptedLink { link, from, opening, rest: decoder.into_rest() });
+        let from = inbound.map(|inbound| inbound.from);
+        self.accepted_links.push_back(AcceptedLink { link, from, opening, rest: decoder.into_rest() });
     }
 }
 
@@ -399,7 +361,3 @@ impl fmt::Display for BrokenLink {
 }
 
 impl core::error::Error for BrokenLink {}
-
-/// Received payloads.
-#[derive(Default)]
-pub(crate) struct Payloads(VecDeque<(MemberId, Box<[u8]>)>);

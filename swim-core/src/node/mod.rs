@@ -1,7 +1,7 @@
 //! A node, one member of a cluster. Each input and deadline is dispatched here to the part that handles it.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 use core::panic::AssertUnwindSafe;
@@ -15,21 +15,20 @@ use crate::config::{Config, ConfigError, Local, validate_addr};
 use crate::context::Context;
 use crate::detector::Detector;
 use crate::event::{Event, Fact};
-use crate::limits::{BadSignatureLimit, BadTagLimit, IntroductionLimit};
-use crate::machine::{Machine, StreamId, StreamInput, Transmit};
+use crate::limits::{BadSignatureLimit, BadTagLimit, IntroductionLimit, RateLimit};
+use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::coordinate::estimate;
 use crate::members::row::Belief;
 use crate::members::view::{Member, Members};
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
 use crate::node::commands::{Journal, Told};
-use crate::node::links::{Links, Payloads};
+use crate::node::links::AcceptedLink;
 use crate::refutation::Refutation;
 use crate::replay::ReplayProtection;
 use crate::rng::{Rng, first_sequence};
 use crate::stats::{Load, Stats};
 use crate::sync::Sync;
-use crate::time::Instant;
 use crate::timers::Timer;
 use crate::transport::Outgoing;
 use crate::verify::Verify;
@@ -40,6 +39,7 @@ mod compose;
 mod identities;
 mod leave;
 pub(crate) mod links;
+pub(crate) mod metrics;
 mod receive;
 pub(crate) mod snapshot;
 mod streams;
@@ -66,9 +66,15 @@ pub struct Node {
     /// Members that have confirmed that this node leaves.
     leave_confirmed_by: BTreeSet<MemberId>,
     introductions: IntroductionLimit,
+    /// Limits pings to members about claims that only they can confirm or refute.
+    subject_pings: RateLimit<1>,
     replay: ReplayProtection,
-    links: Links,
-    payloads: Payloads,
+    /// Set once a machine around this node has enabled links.
+    has_links: bool,
+    /// Inbound links, until that machine takes them.
+    accepted_links: VecDeque<AcceptedLink>,
+    /// Payloads of received datagrams with their senders, until that machine takes them.
+    payloads: VecDeque<(MemberId, Box<[u8]>)>,
     bad_tags: BadTagLimit,
     bad_signatures: BadSignatureLimit,
     mismatches: KeyMismatches,
@@ -119,9 +125,11 @@ impl Node {
             refutation: Refutation::default(),
             leave_confirmed_by: BTreeSet::new(),
             introductions,
+            subject_pings: RateLimit::default(),
             replay,
-            links: Links::default(),
-            payloads: Payloads::default(),
+            has_links: false,
+            accepted_links: VecDeque::new(),
+            payloads: VecDeque::new(),
             bad_tags: BadTagLimit::default(),
             bad_signatures: BadSignatureLimit::default(),
             mismatches: KeyMismatches::default(),
@@ -232,7 +240,6 @@ impl Node {
         self.cx.last_received = (self.cx.last_received + stall).min(self.cx.now);
         self.detector.postpone_probe(&mut self.cx, stall);
         self.detector.postpone_suspicions(&mut self.cx, stall);
-        self.detector.postpone_zone_checks(&mut self.cx, stall);
         for slot in self.verify.extend_open() {
             self.cx.postpone(Timer::Conflict(slot), stall);
         }
@@ -252,8 +259,8 @@ impl Node {
             Timer::Relay(slot) => self.detector.on_relay_timeout(&mut self.cx, slot),
             Timer::Stream(slot) => self.on_stream_timeout(slot),
             Timer::Conflict(slot) => {
-                if let Some(silent) = self.verify.on_check_timeout(&mut self.cx, &mut self.detector, slot) {
-                    self.on_duplicate_silent(silent);
+                if let Some(epoch) = self.verify.on_check_timeout(&mut self.cx, &mut self.detector, slot) {
+                    self.refutation.raise_epoch_above(&mut self.cx, epoch);
                 }
             }
             Timer::Zone(zone) => self.detector.on_zone_timeout(&mut self.cx, zone),

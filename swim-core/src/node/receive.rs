@@ -65,7 +65,7 @@ impl Node {
         self.cx.last_datagram = Some((sender, self.cx.now));
         self.cx.last_received = self.cx.now;
         self.detector.last_round_trip = None;
-        if self.has_links() {
+        if self.has_links {
             self.keep_payloads(&frame);
         }
         self.on_messages(from, &frame, len);
@@ -153,7 +153,7 @@ impl Node {
             Some(PingPurpose::FinalProbe) => self.detector.on_final_probe_ack(cx, sender, nonce),
             Some(PingPurpose::Relay) => self.detector.on_relayed_ack(cx, sender, nonce),
             Some(PingPurpose::Check) => return self.on_check_ack(frame, nonce),
-            Some(PingPurpose::Poll) => self.verify.on_poll_ack(sender, nonce),
+            Some(PingPurpose::Poll) => self.verify.poll.record_ack(sender, nonce),
             Some(PingPurpose::Reconnect) => self.sync.on_reconnect_ack(cx, sender, nonce),
             Some(PingPurpose::Hello) => self.replay.on_hello_ack(cx, sender, nonce),
             None => false,
@@ -235,44 +235,42 @@ impl Node {
                 None => return Ok(frame),
                 Some(reason) => reason,
             },
-            // The address may have belonged to a departed member that others still try to reach.
-            Err(error) if error != OpenError::BadTag && self.is_for_another(header.as_ref()) => {
-                DropReason::WrongDestination
-            }
-            // Even if this node has no identity itself.
-            Err(OpenError::UnknownSeal) if header.is_some_and(|header| Header::is_of_pair(&header)) => {
-                DropReason::Unmet
-            }
-            Err(error) => {
-                if error == OpenError::ForeignCluster {
-                    self.cx.stats.foreign_cluster =
-                        header.and_then(|header| Header::claimed_cluster(&header));
-                }
-                if let Some(mismatch) = header.and_then(|header| KeyMismatch::of(error, &header)) {
-                    self.report_mismatch(mismatch);
-                }
-                match error {
-                    OpenError::TooShort => DropReason::TooShort,
-                    OpenError::BadMagic => DropReason::BadMagic,
-                    OpenError::UnknownVersion | OpenError::UnknownSeal => DropReason::UnknownVersion,
-                    OpenError::BadSequence => DropReason::Malformed,
-                    OpenError::ForeignCluster => DropReason::ForeignCluster,
-                    OpenError::PlainRefused => DropReason::PlainRefused,
-                    OpenError::SealedRefused => DropReason::SealedRefused,
-                    OpenError::UnknownKey(_) => DropReason::UnknownKey,
-                    OpenError::BadTag => DropReason::BadTag,
-                }
-            }
+            Err(error) => self.on_open_error(error, header.as_ref()),
         };
         self.cx.stats.drop(reason);
         Err(reason)
     }
 
-    /// Returns whether a frame that cannot be opened names another member as its destination.
+    /// Returns why a frame that cannot be opened is dropped. Another cluster or key is also reported.
     #[cold]
-    fn is_for_another(&self, header: Option<&[u8; HEADER_LEN]>) -> bool {
+    fn on_open_error(&mut self, error: OpenError, header: Option<&[u8; HEADER_LEN]>) -> DropReason {
+        // The address may have belonged to a departed member that others still try to reach.
         let destination = header.and_then(|header| Header::claimed_destination(header));
-        destination.is_some_and(|destination| !destination.accepts(self.cx.id()))
+        let is_for_another = destination.is_some_and(|destination| !destination.accepts(self.cx.id()));
+        if is_for_another && error != OpenError::BadTag {
+            return DropReason::WrongDestination;
+        }
+        // A frame of a pair is recognised even if this node has no identity itself.
+        if error == OpenError::UnknownSeal && header.is_some_and(|header| Header::is_of_pair(header)) {
+            return DropReason::Unmet;
+        }
+        if error == OpenError::ForeignCluster {
+            self.cx.stats.foreign_cluster = header.and_then(|header| Header::claimed_cluster(header));
+        }
+        if let Some(mismatch) = header.and_then(|header| KeyMismatch::of(error, header)) {
+            self.report_mismatch(mismatch);
+        }
+        match error {
+            OpenError::TooShort => DropReason::TooShort,
+            OpenError::BadMagic => DropReason::BadMagic,
+            OpenError::UnknownVersion | OpenError::UnknownSeal => DropReason::UnknownVersion,
+            OpenError::BadSequence => DropReason::Malformed,
+            OpenError::ForeignCluster => DropReason::ForeignCluster,
+            OpenError::PlainRefused => DropReason::PlainRefused,
+            OpenError::SealedRefused => DropReason::SealedRefused,
+            OpenError::UnknownKey(_) => DropReason::UnknownKey,
+            OpenError::BadTag => DropReason::BadTag,
+        }
     }
 
     /// Returns why a valid frame is not for this node, or `None` if it is.

@@ -10,11 +10,11 @@ use swim_codec::{
 use crate::config::{Config, ConfigError, Local};
 use crate::context::all_bans;
 use crate::gossip::Relay;
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::registers::{Register, RegisterError, message_of};
 use crate::members::row::{STAMP_FOLLOWED_MAX, claim_of};
 use crate::node::Node;
-use crate::time::Instant;
 use crate::timers::Timer;
 
 /// Writing.
@@ -47,7 +47,7 @@ impl Node {
         let mut write = |record: &Record<'_>| {
             let _is_within_limits = writer.push(record);
         };
-        for addr in self.sync.seeds() {
+        for (addr, _) in self.sync.seeds() {
             write(&Record::Seed(addr.as_ref()));
         }
         for row in self.cx.table.rows().filter(|row| row.announced) {

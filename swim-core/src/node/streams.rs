@@ -1,7 +1,7 @@
 //! Inputs of streams: the phases of an exchange, and the consequences of its end. See `transport::exchange` for the
 //! protocol.
 
-use swim_codec::{Addr, Buckets, Frame, Header, Message, Proof, Proofs};
+use swim_codec::{Addr, Buckets, Frame, Header, LinkMessage, LinkMessages, Message, Proof, Proofs};
 
 use crate::event::JoinFailure;
 use crate::gossip::Relay;
@@ -68,7 +68,7 @@ impl Node {
 
     /// Accepts an inbound stream. If there are too many, another one may have to make room for it.
     fn accept(&mut self, stream: StreamId, from: Addr) -> Result<u8, DropReason> {
-        let inbound_max = if self.has_links() { INBOUND_WITH_LINKS_MAX } else { INBOUND_MAX };
+        let inbound_max = if self.has_links { INBOUND_WITH_LINKS_MAX } else { INBOUND_MAX };
         let cx = &mut self.cx;
         if cx.exchanges.inbound().count() >= inbound_max {
             let (share, ip) = (cx.config.streams_per_source.into(), from.as_ip().map(|ip| ip.ip()));
@@ -90,8 +90,7 @@ impl Node {
     pub(super) fn extend_stream(&mut self, slot: u8, bytes: usize) {
         let exchange = self.cx.exchanges.get_mut(slot);
         if let Some(inbound) = exchange.and_then(|exchange| exchange.inbound.as_mut()) {
-            inbound.record_bytes(bytes);
-            self.cx.timers.set(Timer::Stream(slot), inbound.deadline(&self.cx.config));
+            self.cx.timers.set(Timer::Stream(slot), inbound.deadline_after(bytes, &self.cx.config));
         }
     }
 
@@ -100,8 +99,8 @@ impl Node {
         let outbound = self.cx.now + self.cx.config.stream_timeout;
         for slot in 0..=u8::MAX {
             let Some(exchange) = self.cx.exchanges.get_mut(slot) else { continue };
-            let inbound = exchange.inbound.as_ref();
-            let latest = inbound.map_or(outbound, |inbound| inbound.deadline(&self.cx.config));
+            let inbound = exchange.inbound.as_mut();
+            let latest = inbound.map_or(outbound, |inbound| inbound.deadline_after(0, &self.cx.config));
             self.cx.bring_forward_to(Timer::Stream(slot), latest);
         }
     }
@@ -248,10 +247,9 @@ impl Node {
         let Some(mut exchange) = self.cx.exchanges.take(slot) else { return };
         exchange.decoder.push(bytes);
         match self.read_frames(&mut exchange) {
-            Ok(()) if self.has_opened_link() => {
+            Ok(()) if matches!(exchange.phase, Phase::AwaitingRequest(Request::Link { .. })) => {
                 self.cx.timers.clear(Timer::Stream(slot));
-                let from = exchange.inbound.map(|inbound| inbound.from);
-                self.hand_over_link(exchange.stream, from, &exchange.handshake, exchange.decoder);
+                self.hand_over_link(exchange);
             }
             Ok(()) => self.send_request(slot, exchange),
             Err(reason) => self.abort_exchange(slot, exchange, reason),
@@ -261,7 +259,7 @@ impl Node {
     fn read_frames(&mut self, exchange: &mut Exchange) -> Result<(), JoinFailure> {
         let Exchange { decoder, phase, handshake, inbound, .. } = exchange;
         // The frames after the first one of a link are for its new owner.
-        while !self.has_opened_link() {
+        while !matches!(phase, Phase::AwaitingRequest(Request::Link { .. })) {
             match decoder.next_frame() {
                 Ok(Some(frame)) => self.on_stream_frame(phase, handshake, inbound.as_ref(), frame)?,
                 Ok(None) => return Ok(()),
@@ -314,17 +312,20 @@ impl Node {
             handshake.lacks_identity |= proofs.any(|proof| matches!(proof, Proof::Certificate(_)));
         }
         let read = handshake.read(&frame).or_else(|reason| self.reject(reason))?;
-        if matches!(phase, Phase::AwaitingRequest(Request::None))
-            && handshake.is_done()
-            && self.opens_link(&frame)
-        {
+        if !handshake.is_done() {
             return Ok(());
         }
-        if handshake.is_done() {
-            self.on_stream_messages(phase, &frame, read)?;
-            self.replay.record_stream_frame(&mut self.cx, &frame);
-            self.cx.last_received = self.cx.now;
+        // Without links, a frame that requests one is handled like any other.
+        if self.has_links
+            && let Phase::AwaitingRequest(request @ Request::None) = phase
+            && let Some(Ok(LinkMessage::Open(_))) = LinkMessages::new(frame.body).next()
+        {
+            *request = Request::Link { epoch: frame.header.epoch, opening: frame.body.to_vec() };
+            return Ok(());
         }
+        self.on_stream_messages(phase, &frame, read)?;
+        self.replay.record_stream_frame(&mut self.cx, &frame);
+        self.cx.last_received = self.cx.now;
         Ok(())
     }
 

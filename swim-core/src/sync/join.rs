@@ -220,8 +220,7 @@ impl Sync {
         self.join.record_member(cx, &seed, member);
         self.join.is_requested = false;
         if self.join.is_in_round || cx.timers.is_set(Timer::Join) {
-            self.end_join_round(cx);
-            cx.timers.clear(Timer::Join);
+            self.stop_joining(cx);
             self.join.failed_rounds = 0;
             self.comparison.expect_differences();
             cx.events.push(Fact::HasJoined { seed });

@@ -21,11 +21,11 @@ use crate::buggify::Site;
 use crate::context::Context;
 use crate::event::JoinFailure;
 use crate::limits::RateLimit;
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::stats::DropReason;
 use crate::sync::join::Join;
 use crate::sync::reconnect::Reconnects;
-use crate::time::Instant;
 use crate::transport::exchange::Purpose;
 use crate::transport::{Outgoing, Recipient, Transfer, buckets_that_fit, fit_datagrams};
 
@@ -45,14 +45,10 @@ impl Sync {
         Self { join: Join::default(), comparison: Comparison::new(), reconnects: Reconnects::default() }
     }
 
-    /// Returns the result of the last attempt to join through a seed.
-    pub(crate) fn join_result(&self, seed: &Addr) -> Option<Result<(), JoinFailure>> {
-        self.join.seeds.iter().find(|known| known.addr == *seed)?.result
-    }
-
-    /// The addresses that were given to [`Node::join`](crate::Node::join), the latest first.
-    pub(crate) fn seeds(&self) -> impl Iterator<Item = &Addr> {
-        self.join.seeds.iter().map(|seed| &seed.addr)
+    /// Returns the addresses that were given to [`Node::join`](crate::Node::join), the latest first, each with the result
+    /// of its last attempt.
+    pub(crate) fn seeds(&self) -> impl Iterator<Item = (&Addr, Option<Result<(), JoinFailure>>)> {
+        self.join.seeds.iter().map(|seed| (&seed.addr, seed.result))
     }
 }
 
@@ -125,15 +121,31 @@ impl Comparison {
         self.patience = self.patience.saturating_mul(2);
     }
 
-    /// Returns whether this difference was answered before `deadline`: then the answer did not arrive.
-    fn was_answer_lost(&mut self, difference: u64, now: Instant, deadline: Instant) -> bool {
+    /// Returns whether the requester sent the same checksums for these buckets more than a gossip interval ago. Then the
+    /// answer did not arrive.
+    fn was_answer_lost(
+        &mut self,
+        cx: &Context,
+        requester: MemberId,
+        buckets: Buckets,
+        digest: &Digest<'_>,
+    ) -> bool {
+        let sums = digest.sums().filter(|&(bucket, _)| buckets.contains(bucket));
+        let bytes =
+            sums.flat_map(|(bucket, sum)| sum.to_be_bytes().into_iter().chain(bucket.number().to_be_bytes()));
+        // FNV-1a.
+        let mut difference: u64 = 0xcbf2_9ce4_8422_2325;
+        for byte in requester.as_bytes().iter().copied().chain(bytes) {
+            difference = (difference ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        }
+        let deadline = cx.now - cx.config.gossip_interval;
         if let Some(place) = self.answered.iter().position(|(answered, _)| *answered == difference) {
             return self.answered[place].1 < deadline && self.answered.remove(place).is_some();
         }
         if self.answered.len() == ANSWERED_MAX {
             self.answered.pop_front();
         }
-        self.answered.push_back((difference, now));
+        self.answered.push_back((difference, cx.now));
         false
     }
 }
@@ -261,9 +273,7 @@ impl Sync {
             // fewer bytes than it sent, and is established only if a node there accepts it.
             return cx.dial_for_repair(Purpose::Repair { buckets: differing }, requester.addr.clone());
         };
-        let difference = hash_difference(requester.id, differing, digest);
-        let deadline = cx.now - cx.config.gossip_interval;
-        let was_lost = self.comparison.was_answer_lost(difference, cx.now, deadline);
+        let was_lost = self.comparison.was_answer_lost(cx, requester.id, differing, digest);
         self.send_records(cx, to, differing, want, was_lost);
     }
 
@@ -316,15 +326,6 @@ impl Sync {
             cx.send(Outgoing::Records(Transfer::new(to, in_datagrams, want.map(|_| in_datagrams))));
         }
     }
-}
-
-/// Returns a hash of the requester's checksums of the buckets that differ (FNV-1a).
-fn hash_difference(requester: MemberId, buckets: Buckets, digest: &Digest<'_>) -> u64 {
-    let sums = digest.sums().filter(|&(bucket, _)| buckets.contains(bucket));
-    let bytes =
-        sums.flat_map(|(bucket, sum)| sum.to_be_bytes().into_iter().chain(bucket.number().to_be_bytes()));
-    let all = requester.as_bytes().iter().copied().chain(bytes);
-    all.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 fn has_many_claims(cx: &Context) -> bool {

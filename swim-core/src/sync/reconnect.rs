@@ -49,13 +49,6 @@ impl Reconnects {
         }
         self.pending.push_back((nonce, target));
     }
-
-    fn take_answered(&mut self, sender: MemberId, nonce: Nonce) -> Option<Target> {
-        let place = self.pending.iter().position(|(pending, target)| {
-            *pending == nonce && !matches!(*target, Target::Member(member) if member != sender)
-        })?;
-        self.pending.remove(place).map(|(_, target)| target)
-    }
 }
 
 impl Sync {
@@ -76,8 +69,8 @@ impl Sync {
             self.reconnect_to_failed(cx);
             // The first pass through all lost addresses has its own timer.
             if !cx.timers.is_set(Timer::LostAddresses) {
-                self.ping_lost_addresses(cx, 1);
-                cx.lost_addresses.end_pass();
+                let (addrs, _) = cx.lost_addresses.take_next(1);
+                self.ping_addresses(cx, addrs);
             }
             if cx.table.others().is_empty() {
                 self.reconnect_to_left(cx);
@@ -154,15 +147,11 @@ impl Sync {
 
     /// Pings the next lost addresses, at the rate of gossip rounds, until all were pinged once.
     pub(crate) fn on_lost_addresses_timeout(&mut self, cx: &mut Context) {
-        self.ping_lost_addresses(cx, ADDRESSES_AT_ONCE);
-        if !cx.lost_addresses.end_pass() {
+        let (addrs, is_last) = cx.lost_addresses.take_next(ADDRESSES_AT_ONCE);
+        self.ping_addresses(cx, addrs);
+        if !is_last {
             cx.timers.set(Timer::LostAddresses, cx.now + cx.config.gossip_interval);
         }
-    }
-
-    fn ping_lost_addresses(&mut self, cx: &mut Context, count: usize) {
-        let addrs = cx.lost_addresses.take_next(count);
-        self.ping_addresses(cx, addrs);
     }
 
     fn ping_addresses(&mut self, cx: &mut Context, addrs: impl IntoIterator<Item = Addr>) {
@@ -176,9 +165,15 @@ impl Sync {
 
     /// Handles the ack of a lost member or address. Returns `false` if it answers no ping.
     pub(crate) fn on_reconnect_ack(&mut self, cx: &mut Context, sender: MemberId, nonce: Nonce) -> bool {
-        match self.reconnects.take_answered(sender, nonce) {
-            Some(Target::Member(_)) => self.compare_with(cx, sender),
-            Some(Target::Addr(addr)) => {
+        let place = self.reconnects.pending.iter().position(|(pending, target)| {
+            *pending == nonce && !matches!(*target, Target::Member(member) if member != sender)
+        });
+        let Some((_, target)) = place.and_then(|place| self.reconnects.pending.remove(place)) else {
+            return false;
+        };
+        match target {
+            Target::Member(_) => self.compare_with(cx, sender),
+            Target::Addr(addr) => {
                 if cx.is_live(sender) {
                     cx.lost_addresses.remove(&addr);
                     self.join.record_member(cx, &addr, sender);
@@ -191,8 +186,7 @@ impl Sync {
                     self.reconnects.has_dialed = cx.dial(purpose, addr).is_some();
                 }
             }
-            Some(Target::Seed(addr)) => self.join_by_datagram(cx, Recipient { addr, id: sender }),
-            None => return false,
+            Target::Seed(addr) => self.join_by_datagram(cx, Recipient { addr, id: sender }),
         }
         true
     }

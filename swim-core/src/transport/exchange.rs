@@ -25,7 +25,7 @@ use core::cmp::Reverse;
 use core::net::IpAddr;
 
 use swim_codec::{
-    Ack, Addr, Bucket, Buckets, Challenge, Cookie, Destination, Echo, Fingerprint, Frame, FrameWriter,
+    Ack, Addr, Bucket, Buckets, Challenge, Cookie, Destination, Echo, Epoch, Fingerprint, Frame, FrameWriter,
     Header, MemberId, Message, Nonce, Ping, StreamDecoder, Sync, Want,
 };
 
@@ -88,6 +88,11 @@ pub(crate) enum Request {
     Ping(Nonce),
     /// Requests the records of the buckets that differ from these sums, or all records.
     Records(Option<Vec<(Bucket, u32)>>),
+    /// Turns the stream into a link, with the epoch and body of the frame that requested it.
+    Link {
+        epoch: Epoch,
+        opening: Vec<u8>,
+    },
 }
 
 /// Progress of this node's direction.
@@ -158,19 +163,22 @@ pub(crate) struct Exchanges {
 }
 
 impl Exchanges {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Exchange> {
+        self.slots.iter().flatten()
+    }
+
     pub(crate) fn len(&self) -> usize {
-        self.slots.iter().flatten().count()
+        self.iter().count()
     }
 
     /// Adds an outbound stream, unless all slots are taken.
     pub(crate) fn dial(&mut self, purpose: Purpose, handshake: Handshake) -> Option<(u8, StreamId)> {
-        let stream = StreamId::Dialed(self.dialed);
-        let slot = self.add(stream, Phase::Connecting(purpose), handshake, None)?;
-        self.dialed += 1;
-        Some((slot, stream))
+        // The id is used up only if there is a slot.
+        let slot = self.add(StreamId::Dialed(self.dialed), Phase::Connecting(purpose), handshake, None)?;
+        Some((slot, self.next_stream_id()))
     }
 
-    /// Returns the id for a stream of the machine around this node.
+    /// Returns the id for the next outbound stream, of this node or of the machine around it.
     pub(crate) fn next_stream_id(&mut self) -> StreamId {
         self.dialed += 1;
         StreamId::Dialed(self.dialed - 1)
@@ -217,7 +225,7 @@ impl Exchanges {
     }
 
     pub(crate) fn inbound(&self) -> impl Iterator<Item = &Inbound> {
-        self.slots.iter().flatten().filter_map(|exchange| exchange.inbound.as_ref())
+        self.iter().filter_map(|exchange| exchange.inbound.as_ref())
     }
 
     /// Returns the inbound stream to close for a new one from `ip`, if any: an unauthenticated one that `is_silent`, or
@@ -249,15 +257,6 @@ impl Exchanges {
         inbound().filter(is_replaceable).min_by_key(order).map(|(slot, ..)| slot)
     }
 
-    /// Returns the seeds that received a join request and have not responded.
-    pub(crate) fn pending_seeds(&self) -> impl Iterator<Item = &Addr> {
-        self.slots.iter().flatten().filter_map(|exchange| match &exchange.phase {
-            Phase::Requesting { purpose: Purpose::Join { seed }, .. }
-            | Phase::AwaitingResponse { purpose: Purpose::Join { seed }, .. } => Some(seed),
-            _ => None,
-        })
-    }
-
     /// Number of outbound streams for repairs and leaves, see [`REPAIRS_MAX`].
     pub(crate) fn repairs(&self) -> usize {
         let is_repair = |exchange: &&Exchange| match &exchange.phase {
@@ -269,7 +268,7 @@ impl Exchanges {
             }
             Phase::AwaitingRequest(_) | Phase::Responding(_) => false,
         };
-        self.slots.iter().flatten().filter(is_repair).count()
+        self.iter().filter(is_repair).count()
     }
 }
 

@@ -25,10 +25,10 @@ use crate::context::Context;
 use crate::detector::Detector;
 use crate::gossip::Relay;
 use crate::limits::RateLimit;
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::row::Belief;
 use crate::stats::DropReason;
-use crate::time::Instant;
 use crate::timers::Timer;
 use crate::transport::{Outbox, Outgoing, PingPurpose, Recipient};
 use crate::verify::name_conflict::Poll;
@@ -43,10 +43,9 @@ pub(crate) struct Verify {
     checks: Checks,
     /// Claims without a check yet, by member.
     waiting: BTreeMap<MemberId, UnconfirmedClaim>,
-    /// Limits pings to members about implausible claims.
-    subject_pings: RateLimit<1>,
     /// Limits checks of implausible epochs.
     epoch_checks: RateLimit<8>,
+    pub(crate) poll: Poll,
 }
 
 impl Verify {
@@ -89,7 +88,6 @@ pub(crate) struct Checks {
     pub(crate) last_known: Option<Instant>,
     /// Limits the events about duplicates.
     pub(crate) reports: RateLimit<1>,
-    pub(crate) poll: Poll,
 }
 
 /// A ping to a member about a claim, repeated until the member responds or the check times out.
@@ -204,10 +202,6 @@ impl Checks {
     fn has_room_for(&self, is_claim: bool) -> bool {
         let checks = self.checks.iter().flatten();
         checks.filter(|check| check.is_claim() == is_claim).count() < CHECKS_MAX
-    }
-
-    pub(crate) fn has_room_for_claim(&self) -> bool {
-        self.has_room_for(true)
     }
 
     pub(crate) fn checks_claim_about(&self, member: MemberId) -> bool {
@@ -340,12 +334,6 @@ pub(crate) enum Confirmed {
     Nothing,
 }
 
-/// Another node with this node's name that did not respond.
-pub(crate) struct SilentDuplicate {
-    pub(crate) addr: Addr,
-    pub(crate) epoch: Epoch,
-}
-
 impl Verify {
     /// Checks a claim that a member has moved. The member is pinged at its known address first.
     pub(crate) fn check_address(
@@ -420,12 +408,14 @@ impl Verify {
     }
 
     /// Handles a check whose member did not respond in time, or whose pause has ended.
+    ///
+    /// Returns the epoch of a duplicate that did not respond, if this node has to raise its own above it.
     pub(crate) fn on_check_timeout(
         &mut self,
         cx: &mut Context,
         detector: &mut Detector,
         slot: u8,
-    ) -> Option<SilentDuplicate> {
+    ) -> Option<Epoch> {
         if self.checks.get(slot).is_some_and(|check| check.needs_repeat(&cx.outbox)) {
             self.repeat_check(cx, slot);
             return None;
@@ -459,7 +449,17 @@ impl Verify {
             }
             Stage::Answered { claimed } => reject_unconfirmed_claim(cx, detector, member, claimed),
             Stage::Open(CheckKind::Duplicate { addr, epoch: Some(epoch), .. }) => {
-                return Some(SilentDuplicate { addr, epoch });
+                if epoch >= cx.table.local().epoch {
+                    return Some(epoch);
+                }
+                // If no member knows this node, responses may have been lost, and no other member would report the
+                // duplicate. So it is checked again later.
+                if !self.is_known(cx) {
+                    let kind = CheckKind::Duplicate { addr, epoch: Some(epoch), had_time: false };
+                    let check = Check::new(cx.id(), PingPurpose::Check.nonce(&mut cx.rng), kind);
+                    let slot = self.checks.add(check)?;
+                    cx.timers.set(Timer::Conflict(slot), cx.now + cx.config.heal_interval);
+                }
             }
             _ => {}
         }

@@ -20,16 +20,16 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Addr, Claim, Epoch, Frame, MemberId, Message, Nonce, Ping, State};
+use swim_codec::{Addr, Epoch, Frame, MemberId, Message, Nonce, Ping};
 
 use crate::context::Context;
 use crate::event::Fact;
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::stats::DropReason;
-use crate::time::Instant;
 use crate::timers::Timer;
 use crate::transport::{Outgoing, PingPurpose, Recipient};
-use crate::verify::{Check, CheckKind, Stage, Verify};
+use crate::verify::{CheckKind, Stage, Verify};
 
 /// Number of probe intervals for which a node counts as known after a ping by its name. On average, it is pinged once
 /// in each.
@@ -79,7 +79,7 @@ impl Poll {
 
     /// Records an ack. A member that knows this node has pinged it before. Returns `false` if the member was not
     /// polled.
-    fn record_ack(&mut self, member: MemberId, nonce: Nonce) -> bool {
+    pub(crate) fn record_ack(&mut self, member: MemberId, nonce: Nonce) -> bool {
         let mut all = self.0.iter_mut();
         let Some(polled) = all.find(|polled| polled.member == member && polled.nonce == nonce) else {
             return false;
@@ -98,14 +98,6 @@ impl Poll {
 }
 
 impl Verify {
-    /// Handles a claim that this node has another address, which may be that of a duplicate.
-    pub(crate) fn on_claim_about_duplicate(&mut self, cx: &mut Context, claim: &Claim<'_>) {
-        let has_ended = claim.status.state() > State::Suspect && claim.epoch < cx.table.local().epoch;
-        if !has_ended {
-            self.look_for_duplicate(cx, claim.addr.to_addr(), Some(claim.epoch));
-        }
-    }
-
     pub(crate) fn look_for_duplicate(&mut self, cx: &mut Context, addr: Addr, epoch: Option<Epoch>) {
         if cx.is_leaving() {
             return;
@@ -164,7 +156,7 @@ impl Verify {
             let kind = CheckKind::Duplicate { addr, epoch: Some(epoch), had_time: true };
             self.continue_check(cx, slot, kind, cx.config.probe_interval);
         } else if self.is_known(cx) {
-            self.checks.poll.begin();
+            self.poll.begin();
             self.continue_check(cx, slot, CheckKind::Poll { addr, epoch }, Duration::ZERO);
         } else {
             cx.stop(Fact::NameConflict { addr });
@@ -190,21 +182,16 @@ impl Verify {
         for &to in &chosen[..count] {
             let Some(member) = cx.table.get(to).map(|row| row.id) else { continue };
             let fresh = PingPurpose::Poll.nonce(&mut cx.rng);
-            if let Some(nonce) = self.checks.poll.poll(member, fresh) {
+            if let Some(nonce) = self.poll.poll(member, fresh) {
                 cx.send(Outgoing::PingReq { to, target: cx.id(), nonce });
             }
         }
     }
 
-    /// Handles an ack. Returns `false` if the member was not polled.
-    pub(crate) fn on_poll_ack(&mut self, sender: MemberId, nonce: Nonce) -> bool {
-        self.checks.poll.record_ack(sender, nonce)
-    }
-
     /// Evaluates a poll. A node that keeps its name checks again later, until the duplicate has ended, or more members
     /// know it.
     pub(crate) fn conclude_poll(&mut self, cx: &mut Context, slot: u8, addr: Addr, epoch: Epoch) {
-        if self.checks.poll.is_lost() {
+        if self.poll.is_lost() {
             return cx.stop(Fact::NameConflict { addr });
         }
         self.report_duplicate(cx, addr.clone());
@@ -216,22 +203,13 @@ impl Verify {
     #[inline]
     pub(crate) fn on_known_to(&mut self, member: MemberId, now: Instant) {
         self.checks.last_known = Some(now);
-        self.checks.poll.record_ping(member);
+        self.poll.record_ping(member);
     }
 
     /// Ends all checks of duplicates. A leaving node gives up its name anyway.
     pub(crate) fn end_duplicate_checks(&mut self, cx: &mut Context) {
         while let Some(slot) = self.checks.free(|check| check.member == cx.id()) {
             cx.timers.clear(Timer::Conflict(slot));
-        }
-    }
-
-    /// Schedules another check of a duplicate after a heal interval.
-    pub(crate) fn schedule_duplicate_check(&mut self, cx: &mut Context, addr: Addr, epoch: Epoch) {
-        let kind = CheckKind::Duplicate { addr, epoch: Some(epoch), had_time: false };
-        let check = Check::new(cx.id(), PingPurpose::Check.nonce(&mut cx.rng), kind);
-        if let Some(slot) = self.checks.add(check) {
-            cx.timers.set(Timer::Conflict(slot), cx.now + cx.config.heal_interval);
         }
     }
 }

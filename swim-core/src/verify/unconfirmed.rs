@@ -77,12 +77,6 @@ impl UnconfirmedClaim {
 }
 
 impl Verify {
-    /// Returns whether to ping a member about an implausible claim. Allowed once per interval, so that a flood of
-    /// claims does not cause a flood of pings.
-    pub(crate) fn may_ping_subject(&mut self, cx: &Context) -> bool {
-        !cx.is_leaving() && self.subject_pings.allows(cx.now, cx.config.probe_interval)
-    }
-
     /// Starts a few of the waiting checks. Called after each input and deadline. There always is a next deadline,
     /// because a member that can be checked is also probed.
     #[inline]
@@ -98,7 +92,7 @@ impl Verify {
             return;
         }
         for _ in 0..CHECKS_AT_ONCE {
-            if !self.checks.has_room_for_claim() {
+            if !self.checks.has_room_for(true) {
                 return;
             }
             if let Some((member_id, claim)) = self.waiting.pop_first()
@@ -126,21 +120,40 @@ pub(super) fn reject_unconfirmed_claim(
 }
 
 impl Verify {
-    /// Accepts a claim, unless the member itself has to confirm it. `is_own_claim` is set if the member claims it in a
-    /// datagram that also acks a ping of this node, which confirms a leave.
+    /// Accepts a claim, or queues its check if the member itself has to confirm it. `is_own_claim` is set if the member
+    /// claims it in a datagram that also acks a ping of this node, which confirms a leave.
     pub(crate) fn adopt(
         &mut self,
         cx: &mut Context,
         detector: &mut Detector,
-        index: MemberIndex,
+        member: MemberIndex,
         belief: Belief,
         relay: Relay,
         is_own_claim: bool,
     ) {
-        if self.needs_confirmation(cx, detector, index, &belief) {
-            self.queue_unconfirmed_claim(cx, detector, index, belief, relay, is_own_claim);
-        } else {
-            detector.accept_claim(cx, index, belief, relay);
+        if !self.needs_confirmation(cx, detector, member, &belief) {
+            return detector.accept_claim(cx, member, belief, relay);
+        }
+        let Some(member_id) = cx.table.get(member).map(|row| row.id) else { return };
+        let leaves = is_own_claim && belief.status.state() == State::Left;
+        // A leaving node accepts the claim: the members that receive it check it.
+        if leaves || cx.is_leaving() {
+            self.waiting.remove(&member_id);
+            if let Some(slot) = self.checks.free(|check| check.member == member_id && check.is_claim()) {
+                cx.timers.clear(Timer::Conflict(slot));
+            }
+            return detector.accept_claim(cx, member, belief, relay);
+        }
+        let wanted = cx.config.confirmations_wanted(cx.table.live());
+        self.checks.update_claim(member_id, &belief, wanted);
+        if self.checks.checks_claim_about(member_id) {
+            return;
+        }
+        let (waiting, room) = (&mut self.waiting, cx.table.len());
+        if let Some(claim) = waiting.get_mut(&member_id) {
+            claim.merge(&belief, wanted);
+        } else if waiting.len() < room {
+            waiting.insert(member_id, UnconfirmedClaim::new(belief, relay));
         }
     }
 
@@ -165,39 +178,6 @@ impl Verify {
                     && (is_being_checked || cx.rng.below(live) < CHECKERS)
             }
             State::Alive => false,
-        }
-    }
-
-    /// Queues the check of a claim about a live member. A leaving node accepts the claim: the members that receive it
-    /// check it.
-    fn queue_unconfirmed_claim(
-        &mut self,
-        cx: &mut Context,
-        detector: &mut Detector,
-        member: MemberIndex,
-        belief: Belief,
-        relay: Relay,
-        is_own_claim: bool,
-    ) {
-        let Some(member_id) = cx.table.get(member).map(|row| row.id) else { return };
-        let leaves = is_own_claim && belief.status.state() == State::Left;
-        if leaves || cx.is_leaving() {
-            self.waiting.remove(&member_id);
-            if let Some(slot) = self.checks.free(|check| check.member == member_id && check.is_claim()) {
-                cx.timers.clear(Timer::Conflict(slot));
-            }
-            return detector.accept_claim(cx, member, belief, relay);
-        }
-        let wanted = cx.config.confirmations_wanted(cx.table.live());
-        self.checks.update_claim(member_id, &belief, wanted);
-        if self.checks.checks_claim_about(member_id) {
-            return;
-        }
-        let (waiting, room) = (&mut self.waiting, cx.table.len());
-        if let Some(claim) = waiting.get_mut(&member_id) {
-            claim.merge(&belief, wanted);
-        } else if waiting.len() < room {
-            waiting.insert(member_id, UnconfirmedClaim::new(belief, relay));
         }
     }
 }

@@ -1,27 +1,26 @@
-//! State shared by all parts of a node: settings, time, randomness, timers, members, and output.
+//! State shared by all parts of a node: settings, time, randomness, timers, members, and output. Changes of members and
+//! registers are reported to the application here.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Addr, ClusterId, Epoch, Headers, Keyring, MemberId, Nonce, Proof, State};
+use swim_codec::{Addr, ClusterId, Epoch, Headers, Keyring, MemberId, Name, Nonce, Proof, State, Status};
 
 use crate::buggify::{Site, Switches};
 use crate::config::Config;
 use crate::event::{Events, Fact};
-use crate::gossip::{FEW, Gossip, URGENT_MAX};
-use crate::machine::StreamId;
+use crate::gossip::{FEW, Gossip, Relay, URGENT_MAX, Update};
+use crate::machine::{Instant, StreamId};
 use crate::members::departed::LostAddresses;
-use crate::members::registers::{RegisterIndex, Registers};
+use crate::members::registers::{Merge, Register, RegisterError, RegisterIndex, Registers, ZONE, read_zone};
+use crate::members::row::Precedence;
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
 use crate::rng::Rng;
 use crate::stats::{DropReason, Stats, add};
-use crate::time::Instant;
 use crate::timers::{Timer, Timers};
 use crate::transport::exchange::{Exchange, Exchanges, Handshake, Phase, Purpose, REPAIRS_MAX, Step};
 use crate::transport::{Outbox, Outgoing, Piggyback, Recipient};
-
-pub(crate) mod events;
 
 pub(crate) struct Context {
     pub(crate) config: Config,
@@ -106,6 +105,25 @@ impl Context {
             switches: Switches::default(),
             config,
         }
+    }
+
+    /// Applies new settings. A deadline that lies beyond its new interval is brought forward.
+    pub(crate) fn reconfigure(&mut self, config: Config) {
+        self.health = Health { score: self.health.score.min(config.health_max), max: config.health_max };
+        self.events.set_capacity(config.max_events);
+        for (timer, interval) in [
+            (Timer::Probe, self.health.stretch(config.probe_interval)),
+            (Timer::ProbeTimeout, self.health.stretch(config.probe_timeout)),
+            (Timer::Gossip, config.gossip_interval),
+            (Timer::Refute, config.gossip_interval),
+            (Timer::LostAddresses, config.gossip_interval),
+            (Timer::Heal, config.heal_interval),
+            (Timer::Join, config.heal_interval),
+            (Timer::Leave, config.leave_timeout),
+        ] {
+            self.bring_forward(timer, interval);
+        }
+        self.config = config;
     }
 
     pub(crate) fn id(&self) -> MemberId {
@@ -206,7 +224,9 @@ impl Context {
     #[inline]
     pub(crate) fn record_datagram_sent(&mut self, to: MemberId, bytes: usize) {
         self.stats.sent(bytes);
-        if self.table.is_in_other_zone(to) {
+        let zones = self.table.others();
+        if zones.has_own() && self.table.find_id(to).is_some_and(|to| zones.is_other(self.table.zone_of(to)))
+        {
             add(&mut self.stats.other_zone_bytes_sent, bytes as u64);
         }
     }
@@ -250,7 +270,7 @@ impl Context {
 /// Gossip.
 impl Context {
     pub(crate) fn gossip_claim(&mut self, member: MemberIndex) {
-        self.gossip.push_claim(member);
+        self.gossip.push(Update::Claim(member));
         self.schedule_gossip();
         let is_dead = self.table.get(member).is_some_and(|row| row.state() == State::Dead);
         if is_dead && self.gossip.queued_claims() < URGENT_MAX {
@@ -264,21 +284,17 @@ impl Context {
             return self.gossip_claim(suspect);
         }
         let limit = self.config.repeats(self.table.live(), self.gossip.queued_claims());
-        self.gossip.push_confirmation(suspect, limit);
+        self.gossip.push(Update::Confirmation { suspect, limit });
         self.schedule_gossip();
-    }
-
-    /// Handles a claim that this node has already: a claim that many members send needs no more gossip.
-    #[inline]
-    pub(crate) fn on_known_claim(&mut self, member: MemberIndex) {
-        if self.table.live() > FEW {
-            self.gossip.record_known_claim(member);
-        }
     }
 
     pub(crate) fn gossip_register(&mut self, register: RegisterIndex) {
         let is_own = self.registers.get(register).is_some_and(|known| known.owner == MemberIndex::LOCAL);
-        self.gossip.push_register(register, is_own);
+        self.gossip.push(if is_own {
+            Update::OwnRegister(register)
+        } else {
+            Update::ForeignRegister(register)
+        });
         self.schedule_gossip();
     }
 
@@ -369,10 +385,6 @@ impl Health {
         Self { score: 0, max }
     }
 
-    pub(crate) fn set_max(&mut self, max: u8) {
-        *self = Self { score: self.score.min(max), max };
-    }
-
     pub(crate) fn score(&self) -> u8 {
         self.score
     }
@@ -405,6 +417,164 @@ pub(crate) fn all_bans(keyring: &Keyring) -> Vec<Proof> {
         proofs.extend(successor.cloned().map(Proof::Certificate));
     }
     proofs
+}
+
+/// State of a member before a change.
+pub(crate) struct Before {
+    pub(crate) was_live: bool,
+    pub(crate) precedence: Precedence,
+    pub(crate) addr: Addr,
+}
+
+/// Members.
+impl Context {
+    /// Reports that a member is new or has come back.
+    pub(crate) fn announce_arrival(&mut self, index: MemberIndex) {
+        self.table.set_announced(index);
+        let Some(row) = self.table.get(index) else { return };
+        self.events.push_with(|| Fact::Joined { member: row.peer() });
+        // Most members have neither, and a join brings thousands.
+        if !row.registers().places().is_empty() || row.state() == State::Suspect {
+            self.announce_registers(index);
+            self.announce_suspicion(index);
+        }
+    }
+
+    /// Reports the difference between a member's state and the one before.
+    pub(crate) fn announce_change(&mut self, index: MemberIndex, before: &Before) {
+        let Some(row) = self.table.get(index) else { return };
+        match (before.was_live, row.is_live()) {
+            (false, false) => {}
+            (false, true) => self.announce_arrival(index),
+            (true, true) => {
+                let member = row.peer();
+                if row.epoch != before.precedence.epoch {
+                    self.events.push(Fact::Restarted { member });
+                    self.announce_registers(index);
+                } else if row.addr() != before.addr {
+                    self.events.push(Fact::AddressChanged { member, from: before.addr.clone() });
+                } else if row.state() == State::Alive {
+                    self.events.push(Fact::Refuted { member });
+                }
+                self.announce_suspicion(index);
+            }
+            (true, false) => {
+                let member = row.peer();
+                self.events.push(match row.status() {
+                    Status::Dead { by } => Fact::Failed { member, by: self.name_of(by) },
+                    _ => Fact::Left { member },
+                });
+            }
+        }
+    }
+
+    fn announce_registers(&mut self, index: MemberIndex) {
+        let Some(row) = self.table.get(index) else { return };
+        for register in row.registers().places().iter().filter_map(|&place| self.registers.get(place)) {
+            if let Some(value) = &register.value {
+                let (key, value) = (register.key.clone(), Some(value.clone()));
+                self.events.push(Fact::Updated { member: row.name.clone(), key, value });
+            }
+        }
+    }
+
+    fn announce_suspicion(&mut self, index: MemberIndex) {
+        let Some(row) = self.table.get(index) else { return };
+        if let Status::Suspect { by } = row.status() {
+            self.events.push(Fact::Suspected { member: row.peer(), by: self.name_of(by) });
+        }
+    }
+
+    fn name_of(&self, id: MemberId) -> Option<Name> {
+        self.table.find_id(id).and_then(|index| self.table.get(index)).map(|row| row.name.clone())
+    }
+}
+
+/// Registers.
+impl Context {
+    /// Merges a register. Nothing changes if the same or a newer one is known.
+    pub(crate) fn merge_register(&mut self, offered: Register, relay: Relay) -> Result<(), RegisterError> {
+        let owner = offered.owner;
+        let (key, value) = (offered.key.clone(), offered.value.clone());
+        self.remove_tombstones_for(&offered);
+        let Some(row) = self.table.get(owner) else { return Ok(()) };
+        // Other members do not know a member that was never announced, and would reject its registers.
+        let is_forwarded = relay == Relay::Forward && row.announced;
+        let (id, epoch) = (row.id, row.epoch);
+        let known = self.registers.find(row.registers(), &key);
+        let before = known.map_or(0, |known| self.table.register_hash(id, epoch, known));
+        let after = self.table.register_hash(id, epoch, &offered);
+        let registers = &mut self.registers;
+        let merged = self.table.with_registers(owner, |owned| {
+            let merged = registers.merge(owned, offered);
+            if matches!(merged, Merge::Adopted(_)) {
+                owned.fingerprint = owned.fingerprint.wrapping_sub(before).wrapping_add(after);
+            }
+            merged
+        });
+        match merged {
+            Some(Merge::Adopted(place)) => {
+                add(&mut self.stats.registers_adopted, 1);
+                if *key == *ZONE {
+                    self.table.set_zone(owner, value.as_deref().and_then(read_zone), &mut self.rng);
+                }
+                if let Some(row) = self.table.get(owner).filter(|row| row.is_live()) {
+                    self.events.push(Fact::Updated { member: row.name.clone(), key, value });
+                }
+                if is_forwarded {
+                    self.gossip_register(place);
+                }
+                Ok(())
+            }
+            Some(Merge::Full) => Err(RegisterError::Full),
+            Some(Merge::Known) | None => Ok(()),
+        }
+    }
+
+    /// Removes the owner's oldest tombstones, as many as the register needs to fit.
+    fn remove_tombstones_for(&mut self, offered: &Register) {
+        let Some(row) = self.table.get(offered.owner) else { return };
+        let (id, epoch) = (row.id, row.epoch);
+        for place in self.registers.tombstones_to_remove(row.registers(), offered) {
+            self.gossip.forget_register(place);
+            let Some(tombstone) = self.registers.get(place) else { continue };
+            let hash = self.table.register_hash(id, epoch, tombstone);
+            let registers = &mut self.registers;
+            self.table.with_registers(offered.owner, |owned| {
+                owned.fingerprint = owned.fingerprint.wrapping_sub(hash);
+                registers.remove(owned, place);
+            });
+        }
+    }
+
+    /// Removes the registers of a member that has restarted. They belong to its previous epoch.
+    pub(crate) fn clear_registers(&mut self, index: MemberIndex) {
+        self.stop_gossip_of_registers(index);
+        self.table.clear_registers(index, &mut self.registers);
+        self.table.set_zone(index, None, &mut self.rng);
+    }
+
+    pub(crate) fn stop_gossip_of_registers(&mut self, index: MemberIndex) {
+        let Some(row) = self.table.get(index) else { return };
+        for &place in row.registers().places() {
+            self.gossip.forget_register(place);
+        }
+    }
+
+    /// Moves this node's registers to its new epoch, and gossips them again.
+    pub(crate) fn keep_own_registers(&mut self, epoch: Epoch) {
+        let local = self.table.local();
+        let places = local.registers().places().to_vec();
+        let hashes = places.iter().filter_map(|&place| {
+            let register = self.registers.get(place)?;
+            Some(self.table.register_hash(local.id, epoch, register))
+        });
+        let fingerprint = hashes.fold(0, u64::wrapping_add);
+        self.table.with_registers(MemberIndex::LOCAL, |owned| owned.fingerprint = fingerprint);
+        for place in places {
+            self.gossip_register(place);
+        }
+    }
 }
 
 #[cfg(test)]
