@@ -350,75 +350,6 @@ impl Context {
     }
 }
 
-/// Local health (Lifeguard §IV-A): a node that is slow or badly connected gives other members more time.
-///
-/// A node that receives nothing for longer than the longest suspicion is either cut off or the last one alive. It
-/// cannot tell which, and waiting does not help. So it probes at the normal rate again, with the shortest suspicions.
-impl Context {
-    /// Returns whether a datagram has arrived within the last two probe intervals. If none does, but streams work, a
-    /// firewall drops datagrams.
-    pub(crate) fn receives_datagrams(&self) -> bool {
-        let recently = self.health.stretch(self.config.probe_interval * 2);
-        self.last_datagram.is_some_and(|(_, at)| self.now.since(at) < recently)
-    }
-
-    pub(crate) fn is_isolated(&self) -> bool {
-        let shortest_suspicion = self.config.suspicion_time(self.table.live(), u8::MAX);
-        let longest_suspicion = shortest_suspicion * u32::from(self.config.suspicion_max_multiplier);
-        self.now.since(self.last_received) > longest_suspicion
-    }
-
-    /// Extends a probe interval or timeout by the local health score, unless the node is isolated.
-    pub(crate) fn stretch(&self, duration: Duration) -> Duration {
-        if self.health.score() == 0 || self.is_isolated() { duration } else { self.health.stretch(duration) }
-    }
-}
-
-/// Local health score, from 0 (healthy) to a maximum.
-pub(crate) struct Health {
-    score: u8,
-    max: u8,
-}
-
-impl Health {
-    fn new(max: u8) -> Self {
-        Self { score: 0, max }
-    }
-
-    pub(crate) fn score(&self) -> u8 {
-        self.score
-    }
-
-    /// Records that an expected message did not arrive, or that other members suspect this node.
-    pub(crate) fn worsen(&mut self) {
-        self.score = self.score.saturating_add(1).min(self.max);
-    }
-
-    /// Records that an ack arrived in time.
-    pub(crate) fn improve(&mut self) {
-        self.score = self.score.saturating_sub(1);
-    }
-
-    /// Extends a duration by itself for each point of the score.
-    pub(crate) fn stretch(&self, duration: Duration) -> Duration {
-        duration.saturating_mul(u32::from(self.score) + 1)
-    }
-}
-
-pub(crate) fn own_certificate(keyring: &Keyring) -> Option<Proof> {
-    keyring.identity().map(|identity| Proof::Certificate(identity.certificate().clone()))
-}
-
-/// Returns all bans, each with the certificate of the member if it has returned since.
-pub(crate) fn all_bans(keyring: &Keyring) -> Vec<Proof> {
-    let mut proofs = Vec::new();
-    for (ban, successor) in keyring.bans() {
-        proofs.push(Proof::Ban(ban.clone()));
-        proofs.extend(successor.cloned().map(Proof::Certificate));
-    }
-    proofs
-}
-
 /// State of a member before a change.
 pub(crate) struct Before {
     pub(crate) was_live: bool,
@@ -575,6 +506,75 @@ impl Context {
             self.gossip_register(place);
         }
     }
+}
+
+/// Local health (Lifeguard §IV-A): a node that is slow or badly connected gives other members more time.
+///
+/// A node that receives nothing for longer than the longest suspicion is either cut off or the last one alive. It
+/// cannot tell which, and waiting does not help. So it probes at the normal rate again, with the shortest suspicions.
+impl Context {
+    /// Returns whether a datagram has arrived within the last two probe intervals. If none does, but streams work, a
+    /// firewall drops datagrams.
+    pub(crate) fn receives_datagrams(&self) -> bool {
+        let recently = self.health.stretch(self.config.probe_interval * 2);
+        self.last_datagram.is_some_and(|(_, at)| self.now.since(at) < recently)
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        let shortest_suspicion = self.config.suspicion_time(self.table.live(), u8::MAX);
+        let longest_suspicion = shortest_suspicion * u32::from(self.config.suspicion_max_multiplier);
+        self.now.since(self.last_received) > longest_suspicion
+    }
+
+    /// Extends a probe interval or timeout by the local health score, unless the node is isolated.
+    pub(crate) fn stretch(&self, duration: Duration) -> Duration {
+        if self.health.score() == 0 || self.is_isolated() { duration } else { self.health.stretch(duration) }
+    }
+}
+
+/// Local health score, from 0 (healthy) to a maximum.
+pub(crate) struct Health {
+    score: u8,
+    max: u8,
+}
+
+impl Health {
+    fn new(max: u8) -> Self {
+        Self { score: 0, max }
+    }
+
+    pub(crate) fn score(&self) -> u8 {
+        self.score
+    }
+
+    /// Records that an expected message did not arrive, or that other members suspect this node.
+    pub(crate) fn worsen(&mut self) {
+        self.score = self.score.saturating_add(1).min(self.max);
+    }
+
+    /// Records that an ack arrived in time.
+    pub(crate) fn improve(&mut self) {
+        self.score = self.score.saturating_sub(1);
+    }
+
+    /// Extends a duration by itself for each point of the score.
+    pub(crate) fn stretch(&self, duration: Duration) -> Duration {
+        duration.saturating_mul(u32::from(self.score) + 1)
+    }
+}
+
+pub(crate) fn own_certificate(keyring: &Keyring) -> Option<Proof> {
+    keyring.identity().map(|identity| Proof::Certificate(identity.certificate().clone()))
+}
+
+/// Returns all bans, each with the certificate of the member if it has returned since.
+pub(crate) fn all_bans(keyring: &Keyring) -> Vec<Proof> {
+    let mut proofs = Vec::new();
+    for (ban, successor) in keyring.bans() {
+        proofs.push(Proof::Ban(ban.clone()));
+        proofs.extend(successor.cloned().map(Proof::Certificate));
+    }
+    proofs
 }
 
 #[cfg(test)]

@@ -44,6 +44,10 @@ const WAIT_MIN_DIVISOR: u32 = 4;
 /// Consecutive probes answered only over a stream after which datagrams count as blocked. Random loss does not last as
 /// long.
 const BLOCKED_PROBES: u8 = 3;
+/// Upper bound of [`Config::indirect_probes`](crate::Config::indirect_probes).
+const HELPERS_MAX: usize = 8;
+/// Maximum number of pending pings for other members.
+const RELAYED_MAX: u8 = 64;
 
 /// A probe without a response.
 pub(crate) struct Probe {
@@ -101,6 +105,69 @@ impl Probe {
 
     fn has_helper(&self, predicate: impl Fn(&Helpers) -> bool) -> bool {
         self.helpers.as_ref().is_some_and(predicate)
+    }
+}
+
+/// Members that were asked to ping a target.
+#[derive(Default)]
+pub(super) struct Helpers {
+    helpers: [Option<Helper>; HELPERS_MAX],
+    /// Set if the outbox had no room for one of the requests.
+    is_dropped: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Helper {
+    id: MemberId,
+    has_nacked: bool,
+}
+
+/// Tally of the helpers' nacks. A single one shows that this node's own network works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Nacks {
+    None,
+    Some,
+    All,
+}
+
+impl Helpers {
+    pub(super) fn ask(cx: &mut Context, target: MemberIndex, id: MemberId, nonce: Nonce) -> Self {
+        let mut picked = [MemberIndex::LOCAL; HELPERS_MAX];
+        let wanted = usize::from(cx.config.indirect_probes);
+        // The sender of the last datagram is certainly alive. If most members have died at once, random helpers would
+        // mostly be dead, too.
+        let last_sender = cx.last_datagram.filter(|_| cx.receives_datagrams()).map(|(sender, _)| sender);
+        let alive = last_sender.and_then(|sender| cx.table.find_id(sender)).filter(|&member| {
+            let is_alive = cx.table.get(member).is_some_and(|row| row.state() == State::Alive);
+            is_alive && member != target && wanted > 0
+        });
+        alive.iter().for_each(|&member| picked[0] = member);
+        let certain = usize::from(alive.is_some());
+        // The others are random. Helpers near the target would be worse: if the link to the target's site is bad, all
+        // of them are behind it.
+        let others = &mut picked[certain..wanted];
+        let count = certain + cx.pick_members(others, |member| member != target && Some(member) != alive);
+        let mut asked = Self::default();
+        for (&to, helper) in picked[..count].iter().zip(&mut asked.helpers) {
+            *helper = cx.table.get(to).map(|row| Helper { id: row.id, has_nacked: false });
+            asked.is_dropped |= !cx.send(Outgoing::PingReq { to, target: id, nonce });
+        }
+        asked
+    }
+
+    pub(super) fn contains(&self, id: MemberId) -> bool {
+        self.helpers.iter().flatten().any(|helper| helper.id == id)
+    }
+
+    fn nacks(&self) -> Nacks {
+        let mut helpers = self.helpers.iter().flatten();
+        if !helpers.clone().any(|helper| helper.has_nacked) {
+            Nacks::None
+        } else if helpers.all(|helper| helper.has_nacked) {
+            Nacks::All
+        } else {
+            Nacks::Some
+        }
     }
 }
 
@@ -427,74 +494,6 @@ pub(super) fn schedule_probe(cx: &mut Context) {
     }
 }
 
-/// Upper bound of [`Config::indirect_probes`](crate::Config::indirect_probes).
-const HELPERS_MAX: usize = 8;
-/// Maximum number of pending pings for other members.
-const RELAYED_MAX: u8 = 64;
-
-/// Members that were asked to ping a target.
-#[derive(Default)]
-pub(super) struct Helpers {
-    helpers: [Option<Helper>; HELPERS_MAX],
-    /// Set if the outbox had no room for one of the requests.
-    is_dropped: bool,
-}
-
-#[derive(Clone, Copy)]
-struct Helper {
-    id: MemberId,
-    has_nacked: bool,
-}
-
-/// Number of helpers that have sent a nack. A single one shows that this node's own network works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Nacks {
-    None,
-    Some,
-    All,
-}
-
-impl Helpers {
-    pub(super) fn ask(cx: &mut Context, target: MemberIndex, id: MemberId, nonce: Nonce) -> Self {
-        let mut picked = [MemberIndex::LOCAL; HELPERS_MAX];
-        let wanted = usize::from(cx.config.indirect_probes);
-        // The sender of the last datagram is certainly alive. If most members have died at once, random helpers would
-        // mostly be dead, too.
-        let last_sender = cx.last_datagram.filter(|_| cx.receives_datagrams()).map(|(sender, _)| sender);
-        let alive = last_sender.and_then(|sender| cx.table.find_id(sender)).filter(|&member| {
-            let is_alive = cx.table.get(member).is_some_and(|row| row.state() == State::Alive);
-            is_alive && member != target && wanted > 0
-        });
-        alive.iter().for_each(|&member| picked[0] = member);
-        let certain = usize::from(alive.is_some());
-        // The others are random. Helpers near the target would be worse: if the link to the target's site is bad, all
-        // of them are behind it.
-        let others = &mut picked[certain..wanted];
-        let count = certain + cx.pick_members(others, |member| member != target && Some(member) != alive);
-        let mut asked = Self::default();
-        for (&to, helper) in picked[..count].iter().zip(&mut asked.helpers) {
-            *helper = cx.table.get(to).map(|row| Helper { id: row.id, has_nacked: false });
-            asked.is_dropped |= !cx.send(Outgoing::PingReq { to, target: id, nonce });
-        }
-        asked
-    }
-
-    pub(super) fn contains(&self, id: MemberId) -> bool {
-        self.helpers.iter().flatten().any(|helper| helper.id == id)
-    }
-
-    fn nacks(&self) -> Nacks {
-        let mut helpers = self.helpers.iter().flatten();
-        if !helpers.clone().any(|helper| helper.has_nacked) {
-            Nacks::None
-        } else if helpers.all(|helper| helper.has_nacked) {
-            Nacks::All
-        } else {
-            Nacks::Some
-        }
-    }
-}
-
 /// Pings for other members. Each keeps its slot, which also identifies its timer.
 #[derive(Default)]
 pub(super) struct RelayedPings(Vec<Option<RelayedPing>>);
@@ -524,7 +523,7 @@ impl RelayedPings {
 
 /// Pings for other members.
 impl Detector {
-    /// Returns the number of those without an ack.
+    /// Returns the number of relayed pings without an ack.
     pub(crate) fn relayed_pings(&self) -> usize {
         self.relayed.0.iter().flatten().count()
     }

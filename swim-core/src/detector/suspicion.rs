@@ -27,6 +27,12 @@ use crate::transport::{Outgoing, Piggyback, PingPurpose};
 const SEARCHED_MAX: usize = 64;
 /// A false alarm is remembered for this many times the shortest suspicion.
 const FALSE_ALARM_SUSPICIONS: u32 = 10;
+/// Number of members to ping in a zone. If half of a zone has crashed at once, three would too often all be among the dead.
+const PINGED: usize = 8;
+/// Minimum number of suspects for the check of a zone.
+const SUSPECTS_MIN: usize = 3;
+/// At least one of this many members of the zone must be suspected.
+const SUSPECTS_ONE_IN: usize = 10;
 
 #[derive(Default)]
 pub(super) struct Suspicions {
@@ -363,13 +369,6 @@ fn is_recent(cx: &Context, false_alarm: Option<&Instant>) -> bool {
     let shortest = cx.config.suspicion_time(cx.table.live(), u8::MAX);
     false_alarm.is_some_and(|&at| cx.now.since(at) < shortest * FALSE_ALARM_SUSPICIONS)
 }
-
-/// Number of members to ping in a zone. If half of a zone has crashed at once, three would too often all be among the dead.
-const PINGED: usize = 8;
-/// Minimum number of suspects for the check of a zone.
-const SUSPECTS_MIN: usize = 3;
-/// At least one of this many members of the zone must be suspected.
-const SUSPECTS_ONE_IN: usize = 10;
 
 /// Zones that may be unreachable. All others are reachable.
 #[derive(Default)]

@@ -133,7 +133,7 @@ impl Table {
         &self.others
     }
 
-    /// The same, to [retain](Zones::retain) and [release](Zones::release) a zone.
+    /// Returns the live members by zone, to [retain](Zones::retain) and [release](Zones::release) a zone.
     pub(crate) fn others_mut(&mut self) -> &mut Zones {
         &mut self.others
     }

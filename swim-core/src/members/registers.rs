@@ -14,6 +14,20 @@ pub const REGISTERS_MAX: usize = 64;
 /// Maximum total size of a member's keys and values, in bytes.
 pub const REGISTER_BYTES_MAX: usize = 8 * 1024;
 
+/// Register for the member's location: a data centre, or a zone of a cloud.
+pub const ZONE: &str = "swim/zone";
+/// Maximum length of the name of a zone, in bytes.
+pub const ZONE_MAX: usize = 64;
+
+/// Register of a member that has an identity. Its value is `optional`, or `required` if the member rejects others
+/// without one.
+pub const IDENTITY: &str = "swim/identity";
+
+/// Prefix of the registers for messaging. A number follows.
+const TOPICS: &str = "talk/";
+/// Length of the header of such a register, and of each topic, in bytes.
+const WORD: usize = 8;
+
 /// Index of a register in [`Registers`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RegisterIndex(u32);
@@ -260,20 +274,6 @@ impl fmt::Display for RegisterError {
 }
 
 impl core::error::Error for RegisterError {}
-
-/// Register for the member's location: a data centre, or a zone of a cloud.
-pub const ZONE: &str = "swim/zone";
-/// Maximum length of the name of a zone, in bytes.
-pub const ZONE_MAX: usize = 64;
-
-/// Register of a member that has an identity. Its value is `optional`, or `required` if the member rejects others
-/// without one.
-pub const IDENTITY: &str = "swim/identity";
-
-/// Prefix of the registers for messaging. A number follows.
-const TOPICS: &str = "talk/";
-/// Length of the header of such a register, and of each topic, in bytes.
-const WORD: usize = 8;
 
 /// Returns whether a key is reserved for messaging: `talk/` and a number. Applications cannot write such registers.
 #[must_use]

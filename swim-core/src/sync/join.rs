@@ -179,7 +179,7 @@ impl Sync {
         self.try_seeds(cx);
     }
 
-    /// Stops joining. Later responses are ignored.
+    /// Stops joining: no further seed is tried, and later responses are not reported.
     pub(crate) fn stop_joining(&mut self, cx: &mut Context) {
         self.join.is_requested = false;
         self.end_join_round(cx);
