@@ -89,6 +89,26 @@ pub(super) fn misdirected_frames_are_not_foreign(
     Ok(())
 }
 
+/// S19: a ping that comes back to its sender does not count as one of another node with its name, which the agent reports as
+/// a name conflict. Remembers the nonce of the last ping, and the number of frames that were dropped for that reason.
+pub(super) fn returned_pings_are_recognised(
+    (last_ping, conflicts): &mut (Option<Nonce>, u64),
+    step: &NodeStep<'_>,
+) -> Result<(), String> {
+    let before = mem::replace(conflicts, step.stats.dropped(DropReason::OwnFrame));
+    let is_returned =
+        matches!(step.received, Some([WireMessage::Ping(nonce), ..]) if Some(*nonce) == *last_ping);
+    if is_returned && *conflicts > before {
+        return Err("counts its own ping as one of another node with its name".into());
+    }
+    for messages in step.datagrams.iter().flatten() {
+        if let Some(WireMessage::Ping(nonce)) = messages.first() {
+            *last_ping = Some(*nonce);
+        }
+    }
+    Ok(())
+}
+
 /// How often a node has gossiped its latest claim about a member.
 pub(super) struct Retransmissions {
     version: Version,
@@ -211,7 +231,7 @@ mod tests {
     use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Machine as _, Node, Stats};
 
     use super::super::step::{all_nodes, each_run};
-    use super::super::test_step::{TestStep, addr, frame, name, ping, row, version};
+    use super::super::test_step::{TestStep, addr, cluster_of, frame, name, ping, row, version};
     use super::*;
 
     #[test]
@@ -260,6 +280,22 @@ mod tests {
         step.obeys(law);
         step.stats = stats_after_a_foreign_frame();
         step.violates(law, "another cluster");
+    }
+
+    #[test]
+    fn a_returned_ping_that_counts_as_one_of_a_duplicate_is_reported() {
+        let law = &mut each_run(returned_pings_are_recognised);
+        TestStep::new().datagram(addr(2), frame(&[ping()])).obeys(law);
+        let received = |nonce| Some(vec![WireMessage::Ping(Nonce::from_u64(nonce))]);
+        let local = Local::new(cluster_of(&name("me")), name("me"), addr(1), Epoch::default());
+        let mut node = Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).unwrap();
+        let mut after_one_more_drop = |nonce| {
+            node.handle_datagram(Instant::ZERO, &addr(2), &mut frame(&[ping()]));
+            TestStep { received: received(nonce), stats: node.stats().clone(), ..TestStep::new() }
+        };
+        TestStep { received: received(1), ..TestStep::new() }.obeys(law);
+        after_one_more_drop(2).obeys(law);
+        after_one_more_drop(1).violates(law, "its own ping");
     }
 
     fn stats_after_a_foreign_frame() -> Stats {

@@ -26,7 +26,7 @@
 //! | S15 | no call panics |
 //! | S17 | a node sends only its challenge on an accepted stream until the peer has echoed it |
 //! | S18 | registers of a member that was never announced are not passed on |
-//! | S19 | no node reports a name conflict with a member of another name |
+//! | S19 | no node reports a name conflict with a member of another name, or counts its own pings as those of a duplicate |
 //! | S20 | a frame for another member does not count as one of another cluster or key |
 //! | S-BYZ | an attacker with the cluster key cannot make a member that responds appear left or moved |
 //! | B1, B2 | members in a table; registers of a member |
@@ -192,6 +192,7 @@ fn laws() -> Vec<Law> {
         law("B8", ALWAYS, each_run(bounds::counters_only_increase)),
         law("S12", ALWAYS, all_nodes(traffic::outputs_per_second_are_bounded)),
         law("B10", ALWAYS, all_nodes(datagrams::unverified_addresses_are_not_amplified)),
+        law("S19", WITHOUT_ATTACKER, each_run(datagrams::returned_pings_are_recognised)),
         law("S20", ALWAYS, each_run(datagrams::misdirected_frames_are_not_foreign)),
         law("B3", ALWAYS, bounds::work_is_bounded),
         law("B7", ALWAYS, bounds::quiet_nodes_have_no_work),
