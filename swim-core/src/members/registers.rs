@@ -235,7 +235,7 @@ pub enum RegisterError {
     Leaving,
     /// The key is reserved for messaging.
     Reserved,
-    /// The member has reached the limit of 252 topics.
+    /// The member has reached the limit of 504 topics.
     TooManyTopics,
 }
 
@@ -267,7 +267,7 @@ impl fmt::Display for RegisterError {
             Self::Reserved => write!(f, "this key is for the protocol itself: choose another one"),
             Self::TooManyTopics => write!(
                 f,
-                "a member reads and serves at most 252 topics: a name that ends in / stands for all topics below it"
+                "a member reads and serves at most 504 topics: a name that ends in / stands for all topics below it"
             ),
         }
     }

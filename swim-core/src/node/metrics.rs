@@ -133,13 +133,13 @@ impl Node {
         metrics.one(
             "swim_health_score",
             Gauge,
-            "How slow this node is itself: 0 is healthy; probes wait longer by that many times",
+            "Lifeguard's local health score: 0 is healthy; each point adds the configured timeout of probes once more",
             self.health(),
         );
         metrics.one(
             "swim_late_seconds_total",
             Counter,
-            "How much later than it wanted the node could work, added up: a lack of processor time",
+            "Total delay of the node's timers, caused by a lack of processor time",
             stats.late.as_secs_f64(),
         );
 
@@ -147,7 +147,7 @@ impl Node {
         count("swim_probes_total", "Probes started", stats.probes);
         count(
             "swim_probes_indirect_total",
-            "Probes for which other members were asked to help",
+            "Probes that asked other members for indirect pings",
             stats.probes_indirect,
         );
         count(
@@ -155,7 +155,7 @@ impl Node {
             "Probes for which a TCP connection was opened",
             stats.probes_by_stream,
         );
-        count("swim_probes_failed_total", "Probes without any answer", stats.probes_failed);
+        count("swim_probes_failed_total", "Probes without an ack", stats.probes_failed);
         count("swim_refutations_total", "Suspicions of this node that it refuted", stats.refutations);
         count("swim_syncs_total", "Tables of members that were exchanged over a stream", stats.syncs);
         metrics.histogram(
@@ -167,7 +167,7 @@ impl Node {
         metrics.each(
             "swim_queue_length",
             Gauge,
-            "What waits in the node: news for others, and work in progress",
+            "Length of the node's queues: updates to gossip, and work in progress",
             "queue",
             [
                 ("claims", load.claims),
@@ -187,7 +187,7 @@ impl Node {
         metrics.each(
             "swim_datagram_bytes_total",
             Counter,
-            "Bytes of these datagrams",
+            "Bytes of the datagrams of the protocol",
             "direction",
             [("sent", stats.datagram_bytes_sent), ("received", stats.datagram_bytes_received)],
         );
@@ -200,7 +200,7 @@ impl Node {
         metrics.each(
             "swim_dropped_total",
             Counter,
-            "What others sent and the node did not use, by reason",
+            "Received frames and messages that the node dropped, by reason",
             "reason",
             stats.drops().map(|(reason, count)| (reason.as_str().replace(' ', "_"), count)),
         );
