@@ -23,6 +23,7 @@ fn milliseconds(timeout: i32) -> Option<u64> {
 }
 
 pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
+    descriptor::check_limit(kernel, number, args)?;
     match number {
         libc::SYS_read => file::read(kernel, args.int(0), &mut [args.buffer(1, 2)?]),
         libc::SYS_readv => file::read(kernel, args.int(0), &mut args.buffers(1, 2)?),
@@ -40,7 +41,7 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_pipe => pipe::pipe2(kernel, args, 0),
         libc::SYS_pipe2 => pipe::pipe2(kernel, args, args.int(1)),
         libc::SYS_mmap => file::mmap(kernel, args),
-        libc::SYS_msync => kernel.disk().flush_mapped(),
+        libc::SYS_msync => kernel.wait_for_disk().flush_mapped(),
 
         libc::SYS_pread64 => file::read_at(kernel, args.int(0), &mut [args.buffer(1, 2)?], args.0[3]),
         libc::SYS_preadv => file::read_at(kernel, args.int(0), &mut args.buffers(1, 2)?, args.0[3]),
@@ -160,7 +161,7 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_getppid => Ok(1),
         libc::SYS_getuid | libc::SYS_geteuid | libc::SYS_getgid | libc::SYS_getegid => Ok(0),
         libc::SYS_sched_getaffinity => process::sched_getaffinity(args),
-        libc::SYS_prlimit64 => process::prlimit(args),
+        libc::SYS_prlimit64 => process::prlimit(kernel, args),
         libc::SYS_uname => process::uname(kernel, args),
         libc::SYS_rt_sigaction => signal::sigaction(kernel, args),
         libc::SYS_kill | libc::SYS_tkill | libc::SYS_tgkill => signal::kill(kernel, number, args),

@@ -82,6 +82,7 @@ pub(crate) fn sleep(kernel: &mut Turn, clock: i32, flags: i32, args: Args) -> An
 
 // libc reads the clock without a system call, from memory that it shares with the kernel (vdso(7)).
 
+/// `clock_gettime(2)`
 #[unsafe(export_name = "clock_gettime")]
 pub(crate) unsafe extern "C" fn clock_gettime_of_libc(clock: i32, to: *mut libc::timespec) -> i32 {
     let Some(mut kernel) = Turn::take() else {
@@ -92,6 +93,7 @@ pub(crate) unsafe extern "C" fn clock_gettime_of_libc(clock: i32, to: *mut libc:
     0
 }
 
+/// `gettimeofday(2)`
 #[unsafe(export_name = "gettimeofday")]
 pub(crate) unsafe extern "C" fn gettimeofday_of_libc(to: *mut libc::timeval, zone: usize) -> i32 {
     let Some(mut kernel) = Turn::take() else {
@@ -102,6 +104,7 @@ pub(crate) unsafe extern "C" fn gettimeofday_of_libc(to: *mut libc::timeval, zon
     0
 }
 
+/// `time(2)`
 #[unsafe(export_name = "time")]
 pub(crate) unsafe extern "C" fn time_of_libc(to: *mut i64) -> i64 {
     let Some(mut kernel) = Turn::take() else {

@@ -8,7 +8,7 @@ use crate::epoll::Epoll;
 use crate::file::OpenFile;
 use crate::gate::real;
 use crate::host::HostId;
-use crate::kernel::Kernel;
+use crate::kernel::{Kernel, MILLISECOND};
 use crate::memory::{Answer, Args, Errno};
 use crate::pipe::PipeEnd;
 use crate::tcp::SocketId;
@@ -204,6 +204,34 @@ impl Turn {
             }
         }
     }
+}
+
+/// Fails with `EMFILE` if a call would exceed `RLIMIT_NOFILE` of `getrlimit(2)`. Linux checks this first, so the call has no
+/// effect: a connection stays in the backlog, and no file is created.
+pub(crate) fn check_limit(kernel: &mut Turn, call: i64, args: Args) -> Result<(), Errno> {
+    const STANDARD_STREAMS: usize = 3;
+    let new = match call {
+        libc::SYS_pipe | libc::SYS_pipe2 | libc::SYS_socketpair => 2,
+        libc::SYS_open | libc::SYS_openat | libc::SYS_dup => 1,
+        libc::SYS_socket | libc::SYS_accept | libc::SYS_accept4 => 1,
+        libc::SYS_epoll_create | libc::SYS_epoll_create1 => 1,
+        libc::SYS_eventfd | libc::SYS_eventfd2 | libc::SYS_timerfd_create => 1,
+        libc::SYS_fcntl if matches!(args.int(1), libc::F_DUPFD | libc::F_DUPFD_CLOEXEC) => 1,
+        _ => return Ok(()),
+    };
+    let host = kernel.host();
+    let limit = kernel.hosts[host.0].descriptor_limit;
+    let own = kernel.files.open.values().filter(|file| file.host == host).map(|file| file.descriptors);
+    // The first comparison saves the count for all hosts but those near their limit.
+    if kernel.descriptors.len() + new <= limit || STANDARD_STREAMS + own.sum::<usize>() + new <= limit {
+        return Ok(());
+    }
+    if matches!(call, libc::SYS_accept | libc::SYS_accept4) {
+        // Many servers retry at once. At a microsecond each, that would use up the calls of the run.
+        let until = kernel.now + MILLISECOND;
+        kernel.wait(Wait::Time, Some(until));
+    }
+    Err(Errno(libc::EMFILE))
 }
 
 /// `close(2)`

@@ -9,12 +9,21 @@ use crate::disk::{Content, Disk, NodeId, Place};
 use crate::file::OpenFile;
 use crate::gate::real;
 use crate::memory::{Answer, Args, Errno};
-use crate::turn::Turn;
+use crate::turn::{Turn, Wait};
 
 impl Turn {
     pub(crate) fn disk(&mut self) -> &mut Disk {
         let host = self.host();
         &mut self.hosts[host.0].disk
+    }
+
+    /// Waits for the disk to complete a flush, and returns it. No signal interrupts this wait.
+    pub(crate) fn wait_for_disk(&mut self) -> &mut Disk {
+        let until = self.now + self.disk().latency;
+        while self.now < until {
+            self.wait(Wait::Time, Some(until));
+        }
+        self.disk()
     }
 
     /// Finds a path, from a directory that is open or from the current one (`AT_FDCWD`).

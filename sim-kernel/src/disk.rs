@@ -33,6 +33,8 @@ pub(crate) struct Disk {
     pub(crate) free: u64,
     /// The next flush fails.
     pub(crate) fails: bool,
+    /// Nanoseconds that a flush takes.
+    pub(crate) latency: u64,
 }
 
 pub(crate) struct Node {
@@ -174,7 +176,8 @@ impl Data {
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let mut disk = Self { nodes: Vec::new(), journal: Vec::new(), free: 1 << 40, fails: false };
+        let mut disk =
+            Self { nodes: Vec::new(), journal: Vec::new(), free: 1 << 40, fails: false, latency: 0 };
         disk.add(Content::Directory(Directory::new(ROOT, Some("/".into()))), 0o755, 0);
         for path in EMPTY {
             if let Ok(Place { directory, name, .. }) = disk.find(ROOT, Path::new(path), true) {

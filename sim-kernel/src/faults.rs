@@ -16,7 +16,9 @@ const LONGEST: u64 = 20 * SECOND;
 
 /// Draws the faults of a run.
 pub(crate) struct Plan {
-    random: Random,
+    frequent: Random,
+    /// For slow disks and exhausted descriptors, which few programs notice.
+    rare: Random,
     /// Number of faults so far.
     count: usize,
     /// Numbers of the faults to skip, to find those that a failure needs.
@@ -43,6 +45,10 @@ enum Kind {
     /// The bytes that were free before.
     FullDisk(HostId, u64),
     FailedFlush(HostId),
+    /// Nanoseconds that each flush takes.
+    SlowDisk(HostId, u64),
+    /// The limit of descriptors before.
+    NoDescriptors(HostId, usize),
     /// A permanent jump of the date, in seconds.
     Clock(HostId, i64),
 }
@@ -50,47 +56,60 @@ enum Kind {
 impl Plan {
     pub(crate) fn new(seed: u64, left_out: BTreeSet<usize>) -> Self {
         // The kernel draws from the seed itself, as often as the programs make it.
-        Self { random: Random::new(!seed), count: 0, left_out }
+        let (frequent, rare) = (Random::new(!seed), Random::new((!seed).rotate_left(32) ^ 1));
+        Self { frequent, rare, count: 0, left_out }
     }
 
     /// Draws faults from now until `end`, and reports them to the process that started this one.
     pub(crate) fn draw(&mut self, kernel: &Kernel, end: u64, hosts: &[HostId]) -> Vec<Fault> {
         let mut faults = Vec::new();
-        let mut start = kernel.now + self.random.below(INTERVAL);
-        while start < end && !hosts.is_empty() {
-            let duration = SHORTEST + self.random.below(LONGEST - SHORTEST);
-            let fault = Fault { start, end: end.min(start + duration), kind: self.draw_kind(hosts) };
-            let text = fault.describe(kernel);
-            console::write(&format!("{FAULT}{:.3} s: {text}\n", start as f64 / SECOND as f64));
-            if !self.left_out.contains(&self.count) {
-                faults.push(fault);
+        let mut draw = |random: &mut Random, interval, draw_kind: &dyn Fn(&mut Random, HostId) -> Kind| {
+            let mut start = kernel.now + random.below(interval);
+            while start < end && !hosts.is_empty() {
+                let duration = SHORTEST + random.below(LONGEST - SHORTEST);
+                let host = hosts[random.below(hosts.len() as u64) as usize];
+                faults.push(Fault { start, end: end.min(start + duration), kind: draw_kind(random, host) });
+                start += random.below(interval);
             }
+        };
+        draw(&mut self.frequent, INTERVAL, &|random, host| draw_frequent(random, host, hosts));
+        draw(&mut self.rare, 4 * INTERVAL, &|random, host| {
+            // No runtime starts without descriptors, and only a service survives that.
+            if random.below(2) == 0 && kernel.hosts[host.0].restarts {
+                Kind::NoDescriptors(host, 0)
+            } else {
+                Kind::SlowDisk(host, (10 * MILLISECOND) << random.below(9))
+            }
+        });
+        faults.sort_by_key(|fault| fault.start);
+        faults.retain(|fault| {
+            let text = fault.describe(kernel);
+            console::write(&format!("{FAULT}{:.3} s: {text}\n", fault.start as f64 / SECOND as f64));
             self.count += 1;
-            start += self.random.below(INTERVAL);
-        }
+            !self.left_out.contains(&(self.count - 1))
+        });
         faults
     }
+}
 
-    fn draw_kind(&mut self, hosts: &[HostId]) -> Kind {
-        let mut below = |limit| self.random.below(limit);
-        let host = hosts[below(hosts.len() as u64) as usize];
-        match below(10) {
-            0 => Kind::PowerOff(host),
-            1 if below(2) == 0 => Kind::Stopped(host),
-            1 => Kind::Killed(host),
-            2 | 3 => Kind::Paused(host),
-            4 | 5 => Kind::CutOff(host),
-            6 => Kind::Split(hosts.iter().copied().filter(|_| below(2) == 0).collect()),
-            7 => {
-                let latency = MILLISECOND << below(10);
-                Kind::Slow(Link { latency: latency..2 * latency, loss: below(200_000) })
-            }
-            8 if below(2) == 0 => Kind::FullDisk(host, 0),
-            8 => Kind::FailedFlush(host),
-            _ => {
-                let seconds = 1 << below(17);
-                Kind::Clock(host, if below(2) == 0 { seconds } else { -seconds })
-            }
+fn draw_frequent(random: &mut Random, host: HostId, hosts: &[HostId]) -> Kind {
+    let mut below = |limit| random.below(limit);
+    match below(10) {
+        0 => Kind::PowerOff(host),
+        1 if below(2) == 0 => Kind::Stopped(host),
+        1 => Kind::Killed(host),
+        2 | 3 => Kind::Paused(host),
+        4 | 5 => Kind::CutOff(host),
+        6 => Kind::Split(hosts.iter().copied().filter(|_| below(2) == 0).collect()),
+        7 => {
+            let latency = MILLISECOND << below(10);
+            Kind::Slow(Link { latency: latency..2 * latency, loss: below(200_000) })
+        }
+        8 if below(2) == 0 => Kind::FullDisk(host, 0),
+        8 => Kind::FailedFlush(host),
+        _ => {
+            let seconds = 1 << below(17);
+            Kind::Clock(host, if below(2) == 0 { seconds } else { -seconds })
         }
     }
 }
@@ -115,6 +134,10 @@ impl Fault {
             }
             Kind::FullDisk(host, _) => format!("the disk of {} is full {time}", name(host)),
             Kind::FailedFlush(host) => format!("the next flush of the disk of {} fails", name(host)),
+            Kind::SlowDisk(host, latency) => {
+                format!("a flush of the disk of {} takes {} ms {time}", name(host), latency / MILLISECOND)
+            }
+            Kind::NoDescriptors(host, _) => format!("{} has no free descriptor {time}", name(host)),
             Kind::Clock(host, seconds) => {
                 let way = if *seconds < 0 { "back" } else { "forward" };
                 format!("the date of {} jumps {way} by {} s", name(host), seconds.abs())
@@ -141,6 +164,10 @@ impl Fault {
             Kind::Slow(link) => kernel.network.slow.push(link.clone()),
             Kind::FullDisk(host, free) => *free = std::mem::take(&mut kernel.hosts[host.0].disk.free),
             Kind::FailedFlush(host) => kernel.hosts[host.0].disk.fails = true,
+            Kind::SlowDisk(host, latency) => kernel.hosts[host.0].disk.latency += *latency,
+            Kind::NoDescriptors(host, limit) => {
+                *limit = std::mem::take(&mut kernel.hosts[host.0].descriptor_limit)
+            }
             Kind::Clock(host, seconds) => kernel.shift_clock(*host, *seconds * SECOND as i64),
         }
         true
@@ -162,6 +189,11 @@ impl Fault {
             Kind::Paused(host) => kernel.resume(*host),
             Kind::Slow(link) => remove_first(&mut kernel.network.slow, link),
             Kind::FullDisk(host, free) => kernel.hosts[host.0].disk.free += free,
+            Kind::SlowDisk(host, latency) => {
+                let disk = &mut kernel.hosts[host.0].disk;
+                disk.latency = disk.latency.saturating_sub(*latency);
+            }
+            Kind::NoDescriptors(host, limit) => kernel.hosts[host.0].descriptor_limit += limit,
             Kind::CutOff(_) | Kind::Split(_) | Kind::FailedFlush(_) | Kind::Clock(..) => {}
         }
         None

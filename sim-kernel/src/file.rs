@@ -129,11 +129,16 @@ pub(crate) fn write(kernel: &mut Turn, descriptor: i32, bytes: &[u8]) -> Answer 
 pub(crate) fn write_at(kernel: &mut Turn, descriptor: i32, bytes: &[u8], position: usize) -> Answer {
     let now = kernel.now;
     let Kind::Disk(open) = &kernel.open(descriptor)?.1.kind else { return Err(Errno(libc::ESPIPE)) };
-    let node = open.node;
-    if open.flags & libc::O_ACCMODE == libc::O_RDONLY {
+    let (node, flags) = (open.node, open.flags);
+    if flags & libc::O_ACCMODE == libc::O_RDONLY {
         return Err(Errno(libc::EBADF));
     }
-    kernel.disk().write(node, position, bytes, now)
+    let length = kernel.disk().write(node, position, bytes, now)?;
+    // `O_SYNC` includes this bit.
+    if flags & libc::O_DSYNC != 0 {
+        kernel.wait_for_disk().flush(node)?;
+    }
+    Ok(length)
 }
 
 /// Writes until nothing is left, or as much as fits if the file does not block.
@@ -199,8 +204,11 @@ pub(crate) fn lseek(kernel: &mut Turn, args: Args) -> Answer {
 pub(crate) fn ftruncate(kernel: &mut Turn, args: Args) -> Answer {
     let now = kernel.now;
     let Kind::Disk(open) = &kernel.open(args.int(0))?.1.kind else { return Err(Errno(libc::EINVAL)) };
-    let node = open.node;
-    kernel.disk().resize(node, args.0[1], now)
+    let (node, length) = (open.node, args.0[1]);
+    if open.flags & libc::O_ACCMODE == libc::O_RDONLY || (length as i64) < 0 {
+        return Err(Errno(libc::EINVAL));
+    }
+    kernel.disk().resize(node, length, now)
 }
 
 /// `fallocate(2)`, without its flags: a file that is at least as long
@@ -220,7 +228,7 @@ pub(crate) fn fsync(kernel: &mut Turn, descriptor: i32) -> Answer {
     match &kernel.open(descriptor)?.1.kind {
         Kind::Disk(open) => {
             let node = open.node;
-            kernel.disk().flush(node)
+            kernel.wait_for_disk().flush(node)
         }
         Kind::Real(_) => Ok(0),
         _ => Err(Errno(libc::EINVAL)),

@@ -28,6 +28,8 @@ pub(crate) struct Host {
     /// While the host is paused, its threads that could run.
     pub(crate) paused: Option<Vec<ThreadId>>,
     pub(crate) disk: Disk,
+    /// `RLIMIT_NOFILE`
+    pub(crate) descriptor_limit: usize,
     pub(crate) current_directory: PathBuf,
     /// Names of Unix sockets.
     pub(crate) unix_names: BTreeMap<unix::Key, FileId>,
@@ -78,6 +80,7 @@ impl Kernel {
             power: Power::Idle,
             paused: None,
             disk: Disk::new(),
+            descriptor_limit: 1 << 20,
             current_directory: std::env::current_dir().unwrap_or_default(),
             unix_names: BTreeMap::new(),
             line: Vec::new(),

@@ -52,26 +52,16 @@
 //! | [`Host::pause`] | it misses time, without knowing; others get no answer until [`Host::resume`] |
 //! | [`Host::fail_next_flush`] | `fsync` fails once, and its data never reaches the disk |
 //! | [`Host::set_free_space`] | a write is cut short, the next one fails |
+//! | [`Host::set_disk_latency`] | `fsync` is slow |
+//! | [`Host::set_descriptor_limit`] | `open` and `accept` fail with `EMFILE` |
 //! | [`Host::shift_clock`] | the date jumps, an `Instant` does not |
 //!
-//! [`Sim::sleep_with_faults`] lets the seed choose, from these and from dates that jump. [`Sim::service`] starts programs again that
-//! have failed because of them.
+//! [`Sim::sleep_with_faults`] lets the seed choose among these. [`Sim::service`] restarts a program that fails.
 //!
 //! # When a run fails
 //!
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
-//!
-//! ```text
-//!     8.306 s  test      -- store has no power for 9.8 s
-//!     8.590 s  test      -x store:80  connects
-//! …
-//! seed 6: the test panicked: key 0 is stored
-//! with these faults, and not without one of them:
-//!   8.306 s: store has no power for 9.8 s
-//! its page is /tmp/a_write_is_kept-6.html
-//! repeat it with SIM_SEED=6
-//! ```
 //!
 //! `SIM_SEED=6 cargo test NAME` plays that seed alone. If another run of a seed differs, the failure names no faults, but the first
 //! line of code that sends something else. A deadlock, a thread that never yields, and a system call that is not

@@ -44,9 +44,12 @@ pub(crate) fn sched_getaffinity(args: Args) -> Answer {
 }
 
 /// `prlimit(2)`: limits can be read, and setting them changes nothing.
-pub(crate) fn prlimit(args: Args) -> Answer {
-    let stack = args.int(1) == libc::RLIMIT_STACK as i32;
-    let limit = if stack { 8 << 20 } else { 1 << 20 };
+pub(crate) fn prlimit(kernel: &Turn, args: Args) -> Answer {
+    let limit = match args.int(1) as u32 {
+        libc::RLIMIT_STACK => 8 << 20,
+        libc::RLIMIT_NOFILE => kernel.hosts[kernel.host().0].descriptor_limit as u64,
+        _ => 1 << 20,
+    };
     args.write(3, libc::rlimit { rlim_cur: limit, rlim_max: limit });
     Ok(0)
 }
@@ -92,6 +95,7 @@ pub(crate) unsafe extern "C" fn exit_of_libc(code: i32) -> ! {
 
 // libc starts a process with all signals blocked, when its system calls cannot be returned to us.
 
+/// `fork(2)`
 #[unsafe(export_name = "fork")]
 pub(crate) unsafe extern "C" fn fork_of_libc() -> i32 {
     refuse_process("fork");
@@ -112,6 +116,7 @@ fn real_spawn(name: &std::ffi::CStr) -> Spawn {
     unsafe { std::mem::transmute::<*mut libc::c_void, Spawn>(libc::dlsym(libc::RTLD_NEXT, name.as_ptr())) }
 }
 
+/// `posix_spawn(3)`
 #[unsafe(export_name = "posix_spawn")]
 pub(crate) unsafe extern "C" fn posix_spawn_of_libc(
     id: *mut i32,
@@ -125,6 +130,7 @@ pub(crate) unsafe extern "C" fn posix_spawn_of_libc(
     unsafe { real_spawn(c"posix_spawn")(id, a, b, c, d, e) }
 }
 
+/// `posix_spawnp(3)`
 #[unsafe(export_name = "posix_spawnp")]
 pub(crate) unsafe extern "C" fn posix_spawnp_of_libc(
     id: *mut i32,

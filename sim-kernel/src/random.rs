@@ -39,7 +39,7 @@ pub(crate) fn getrandom(kernel: &mut Turn, buffer: &mut [u8]) -> Answer {
     Ok(buffer.len())
 }
 
-/// Newer versions of glibc answer `getrandom` without a system call.
+/// `getrandom(2)`, which newer versions of glibc answer without a system call
 #[unsafe(export_name = "getrandom")]
 pub(crate) unsafe extern "C" fn getrandom_of_libc(buffer: *mut u8, length: usize, flags: u32) -> isize {
     with_errno(match Turn::take() {

@@ -93,11 +93,12 @@ pub(crate) fn place() -> String {
     let (mut own, mut library) = (None, None);
     backtrace::trace(|frame| {
         backtrace::resolve_frame(frame, |symbol| {
-            if let (Some(file), Some(line)) = (symbol.filename(), symbol.lineno()) {
+            // A frame has a symbol for each inlined function, also for the callers of the test's code.
+            if own.is_none()
+                && let (Some(file), Some(line)) = (symbol.filename(), symbol.lineno())
+            {
                 match Origin::of(file) {
-                    // What came before are the functions that look for the place.
-                    Origin::Simulator => library = None,
-                    Origin::System => {}
+                    Origin::Simulator | Origin::System => {}
                     Origin::Library(file) => {
                         library.get_or_insert_with(|| format!("{file}:{line}"));
                     }
@@ -130,7 +131,11 @@ impl Origin {
         let text = file.to_string_lossy();
         if let Some((_, rest)) = text.split_once("/registry/src/") {
             let (_index, rest) = rest.split_once('/').unwrap_or_default();
-            return Self::Library(rest.to_owned());
+            return if rest.starts_with("backtrace-") {
+                Self::Simulator
+            } else {
+                Self::Library(rest.to_owned())
+            };
         }
         // Paths are absolute or relative to the workspace, as the compiler was started.
         let here = Path::new(file!()).parent().unwrap_or(file);

@@ -116,6 +116,12 @@ pub fn run_twice(seeds: impl Into<Seeds>, test: impl FnOnce(&Sim) + Send) {
 
 /// Plays the seeds in processes of their own, or in such a process its seed.
 fn each_seed(seeds: Seeds, test: impl FnOnce(&Sim) + Send, play_seed: impl Fn(&Call, u64) -> Outcome + Sync) {
+    if let Some(_kernel) = turn::Turn::take() {
+        end(&format!(
+            "a second run begins {}, inside the first: add hosts to the first one",
+            report::place()
+        ));
+    }
     let Some((call, run)) = begin() else { return };
     if let Some(run) = run {
         run.play(test);

@@ -57,7 +57,8 @@ impl Sim {
     }
 
     /// Lets time pass, with faults that the seed chooses: hosts lose their power, are paused or cut off, programs are killed, the
-    /// network is split or slow, disks are full or fail, and dates jump. In the end all are repaired, except for the dates.
+    /// network is split or slow, disks are full, slow or fail, services run out of descriptors, and dates jump. In the end all are
+    /// repaired, except for the dates.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
@@ -198,6 +199,16 @@ impl Host {
     /// Sets how many bytes the disk has room for. It is a terabyte at first.
     pub fn set_free_space(&self, bytes: u64) {
         kernel().hosts[self.0.0].disk.free = bytes;
+    }
+
+    /// Sets how long a flush of the disk takes, such as `fsync`. It takes no time at first.
+    pub fn set_disk_latency(&self, latency: Duration) {
+        kernel().hosts[self.0.0].disk.latency = latency.as_nanos() as u64;
+    }
+
+    /// Sets how many descriptors the program may have, as `ulimit -n` does. It is 1 048 576 at first.
+    pub fn set_descriptor_limit(&self, descriptors: u32) {
+        kernel().hosts[self.0.0].descriptor_limit = descriptors as usize;
     }
 
     /// Sets the host's date forward by some seconds, or back for a negative number, as a time server does that was away for long. An

@@ -158,3 +158,44 @@ fn a_thread_that_waits_for_ever_is_found_by_who_joins_it() {
     });
     assert!(message.contains(&format!("deadlock: the test waits at tests/failures.rs:{line}")), "{message}");
 }
+
+#[test]
+fn an_unknown_call_names_the_crate_that_made_it_and_the_cure() {
+    // rustix makes its system calls without libc.
+    let message = failure(|_| assert!(rustix::process::getpgid(None).is_ok()));
+    let line = message.lines().next().unwrap();
+    assert!(line.contains("getpgid is not simulated, but was called at tests/failures.rs:"), "{message}");
+    assert!(line.contains(" through rustix-"), "{message}");
+    assert!(line.ends_with(": put it behind a trait that the test replaces"), "{message}");
+}
+
+#[test]
+fn a_runtime_inside_a_runtime_fails_as_on_linux() {
+    let message = failure(|sim| {
+        let runtime = || tokio::runtime::Runtime::new().unwrap();
+        sim.host("server", move || runtime().block_on(async { runtime().block_on(async {}) })).join();
+    });
+    assert!(message.contains("on host server: Cannot start a runtime from within a runtime"), "{message}");
+}
+
+#[test]
+fn a_run_inside_a_run_is_refused() {
+    let line = line!() + 1;
+    let message = failure(|_| sim_kernel::run(1, |_| ()));
+    assert!(message.contains(&format!("a second run begins at tests/failures.rs:{line}")), "{message}");
+}
+
+#[test]
+fn a_wait_for_a_thread_outside_of_the_run_is_a_deadlock() {
+    let (sender, receiver) = mpsc::channel::<()>();
+    let (_end, ended) = mpsc::channel::<()>();
+    std::thread::spawn(move || (ended.recv(), sender));
+    let message = failure(move |_| receiver.recv().unwrap());
+    assert!(message.contains("deadlock: the test waits at tests/failures.rs:"), "{message}");
+}
+
+#[test]
+#[should_panic = "a test without seeds would test nothing"]
+fn a_test_without_seeds_is_refused() {
+    sim_kernel::run(0..0, |_| ());
+}

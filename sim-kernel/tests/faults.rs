@@ -1,13 +1,15 @@
 //! Faults as Linux has them: programs learn of them late, or never.
 #![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::OpenOptionsExt;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use sim_kernel::run;
+use sim_kernel::{Sim, run};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -234,5 +236,99 @@ fn a_clock_that_jumps_changes_the_date_of_its_host() {
         host.shift_clock(2 * 3600);
         host.join();
         assert_eq!(date.elapsed().unwrap().as_secs(), 20);
+    });
+}
+
+/// Runs a program a second at a time with 40 losses of power, and returns the different lines that it has printed.
+fn lines_after_losses_of_power(sim: &Sim, program: fn()) -> BTreeSet<String> {
+    let host = sim.host("host", program);
+    for _ in 0..40 {
+        sleep(SECOND);
+        host.power_off();
+        host.power_on();
+    }
+    host.output().lines().map(Into::into).collect()
+}
+
+#[test]
+fn a_write_is_torn_between_sectors() {
+    run(0..3, |sim| {
+        let lines = lines_after_losses_of_power(sim, || {
+            if let Ok(bytes) = fs::read("/var/file") {
+                let sectors: Vec<_> = bytes.chunks(512).map(|sector| BTreeSet::from_iter(sector)).collect();
+                println!("{sectors:?}");
+            }
+            fs::write("/var/file", [0; 1024]).unwrap();
+            let mut file = File::options().write(true).open("/var/file").unwrap();
+            file.sync_all().unwrap();
+            file.write_all(&[1; 1024]).unwrap();
+        });
+        assert_eq!(Vec::from_iter(lines), ["[{0}, {0}]", "[{0}, {1}]", "[{1}, {0}]", "[{1}, {1}]"]);
+    });
+}
+
+#[test]
+fn a_new_name_may_be_lost_until_its_directory_is_flushed() {
+    run(0..3, |sim| {
+        let lines = lines_after_losses_of_power(sim, || {
+            if fs::exists("/var/first").unwrap() {
+                println!("{}", fs::exists("/var/second").unwrap());
+            }
+            let _ = fs::remove_file("/var/second");
+            File::create("/var/first").unwrap();
+            File::create("/var/new").unwrap().sync_all().unwrap();
+            File::open("/var").unwrap().sync_all().unwrap();
+            fs::rename("/var/new", "/var/second").unwrap();
+        });
+        assert_eq!(Vec::from_iter(lines), ["false", "true"]);
+    });
+}
+
+#[test]
+fn a_write_to_a_synchronous_file_needs_no_flush() {
+    run(0..3, |sim| {
+        let lines = lines_after_losses_of_power(sim, || {
+            let mut options = File::options();
+            let mut file =
+                options.create(true).append(true).custom_flags(libc::O_SYNC).open("/var/f").unwrap();
+            file.write_all(b"x").unwrap();
+            println!("{}", file.metadata().unwrap().len());
+        });
+        assert_eq!(lines.len(), 40, "{lines:?}");
+    });
+}
+
+#[test]
+fn a_slow_disk_delays_flushes_and_not_writes() {
+    run(0..3, |sim| {
+        let host = sim.host("host", || {
+            sleep(SECOND);
+            let mut file = File::create("/var/file").unwrap();
+            assert_eq!(seconds(|| file.write_all(b"x").unwrap()), 0);
+            assert_eq!(seconds(|| file.sync_all().unwrap()), 3);
+        });
+        host.set_disk_latency(3 * SECOND);
+        host.join();
+    });
+}
+
+#[test]
+fn a_connection_waits_in_the_backlog_while_its_server_has_no_descriptor() {
+    run(0..3, |sim| {
+        let server = sim.host("server", || {
+            sleep(SECOND);
+            // The first three are the standard streams.
+            let listener = TcpListener::bind("0.0.0.0:80").unwrap();
+            let last = File::create("/var/file").unwrap();
+            sleep(2 * SECOND);
+            assert_eq!(File::open("/var/file").unwrap_err().raw_os_error(), Some(libc::EMFILE));
+            assert_eq!(listener.accept().unwrap_err().raw_os_error(), Some(libc::EMFILE));
+            drop(last);
+            assert_eq!(std::io::pipe().unwrap_err().raw_os_error(), Some(libc::EMFILE), "it needs two");
+            listener.accept().unwrap().0.write_all(b"x").unwrap();
+        });
+        server.set_descriptor_limit(5);
+        sleep(2 * SECOND);
+        assert_eq!(TcpStream::connect("server:80").unwrap().read(&mut [0]).unwrap(), 1);
     });
 }

@@ -81,6 +81,43 @@ fn a_failure_names_the_faults_that_it_needs() {
     assert!(faults.lines().count() == 1 && faults.contains(" s: server "), "{faults}");
 }
 
+/// Returns the faults that a service needs to report a failure, when it runs a step every 100 ms.
+fn faults_that_fail(step: fn() -> bool) -> String {
+    let message = failure(0..100, |sim| {
+        let service = sim.service("server", move || {
+            loop {
+                if !step() {
+                    println!("failed");
+                }
+                sleep(SECOND / 10);
+            }
+        });
+        sim.sleep_with_faults(60 * SECOND);
+        assert_eq!(service.output(), "");
+    });
+    let faults = message.split_once("with these faults, and not without one of them:\n");
+    faults.and_then(|(_, rest)| rest.split_once("\nits page is ")).unwrap_or_default().0.to_owned()
+}
+
+#[test]
+fn a_seed_takes_the_descriptors_of_a_service() {
+    let faults = faults_that_fail(|| UdpSocket::bind("0.0.0.0:0").is_ok());
+    assert!(faults.lines().count() == 1 && faults.contains("server has no free descriptor"), "{faults}");
+}
+
+#[test]
+fn a_seed_slows_a_disk() {
+    let faults = faults_that_fail(|| {
+        let (directory, start) = (std::fs::File::open("/var"), std::time::Instant::now());
+        let _ = directory.map(|directory| directory.sync_all());
+        start.elapsed() < SECOND / 10
+    });
+    assert!(
+        faults.lines().count() == 1 && faults.contains("a flush of the disk of server takes"),
+        "{faults}"
+    );
+}
+
 /// Returns a number that the seed does not decide.
 fn chance() -> u64 {
     // SAFETY: each processor has this instruction.

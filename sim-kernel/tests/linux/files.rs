@@ -46,6 +46,7 @@ fn reading_and_writing() {
             results.io("rest", file.read_to_string(&mut text));
             results.io("at an offset", file.write_at(b"xy", 12));
             results.io("shorter", file.set_len(13));
+            results.io("shorter, without write access", fs::File::open(&path).unwrap().set_len(1));
             results.io("content", fs::read(&path));
             results.io("sync", file.sync_all());
             let mut end = OpenOptions::new().append(true).open(&path).unwrap();
