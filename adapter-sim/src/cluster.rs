@@ -30,6 +30,11 @@ type Action = Box<dyn FnOnce(&mut Cluster)>;
 /// Child of the run's seed for disks. The engine uses the children below 1 000, and `run_with_faults` those around this one.
 const DISKS: u64 = 1_001;
 
+/// Name and key of the cluster, and port of its members.
+pub(crate) const NAME: &str = "simulated";
+pub(crate) const KEY: [u8; 32] = [7; 32];
+pub(crate) const PORT: u16 = 7946;
+
 /// Rule that a program breaks when it fails.
 const PROGRAM: &str = "program";
 
@@ -145,11 +150,10 @@ impl Cluster {
         let start: Start = Rc::new(move |addr, seed, now| {
             starts.set(starts.get() + 1);
             let epoch = Epoch::new(starts.get()).unwrap_or(Epoch::MAX);
-            let local =
-                Local { cluster: ClusterId::from_name("simulated"), name: known.clone(), addr, epoch };
+            let local = Local { cluster: ClusterId::from_name(NAME), name: known.clone(), addr, epoch };
             let others: Vec<Addr> =
                 seeds.borrow().iter().filter(|seed| **seed != local.addr).cloned().collect();
-            let keys = Keyring::sealed(Key::from_bytes([7; 32]));
+            let keys = Keyring::sealed(Key::from_bytes(KEY));
             let node = Node::new(config.clone(), local, keys, seed, now);
             let mut node = node.unwrap_or_else(|error| panic!("the settings of {known}: {error}"));
             if let Some(zone) = &zone {
@@ -171,7 +175,7 @@ impl Cluster {
         });
 
         let [.., high, low] = (self.members.len() + 1).to_be_bytes();
-        let addr = Addr::from(SocketAddr::from(([10, 0, high, low], 7946)));
+        let addr = Addr::from(SocketAddr::from(([10, 0, high, low], PORT)));
         self.seeds.borrow_mut().push(addr.clone());
         let node = self.sim.add(addr.clone(), |seed, now| start(addr, seed, now));
         self.sim.open_ports(node);

@@ -94,7 +94,8 @@ impl Host {
     /// Panics outside the task of a member.
     pub(crate) fn here() -> Arc<Self> {
         Self::current().expect(
-            "`net`, `fs` and `time` of adapter_sim work only in the programs of members: pass what a test or another thread needs",
+            "`net`, `fs` and `time` of adapter_sim work only in the programs of an `adapter_sim::Cluster`: pass what a test or another \
+             thread needs, and use those of tokio and `std` under `adapter_sim::kernel`",
         )
     }
 }

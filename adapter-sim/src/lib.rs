@@ -26,7 +26,8 @@
 //! cluster.run_for(Duration::from_secs(60));
 //! ```
 //!
-//! [`check`] runs a test with many seeds, and finds the faults that a failure needs.
+//! [`check`] runs a test with many seeds, and finds the faults that a failure needs. On Linux, the feature and module `kernel`
+//! run a plain `main` as a member, too.
 //!
 //! # Tasks
 //!
@@ -43,12 +44,22 @@
 //! [`net`], [`fs`] and [`time`] replace those of tokio and `std`. [`Cluster::tokio`] adds a runtime of tokio. Without it
 //! `tokio::time` and `tokio::spawn` panic, and the text names the method of the handle to use. Channels and locks of
 //! `tokio::sync`, `join!` and `select!` with `biased` work.
+//!
+//! | with a runtime | in the simulator |
+//! |---|---|
+//! | `tokio::net`, `tokio::process`, `tokio::signal` | use `adapter_sim::net` in place of `tokio::net`, and no processes or signals |
+//! | `block_on` | await in place of `block_on`: the member has a runtime |
+//! | `Runtime::new` | make no runtime: the member has one |
+//! | `block_in_place` | call `spawn_blocking` in place of `block_in_place` |
+//! | `std::fs`, `std::net`, `tokio::fs` | use the real computer, which faults do not affect |
 
 mod check;
 mod cluster;
 mod faults;
 pub mod fs;
 mod host;
+#[cfg(all(feature = "kernel", target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
+pub mod kernel;
 pub mod net;
 mod program;
 mod repeat;

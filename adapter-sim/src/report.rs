@@ -63,7 +63,7 @@ pub(crate) fn program_panic_text(panic: &(dyn Any + Send)) -> String {
     format!("panic: {text}{advice}")
 }
 
-/// Parts of tokio's panics where a program uses a missing function, and the advice. The manual has the same texts.
+/// Parts of tokio's panics where a program uses a missing function, and the advice. `lib.rs` has the same texts.
 const ADVICE: [(&str, &str); 6] = [
     ("no reactor running", WITHOUT_TOKIO),
     ("timers are disabled", WITHOUT_TOKIO),
