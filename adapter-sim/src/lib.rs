@@ -62,13 +62,11 @@ mod host;
 pub mod kernel;
 pub mod net;
 mod program;
-mod repeat;
 mod report;
 #[cfg_attr(not(all(feature = "tokio", tokio_unstable)), path = "no_runtime.rs")]
 mod runtime;
 mod tasks;
 pub mod time;
-mod watchdog;
 
 pub use check::{Failure, check, search, sweep};
 pub use cluster::{Cluster, Outcome};

@@ -16,8 +16,7 @@ use crate::host::{Hardware, Host};
 use crate::net::sockets::Sockets;
 use crate::report::program_panic_text;
 use crate::runtime::Runtime;
-use crate::tasks::{Local, Queue, Tasks, VirtualRuntime};
-use crate::watchdog::Progress;
+use crate::tasks::{Local, Progress, Queue, Tasks, VirtualRuntime};
 
 /// The first failure of a program, which ends the run.
 pub(crate) type FailureText = Rc<RefCell<Option<String>>>;

@@ -3,8 +3,8 @@
 use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use crate::memory::{Args, Errno};
-use crate::turn::Turn;
+use crate::calls::{Args, Errno};
+use crate::thread::Turn;
 
 /// Offset of the path in a `sockaddr_un`.
 const PATH: usize = 2;

@@ -1,17 +1,19 @@
-//! The system calls, each with the function that answers it. That function names the manual page it follows.
+//! The system calls, each with the function that answers it, and their arguments. That function names the manual page it follows.
+//!
+//! As on Linux, the program vouches for its pointers: null is answered with `EFAULT`, a wild pointer ends the process.
 
-use std::path::Path;
+use std::ffi::CStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 
 use crate::clock::from_timespec;
 use crate::counter::{Counter, Timer};
 use crate::descriptor::Kind;
 use crate::epoll::Epoll;
 use crate::kernel::MILLISECOND;
-use crate::memory::{Answer, Args, Errno};
-use crate::turn::Turn;
+use crate::thread::Turn;
 use crate::{
-    clock, counter, descriptor, directory, epoll, file, option, pipe, process, random, report, signal,
-    socket, thread, unix,
+    clock, counter, descriptor, epoll, file, pipe, process, random, report, signal, socket, thread, unix,
 };
 
 /// The current directory, for calls that take a path only.
@@ -57,47 +59,41 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_flock => kernel.descriptor(args.int(0)).map(|_| 0),
         libc::SYS_fadvise64 => Ok(0),
 
-        libc::SYS_open => directory::open(kernel, HERE, &args.path(0)?, args.int(1), args.0[2]),
-        libc::SYS_openat => directory::open(kernel, args.int(0), &args.path(1)?, args.int(2), args.0[3]),
-        libc::SYS_stat => directory::stat(kernel, HERE, &args.path(0)?, args.from(1), 0),
-        libc::SYS_lstat => {
-            directory::stat(kernel, HERE, &args.path(0)?, args.from(1), libc::AT_SYMLINK_NOFOLLOW)
-        }
-        libc::SYS_fstat => {
-            directory::stat(kernel, args.int(0), Path::new(""), args.from(1), libc::AT_EMPTY_PATH)
-        }
-        libc::SYS_newfstatat => {
-            directory::stat(kernel, args.int(0), &args.path(1)?, args.from(2), args.int(3))
-        }
-        libc::SYS_mkdir => directory::mkdir(kernel, HERE, &args.path(0)?, args.0[1]),
-        libc::SYS_mkdirat => directory::mkdir(kernel, args.int(0), &args.path(1)?, args.0[2]),
-        libc::SYS_rmdir => directory::remove(kernel, HERE, &args.path(0)?, libc::AT_REMOVEDIR),
-        libc::SYS_unlink => directory::remove(kernel, HERE, &args.path(0)?, 0),
-        libc::SYS_unlinkat => directory::remove(kernel, args.int(0), &args.path(1)?, args.int(2)),
-        libc::SYS_rename => directory::rename(kernel, (HERE, &args.path(0)?), (HERE, &args.path(1)?), 0),
+        libc::SYS_open => file::open(kernel, HERE, &args.path(0)?, args.int(1), args.0[2]),
+        libc::SYS_openat => file::open(kernel, args.int(0), &args.path(1)?, args.int(2), args.0[3]),
+        libc::SYS_stat => file::stat(kernel, HERE, &args.path(0)?, args.from(1), 0),
+        libc::SYS_lstat => file::stat(kernel, HERE, &args.path(0)?, args.from(1), libc::AT_SYMLINK_NOFOLLOW),
+        libc::SYS_fstat => file::stat(kernel, args.int(0), Path::new(""), args.from(1), libc::AT_EMPTY_PATH),
+        libc::SYS_newfstatat => file::stat(kernel, args.int(0), &args.path(1)?, args.from(2), args.int(3)),
+        libc::SYS_mkdir => file::mkdir(kernel, HERE, &args.path(0)?, args.0[1]),
+        libc::SYS_mkdirat => file::mkdir(kernel, args.int(0), &args.path(1)?, args.0[2]),
+        libc::SYS_rmdir => file::remove(kernel, HERE, &args.path(0)?, libc::AT_REMOVEDIR),
+        libc::SYS_unlink => file::remove(kernel, HERE, &args.path(0)?, 0),
+        libc::SYS_unlinkat => file::remove(kernel, args.int(0), &args.path(1)?, args.int(2)),
+        libc::SYS_rename => file::rename(kernel, (HERE, &args.path(0)?), (HERE, &args.path(1)?), 0),
         libc::SYS_renameat | libc::SYS_renameat2 => {
             let flags = if number == libc::SYS_renameat2 { args.0[4] as u32 } else { 0 };
-            directory::rename(kernel, (args.int(0), &args.path(1)?), (args.int(2), &args.path(3)?), flags)
+            file::rename(kernel, (args.int(0), &args.path(1)?), (args.int(2), &args.path(3)?), flags)
         }
-        libc::SYS_link => directory::link(kernel, (HERE, &args.path(0)?), (HERE, &args.path(1)?), 0),
+        libc::SYS_link => file::link(kernel, (HERE, &args.path(0)?), (HERE, &args.path(1)?), 0),
         libc::SYS_linkat => {
-            directory::link(kernel, (args.int(0), &args.path(1)?), (args.int(2), &args.path(3)?), args.int(4))
+            file::link(kernel, (args.int(0), &args.path(1)?), (args.int(2), &args.path(3)?), args.int(4))
         }
-        libc::SYS_symlink => directory::symlink(kernel, args.path(0)?, HERE, &args.path(1)?),
-        libc::SYS_symlinkat => directory::symlink(kernel, args.path(0)?, args.int(1), &args.path(2)?),
-        libc::SYS_readlink => directory::readlink(kernel, HERE, &args.path(0)?, args.buffer(1, 2)?),
-        libc::SYS_readlinkat => directory::readlink(kernel, args.int(0), &args.path(1)?, args.buffer(2, 3)?),
-        libc::SYS_access => directory::access(kernel, HERE, &args.path(0)?),
-        libc::SYS_faccessat | libc::SYS_faccessat2 => directory::access(kernel, args.int(0), &args.path(1)?),
-        libc::SYS_chmod => directory::chmod(kernel, HERE, &args.path(0)?, args.0[1]),
-        libc::SYS_fchmodat => directory::chmod(kernel, args.int(0), &args.path(1)?, args.0[2]),
+        libc::SYS_symlink => file::symlink(kernel, args.path(0)?, HERE, &args.path(1)?),
+        libc::SYS_symlinkat => file::symlink(kernel, args.path(0)?, args.int(1), &args.path(2)?),
+        libc::SYS_readlink => file::readlink(kernel, HERE, &args.path(0)?, args.buffer(1, 2)?),
+        libc::SYS_readlinkat => file::readlink(kernel, args.int(0), &args.path(1)?, args.buffer(2, 3)?),
+        libc::SYS_access => file::access(kernel, HERE, &args.path(0)?),
+        libc::SYS_faccessat | libc::SYS_faccessat2 => file::access(kernel, args.int(0), &args.path(1)?),
+        libc::SYS_chmod => file::chmod(kernel, HERE, &args.path(0)?, args.0[1]),
+        libc::SYS_fchmodat => file::chmod(kernel, args.int(0), &args.path(1)?, args.0[2]),
         // All files belong to root.
-        libc::SYS_chown | libc::SYS_lchown => directory::access(kernel, HERE, &args.path(0)?),
-        libc::SYS_fchownat => directory::access(kernel, args.int(0), &args.path(1)?),
+        libc::SYS_chown | libc::SYS_lchown => file::access(kernel, HERE, &args.path(0)?),
+        libc::SYS_fchownat => file::access(kernel, args.int(0), &args.path(1)?),
         libc::SYS_fchown => kernel.descriptor(args.int(0)).map(|_| 0),
-        libc::SYS_truncate => directory::truncate(kernel, &args.path(0)?, args.0[1]),
-        libc::SYS_getcwd => directory::getcwd(kernel, args.buffer(0, 1)?),
-        libc::SYS_chdir => directory::chdir(kernel, &args.path(0)?),
+        libc::SYS_truncate => file::truncate(kernel, &args.path(0)?, args.0[1]),
+        libc::SYS_getcwd => file::getcwd(kernel, args.buffer(0, 1)?),
+        libc::SYS_chdir => file::chdir(kernel, &args.path(0)?),
         // Programs use older calls where these are missing.
         libc::SYS_statx | libc::SYS_copy_file_range | libc::SYS_sendfile | libc::SYS_openat2 => {
             Err(Errno(libc::ENOSYS))
@@ -132,8 +128,8 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_shutdown => socket::shutdown(kernel, args),
         libc::SYS_getsockname => socket::name(kernel, args, false),
         libc::SYS_getpeername => socket::name(kernel, args, true),
-        libc::SYS_getsockopt => option::get(kernel, args),
-        libc::SYS_setsockopt => option::set(kernel, args),
+        libc::SYS_getsockopt => socket::getsockopt(kernel, args),
+        libc::SYS_setsockopt => socket::setsockopt(kernel, args),
         libc::SYS_recvfrom => socket::recvfrom(kernel, args),
         libc::SYS_recvmsg => socket::recvmsg(kernel, args),
         libc::SYS_sendto => socket::sendto(kernel, args),
@@ -171,4 +167,101 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
 
         _ => report::refuse(report::name_of_call(number), "put it behind a trait that the test replaces"),
     }
+}
+
+/// An error number, as `errno(3)` lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Errno(pub(crate) i32);
+
+/// The result of a system call that succeeds, or its error.
+pub(crate) type Answer = Result<usize, Errno>;
+
+/// The six registers that carry the arguments of a system call.
+#[derive(Clone, Copy)]
+pub(crate) struct Args(pub(crate) [usize; 6]);
+
+impl Args {
+    /// Returns an argument of type `int`, such as a descriptor.
+    pub(crate) fn int(&self, index: usize) -> i32 {
+        self.0[index] as i32
+    }
+
+    /// Returns the arguments from one on, for functions that several calls share.
+    pub(crate) fn from(&self, index: usize) -> Self {
+        let mut rest = [0; 6];
+        rest[..6 - index].copy_from_slice(&self.0[index..]);
+        Self(rest)
+    }
+
+    /// Returns the value that a pointer leads to, or none for null.
+    pub(crate) fn read<T: Copy>(&self, index: usize) -> Option<T> {
+        let pointer = self.0[index] as *const T;
+        // SAFETY: the program passed the address of a `T`, as the manual page of its call asks.
+        (!pointer.is_null()).then(|| unsafe { pointer.read_unaligned() })
+    }
+
+    /// Stores a value where a pointer leads, unless it is null.
+    pub(crate) fn write<T>(&self, index: usize, value: T) {
+        let pointer = self.0[index] as *mut T;
+        if !pointer.is_null() {
+            // SAFETY: as in `read`.
+            unsafe { pointer.write_unaligned(value) }
+        }
+    }
+
+    /// Returns the program's buffer at one argument, with the length in another.
+    pub(crate) fn buffer(&self, pointer: usize, length: usize) -> Result<&'static mut [u8], Errno> {
+        slice(self.0[pointer], self.0[length])
+    }
+
+    /// Returns the buffers of an array of `iovec`.
+    pub(crate) fn buffers(&self, pointer: usize, count: usize) -> Result<Vec<&'static mut [u8]>, Errno> {
+        buffers(self.0[pointer] as *const libc::iovec, self.0[count])
+    }
+
+    /// Returns a path or another text that ends with a zero byte.
+    pub(crate) fn path(&self, index: usize) -> Result<PathBuf, Errno> {
+        let pointer = self.0[index] as *const libc::c_char;
+        if pointer.is_null() {
+            return Err(Errno(libc::EFAULT));
+        }
+        // SAFETY: as in `read`.
+        let text = unsafe { CStr::from_ptr(pointer) };
+        Ok(std::ffi::OsStr::from_bytes(text.to_bytes()).into())
+    }
+}
+
+/// Returns the buffers that a `msghdr` or the arguments of `readv` describe.
+pub(crate) fn buffers(list: *const libc::iovec, count: usize) -> Result<Vec<&'static mut [u8]>, Errno> {
+    if count == 0 {
+        return Ok(Vec::new());
+    }
+    if list.is_null() {
+        return Err(Errno(libc::EFAULT));
+    }
+    // SAFETY: as in `Args::read`.
+    let list = unsafe { std::slice::from_raw_parts(list, count) };
+    list.iter().map(|part| slice(part.iov_base as usize, part.iov_len)).collect()
+}
+
+/// Copies bytes into buffers, one after another, and returns how many fitted.
+pub(crate) fn scatter(bytes: &[u8], buffers: &mut [&mut [u8]]) -> usize {
+    let mut rest = bytes;
+    for buffer in buffers {
+        let length = rest.len().min(buffer.len());
+        buffer[..length].copy_from_slice(&rest[..length]);
+        rest = &rest[length..];
+    }
+    bytes.len() - rest.len()
+}
+
+fn slice(address: usize, length: usize) -> Result<&'static mut [u8], Errno> {
+    if length == 0 {
+        return Ok(&mut []);
+    }
+    if address == 0 {
+        return Err(Errno(libc::EFAULT));
+    }
+    // SAFETY: as in `Args::read`. The slice is dropped before the call returns.
+    Ok(unsafe { std::slice::from_raw_parts_mut(address as *mut u8, length) })
 }

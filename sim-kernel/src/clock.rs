@@ -1,10 +1,10 @@
 //! Virtual time, as programs see it.
 
+use crate::calls::{Answer, Args, Errno};
 use crate::gate::{real, with_errno};
 use crate::host::HostId;
 use crate::kernel::{Kernel, SECOND};
-use crate::memory::{Answer, Args, Errno};
-use crate::turn::{Turn, Wait};
+use crate::thread::{Turn, Wait};
 
 /// The monotonic clock at the start of a run: hosts have been up for a while, so programs can subtract from an `Instant`.
 const UPTIME: u64 = 1_000_000 * SECOND;

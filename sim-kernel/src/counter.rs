@@ -1,10 +1,10 @@
 //! Files that count, and wake those who wait for them: `eventfd(2)` and `timerfd_create(2)`.
 
+use crate::calls::{Answer, Args, Errno, scatter};
 use crate::clock::{from_timespec, to_timespec};
 use crate::descriptor::{FileId, Kind};
 use crate::kernel::{Event, Kernel};
-use crate::memory::{Answer, Args, Errno, scatter};
-use crate::turn::Turn;
+use crate::thread::Turn;
 
 pub(crate) struct Counter {
     value: u64,

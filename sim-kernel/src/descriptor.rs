@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use crate::address::INTERFACES;
+use crate::calls::{Answer, Args, Errno};
 use crate::counter::{Counter, Timer};
 use crate::epoll::Epoll;
 use crate::file::OpenFile;
 use crate::gate::real;
 use crate::host::HostId;
 use crate::kernel::{Kernel, MILLISECOND};
-use crate::memory::{Answer, Args, Errno};
 use crate::pipe::PipeEnd;
 use crate::tcp::SocketId;
-use crate::turn::{Turn, Wait};
+use crate::thread::{Turn, Wait};
 use crate::udp::Udp;
 use crate::unix::Unix;
 

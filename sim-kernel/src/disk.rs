@@ -9,8 +9,8 @@ use std::os::fd::{AsRawFd, FromRawFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
+use crate::calls::{Answer, Errno};
 use crate::gate::real;
-use crate::memory::{Answer, Errno};
 use crate::random::Random;
 
 /// Bytes that a disk writes at once. A loss of power leaves each sector old or new.

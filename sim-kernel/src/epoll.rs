@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::calls::{Answer, Args, Errno};
 use crate::descriptor::{FileId, Kind};
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Args, Errno};
-use crate::turn::{Turn, Wait};
+use crate::thread::{Turn, Wait};
 
 /// Reported whether the program asks for them or not.
 const ALWAYS: u32 = (libc::EPOLLERR | libc::EPOLLHUP) as u32;

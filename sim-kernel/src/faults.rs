@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::console;
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, MILLISECOND, SECOND};
 use crate::network::Link;
 use crate::random::Random;
 use crate::run::FAULT;
+use crate::timeline;
 
 /// Longest time between the starts of two faults.
 const INTERVAL: u64 = 16 * SECOND;
@@ -84,7 +84,7 @@ impl Plan {
         faults.sort_by_key(|fault| fault.start);
         faults.retain(|fault| {
             let text = fault.describe(kernel);
-            console::write(&format!("{FAULT}{:.3} s: {text}\n", fault.start as f64 / SECOND as f64));
+            timeline::write(&format!("{FAULT}{:.3} s: {text}\n", fault.start as f64 / SECOND as f64));
             self.count += 1;
             !self.left_out.contains(&(self.count - 1))
         });

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::descriptor::FileId;
 use crate::disk::Disk;
 use crate::kernel::Kernel;
-use crate::turn::{ThreadId, Wait};
+use crate::thread::{ThreadId, Wait};
 use crate::unix;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,16 +4,16 @@ use std::cell::UnsafeCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use crate::console::Trace;
 use crate::descriptor::{Descriptor, Files, Kind};
 use crate::host::{Host, HostId};
 use crate::network::{Network, Packet};
 use crate::pipe::Pipes;
+use crate::process::Statics;
 use crate::random::Random;
 use crate::signal::Signals;
-use crate::statics::Statics;
 use crate::tcp::{Connections, SocketId};
-use crate::turn::{Thread, ThreadId};
+use crate::thread::{Thread, ThreadId};
+use crate::timeline::Trace;
 
 pub(crate) const MICROSECOND: u64 = 1_000;
 pub(crate) const MILLISECOND: u64 = 1_000_000;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::Range;
 
+use crate::calls::Errno;
 use crate::descriptor::FileId;
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND, MILLISECOND};
-use crate::memory::Errno;
 use crate::tcp::{Segment, SocketId};
 
 pub(crate) struct Network {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::calls::{Answer, Args, Errno, scatter};
 use crate::descriptor::{FileId, Kind};
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Args, Errno, scatter};
-use crate::turn::Turn;
+use crate::thread::Turn;
 
 /// Bytes that a pipe holds, as on Linux.
 const CAPACITY: usize = 64 << 10;

@@ -1,8 +1,8 @@
 //! Randomness that the seed decides.
 
+use crate::calls::Answer;
 use crate::gate::{real, with_errno};
-use crate::memory::Answer;
-use crate::turn::Turn;
+use crate::thread::Turn;
 
 /// SplitMix64, from Steele, Lea and Flood: Fast splittable pseudorandom number generators.
 pub(crate) struct Random(u64);

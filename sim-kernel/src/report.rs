@@ -6,11 +6,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::console::write;
 use crate::gate::real;
 use crate::host::HostId;
 use crate::kernel::{Kernel, SECOND};
-use crate::turn::{State, Thread, ThreadId, Turn};
+use crate::thread::{State, Thread, ThreadId, Turn};
+use crate::timeline::write;
 
 /// The names of the system calls, from `asm/unistd_64.h`: those from 0 on, and after an empty line those from 424 on.
 const NAMES: &str = include_str!("names.txt");

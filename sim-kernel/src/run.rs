@@ -14,7 +14,7 @@ use crate::faults::Plan;
 use crate::kernel::Kernel;
 use crate::report::{self, end};
 use crate::sim::{Sim, panic_text};
-use crate::{console, gate, page, symbols, turn};
+use crate::{gate, thread, timeline};
 
 /// Tells the new process which call of [`run`] it is started for, the seed, and the numbers of the faults to leave out.
 const VARIABLE: &str = "SIM_KERNEL_RUN";
@@ -116,7 +116,7 @@ pub fn run_twice(seeds: impl Into<Seeds>, test: impl FnOnce(&Sim) + Send) {
 
 /// Plays the seeds in processes of their own, or in such a process its seed.
 fn each_seed(seeds: Seeds, test: impl FnOnce(&Sim) + Send, play_seed: impl Fn(&Call, u64) -> Outcome + Sync) {
-    if let Some(_kernel) = turn::Turn::take() {
+    if let Some(_kernel) = thread::Turn::take() {
         end(&format!(
             "a second run begins {}, inside the first: add hosts to the first one",
             report::place()
@@ -153,13 +153,13 @@ impl Run {
         // All output goes where the panics go, in order. That of the test harness before this is not read.
         // SAFETY: both are descriptors of this process.
         unsafe { libc::dup2(2, 1) };
-        symbols::link();
+        gate::link();
         report::watch();
         let kernel = Kernel::boot(self.seed);
         let shown = std::env::var(SHOWN).unwrap_or_default();
         kernel.trace.shows_content = shown == (Shown::Content as u8).to_string();
         kernel.network.shows_requests = shown == (Shown::Requests as u8).to_string();
-        turn::enter(kernel);
+        thread::enter(kernel);
         gate::close();
         let sim = Sim::new(Plan::new(self.seed, self.left_out));
         // A new thread, because this one may have drawn real random numbers before, as each thread does for its hash maps.
@@ -169,8 +169,8 @@ impl Run {
             thread.expect("a thread for the test").join()
         });
         let _ = std::io::stdout().flush();
-        let kernel = turn::Turn::take().expect("the first thread is simulated");
-        console::write(&kernel.summary());
+        let kernel = thread::Turn::take().expect("the first thread is simulated");
+        timeline::write(&kernel.summary());
         if let Err(panic) = result.and_then(std::convert::identity) {
             end(&format!("the test panicked{}", panic_text(&*panic)));
         }
@@ -240,7 +240,7 @@ fn fail(call: &Call, seed: u64, first: Outcome) -> ! {
     print!("{timeline}");
     let failure = format!("seed {seed}: {}{cause}", reason.trim_end());
     let test = std::thread::current().name().unwrap_or_default().to_owned();
-    let page = match page::save(&format!("{test} {seed}"), &failure, timeline) {
+    let page = match timeline::save_page(&format!("{test} {seed}"), &failure, timeline) {
         Ok(path) => format!("its page is {}", path.display()),
         Err(error) => format!("its page cannot be written: {error}"),
     };

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::calls::{Answer, Args, Errno};
 use crate::clock::from_timespec;
 use crate::gate::{real, with_errno};
 use crate::host::{HostId, Power};
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Args, Errno};
 use crate::report;
-use crate::turn::{State, Thread, ThreadId, Turn, Wait};
+use crate::thread::{State, Thread, ThreadId, Turn, Wait};
 
 /// The signals of a process.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::faults::Plan;
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, SECOND};
-use crate::turn::{Turn, Wait, leave_call};
+use crate::thread::{Turn, Wait, leave_call};
 use crate::{process, report};
 
 /// The simulation, for the test that runs in it. Its time passes while the test waits, such as in `thread::sleep`.

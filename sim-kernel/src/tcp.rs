@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
+use crate::calls::{Answer, Errno, scatter};
 use crate::descriptor::{FileId, Kind};
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MILLISECOND, SECOND};
-use crate::memory::{Answer, Errno, scatter};
 use crate::network::{Binding, Content, Owner, Packet, Protocol};
 use crate::report::refuse_outside;
 

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use crate::calls::{Answer, Errno};
 use crate::descriptor::{FileId, Kind};
 use crate::host::HostId;
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Errno};
 use crate::network::{Binding, Content, Owner, Packet, Protocol};
 use crate::report::refuse_outside;
 

@@ -5,13 +5,13 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use crate::calls::{Answer, Args, Errno};
 use crate::descriptor::{FileId, Kind};
 use crate::disk::{Content, NodeId};
 use crate::host::HostId;
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Args, Errno};
 use crate::pipe::{PipeEnd, PipeId};
-use crate::turn::Turn;
+use crate::thread::Turn;
 
 /// Datagrams that wait for the program (`net.unix.max_dgram_qlen`). More have to wait.
 const QUEUE: usize = 10;
@@ -246,7 +246,7 @@ impl Kernel {
             State::Datagram { queue, .. } => {
                 let next = if peek { queue.front().cloned() } else { queue.pop_front() };
                 let (from, bytes) = next.ok_or(Errno(libc::EAGAIN))?;
-                Ok((crate::memory::scatter(&bytes, buffers), from))
+                Ok((crate::calls::scatter(&bytes, buffers), from))
             }
             State::New | State::Listening { .. } => Err(Errno(libc::EINVAL)),
         }
