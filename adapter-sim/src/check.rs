@@ -256,8 +256,14 @@ impl Trace {
         cluster.watch(move |step: &Step<'_, Program>| {
             let second = TracedCall::new(step, &trace.messages);
             let calls = trace.calls.borrow();
+            let is_repeated = |first: &TracedCall| {
+                // `tracing` may miss a message while other threads install subscribers, so a message of only one run does not count.
+                let has_same_messages =
+                    first.messages == second.messages || first.topics() != second.topics();
+                has_same_messages && first.hash == second.hash && first.timeout == second.timeout
+            };
             let text = match calls.get(trace.position.replace(trace.position.get() + 1)) {
-                Some(first) if first.is_repeated_by(&second) => {
+                Some(first) if is_repeated(first) => {
                     if first.written != second.written {
                         let text = || {
                             format!(
@@ -318,12 +324,6 @@ impl TracedCall {
             messages: messages.take(),
             written: written.finish(),
         }
-    }
-
-    fn is_repeated_by(&self, second: &Self) -> bool {
-        // `tracing` may miss a message while other threads install subscribers, so a message of only one run does not count.
-        let has_same_messages = self.messages == second.messages || self.topics() != second.topics();
-        has_same_messages && self.hash == second.hash && self.timeout == second.timeout
     }
 
     fn topics(&self) -> Vec<&str> {

@@ -143,7 +143,7 @@ impl Cluster {
                 self.at(at, |cluster| cluster.network.set_links(slow));
                 self.at(end, |cluster| cluster.network.set_links(links));
             }
-            Kind::Disk(node, _, trouble) => self.hardware(node).add_disk_trouble(at..end, trouble),
+            Kind::Disk(node, _, trouble) => self.hardware(node).lock_disk().add_trouble(at..end, trouble),
             Kind::Clock(node, _, secs) => self.hardware(node).clock.add_jump(at, secs),
         }
     }

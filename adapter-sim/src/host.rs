@@ -2,14 +2,13 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sim::Seed;
 use swim_core::{Addr, Instant, Name};
 
-use crate::fs::disk::{Disk, Errno, Trouble};
+use crate::fs::disk::{Disk, Errno};
 use crate::net::sockets::{Directory, Sockets};
 use crate::time::WallClock;
 
@@ -33,17 +32,7 @@ impl Hardware {
         Self { disk: Arc::new(Mutex::new(Disk::new(seed))), clock: Arc::default(), directory }
     }
 
-    pub(crate) fn add_disk_trouble(&self, time: Range<Instant>, trouble: Trouble) {
-        self.lock_disk().add_trouble(time, trouble);
-    }
-
-    /// Cuts the power: the disk keeps what was flushed, and peers hear nothing until the host runs again.
-    pub(crate) fn lose_power(&self, name: &Name) {
-        self.lock_disk().lose_power();
-        self.directory.switch_off(name);
-    }
-
-    fn lock_disk(&self) -> MutexGuard<'_, Disk> {
+    pub(crate) fn lock_disk(&self) -> MutexGuard<'_, Disk> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -70,7 +70,7 @@ impl Program {
     ) -> Self {
         let (name, addr) = (talk.node().local().name().clone(), talk.node().local().addr().clone());
         let host = Host::new(&name, &addr, &setup.hardware);
-        setup.hardware.directory.switch_on(&name, &addr);
+        setup.hardware.directory.set_power(&name, host.sockets.ip, true);
         let queue = Queue::new(now);
         let (handle, events, member) =
             simulate(addr, now, talk::options(), VirtualRuntime(Arc::clone(&queue)));
@@ -233,7 +233,9 @@ impl Drop for Program {
         if talk.is_some() {
             member.end();
             member.lend(talk, *now, || host.run(*now, || tasks.clear()));
-            host.hardware.lose_power(&host.name);
+            // The disk keeps what was flushed, and peers hear nothing until the host runs again.
+            host.hardware.lock_disk().lose_power();
+            host.hardware.directory.set_power(&host.name, host.sockets.ip, false);
         }
     }
 }

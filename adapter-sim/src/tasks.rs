@@ -79,15 +79,6 @@ impl Shared {
             self.ready.push(task);
         }
     }
-
-    /// Chooses a ready task. New ones are sorted first, because some channels wake their tasks in a random order.
-    fn pop_ready(&mut self, rng: &mut Rng) -> Option<u64> {
-        self.ready[self.sorted..].sort_unstable();
-        let place = rng.index(self.ready.len());
-        let task = (!self.ready.is_empty()).then(|| self.ready.swap_remove(place));
-        self.sorted = self.ready.len();
-        task
-    }
 }
 
 struct TaskWaker {
@@ -187,7 +178,12 @@ impl Tasks {
         self.due = None;
         let (new, task, now) = {
             let mut shared = self.queue.lock();
-            let task = shared.pop_ready(&mut self.rng);
+            let Shared { ready, sorted, .. } = &mut *shared;
+            // Some channels wake their tasks in a random order.
+            ready[*sorted..].sort_unstable();
+            let place = self.rng.index(ready.len());
+            let task = (!ready.is_empty()).then(|| ready.swap_remove(place));
+            *sorted = ready.len();
             (mem::take(&mut shared.new), task, shared.now)
         };
         for (number, future) in new {

@@ -10,6 +10,7 @@ use crate::file::OpenFile;
 use crate::gate::real;
 use crate::host::HostId;
 use crate::kernel::{Kernel, MILLISECOND};
+use crate::network::{Owner, Protocol};
 use crate::pipe::PipeEnd;
 use crate::tcp::SocketId;
 use crate::thread::{Turn, Wait};
@@ -128,7 +129,11 @@ impl Kernel {
             }
             Kind::Pipe(end) => self.close_pipe(end),
             Kind::Tcp(socket) => self.close_tcp(socket),
-            Kind::Udp(udp) => self.close_udp(open.host, file, &udp),
+            Kind::Udp(udp) => {
+                if let Some(local) = udp.local {
+                    self.unbind_port(open.host, Protocol::Udp, local.port(), Owner::Udp(file));
+                }
+            }
             Kind::Unix(unix) => self.close_unix(open.host, file, unix),
             Kind::Console
             | Kind::Disk(_)

@@ -88,7 +88,7 @@ pub(crate) struct Place {
 }
 
 impl Directory {
-    fn new(parent: NodeId, machine: Option<PathBuf>) -> Self {
+    pub(crate) fn new(parent: NodeId, machine: Option<PathBuf>) -> Self {
         Self { parent, names: BTreeMap::new(), durable: BTreeMap::new(), machine }
     }
 }
@@ -299,11 +299,6 @@ impl Disk {
         let node = self.add(content, permissions, now);
         self.change(now, vec![Change { directory: place.directory, name: place.name, node: Some(node) }]);
         Ok(node)
-    }
-
-    pub(crate) fn create_directory(&mut self, place: Place, permissions: u32, now: u64) -> Answer {
-        let directory = Directory::new(place.directory, None);
-        self.create(place, Content::Directory(directory), permissions, now).map(|_| 0)
     }
 
     pub(crate) fn remove(&mut self, place: Place, directory: bool, now: u64) -> Answer {

@@ -166,7 +166,7 @@ impl Fault {
             Kind::FailedFlush(host) => kernel.hosts[host.0].disk.fails = true,
             Kind::SlowDisk(host, latency) => kernel.hosts[host.0].disk.latency += *latency,
             Kind::NoDescriptors(host, limit) => {
-                *limit = std::mem::take(&mut kernel.hosts[host.0].descriptor_limit)
+                *limit = std::mem::take(&mut kernel.hosts[host.0].descriptor_limit);
             }
             Kind::Clock(host, seconds) => kernel.shift_clock(*host, *seconds * SECOND as i64),
         }

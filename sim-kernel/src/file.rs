@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::calls::{Answer, Args, Errno, scatter};
 use crate::clock::{DATE, to_timespec};
 use crate::descriptor::{FileId, Kind};
-use crate::disk::{Content, Disk, NodeId, Place};
+use crate::disk::{Content, Directory, Disk, NodeId, Place};
 use crate::gate::real;
 use crate::pipe::PipeEnd;
 use crate::thread::{Turn, Wait};
@@ -420,7 +420,8 @@ fn write_stat(to: Args, mode: u32, size: usize, number: u64, modified: u64, link
 pub(crate) fn mkdir(kernel: &mut Turn, directory: i32, path: &Path, permissions: usize) -> Answer {
     let place = kernel.find(directory, path, false)?;
     let now = kernel.now;
-    kernel.disk().create_directory(place, permissions as u32 & 0o755, now)
+    let content = Content::Directory(Directory::new(place.directory, None));
+    kernel.disk().create(place, content, permissions as u32 & 0o755, now).map(|_| 0)
 }
 
 /// `unlink(2)`, `rmdir(2)` and `unlinkat(2)`

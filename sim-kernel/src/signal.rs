@@ -220,19 +220,18 @@ impl Kernel {
         };
         let handles = |thread: &usize| {
             let thread = &self.threads[*thread];
-            thread.host == host
-                && !matches!(thread.state, State::Ended)
-                && (signal == libc::SIGKILL || blocked_by(thread.real_id) & bit(signal) == 0)
+            if thread.host != host || matches!(thread.state, State::Ended) {
+                return false;
+            }
+            // Only the real kernel knows which signals a thread blocks, because the filter lets `sigprocmask(2)` pass.
+            let status = std::fs::read_to_string(format!("/proc/self/task/{}/status", thread.real_id))
+                .unwrap_or_default();
+            let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
+            let blocked = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
+            signal == libc::SIGKILL || blocked & bit(signal) == 0
         };
         candidates.into_iter().find(handles).map(ThreadId)
     }
-}
-
-/// Returns the signals that a thread blocks. Only the real kernel knows them, because the filter lets `sigprocmask(2)` pass.
-fn blocked_by(real_thread: i32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/self/task/{real_thread}/status")).unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
 /// Changes the signals that this thread blocks, and returns those that it has blocked before.

@@ -76,19 +76,9 @@ pub(crate) fn accept(kernel: &mut Turn, args: Args, flags: i32) -> Answer {
     let (nonblocking, timeout) =
         kernel.file(file).map_or((true, None), |file| (file.nonblocking, file.receive_timeout));
     let accepted = kernel.until_ready(file, timeout, nonblocking, |kernel| match socket {
-        Socket::Tcp(socket) => {
-            let accepted = kernel.accept_tcp(socket)?;
-            if let (_, Some(remote)) = kernel.tcp_addresses(accepted)? {
-                write_inet(remote, kernel.tcp(accepted)?.v6, args.0[1], args.0[2]);
-            }
-            kernel.open_tcp(accepted, false)
-        }
+        Socket::Tcp(socket) => kernel.accept_tcp(socket, args),
         Socket::Udp => Err(Errno(libc::EOPNOTSUPP)),
-        Socket::Unix => {
-            let accepted = kernel.accept_unix(file)?;
-            write_unix(&kernel.unix(accepted)?.peer_name()?, args.0[1], args.0[2]);
-            Ok(accepted)
-        }
+        Socket::Unix => kernel.accept_unix(file, args),
     })?;
     if let Some(file) = kernel.file(accepted) {
         file.nonblocking = flags & libc::SOCK_NONBLOCK != 0;
@@ -100,13 +90,19 @@ pub(crate) fn accept(kernel: &mut Turn, args: Args, flags: i32) -> Answer {
 pub(crate) fn connect(kernel: &mut Turn, args: Args) -> Answer {
     match socket_at(kernel, args.int(0))? {
         (file, Socket::Tcp(socket)) => {
-            let started = kernel.connect_tcp(socket, read_inet(args.0[1], args.0[2])?);
+            let to = read_inet(args.0[1], args.0[2])?;
+            let started = kernel.connect_tcp(socket, to);
             let (nonblocking, timeout) =
                 kernel.file(file).map_or((true, None), |file| (file.nonblocking, file.send_timeout));
             if started != Err(Errno(libc::EINPROGRESS)) || nonblocking {
                 return started;
             }
-            match kernel.until_ready(file, timeout, false, |kernel| kernel.connected_tcp(socket)) {
+            let connected = |kernel: &mut Turn| match kernel.connect_tcp(socket, to) {
+                Err(Errno(libc::EALREADY)) => Err(Errno(libc::EAGAIN)),
+                Err(Errno(libc::EISCONN)) => Ok(0),
+                failed => failed,
+            };
+            match kernel.until_ready(file, timeout, false, connected) {
                 Err(Errno(libc::EAGAIN)) => Err(Errno(libc::EINPROGRESS)),
                 result => result,
             }

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
-use crate::calls::{Answer, Errno, scatter};
+use crate::address::write_inet;
+use crate::calls::{Answer, Args, Errno, scatter};
 use crate::descriptor::{FileId, Kind};
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MILLISECOND, SECOND};
@@ -247,12 +248,16 @@ impl Kernel {
         Ok(0)
     }
 
-    /// Returns the next connection of a listener.
-    pub(crate) fn accept_tcp(&mut self, id: SocketId) -> Result<SocketId, Errno> {
-        match &mut self.tcp(id)?.state {
-            State::Listening { backlog, .. } => backlog.pop_front().ok_or(Errno(libc::EAGAIN)),
-            _ => Err(Errno(libc::EINVAL)),
+    /// Opens the next connection of a listener, and writes the peer's address as `accept(2)` does.
+    pub(crate) fn accept_tcp(&mut self, id: SocketId, args: Args) -> Result<FileId, Errno> {
+        let State::Listening { backlog, .. } = &mut self.tcp(id)?.state else {
+            return Err(Errno(libc::EINVAL));
+        };
+        let accepted = backlog.pop_front().ok_or(Errno(libc::EAGAIN))?;
+        if let (_, Some(remote)) = self.tcp_addresses(accepted)? {
+            write_inet(remote, self.tcp(accepted)?.v6, args.0[1], args.0[2]);
         }
+        self.open_tcp(accepted, false)
     }
 
     /// Starts to connect, or says how far an earlier start has come.
@@ -285,15 +290,6 @@ impl Kernel {
         self.send_segment(id, Segment::Connect);
         self.set_alarm(id, self.now + SECOND);
         Err(Errno(libc::EINPROGRESS))
-    }
-
-    /// Returns `EAGAIN` while a socket connects.
-    pub(crate) fn connected_tcp(&mut self, id: SocketId) -> Answer {
-        let socket = self.tcp(id)?;
-        match socket.state {
-            State::Connecting { .. } => Err(Errno(libc::EAGAIN)),
-            _ => socket.error.take().map_or(Ok(0), Err),
-        }
     }
 
     pub(crate) fn read_tcp(&mut self, id: SocketId, buffers: &mut [&mut [u8]], peek: bool) -> Answer {

@@ -235,10 +235,6 @@ impl Kernel {
         ThreadId(self.threads.len() - 1)
     }
 
-    pub(crate) fn turn_of(&self, thread: ThreadId) -> &'static AtomicU32 {
-        self.threads[thread.0].turn
-    }
-
     pub(crate) fn make_ready(&mut self, thread: ThreadId, woken: bool) {
         let Thread { state, host, .. } = &mut self.threads[thread.0];
         *state = State::Ready { woken };
@@ -387,7 +383,7 @@ pub(crate) unsafe extern "C" fn pthread_create(
     let creator = kernel.me();
     let host = kernel.threads[creator.0].next_host.take().unwrap_or(kernel.host());
     let me = kernel.add_thread(host);
-    let begin_argument = Box::new(Begin { start, argument, me, turn: kernel.turn_of(me) });
+    let begin_argument = Box::new(Begin { start, argument, me, turn: kernel.threads[me.0].turn });
     // SAFETY: the arguments of the caller, around a function that gets its own.
     let result = unsafe { create(thread, attributes, begin, Box::into_raw(begin_argument).cast()) };
     if result == 0 {

@@ -147,10 +147,4 @@ impl Kernel {
             self.notify(file, libc::EPOLLERR);
         }
     }
-
-    pub(crate) fn close_udp(&mut self, host: HostId, file: FileId, udp: &Udp) {
-        if let Some(local) = udp.local {
-            self.unbind_port(host, Protocol::Udp, local.port(), Owner::Udp(file));
-        }
-    }
 }

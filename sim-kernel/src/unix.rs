@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use crate::address::write_unix;
 use crate::calls::{Answer, Args, Errno};
 use crate::descriptor::{FileId, Kind};
 use crate::disk::{Content, NodeId};
@@ -224,11 +225,14 @@ impl Kernel {
         }
     }
 
-    pub(crate) fn accept_unix(&mut self, file: FileId) -> Result<FileId, Errno> {
-        match &mut self.unix(file)?.state {
-            State::Listening { backlog, .. } => backlog.pop_front().ok_or(Errno(libc::EAGAIN)),
-            _ => Err(Errno(libc::EINVAL)),
-        }
+    /// Returns the next connection of a listener, and writes the peer's name as `accept(2)` does.
+    pub(crate) fn accept_unix(&mut self, file: FileId, args: Args) -> Result<FileId, Errno> {
+        let State::Listening { backlog, .. } = &mut self.unix(file)?.state else {
+            return Err(Errno(libc::EINVAL));
+        };
+        let accepted = backlog.pop_front().ok_or(Errno(libc::EAGAIN))?;
+        write_unix(&self.unix(accepted)?.peer_name()?, args.0[1], args.0[2]);
+        Ok(accepted)
     }
 
     /// Reads from a socket, and returns the sender's name for a datagram.

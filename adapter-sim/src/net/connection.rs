@@ -230,13 +230,15 @@ impl Connection {
             State::Open => {}
         }
         if receive.uncredited >= WINDOW / 4 {
-            put_credit(buf, std::mem::take(&mut receive.uncredited));
+            let read = u32::try_from(std::mem::take(&mut receive.uncredited)).unwrap_or(0);
+            buf.extend((read | CREDIT).to_be_bytes());
         }
         // A peer that has finished cannot send credit any more.
         let room = if receive.is_finished { usize::MAX } else { WINDOW - send.uncredited };
         let count = room.min(send.data.len());
         if count > 0 {
-            put_data(buf, send.data.drain(..count));
+            buf.extend(u32::try_from(count).unwrap_or(0).to_be_bytes());
+            buf.extend(send.data.drain(..count));
             send.uncredited = (send.uncredited + count).min(WINDOW);
         }
         if !buf.is_empty() {
@@ -340,15 +342,6 @@ impl Connection {
 fn wait<T>(waker: &mut Option<Waker>, cx: &Context<'_>) -> Poll<T> {
     *waker = Some(cx.waker().clone());
     Poll::Pending
-}
-
-fn put_data(buf: &mut Vec<u8>, data: impl ExactSizeIterator<Item = u8>) {
-    buf.extend(u32::try_from(data.len()).unwrap_or(0).to_be_bytes());
-    buf.extend(data);
-}
-
-fn put_credit(buf: &mut Vec<u8>, read: usize) {
-    buf.extend((u32::try_from(read).unwrap_or(0) | CREDIT).to_be_bytes());
 }
 
 /// Decodes frames that arrive in pieces.

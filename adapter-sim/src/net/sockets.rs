@@ -39,17 +39,11 @@ impl Power {
 }
 
 impl Directory {
-    pub(crate) fn switch_on(&self, name: &Name, addr: &Addr) {
+    pub(crate) fn set_power(&self, name: &Name, ip: IpAddr, is_on: bool) {
         let mut hosts = self.lock();
-        let (ip, power) = hosts.entry(name.clone()).or_insert((ip(addr), Power(0)));
-        *ip = self::ip(addr);
-        power.0 += u32::from(!power.is_on());
-    }
-
-    pub(crate) fn switch_off(&self, name: &Name) {
-        if let Some((_, power)) = self.lock().get_mut(name) {
-            power.0 += u32::from(power.is_on());
-        }
+        let (known_ip, power) = hosts.entry(name.clone()).or_insert((ip, Power(0)));
+        *known_ip = ip;
+        power.0 += u32::from(power.is_on() != is_on);
     }
 
     /// Returns `None` for an address that is not the one of a member.
@@ -62,13 +56,9 @@ impl Directory {
     }
 }
 
-fn ip(addr: &Addr) -> IpAddr {
-    addr.as_ip().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip())
-}
-
 pub(crate) struct Sockets {
     directory: Arc<Directory>,
-    ip: IpAddr,
+    pub(crate) ip: IpAddr,
     /// Port of the member itself.
     port: u16,
     state: Mutex<State>,
@@ -104,7 +94,8 @@ struct Listener {
 impl Sockets {
     pub(crate) fn new(addr: &Addr, directory: Arc<Directory>) -> Self {
         let port = addr.as_ip().map_or(0, |addr| addr.port());
-        Self { directory, ip: ip(addr), port, state: Mutex::default() }
+        let ip = addr.as_ip().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
+        Self { directory, ip, port, state: Mutex::default() }
     }
 
     /// Whether a stream belongs to the program, and not to its member.
