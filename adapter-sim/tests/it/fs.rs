@@ -63,7 +63,14 @@ macro_rules! random_call {
                     }),
                 4 => fs::write(&path, text).map(|()| String::new()),
                 5 => fs::read_to_string(&path),
-                6 => fs::rename(&path, &to).map(|()| String::new()),
+                6 => fs::rename(&path, &to).map(|()| String::new()).map_err(|error| {
+                    // Two errors apply to a file with a trailing slash that is moved onto a folder above it. Older versions of
+                    // Linux return ENOTDIR (20), newer ones ENOTEMPTY.
+                    let has_slash = [&path, &to].iter().any(|path| path.to_string_lossy().ends_with('/'));
+                    let is_file = fs::metadata(path.components().as_path()).is_ok_and(|data| data.is_file());
+                    let is_either = has_slash && is_file && error.kind() == ErrorKind::DirectoryNotEmpty;
+                    if is_either { io::Error::from_raw_os_error(20) } else { error }
+                }),
                 7 => fs::remove_file(&path).map(|()| String::new()),
                 8 => fs::create_dir(&path).map(|()| String::new()),
                 9 => fs::create_dir_all(&path).map(|()| String::new()),
