@@ -255,10 +255,17 @@ impl Call {
             self.play(seed, &all.difference(needed).copied().collect(), Shown::Nothing).passed
         };
         let mut needed = all.clone();
-        for fault in all.iter().rev() {
-            needed.remove(fault);
-            if passes(&needed) {
-                needed.insert(*fault);
+        // Leaving out one fault changes the timing, so one that was needed before may no longer be.
+        loop {
+            let before = needed.clone();
+            for fault in before.iter().rev() {
+                needed.remove(fault);
+                if passes(&needed) {
+                    needed.insert(*fault);
+                }
+            }
+            if needed == before {
+                break;
             }
         }
         let is_needed = |fault: &usize| {

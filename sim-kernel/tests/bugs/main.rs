@@ -40,7 +40,11 @@ fn each_bug_is_found_and_its_cure_passes() {
         run(0..20, |sim| test(sim, true));
         match catch_unwind(AssertUnwindSafe(|| run(0..60, |sim| test(sim, false)))) {
             Ok(()) => missed.push(name),
-            Err(failure) => println!("{name}: {}\n", failure.downcast::<String>().expect("a text")),
+            Err(failure) => {
+                let message = failure.downcast::<String>().expect("a text");
+                println!("{name}: {message}\n");
+                assert!(!message.contains(" differ"), "these programs are deterministic");
+            }
         }
     }
     // Not in the loop, because the process of a run passes the calls before its own.
