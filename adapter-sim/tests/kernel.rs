@@ -24,7 +24,7 @@ async fn doubler() -> Result<(), adapter_tokio::Error> {
     let handle = cluster.clone();
     cluster.serve(&DOUBLE, 16, move |number, _request| {
         let cluster = handle.clone();
-        async move { Ok(cluster.ask(Dest::Any, &ADD, &(number, number)).await?) }
+        async move { cluster.ask(Dest::Any, &ADD, &(number, number)).await }
     })?;
     std::future::pending().await
 }

@@ -63,7 +63,10 @@ impl Plan {
     /// Draws faults from now until `end`, and reports them to the process that started this one.
     pub(crate) fn draw(&mut self, kernel: &Kernel, end: u64, hosts: &[HostId]) -> Vec<Fault> {
         let mut faults = Vec::new();
-        let mut draw = |random: &mut Random, interval, draw_kind: &dyn Fn(&mut Random, HostId) -> Kind| {
+        let mut draw = |random: &mut Random,
+                        interval,
+                        end: u64,
+                        draw_kind: &dyn Fn(&mut Random, HostId) -> Kind| {
             let mut start = kernel.now + random.below(interval);
             while start < end && !hosts.is_empty() {
                 let duration = SHORTEST + random.below(LONGEST - SHORTEST);
@@ -72,8 +75,9 @@ impl Plan {
                 start += random.below(interval);
             }
         };
-        draw(&mut self.frequent, INTERVAL, &|random, host| draw_frequent(random, host, hosts));
-        draw(&mut self.rare, 4 * INTERVAL, &|random, host| {
+        draw(&mut self.frequent, INTERVAL, end, &|random, host| draw_frequent(random, host, hosts));
+        // These end early, so that the last slow flush and the last restart of a service are over by `end`.
+        draw(&mut self.rare, 4 * INTERVAL, end.saturating_sub(3 * SECOND), &|random, host| {
             // No runtime starts without descriptors, and only a service survives that.
             if random.below(2) == 0 && kernel.hosts[host.0].restarts {
                 Kind::NoDescriptors(host, 0)

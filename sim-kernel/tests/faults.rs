@@ -255,7 +255,7 @@ fn a_write_is_torn_between_sectors() {
     run(0..3, |sim| {
         let lines = lines_after_losses_of_power(sim, || {
             if let Ok(bytes) = fs::read("/var/file") {
-                let sectors: Vec<_> = bytes.chunks(512).map(|sector| BTreeSet::from_iter(sector)).collect();
+                let sectors: Vec<_> = bytes.chunks(512).map(BTreeSet::from_iter).collect();
                 println!("{sectors:?}");
             }
             fs::write("/var/file", [0; 1024]).unwrap();
