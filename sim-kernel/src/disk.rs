@@ -9,8 +9,8 @@ use std::os::fd::{AsRawFd, FromRawFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
+use crate::calls::{Answer, Errno};
 use crate::gate::real;
-use crate::memory::{Answer, Errno};
 use crate::random::Random;
 
 /// Bytes that a disk writes at once. A loss of power leaves each sector old or new.
@@ -33,6 +33,8 @@ pub(crate) struct Disk {
     pub(crate) free: u64,
     /// The next flush fails.
     pub(crate) fails: bool,
+    /// Nanoseconds that a flush takes.
+    pub(crate) latency: u64,
 }
 
 pub(crate) struct Node {
@@ -86,7 +88,7 @@ pub(crate) struct Place {
 }
 
 impl Directory {
-    fn new(parent: NodeId, machine: Option<PathBuf>) -> Self {
+    pub(crate) fn new(parent: NodeId, machine: Option<PathBuf>) -> Self {
         Self { parent, names: BTreeMap::new(), durable: BTreeMap::new(), machine }
     }
 }
@@ -174,7 +176,8 @@ impl Data {
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let mut disk = Self { nodes: Vec::new(), journal: Vec::new(), free: 1 << 40, fails: false };
+        let mut disk =
+            Self { nodes: Vec::new(), journal: Vec::new(), free: 1 << 40, fails: false, latency: 0 };
         disk.add(Content::Directory(Directory::new(ROOT, Some("/".into()))), 0o755, 0);
         for path in EMPTY {
             if let Ok(Place { directory, name, .. }) = disk.find(ROOT, Path::new(path), true) {
@@ -296,11 +299,6 @@ impl Disk {
         let node = self.add(content, permissions, now);
         self.change(now, vec![Change { directory: place.directory, name: place.name, node: Some(node) }]);
         Ok(node)
-    }
-
-    pub(crate) fn create_directory(&mut self, place: Place, permissions: u32, now: u64) -> Answer {
-        let directory = Directory::new(place.directory, None);
-        self.create(place, Content::Directory(directory), permissions, now).map(|_| 0)
     }
 
     pub(crate) fn remove(&mut self, place: Place, directory: bool, now: u64) -> Answer {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::calls::{Answer, Args, Errno};
 use crate::clock::from_timespec;
 use crate::gate::{real, with_errno};
 use crate::host::{HostId, Power};
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Args, Errno};
 use crate::report;
-use crate::turn::{State, Thread, ThreadId, Turn, Wait};
+use crate::thread::{State, Thread, ThreadId, Turn, Wait};
 
 /// The signals of a process.
 #[derive(Default)]
@@ -220,19 +220,18 @@ impl Kernel {
         };
         let handles = |thread: &usize| {
             let thread = &self.threads[*thread];
-            thread.host == host
-                && !matches!(thread.state, State::Ended)
-                && (signal == libc::SIGKILL || blocked_by(thread.real_id) & bit(signal) == 0)
+            if thread.host != host || matches!(thread.state, State::Ended) {
+                return false;
+            }
+            // Only the real kernel knows which signals a thread blocks, because the filter lets `sigprocmask(2)` pass.
+            let status = std::fs::read_to_string(format!("/proc/self/task/{}/status", thread.real_id))
+                .unwrap_or_default();
+            let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
+            let blocked = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
+            signal == libc::SIGKILL || blocked & bit(signal) == 0
         };
         candidates.into_iter().find(handles).map(ThreadId)
     }
-}
-
-/// Returns the signals that a thread blocks. Only the real kernel knows them, because the filter lets `sigprocmask(2)` pass.
-fn blocked_by(real_thread: i32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/self/task/{real_thread}/status")).unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
 /// Changes the signals that this thread blocks, and returns those that it has blocked before.

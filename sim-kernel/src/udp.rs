@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use crate::calls::{Answer, Errno};
 use crate::descriptor::{FileId, Kind};
 use crate::host::HostId;
 use crate::kernel::Kernel;
-use crate::memory::{Answer, Errno};
 use crate::network::{Binding, Content, Owner, Packet, Protocol};
 use crate::report::refuse_outside;
 
@@ -145,12 +145,6 @@ impl Kernel {
         if udp.remote == Some(from) {
             udp.error = Some(Errno(libc::ECONNREFUSED));
             self.notify(file, libc::EPOLLERR);
-        }
-    }
-
-    pub(crate) fn close_udp(&mut self, host: HostId, file: FileId, udp: &Udp) {
-        if let Some(local) = udp.local {
-            self.unbind_port(host, Protocol::Udp, local.port(), Owner::Udp(file));
         }
     }
 }
