@@ -1,4 +1,4 @@
-//! Former descriptions of runs. Each is translated to a [`Scenario`](crate::scenario::Scenario), which took their place.
+//! Former descriptions of runs. Each is translated to a [`Scenario`], which took their place.
 
 #![allow(deprecated, missing_docs)]
 
@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::play::scenario::nodes;
+use crate::play::scenario::{Scenario, nodes};
 use crate::{NodeId, Violation};
 
 /// Last format of replay files. Later releases save failing runs as scenarios.
@@ -65,7 +65,7 @@ impl fmt::Display for Build {
     }
 }
 
-/// Reads and writes files with a plan of this type.
+/// Reads and writes files with a plan of this type, whose text is a scenario.
 macro_rules! replay_file {
     ($plan:ident: $type:ty) => {
         impl Replay {
@@ -97,6 +97,26 @@ macro_rules! replay_file {
             }
         }
 
+        impl $type {
+            /// Translates the plan to a scenario.
+            ///
+            /// # Errors
+            ///
+            /// Describes the first invalid line.
+            pub fn scenario(&self) -> Result<Scenario, String> {
+                Scenario::parse("plan", &self.to_string(), None).map_err(|error| error.to_string())
+            }
+
+            /// Checks that it can be run.
+            ///
+            /// # Errors
+            ///
+            /// A description for the author of the file.
+            pub fn validate(&self) -> Result<(), String> {
+                self.scenario().map(drop)
+            }
+        }
+
         impl fmt::Display for Replay {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(&toml::to_string(self).map_err(|_| fmt::Error)?)
@@ -117,7 +137,8 @@ impl Replay {
 fn command(fault: &impl Serialize, tag: &str, forms: &[(&str, &str)]) -> String {
     let fields = serde_json::to_value(fault).unwrap_or_default();
     let kind = fields[tag].as_str().unwrap_or_default();
-    let form = forms.iter().find(|(name, _)| *name == kind).map_or(kind, |(_, form)| *form);
+    let form = forms.iter().find(|(name, _)| *name == kind).map(|(_, form)| *form);
+    let form = form.map_or_else(|| format!("{kind} $node"), str::to_owned);
     let word = |word: &str| word.strip_prefix('$').map_or(word.into(), |name| field(name, &fields[name]));
     form.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }

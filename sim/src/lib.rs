@@ -175,14 +175,15 @@ pub use world::{
 #[cfg(feature = "scenarios")]
 use world::program::Program;
 
-pub use engine::checker::{Arrival, Broken, Call, Checker, INTERRUPTED, Notice, Sent, Step, Violation};
+pub use engine::checker::{
+    Arrival, Brief, Broken, Call, Checker, INTERRUPTED, Notice, Sent, Step, Violation,
+};
 pub use engine::cluster::external::{ExternalPeer, Letter, Mailbox};
 pub use engine::cluster::hosts::Flush;
 pub use engine::cluster::{Cluster, Happened};
 pub use engine::fault;
 pub use engine::machines::{Machines, NodeId};
 pub use engine::network::{Damage, Link, Network, Passage, Rule, Traffic, Verdict};
-pub use engine::report::Brief;
 pub use engine::seed::{Rng, Seed};
 pub use engine::streams::{Kernel, StreamFaults};
 pub use engine::trace::TraceHash;

@@ -111,24 +111,6 @@ impl Plan {
         }
     }
 
-    /// Translates the plan to a scenario.
-    ///
-    /// # Errors
-    ///
-    /// Describes the first invalid line.
-    pub fn scenario(&self) -> Result<Scenario, String> {
-        Scenario::parse("plan", &self.to_string(), None).map_err(|error| error.to_string())
-    }
-
-    /// Checks that it can be run.
-    ///
-    /// # Errors
-    ///
-    /// A description for the author of the file.
-    pub fn validate(&self) -> Result<(), String> {
-        self.scenario().map(drop)
-    }
-
     /// Returns the number of steps that are faults.
     #[must_use]
     pub fn faults(&self) -> u64 {

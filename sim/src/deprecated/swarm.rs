@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use swim_core::{Config, Node};
 
 use super::{command, list, numbers};
-use crate::play::scenario::{Scenario, Time, attacker_text};
+use crate::play::scenario::Time;
 use crate::search::swarm::Class;
 pub use crate::world::MessageKind;
 pub use crate::world::attack::AttackerKind;
+use crate::world::attack::{Lie, Trick};
 pub use crate::world::population::Addresses;
 use crate::{Checker, Link, NodeId, Rng, Seed, TraceHash, Violation};
 
@@ -249,15 +250,6 @@ impl Plan {
         }
     }
 
-    /// Translates the plan to a scenario.
-    ///
-    /// # Errors
-    ///
-    /// Describes the first invalid line.
-    pub fn scenario(&self) -> Result<Scenario, String> {
-        Scenario::parse("plan", &self.text(), None).map_err(|error| error.to_string())
-    }
-
     /// Returns the settings of the nodes.
     ///
     /// # Panics
@@ -275,23 +267,17 @@ impl Plan {
         Link { latency: shortest..=longest, loss: f64::from(self.loss) / 100.0 }
     }
 
-    /// Checks that it can be run.
-    ///
-    /// # Errors
-    ///
-    /// A description for the author of the file.
-    pub fn validate(&self) -> Result<(), String> {
-        self.scenario().map(drop)
-    }
-
     /// Whether an attacker with the key lies and nothing else goes wrong.
     #[must_use]
     pub fn has_only_insiders(&self) -> bool {
         let insider = |strike: &Strike| matches!(&strike.fault, Fault::Attack { by, .. } if by.is_insider());
         self.loss == 0 && !self.strikes.is_empty() && self.strikes.iter().all(insider)
     }
+}
 
-    fn text(&self) -> String {
+impl fmt::Display for Plan {
+    /// Writes the plan as a scenario.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, nodes: count, max_events, tombstone_s, loss, .. } = self;
         let preset = format!("{:?}", self.preset).to_lowercase();
         let sealed = if self.sealed { " sealed" } else { "" };
@@ -329,14 +315,7 @@ impl Plan {
         if !self.cut_off.is_empty() {
             text += &format!(" beside {}", list(&self.cut_off));
         }
-        text + &format!(" for {} s\nexpect shutdown\n", self.core_s)
-    }
-}
-
-impl fmt::Display for Plan {
-    /// Writes the plan as a scenario.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text().trim_end())
+        write!(f, "{text} for {} s\nexpect shutdown", self.core_s)
     }
 }
 
@@ -388,17 +367,27 @@ impl Fault {
     }
 }
 
-/// The commands of the other faults.
+/// Returns an attacker as a scenario names it.
+fn attacker_text(by: &AttackerKind) -> String {
+    fn names<T: Copy>(some: &[T], name: fn(T) -> &'static str) -> String {
+        some.iter().copied().map(name).collect::<Vec<_>>().join(" and ")
+    }
+    match by {
+        AttackerKind::Stranger => "stranger".into(),
+        AttackerKind::OnPath { percent } => format!("on-path {percent} %"),
+        AttackerKind::ExMember => "ex-member".into(),
+        AttackerKind::Neighbour => "neighbour".into(),
+        AttackerKind::Impostor => "impostor".into(),
+        AttackerKind::Liar { lies } => names(lies, Lie::name),
+        AttackerKind::Caller { lies, tricks } => {
+            format!("{} on streams with {}", names(lies, Lie::name), names(tricks, Trick::name))
+        }
+    }
+}
+
+/// The commands of the other faults. For one that is not listed, the command is its name and its node.
 const FORMS: &[(&str, &str)] = &[
-    ("crash", "crash $node"),
-    ("vanish", "vanish $node"),
-    ("restart", "restart $node"),
-    ("save", "save $node"),
-    ("recover", "recover $node"),
     ("torn", "recover $node torn"),
-    ("move", "move $node"),
-    ("clone", "clone $node"),
-    ("leave", "leave $node"),
     ("set", "set $node $key = $bytes B"),
     ("remove", "remove $node $key"),
     ("chatter", "set $node chatter = 12 B $times times"),
@@ -406,20 +395,15 @@ const FORMS: &[(&str, &str)] = &[
     ("rotate", "keys everyone install 2"),
     ("partition", "partition $groups"),
     ("oneway", "oneway $from -> $to"),
-    ("isolate", "isolate $node"),
     ("ring", "ring 1"),
     ("flap", "partition $groups for $period_ms"),
     ("clog", "clog $nodes within $within_ms"),
     ("nat", "nat $nodes for $memory_ms"),
     ("repair", "reconnect"),
     ("hold", "hold $from -> $to"),
-    ("deafen", "deafen $node"),
-    ("listen", "listen $node"),
-    ("pause", "pause $node"),
-    ("resume", "resume $node"),
+    ("release", "release"),
     ("corrupt", "corrupt $percent %"),
     ("bursts", "bursts good $good_ms bad $bad_ms loss $percent %"),
-    ("wake", "wake $node"),
     ("duplicate", "duplicate $percent % within $within_ms"),
     ("mute", "mute $kind $percent %"),
     ("delay", "delay $percent % within $within_ms"),

@@ -1,10 +1,10 @@
-//! The virtual clock and its tasks, as a calendar queue (Brown, CACM 1988) of one year, with a heap for later tasks.
+//! The virtual clock and its tasks, as a calendar queue (Brown, CACM 1988) of one year, with a map for later tasks.
 //!
 //! Nearly every task is due within seconds. It is appended to its day, unsorted, in O(1), and a day is sorted when it begins.
 //! Tasks run in the order of their times, and at equal times in the order in which they were scheduled.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 
 use swim_core::Instant;
 
@@ -24,8 +24,8 @@ pub(crate) struct Calendar<T> {
     days: Vec<Vec<Entry<T>>>,
     /// Days with tasks, one bit each.
     busy: Vec<u64>,
-    /// Tasks after that year.
-    later: BinaryHeap<Reverse<Entry<T>>>,
+    /// Tasks after that year, by rank.
+    later: BTreeMap<(Instant, u64), Entry<T>>,
     scheduled: u64,
 }
 
@@ -37,7 +37,7 @@ impl<T> Calendar<T> {
             day: 0,
             days: (0..DAYS).map(|_| Vec::new()).collect(),
             busy: vec![0; index(DAYS / WORD)],
-            later: BinaryHeap::new(),
+            later: BTreeMap::new(),
             scheduled: 0,
         }
     }
@@ -58,14 +58,14 @@ impl<T> Calendar<T> {
         } else if day - self.day < DAYS {
             self.push(day, entry);
         } else {
-            self.later.push(Reverse(entry));
+            self.later.insert(entry.rank(), entry);
         }
     }
 
     /// Removes the next task until `deadline`, and sets the clock to its time. Without such a task the clock is at `deadline`.
     pub(crate) fn next(&mut self, deadline: Instant) -> Option<T> {
         while self.today.is_empty() {
-            let later = self.later.peek().map(|Reverse(entry)| day_of(entry.at));
+            let later = self.later.first_key_value().map(|(_, entry)| day_of(entry.at));
             let next = self.next_busy_day().into_iter().chain(later).min();
             let Some(next) = next.filter(|&day| day <= day_of(deadline)) else { break };
             self.begin_day(next);
@@ -103,9 +103,8 @@ impl<T> Calendar<T> {
     /// Begins a day, and moves the later tasks of its year into the calendar.
     fn begin_day(&mut self, day: u64) {
         self.day = day;
-        while self.later.peek().is_some_and(|Reverse(entry)| day_of(entry.at) < day + DAYS)
-            && let Some(Reverse(entry)) = self.later.pop()
-        {
+        while let Some(first) = self.later.first_entry().filter(|first| day_of(first.get().at) < day + DAYS) {
+            let entry = first.remove();
             self.push(day_of(entry.at), entry);
         }
         let number = day % DAYS;
@@ -135,28 +134,10 @@ impl<T> Entry<T> {
     }
 }
 
-impl<T> PartialEq for Entry<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.rank() == other.rank()
-    }
-}
-
-impl<T> Eq for Entry<T> {}
-
-impl<T> PartialOrd for Entry<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> Ord for Entry<T> {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.rank().cmp(&other.rank())
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BinaryHeap;
+
     use proptest::prelude::*;
 
     use super::*;

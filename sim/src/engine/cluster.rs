@@ -13,8 +13,8 @@ use swim_core::{Addr, Instant, Machine};
 
 use crate::engine::Pool;
 use crate::engine::calendar::Calendar;
+use crate::engine::checker::CallKind;
 use crate::engine::machines::AddrIndex;
-use crate::engine::report::CallKind;
 use crate::engine::streams::{Flow, Streams};
 use crate::engine::trace::Trace;
 use crate::{

@@ -10,8 +10,8 @@ use hashbrown::HashTable;
 use siphasher::sip::SipHasher13;
 use swim_core::{Addr, Instant};
 
+use crate::engine::checker::PastCall;
 use crate::engine::cluster::hosts::Host;
-use crate::engine::report::PastCall;
 
 /// Number of calls in the history of a node.
 const HISTORY_MAX: usize = 24;
@@ -208,8 +208,14 @@ impl<M> Machines<M> {
     /// Returns the address from which a node sends to `to`: the one with the longest common prefix (RFC 6724, rule 8).
     pub(crate) fn source(&self, node: NodeId, to: &Addr) -> &Addr {
         let Slot { addr, more_addrs, .. } = self.slot(node);
+        let ip = |addr: &Addr| addr.as_ip().map(|addr| addr.ip());
+        let common_prefix = |addr: &&Addr| match (ip(addr), ip(to)) {
+            (Some(IpAddr::V4(from)), Some(IpAddr::V4(to))) => (from.to_bits() ^ to.to_bits()).leading_zeros(),
+            (Some(IpAddr::V6(from)), Some(IpAddr::V6(to))) => (from.to_bits() ^ to.to_bits()).leading_zeros(),
+            _ => 0,
+        };
         // The last maximum is returned, so the main address wins a tie.
-        more_addrs.iter().chain([addr]).max_by_key(|addr| common_prefix(addr, to)).unwrap_or(addr)
+        more_addrs.iter().chain([addr]).max_by_key(common_prefix).unwrap_or(addr)
     }
 
     fn listen(&mut self, node: NodeId, addr: &Addr) {
@@ -229,15 +235,6 @@ impl<M> Machines<M> {
 
     pub(crate) fn slot_mut(&mut self, node: NodeId) -> &mut Slot<M> {
         &mut self.slots[node.index()]
-    }
-}
-
-/// Number of leading bits that two addresses have in common.
-fn common_prefix(one: &Addr, other: &Addr) -> u32 {
-    match (one.as_ip().map(|ip| ip.ip()), other.as_ip().map(|ip| ip.ip())) {
-        (Some(IpAddr::V4(one)), Some(IpAddr::V4(other))) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
-        (Some(IpAddr::V6(one)), Some(IpAddr::V6(other))) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
-        _ => 0,
     }
 }
 

@@ -6,7 +6,6 @@ pub(crate) mod cluster;
 pub mod fault;
 pub(crate) mod machines;
 pub(crate) mod network;
-pub(crate) mod report;
 pub(crate) mod seed;
 pub(crate) mod streams;
 pub(crate) mod trace;

@@ -146,10 +146,18 @@ impl Network {
 
     /// Connects nodes in a ring, in which each reaches only its two neighbours. Other nodes reach all.
     pub fn ring(&mut self, nodes: &[NodeId]) {
-        let len = nodes.len();
-        for (index, &node) in nodes.iter().enumerate() {
-            let near = [nodes[(index + 1) % len], nodes[(index + len - 1) % len], node];
-            let far: Vec<_> = nodes.iter().copied().filter(|other| !near.contains(other)).collect();
+        self.wide_ring(nodes, 1);
+    }
+
+    /// Connects nodes in a ring, in which each reaches this number of nodes on either side.
+    pub(crate) fn wide_ring(&mut self, nodes: &[NodeId], reach: usize) {
+        for (place, &node) in nodes.iter().enumerate() {
+            let is_far = |other: usize| {
+                let apart = place.abs_diff(other);
+                apart.min(nodes.len() - apart) > reach
+            };
+            let far: Vec<_> =
+                (0..nodes.len()).filter(|&other| is_far(other)).map(|other| nodes[other]).collect();
             self.partition_oneway(&[node], &far);
         }
     }
@@ -230,11 +238,6 @@ impl Network {
 
 /// Traffic.
 impl Network {
-    /// Whether datagrams between any nodes are held.
-    pub(crate) fn has_holds(&self) -> bool {
-        !self.holds.is_empty()
-    }
-
     pub(crate) fn holds(&self, from: NodeId, to: NodeId) -> bool {
         self.holds.iter().any(|hold| hold.separates(from, to))
     }

@@ -121,12 +121,18 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
     }
     forget_confirmed_suspicions(sent_claims, step);
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
-        let Some(messages) = messages.as_deref().filter(|messages| is_gossip(step.input, messages)) else {
-            continue;
+        let (Some(to), Some(messages)) = (sent.to(), messages) else { continue };
+        let is_record = |message: &WireMessage| {
+            matches!(message, WireMessage::Claim { .. } | WireMessage::Register { .. } | WireMessage::Want)
         };
-        let Some(to) = sent.to().filter(|to| is_live(to, step) && !declares_dead(to, messages)) else {
-            continue;
+        let is_response = step.input == Input::Datagram && messages.iter().all(is_record);
+        let declares_receiver_dead = |message: &WireMessage| match message {
+            WireMessage::Claim { addr, status, .. } => addr == to && status.state() > State::Suspect,
+            _ => false,
         };
+        if is_response || !is_live(to, step) || messages.iter().any(declares_receiver_dead) {
+            continue;
+        }
         let receiver = step.truth.member_at(to);
         let bound = u64::from(step.config.retransmit_limit(step.table.len() + 1));
         // Pings and acks that verify an address carry a claim about their sender.
@@ -161,26 +167,11 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
     Ok(())
 }
 
-/// Whether the node chose the claims of a datagram from its gossip queue, rather than as a response.
-fn is_gossip(input: Input, messages: &[WireMessage]) -> bool {
-    let is_record = |message: &WireMessage| {
-        matches!(message, WireMessage::Claim { .. } | WireMessage::Register { .. } | WireMessage::Want)
-    };
-    input != Input::Datagram || !messages.iter().all(is_record)
-}
-
 /// Whether the node considers every member with this address live. Datagrams to dead members, which may have lost their
 /// address to an attacker, are additional.
 fn is_live(addr: &Addr, step: &NodeStep<'_>) -> bool {
     let mut members = step.table.values().filter(|row| row.addr == *addr).peekable();
     members.peek().is_some() && members.all(Row::is_live)
-}
-
-/// Whether a datagram claims that a member with the receiver's address is dead or left.
-fn declares_dead(to: &Addr, messages: &[WireMessage]) -> bool {
-    messages.iter().any(|message| {
-        matches!(message, WireMessage::Claim { addr, status, .. } if addr == to && status.state() > State::Suspect)
-    })
 }
 
 /// An independent suspicion by another member is a new update (Lifeguard §IV-B). So is one by the same member if the

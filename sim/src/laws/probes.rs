@@ -215,7 +215,10 @@ pub(super) fn suspects_have_time_to_refute(
             }
             Some(State::Dead) if was_live => {
                 let had_time = suspicion.is_some_and(|it| step.latest.since(it.since) >= it.time);
-                if !had_time && !may_have_left(&change.subject, step) {
+                // The member may have left in this call, before it was declared dead. Without events that is unknown.
+                let leaves =
+                    |fact: &Fact| matches!(fact, Fact::Left { member } if member.name == change.subject);
+                if !had_time && step.takes_events && !step.events.iter().any(|event| leaves(&event.fact)) {
                     return Err(format!("declares {} dead, which had no time to refute", change.subject));
                 }
             }
@@ -223,12 +226,6 @@ pub(super) fn suspects_have_time_to_refute(
         }
     }
     Ok(())
-}
-
-/// Whether the member left in this call, before it was declared dead. Without events this is unknown.
-fn may_have_left(name: &Name, step: &NodeStep<'_>) -> bool {
-    let leaves = |fact: &Fact| matches!(fact, Fact::Left { member } if member.name == *name);
-    !step.takes_events || step.events.iter().any(|event| leaves(&event.fact))
 }
 
 #[cfg(test)]

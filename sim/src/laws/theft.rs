@@ -2,14 +2,13 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{Hash as _, Hasher as _};
 use std::rc::Rc;
 
-use siphasher::sip::SipHasher13;
 use swim_core::{Addr, Fact, Instant, Name, Node, StreamId, Transmit};
 use swim_talk::Message;
 
 use super::HasNode as _;
+use super::wire::value_hash;
 use crate::{Arrival, Broken, Call, Checker, NodeId, Notice, Program, Rng, Step};
 
 /// Maximum number of streams that are recorded, and of bytes of each.
@@ -118,7 +117,9 @@ impl Guard {
         });
         view.hostile.extend(connects);
         match *step.call {
-            Call::Datagram { from, bytes } => self.accepted.contains(&hash_of(bytes)) || addrs.contains(from),
+            Call::Datagram { from, bytes } => {
+                self.accepted.contains(&value_hash(bytes)) || addrs.contains(from)
+            }
             Call::Stream { stream, arrival: Arrival::Accepted { from } } if addrs.contains(from) => {
                 view.hostile.insert(stream);
                 true
@@ -134,7 +135,7 @@ impl Guard {
         if let Call::Datagram { bytes, .. } = *step.call
             && before == drops
         {
-            self.accepted.insert(hash_of(bytes));
+            self.accepted.insert(value_hash(bytes));
         }
     }
 
@@ -196,7 +197,7 @@ impl Checker<Program> for Guard {
         let new = usize::try_from(count - std::mem::replace(&mut view.checked, count)).unwrap_or(usize::MAX);
         let new = &received[received.len().saturating_sub(new)..];
         for message in new {
-            if time_of_lie(message.body()).is_none() && !view.messages.insert(hash_of(message.body())) {
+            if time_of_lie(message.body()).is_none() && !view.messages.insert(value_hash(message.body())) {
                 return Err(Broken { rule: "theft-twice", text: "receives a message twice".into() });
             }
         }
@@ -214,12 +215,6 @@ impl Checker<Program> for Guard {
             self.views.remove(node);
         }
     }
-}
-
-fn hash_of(bytes: &[u8]) -> u64 {
-    let mut hasher = SipHasher13::new();
-    bytes.hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swim_core::{Addr, Config, Event, Fact, Instant, Transmit};
+use swim_core::{Addr, Event, Fact, Instant, Transmit};
 
 use super::step::{Attacker, Input, NodeStep};
 use super::wire::WireMessage;
@@ -166,7 +166,9 @@ pub(super) fn outputs_per_second_are_bounded(storms: &mut Storms, step: &NodeSte
     let outputs = step.sent.len() as u64;
     second.weight += outputs * second.weight_of_output(step);
     second.outputs += outputs;
-    second.scheduled = second.scheduled.max(scheduled_outputs(config));
+    let probes = times_per_second(config.probe_interval) * (1 + u64::from(config.indirect_probes));
+    let gossip = times_per_second(config.gossip_interval) * (u64::from(config.gossip_fanout) + EXTRA_FANOUT);
+    second.scheduled = second.scheduled.max(TIMEOUT_WEIGHT * (probes + gossip));
 
     let members = OUTPUTS_PER_MEMBER_MAX * step.table.len() as u64;
     let usual = OUTPUTS_MAX + members + second.scheduled + storms.reconnects;
@@ -184,13 +186,6 @@ pub(super) fn outputs_per_second_are_bounded(storms: &mut Storms, step: &NodeSte
     } else {
         Ok(())
     }
-}
-
-/// Weighted outputs of a node in a second for its probes, indirect probes and gossip rounds.
-fn scheduled_outputs(config: &Config) -> u64 {
-    let probes = times_per_second(config.probe_interval) * (1 + u64::from(config.indirect_probes));
-    let gossip = times_per_second(config.gossip_interval) * (u64::from(config.gossip_fanout) + EXTRA_FANOUT);
-    TIMEOUT_WEIGHT * (probes + gossip)
 }
 
 /// Returns how often an interval ends in a second on the fastest clock.
@@ -237,8 +232,8 @@ mod tests {
     use swim_codec::{
         Ack, AddrRef, Challenge, Claim, Cookie, Echo, Fingerprint, Incarnation, Message, Nack, Nonce, Status,
     };
-    use swim_core::State::{Alive, Dead};
-    use swim_core::{JoinFailure, State, StreamId};
+    use swim_core::State::{self, Alive, Dead};
+    use swim_core::{JoinFailure, StreamId};
 
     use super::super::step::all_nodes;
     use super::super::test_step::{TestStep, addr, at, frame, name, ping, row, version};

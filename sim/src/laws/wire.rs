@@ -98,7 +98,7 @@ impl WireMessage {
     }
 }
 
-/// Hash that laws store in place of a register's value.
+/// Hash that laws store in place of a register's value, a datagram or a message.
 pub(super) fn value_hash(value: &[u8]) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(value);

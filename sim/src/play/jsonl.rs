@@ -1,7 +1,6 @@
 //! Writes a run as lines of JSON, for other programs.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 use swim_core::{Fact, Instant, Transmit};
 
 use crate::laws::HasNode;
-use crate::laws::messages::MemberRun;
+use crate::laws::messages::NoteReader;
 use crate::world::program::Program;
 use crate::{Broken, Call, Checker, Network, NodeId, Notice, Step};
 
@@ -40,8 +39,7 @@ struct Lines<W> {
     out: W,
     error: Option<io::Error>,
     nodes: u32,
-    /// Number of notes that were written of each run of a program.
-    noted: BTreeMap<MemberRun, usize>,
+    notes: NoteReader,
 }
 
 impl<W: Write> Clone for JsonLines<W> {
@@ -53,7 +51,7 @@ impl<W: Write> Clone for JsonLines<W> {
 impl<W: Write> JsonLines<W> {
     /// Writes to `out`, which should be buffered.
     pub fn new(out: W) -> Self {
-        Self(Rc::new(RefCell::new(Lines { out, error: None, nodes: 0, noted: BTreeMap::new() })))
+        Self(Rc::new(RefCell::new(Lines { out, error: None, nodes: 0, notes: NoteReader::default() })))
     }
 
     /// Returns a checker for members with programs that exchange messages. It writes to the same lines.
@@ -104,15 +102,14 @@ impl<W: Write> Lines<W> {
         self.events(step);
         self.outputs(step);
         if let Some(program) = step.machine.program() {
-            self.notes(step.now, program);
-        }
-    }
-
-    fn notes(&mut self, now: Instant, program: &Program) {
-        let (by, notes) = (program.run(), program.notes());
-        let noted = self.noted.insert(by, notes.len()).unwrap_or(0);
-        for note in &notes[noted..] {
-            self.line(now, "message", json!({ "node": by.member, "run": by.run, "text": note.to_string() }));
+            let by = program.run();
+            for note in self.notes.unread(program) {
+                self.line(
+                    step.now,
+                    "message",
+                    json!({ "node": by.member, "run": by.run, "text": note.to_string() }),
+                );
+            }
         }
     }
 

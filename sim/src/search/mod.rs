@@ -3,7 +3,6 @@
 pub(crate) mod messages;
 pub mod networks;
 pub mod quality;
-mod samples;
 pub(crate) mod swarm;
 pub mod table;
 mod test_cluster;

@@ -8,13 +8,13 @@ use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 
 use crate::play::scenario::{FaultDraws, Scenario, Time, draw_bound, draw_insider, draw_setting, nodes};
+use crate::world::SWITCHES;
 use crate::world::population::Addresses;
-use crate::world::switches;
 use crate::{NodeId, Rng, Seed};
 
 /// Children of a run's seed: its scenario, and its switches, so a build with switches draws the same faults.
 const CHILD: u64 = 16;
-const SWITCHES: u64 = 23;
+const SWITCHES_CHILD: u64 = 23;
 /// Duration of the faults, in milliseconds.
 const CHAOS_MS: RangeInclusive<u64> = 10_000..=90_000;
 /// Longer duration in a share of the runs, which is larger for small clusters, because their runs are cheap.
@@ -33,6 +33,11 @@ const BOOT_LOSS_MAX: u64 = 30;
 const INSIDERS: f64 = 0.1;
 /// Minimum size of clusters with zones. In smaller ones, zones have too few members for their rules to apply.
 const ZONED_MIN: u32 = 24;
+/// Share of runs with any switches, and share of the switches that are on in such a run.
+const SWITCHED: f64 = 0.75;
+const SWITCHES_ON: f64 = 0.25;
+/// Switches that lose a request or its response.
+const LOSING: [&str; 2] = ["HasNoRoomToSend", "ChallengesAgain"];
 
 /// Size of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,14 +87,19 @@ pub fn text(seed: u64, class: Option<Class>) -> String {
     let rng = &mut Rng::new(Seed::from(seed).child(CHILD));
     let drawn = Class::draw(rng);
     let nodes = u32::try_from(rng.number(class.unwrap_or(drawn).nodes())).unwrap_or(2);
-    let switches = &mut Rng::new(Seed::from(seed).child(SWITCHES));
+    let mut switch_rng = Rng::new(Seed::from(seed).child(SWITCHES_CHILD));
+    let share = if switch_rng.chance(SWITCHED) { SWITCHES_ON } else { 0.0 };
+    let mut switches: Vec<_> = SWITCHES.iter().copied().filter(|_| switch_rng.chance(share)).collect();
     if class == Some(Class::Insider) || rng.chance(INSIDERS) {
-        return insider(seed, nodes, rng, &switches::draw_without_loss(switches));
+        // A lost response could confirm a false suspicion of an attacker with the key.
+        assert!(SWITCHES.is_empty() || LOSING.iter().all(|name| SWITCHES.contains(name)), "each is a switch");
+        switches.retain(|name| !LOSING.contains(name));
+        return insider(seed, nodes, rng, &switches);
     }
-    chaos(seed, nodes, rng, &switches::draw(switches))
+    chaos(seed, nodes, rng, &switches)
 }
 
-fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[String]) -> String {
+fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let suites = rng.chance(0.5).then(|| draw_suites(rng));
     let forgets_soon = rng.chance(0.05);
     let is_far = !forgets_soon && rng.chance(0.05);
@@ -160,7 +170,7 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[String]) -> String {
 }
 
 /// An attacker with the key, and honest members, some of which get new addresses.
-fn insider(seed: u64, count: u32, rng: &mut Rng, switches: &[String]) -> String {
+fn insider(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let (shortest, longest) = (rng.number(0..=5), rng.number(5..=20));
     let mut settings = vec![format!("seed {seed}"), format!("links {shortest} ms to {longest} ms")];
     settings.extend(draw_addresses(rng));
@@ -188,7 +198,7 @@ fn cluster(seed: u64, count: u32, preset: &str, suites: Option<[&str; 2]>, setti
     format!("# seed {seed}: {count} nodes\n\ncluster {count} {preset}{sealed} with {settings}\n")
 }
 
-fn turn_on(switches: &[String]) -> String {
+fn turn_on(switches: &[&str]) -> String {
     if switches.is_empty() { String::new() } else { format!("switches {}\n", switches.join(" ")) }
 }
 

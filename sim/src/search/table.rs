@@ -9,8 +9,7 @@ use std::time::Duration;
 use swim_core::{Instant, Name};
 
 use super::quality::NodeTraffic;
-use super::samples::{NEVER, Samples, figure};
-use super::test_cluster::{TestCluster, dead, suspect};
+use super::test_cluster::{NEVER, Samples, TestCluster, dead, figure, suspect};
 use crate::world::Nodes;
 use crate::{Link, NodeId};
 

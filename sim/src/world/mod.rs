@@ -1,28 +1,52 @@
 //! A cluster of nodes with its hosts and its network, and with laws that judge each call.
 
+/// Declares an enum with the word for each variant that scenarios use.
+macro_rules! named_enum {
+    ($(#[$meta:meta])* pub enum $name:ident { $($(#[$attribute:meta])* $variant:ident = $word:literal,)+ }) => {
+        $(#[$meta])*
+        pub enum $name {
+            $($(#[$attribute])* $variant,)+
+        }
+
+        impl $name {
+            /// All of them.
+            pub const ALL: [Self; [$($word),+].len()] = [$(Self::$variant),+];
+            /// All of them, with their words.
+            pub(crate) const NAMED: &[(&str, Self)] = &[$(($word, Self::$variant)),+];
+
+            /// Returns the word in scenarios.
+            pub(crate) fn name(self) -> &'static str {
+                Self::NAMED[self as usize].0
+            }
+        }
+    };
+}
+
 pub(crate) mod agreement;
 pub mod attack;
-mod control;
-mod nodes;
 mod participant;
 pub(crate) mod population;
 pub(crate) mod program;
-pub(crate) mod switches;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
 
-use swim_core::{Addr, Instant, Keyring, Node, OperatorKey};
+use serde::{Deserialize, Serialize};
+use swim_codec::Message;
+use swim_core::{
+    Addr, BanOutcome, Instant, Key, Keyring, KeyringError, Membership as _, Node, OperatorKey, State,
+};
 
 use crate::engine::fault::Eavesdropper;
 use crate::laws::theft::Theft;
 use crate::laws::{Judge, Lies, Marks, Quiet, Steady};
-use crate::{Checker, Cluster, NodeId, Rng, Seed};
-pub use control::MessageKind;
-use control::SharedRule;
-pub(crate) use control::{Clock, EXIT, KeyStep, NOTICE, NewAddress, Startup, exit};
-pub use nodes::Nodes;
-pub(crate) use participant::{LARGE_CLUSTER, Participant, ProgramCommand, TIME_TO_LEAVE};
-use population::{Population, cluster_of};
+use crate::{Checker, Cluster, Flush, Link, NodeId, Rng, Rule, Seed, StreamFaults, Verdict};
+pub(crate) use participant::{LARGE_CLUSTER, Participant, SWITCHES, TIME_TO_LEAVE};
+pub use population::Nodes;
+use population::{HostAddress, Population, cluster_of};
+pub(crate) use program::ProgramCommand;
 
 /// The child of a run's seed that has the seeds of all rules.
 const RULES: u64 = 18;
@@ -136,14 +160,6 @@ impl<M: Participant> World<M> {
         self.has_only_lies = only_lies;
     }
 
-    /// Counts a fault other than an attacker with the key.
-    pub(crate) fn count_fault(&mut self) {
-        self.faults += 1;
-        if std::mem::take(&mut self.has_only_lies) {
-            self.lies.begin(false);
-        }
-    }
-
     pub(crate) fn has_only_lies(&self) -> bool {
         self.has_only_lies
     }
@@ -151,5 +167,385 @@ impl<M: Participant> World<M> {
     /// Returns a new seed for a part of the run.
     pub(crate) fn new_seed(&mut self) -> Seed {
         self.cluster.seed().child(RULES).child(self.rng.any())
+    }
+}
+
+/// Time between the leave of a node and the end of its process; longer than any leave takes.
+pub(crate) const EXIT: Duration = Duration::from_secs(4);
+/// Maximum time until a node notices that the address of its host has changed.
+pub(crate) const NOTICE: Duration = Duration::from_secs(5);
+/// First numbers of the addresses for nodes that move, and for copies of nodes.
+const MOVED: usize = 1 << 17;
+const COPIED: usize = 1 << 20;
+/// Probe intervals within which nodes resolve a conflict about their name.
+const PROBES_OF_A_CONFLICT: u32 = 20;
+/// The rate of a correct clock, in thousandths.
+const CORRECT_RATE: u32 = 1_000;
+/// The child of a run's seed for the choices of switches.
+const CHOICES: u64 = 24;
+
+/// The saved state and the address with which a node starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Startup {
+    /// Without a saved state.
+    New,
+    /// With the saved state.
+    Saved,
+    /// With the beginning of the saved state, as if the rest had not reached the disk.
+    Torn,
+    /// Without a saved state, at another address.
+    Moved(NewAddress),
+}
+
+/// New address that a node advertises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NewAddress {
+    /// An unused address, which replaces the old one.
+    Replaced,
+    /// An unused address, in addition to the old one.
+    Added,
+    /// The last address that another node has lost, which replaces the old one.
+    Inherited,
+    /// An address that leads each sender to itself.
+    LoopsBack,
+    /// An address without a host.
+    Unreachable,
+}
+
+/// A step of a key rotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyStep {
+    Install,
+    Use,
+    Remove,
+}
+
+impl KeyStep {
+    pub(crate) fn take(self, keyring: &mut Keyring, key: &Key) -> Result<(), KeyringError> {
+        match self {
+            Self::Install => keyring.install(key.clone()).map(drop),
+            Self::Use => keyring.use_key(key.id()),
+            Self::Remove => keyring.remove(key.id()),
+        }
+    }
+}
+
+/// Operations on hosts and on the network, from which faults are composed.
+impl<M: Participant> World<M> {
+    /// Repairs the hosts of all nodes. A clock that was set back is set forward again: no time would pass for its node until
+    /// the clock showed the latest time again.
+    pub(crate) fn heal_nodes(&mut self) {
+        let cluster = &mut self.cluster;
+        for (node, latest) in std::mem::take(&mut self.faulty_hosts) {
+            cluster.set_clock_rate(node, CORRECT_RATE);
+            cluster.set_lateness(node, Duration::ZERO..=Duration::ZERO);
+            cluster.set_flush(node, Flush::AtOnce);
+            cluster.set_service_time(node, Duration::ZERO);
+            if cluster.clock(node) < latest {
+                cluster.set_clock(node, latest);
+            }
+        }
+        for node in cluster.machines().nodes() {
+            if cluster.machines().slot(node).host.paused {
+                cluster.resume(node);
+            }
+        }
+        for node in cluster.machines().nodes() {
+            advertise_own(cluster, node);
+        }
+        for node in std::mem::take(&mut self.not_listening) {
+            cluster.set_listening(node, true);
+        }
+    }
+
+    /// Calls a command of a node, if it is up.
+    pub(crate) fn command<R>(
+        &mut self,
+        node: NodeId,
+        command: impl FnOnce(&mut M, Instant) -> R,
+    ) -> Result<R, String> {
+        self.cluster.with(node, command).ok_or_else(|| format!("{node} is down"))
+    }
+
+    pub(crate) fn stop(
+        &mut self,
+        node: NodeId,
+        stop: impl FnOnce(&mut Cluster<M>, NodeId) -> Option<M>,
+    ) -> Result<(), String> {
+        self.not_listening.remove(&node);
+        self.cluster.resume(node);
+        stop(&mut self.cluster, node).map(drop).ok_or_else(|| format!("{node} is down"))
+    }
+
+    /// Starts a node, which joins through the named nodes or the seeds of the population. One that runs crashes first.
+    pub(crate) fn start(
+        &mut self,
+        node: NodeId,
+        how: Startup,
+        through: Option<&[NodeId]>,
+    ) -> Result<(), String> {
+        if self.population.has_identities && !self.files.contains_key(&node) {
+            self.issue_identity(node);
+        }
+        let population = self.population_of(node);
+        let seeds = match through {
+            Some(nodes) => self.cluster.machines().addrs(nodes.iter().copied()),
+            None => population.seeds.clone(),
+        };
+        let (mut addr, mut saved) = (HostAddress::Same, None);
+        match how {
+            Startup::New => {}
+            Startup::Saved | Startup::Torn => {
+                let state =
+                    self.saved.get_mut(&node).ok_or_else(|| format!("nothing of {node} was saved"))?;
+                if how == Startup::Torn {
+                    state.truncate(self.rng.index(state.len().max(1)));
+                }
+                saved = Some(state.clone());
+            }
+            Startup::Moved(to) => addr = self.new_address(node, to),
+        }
+        population.start(&mut self.cluster, node, addr, &seeds, saved.as_deref());
+        Ok(())
+    }
+
+    /// Issues a new identity to a node, which uses it from its next start on.
+    pub(crate) fn issue_identity(&mut self, node: NodeId) {
+        self.issued += 1;
+        let name = self.population.name_of(node.0);
+        self.theft.renew(&name);
+        let secret = self.new_seed().bytes();
+        let identity = self.operator.identity(name, secret, self.issued);
+        let mut keyring = self.population.keyring.clone();
+        keyring.set_identity(identity, true).expect("a sealed cluster");
+        self.files.insert(node, keyring);
+    }
+
+    /// Bans a node, and announces that at another one.
+    pub(crate) fn ban(&mut self, node: NodeId, at: NodeId) -> Result<(), String> {
+        self.issued += 1;
+        let ban = self.operator.ban(self.population.name_of(node.0), self.issued);
+        match self.command(at, |machine, now| machine.member().ban(now, &ban))? {
+            BanOutcome::ShutOut => Ok(()),
+            rejected => Err(format!("{at} rejects the ban: {rejected:?}")),
+        }
+    }
+
+    fn new_address(&mut self, node: NodeId, to: NewAddress) -> HostAddress {
+        let addr = match to {
+            NewAddress::Replaced => self.unused_addr(),
+            NewAddress::Inherited => self.lost_addrs.pop().unwrap_or_else(|| self.unused_addr()),
+            NewAddress::Added => return HostAddress::Also(self.unused_addr()),
+            NewAddress::LoopsBack => {
+                let addr = self.unused_addr();
+                self.cluster.network.loop_back(addr.clone());
+                return HostAddress::Advertising(addr);
+            }
+            NewAddress::Unreachable => return HostAddress::Advertising(self.population.unreachable(node)),
+        };
+        self.lost_addrs.push(self.cluster.machines().addr(node).clone());
+        HostAddress::At(addr)
+    }
+
+    pub(crate) fn unused_addr(&mut self) -> Addr {
+        self.new_addrs += 1;
+        self.population.addresses.of(MOVED + self.new_addrs)
+    }
+
+    /// Changes the addresses of a host while its node runs. The node advertises the new one once it notices the change.
+    pub(crate) fn readdress(&mut self, node: NodeId, to: NewAddress) -> Result<(), String> {
+        if !self.is_up(node) {
+            return Err(format!("{node} is down"));
+        }
+        match self.new_address(node, to) {
+            HostAddress::Same => {}
+            HostAddress::At(addr) => self.cluster.change_addr(node, addr),
+            HostAddress::Also(addr) => self.cluster.add_addr(node, addr),
+            HostAddress::Advertising(addr) => {
+                return self.command(node, |machine, now| advertise(machine, now, &addr));
+            }
+        }
+        let noticed = self.cluster.now() + self.rng.duration(&(Duration::ZERO..=NOTICE));
+        self.cluster.at(noticed, move |cluster| advertise_own(cluster, node));
+        Ok(())
+    }
+
+    pub(crate) fn set_listening(&mut self, node: NodeId, listening: bool) {
+        if self.is_up(node) {
+            self.cluster.set_listening(node, listening);
+            if listening {
+                self.not_listening.remove(&node);
+            } else {
+                self.not_listening.insert(node);
+            }
+        }
+    }
+
+    /// Records that a host gets a fault, which [`heal_nodes`](Self::heal_nodes) ends. Returns the reading of its clock.
+    pub(crate) fn impair_host(&mut self, node: NodeId) -> Instant {
+        let shown = self.cluster.clock(node);
+        let latest = self.faulty_hosts.entry(node).or_insert(shown);
+        *latest = shown.max(*latest);
+        shown
+    }
+
+    /// Runs a copy of a node on another host, until [`end_copies`](Self::end_copies). The laws know a member by its name,
+    /// and now two nodes use it, so this counts as a lie.
+    pub(crate) fn copy(&mut self, node: NodeId) -> Result<(), String> {
+        let addr = self.population.addresses.of(COPIED + self.cluster.machines().nodes().len());
+        let Some(machine) = self.cluster.machines().get(node).map(M::node).filter(|node| !node.has_left())
+        else {
+            // A scenario has numbered the copy already.
+            self.cluster.reserve(addr);
+            return Err(format!("{node} is down"));
+        };
+        let saved = machine.snapshot();
+        self.announce_lies(false);
+        let copy = self.population_of(node).copy(&mut self.cluster, node, addr, &saved);
+        self.copies.push(copy);
+        Ok(())
+    }
+
+    /// Stops all copies of nodes, and the nodes that lost their names to one.
+    pub(crate) fn end_copies(&mut self) {
+        if self.copies.is_empty() {
+            return;
+        }
+        for copy in std::mem::take(&mut self.copies) {
+            self.cluster.crash(copy);
+        }
+        // Some nodes have received an answer of a copy by then, and act upon it later.
+        self.cluster.run_for(self.population.config.probe_interval * PROBES_OF_A_CONFLICT);
+        let has_ended =
+            |node: &NodeId| self.cluster.machines().get(*node).is_some_and(|it| it.node().has_left());
+        for node in self.cluster.machines().nodes().filter(has_ended).collect::<Vec<_>>() {
+            self.cluster.crash(node);
+        }
+    }
+
+    /// Turns these switches on in all nodes, now and when they start, and all others off.
+    pub(crate) fn turn_on(&mut self, switches: &[String]) {
+        let seeds = self.cluster.seed().child(CHOICES);
+        for node in self.cluster.machines().nodes() {
+            let seed = seeds.child(node.0.into()).bytes();
+            self.cluster.with(node, |machine, _| machine.turn_on(seed, switches));
+        }
+        self.population.switches = switches.to_vec();
+    }
+
+    /// Adds a rule to the network, in place of an earlier one of its kind.
+    pub(crate) fn set_rule(&mut self, kind: String, rule: impl Rule + 'static) {
+        let rule: Box<dyn Rule> = Box::new(rule);
+        if let Some(known) = self.rules.get(&kind) {
+            known.0.replace(rule);
+        } else {
+            let rule = SharedRule(Rc::new(RefCell::new(rule)));
+            self.cluster.network.add_rule(rule.clone());
+            self.rules.insert(kind, rule);
+        }
+    }
+
+    /// Restores the initial network.
+    pub(crate) fn repair(&mut self) {
+        let network = &mut self.cluster.network;
+        network.repair();
+        network.clear_rules();
+        self.rules.clear();
+        network.set_streams(StreamFaults::default());
+        network.set_links(Link::default());
+        for (from, to) in std::mem::take(&mut self.special) {
+            network.set_link(from, to, Link::default());
+        }
+    }
+}
+
+/// A rule of the network that can be replaced while it applies.
+#[derive(Clone)]
+struct SharedRule(Rc<RefCell<Box<dyn Rule>>>);
+
+impl Rule for SharedRule {
+    fn judge(&mut self, now: Instant, from: NodeId, to: NodeId, bytes: &[u8]) -> Verdict {
+        self.0.borrow_mut().judge(now, from, to, bytes)
+    }
+
+    fn passes_streams(&self, from: NodeId, to: NodeId) -> bool {
+        self.0.borrow().passes_streams(from, to)
+    }
+}
+
+/// Lets a node advertise the address of its host.
+fn advertise_own<M: Participant>(cluster: &mut Cluster<M>, node: NodeId) {
+    let addr = cluster.machines().addr(node).clone();
+    if cluster.machines().get(node).is_some_and(|machine| machine.node().local().addr() != addr) {
+        cluster.with(node, |machine, now| advertise(machine, now, &addr));
+    }
+}
+
+fn advertise<M: Participant>(machine: &mut M, now: Instant, addr: &Addr) {
+    machine.member().advertise(now, addr).expect("a usable address");
+}
+
+/// Ends the process of a node that leaves, later if it was paused meanwhile.
+pub(crate) fn exit<M: Participant>(cluster: &mut Cluster<M>, node: NodeId) {
+    cluster.at(cluster.now() + EXIT, move |cluster| match cluster.machines().get(node).map(M::node) {
+        Some(machine) if machine.has_left() => drop(cluster.crash(node)),
+        Some(machine) if machine.local().state() == State::Left => exit(cluster, node),
+        Some(_) | None => {}
+    });
+}
+
+/// Kind of a datagram's first message, for faults that apply only to some datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[allow(missing_docs, reason = "these are the messages of swim-codec")]
+pub enum MessageKind {
+    Ping,
+    PingReq,
+    Ack,
+    Nack,
+    Claim,
+    Register,
+    Digest,
+    Want,
+    Sync,
+    Coordinate,
+    Challenge,
+    Echo,
+}
+
+impl MessageKind {
+    /// All of them.
+    pub const ALL: [Self; 12] = [
+        Self::Ping,
+        Self::PingReq,
+        Self::Ack,
+        Self::Nack,
+        Self::Claim,
+        Self::Register,
+        Self::Digest,
+        Self::Want,
+        Self::Sync,
+        Self::Coordinate,
+        Self::Challenge,
+        Self::Echo,
+    ];
+}
+
+impl From<&Message<'_>> for MessageKind {
+    fn from(message: &Message<'_>) -> Self {
+        match message {
+            Message::Ping(_) => Self::Ping,
+            Message::PingReq(_) => Self::PingReq,
+            Message::Ack(_) => Self::Ack,
+            Message::Nack(_) => Self::Nack,
+            Message::Claim(_) => Self::Claim,
+            Message::Register(_) => Self::Register,
+            Message::Digest(_) => Self::Digest,
+            Message::Want(_) => Self::Want,
+            Message::Sync(_) => Self::Sync,
+            Message::Coordinate(_) => Self::Coordinate,
+            Message::Challenge(_) => Self::Challenge,
+            Message::Echo(_) => Self::Echo,
+        }
     }
 }

@@ -12,9 +12,7 @@ use swim_talk::Talk;
 use super::World;
 use super::attack::Attack;
 use super::population::Population;
-use super::program::{CallSpec, Program, ProgramConfig, SendKind};
-use super::switches::turn_on;
-use crate::laws::messages::Note;
+use super::program::{Program, ProgramCommand, ProgramConfig};
 use crate::laws::{HasNode, Judge};
 use crate::{Arrival, Broken, Call, Checker, NodeId, Sent, Step};
 
@@ -58,35 +56,6 @@ pub(crate) trait Participant: HasNode + Sized + 'static {
 
     /// Starts an attack, if it is supported.
     fn attack(world: &mut World<Self>, attack: &Attack) -> Result<(), String>;
-}
-
-/// Command for a program.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum ProgramCommand {
-    Send {
-        what: SendKind,
-        count: u64,
-        bytes: u64,
-        every: Duration,
-    },
-    Ask(CallSpec),
-    /// Changes key-values, which have this length.
-    Store {
-        bytes: u64,
-    },
-    /// Reads one message at each interval, for some time.
-    ReadSlowly {
-        every: Duration,
-        time: Duration,
-    },
-    /// Notes that all messages should have arrived.
-    Settle,
-    /// Expects no more deadlines for messages.
-    Rest,
-    /// Notes the number of remaining streams.
-    HasRested {
-        streams: usize,
-    },
 }
 
 impl Participant for Node {
@@ -158,7 +127,7 @@ impl Participant for Program {
     }
 
     fn member(&mut self) -> &mut Talk {
-        self.talk_mut()
+        &mut self.talk
     }
 
     fn leave(&mut self, now: Instant) {
@@ -166,7 +135,7 @@ impl Participant for Program {
     }
 
     fn reconfigure(&mut self, now: Instant, config: Config) -> Result<(), ConfigError> {
-        self.talk_mut().reconfigure(now, config)
+        self.talk.reconfigure(now, config)
     }
 
     fn change_keys(
@@ -175,7 +144,7 @@ impl Participant for Program {
     ) -> Result<(), KeyringError> {
         let mut keyring = self.node().keyring().clone();
         change(&mut keyring)?;
-        self.talk_mut().set_keyring(keyring);
+        self.talk.set_keyring(keyring);
         Ok(())
     }
 
@@ -183,21 +152,7 @@ impl Participant for Program {
     fn turn_on(&mut self, _: [u8; 32], _: &[String]) {}
 
     fn perform(&mut self, now: Instant, command: &ProgramCommand) {
-        match *command {
-            ProgramCommand::Send { what, count, bytes, every } => {
-                self.begin_sending(now, what, count, bytes, every);
-            }
-            ProgramCommand::Ask(call) => self.ask(now, call),
-            ProgramCommand::Store { bytes } => self.write_store(now, bytes),
-            ProgramCommand::ReadSlowly { every, time } => self.read_slowly(now, every, time),
-            ProgramCommand::Settle => self.note(Note::Settled),
-            ProgramCommand::Rest => self.rests = true,
-            ProgramCommand::HasRested { streams } => {
-                // If datagrams are lost, members also probe each other over streams.
-                let streams = streams.saturating_sub(self.node().load().streams);
-                self.note(Note::Rested { streams, has_deadline: false });
-            }
-        }
+        Self::perform(self, now, command);
     }
 
     fn attack(_: &mut World<Self>, _: &Attack) -> Result<(), String> {
@@ -264,3 +219,18 @@ impl Checker<Program> for MembershipJudge {
         self.judge.check(&Step { call: &call, sent: &own, ..*step })
     }
 }
+
+/// Switches of `swim_core::buggify`, which let nodes make rare choices at random. Only a build with `--cfg buggify` has any.
+#[cfg(buggify)]
+pub(crate) const SWITCHES: &[&str] = swim_core::SWITCHES;
+#[cfg(not(buggify))]
+pub(crate) const SWITCHES: &[&str] = &[];
+
+/// Turns these switches on in a node, and all others off.
+#[cfg(buggify)]
+pub(crate) fn turn_on(node: &mut Node, seed: [u8; 32], switches: &[String]) {
+    node.buggify(seed, switches);
+}
+
+#[cfg(not(buggify))]
+pub(crate) fn turn_on(_: &mut Node, _: [u8; 32], _: &[String]) {}

@@ -1,6 +1,7 @@
-//! Settings, names and addresses of the nodes of a run, and their start.
+//! Settings, names and addresses of the nodes of a run, and their start. [`Nodes`] offers them to tests and measurements.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,9 +10,125 @@ use swim_codec::limits::UNIX_ADDR_MAX;
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Name, Node, Suite, ZONE};
 
 use super::Participant;
+use super::participant::turn_on;
 use super::program::ProgramConfig;
-use super::switches::turn_on;
+use crate::laws::Judge;
 use crate::{Cluster, NodeId};
+
+/// Time in which [`Nodes::start`] starts all nodes.
+const START: Duration = Duration::from_secs(1);
+/// Number of the first nodes, through which all join.
+const SEEDS: usize = 3;
+
+/// A cluster of nodes with the names `n0`, `n1` and so on, which join by themselves.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use sim::{NodeId, Nodes};
+/// use swim_core::Suite;
+///
+/// const MINUTE: Duration = Duration::from_secs(60);
+///
+/// let mut nodes = Nodes::new(7).sealed(Suite::HmacSha256).start(5);
+/// nodes.until_agreed(MINUTE)?;
+///
+/// nodes.crash(NodeId(2));
+/// assert_eq!(nodes.agreement().unwrap_err().to_string(), "n0 believes in n2, which does not run");
+/// nodes.until_agreed(MINUTE)?;
+/// nodes.restart(NodeId(2));
+///
+/// nodes.network.isolate(NodeId(4));
+/// nodes.run_for(MINUTE);
+/// assert_eq!(nodes.agreement().unwrap_err().to_string(), "n0 believes that n4 is dead");
+/// nodes.network.repair();
+/// let healed = nodes.until_agreed(MINUTE)?;
+/// println!("all knew each other again after {healed:?}");
+/// # Ok::<(), sim::Disagreement>(())
+/// ```
+///
+/// It dereferences to its [`Cluster`], which has the network with its faults, pauses, wrong clocks, checkers and commands.
+#[derive(Debug)]
+pub struct Nodes {
+    pub(crate) cluster: Cluster<Node>,
+    pub(crate) population: Population,
+}
+
+impl Nodes {
+    /// Returns a cluster without nodes, on a local network without faults. Nodes will have the settings [`Config::lan`], and no
+    /// keys.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        let population = Population::plain("n", Config::lan(), (0..SEEDS).map(addr).collect());
+        Self { cluster: Cluster::new(seed), population }
+    }
+
+    /// Sets the settings of nodes that start from now on.
+    #[must_use]
+    pub fn config(mut self, config: Config) -> Self {
+        self.population.config = config;
+        self
+    }
+
+    /// Seals the messages of nodes that start from now on, with a common key of this suite.
+    #[must_use]
+    pub fn sealed(mut self, suite: Suite) -> Self {
+        self.population.keyring = Keyring::sealed(Key::new(suite, [7; 32]));
+        self
+    }
+
+    /// Checks the [laws](crate::laws) after every call of a node. The first one that is broken becomes the
+    /// [`violation`](Cluster::violation) of the run. To be called after [`sealed`](Self::sealed), and before the start.
+    #[must_use]
+    pub fn judged(mut self) -> Self {
+        let (judge, _quiet) = Judge::new(cluster_of);
+        self.cluster.watch(judge.with_keyring(self.population.keyring.clone()));
+        self
+    }
+
+    /// Starts this number of nodes within a second, one after the other. They join through the first three nodes.
+    ///
+    /// # Panics
+    ///
+    /// If the settings are out of their range. This holds for all functions that start nodes.
+    #[must_use]
+    pub fn start(mut self, count: u32) -> Self {
+        for _ in 0..count {
+            self.add();
+            self.cluster.run_for(START / count);
+        }
+        self
+    }
+
+    /// Starts another node.
+    pub fn add(&mut self) -> NodeId {
+        self.population.add(&mut self.cluster)
+    }
+
+    /// Restarts a node without a saved state, after a crash if it runs.
+    pub fn restart(&mut self, node: NodeId) {
+        self.population.restart(&mut self.cluster, node, &self.population.seeds);
+    }
+
+    /// Restarts a node with a [saved state](Node::snapshot), after a crash if it runs. It knows only the members in that state.
+    pub fn recover(&mut self, node: NodeId, saved: &[u8]) {
+        self.population.start(&mut self.cluster, node, HostAddress::Same, &[], Some(saved));
+    }
+}
+
+impl Deref for Nodes {
+    type Target = Cluster<Node>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.cluster
+    }
+}
+
+impl DerefMut for Nodes {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.cluster
+    }
+}
 
 /// The epoch of a node that starts at time zero: a day in 2023, in milliseconds, as an adapter would choose it.
 pub(crate) const FIRST_EPOCH: u64 = 1_700_000_000_000;
@@ -56,11 +173,6 @@ pub(crate) enum HostAddress {
     Also(Addr),
     /// The old one, but the node advertises this one.
     Advertising(Addr),
-}
-
-/// Returns the key that all nodes of a sealed cluster share.
-pub(crate) fn shared_key(suite: Suite) -> Keyring {
-    Keyring::sealed(Key::new(suite, [7; 32]))
 }
 
 impl Population {
@@ -144,11 +256,9 @@ impl Population {
         self.addresses.of(UNREACHABLE + node.0 as usize)
     }
 
-    /// Crashes a node, and restarts it after a while without a saved state.
-    pub(crate) fn bounce<M: Participant>(&self, cluster: &mut Cluster<M>, node: NodeId, down: Duration) {
-        cluster.crash(node);
-        let population = self.clone();
-        cluster.at(cluster.now() + down, move |cluster| population.restart(cluster, node, &population.seeds));
+    /// Restarts a node at this time without a saved state.
+    pub(crate) fn restart_at<M: Participant>(self, cluster: &mut Cluster<M>, node: NodeId, time: Instant) {
+        cluster.at(time, move |cluster| self.restart(cluster, node, &self.seeds));
     }
 
     /// Starts a second node from the saved state of a node that still runs.
@@ -223,34 +333,24 @@ pub(crate) fn addr(number: usize) -> Addr {
 
 const PORT: u16 = 7946;
 
-/// Families of the addresses of nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Addresses {
-    /// IPv4.
-    #[default]
-    V4,
-    /// IPv6.
-    V6,
-    /// Unix sockets, alternately in the file system and with an abstract name of the maximum length.
-    Unix,
-    /// All of these, so that the address of a node may change to another family.
-    Mixed,
+named_enum! {
+    /// Families of the addresses of nodes.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum Addresses {
+        /// IPv4.
+        #[default]
+        V4 = "v4",
+        /// IPv6.
+        V6 = "v6",
+        /// Unix sockets, alternately in the file system and with an abstract name of the maximum length.
+        Unix = "unix",
+        /// All of these, so that the address of a node may change to another family.
+        Mixed = "mixed",
+    }
 }
 
 impl Addresses {
-    pub(crate) const ALL: [Self; 4] = [Self::V4, Self::V6, Self::Unix, Self::Mixed];
-
-    /// Returns the name in scenarios.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::V4 => "v4",
-            Self::V6 => "v6",
-            Self::Unix => "unix",
-            Self::Mixed => "mixed",
-        }
-    }
-
     /// Returns the address of the node with this number.
     pub(crate) fn of(self, number: usize) -> Addr {
         let short = u32::try_from(number).expect("fewer than 2^32 nodes");
@@ -276,7 +376,7 @@ mod tests {
 
     #[test]
     fn every_number_has_a_different_address() {
-        for addresses in [Addresses::V4, Addresses::V6, Addresses::Unix, Addresses::Mixed] {
+        for addresses in Addresses::ALL {
             let numbers = (0..1_000).chain((1 << 16)..(1 << 16) + 1_000);
             let all: BTreeSet<_> = numbers.map(|number| addresses.of(number)).collect();
             assert_eq!(all.len(), 2_000, "{addresses:?}");

@@ -12,7 +12,6 @@ use swim_core::{Addr, Event, Instant, Machine, MemberId, Name, Node, StreamId, S
 use swim_talk::{Bytes, Inbox, Message, StoreConfig, StoreWrite, Talk, TalkConfig, TopicId, WatchId};
 
 use super::population::FIRST_EPOCH;
-use crate::NodeId;
 use crate::laws::HasNode;
 use crate::laws::messages::{MemberRun, Note};
 pub(crate) use calls::CallSpec;
@@ -71,14 +70,8 @@ pub(crate) struct ProgramConfig {
 }
 
 impl ProgramConfig {
-    /// Returns the settings for this number of members with the names `n0`, `n1` and so on.
-    pub(crate) fn of(members: u32, inboxes: Vec<Reader>, max_direct: Option<u32>) -> Self {
-        let name = |number| Name::new(&NodeId(number).to_string()).expect("a short name");
-        Self::named((0..members).map(name), inboxes, max_direct)
-    }
-
     /// Returns the settings for members with these names.
-    pub(crate) fn named(
+    pub(crate) fn new(
         names: impl Iterator<Item = Name>,
         inboxes: Vec<Reader>,
         max_direct: Option<u32>,
@@ -95,6 +88,37 @@ impl ProgramConfig {
     pub(crate) fn pass_on(&self) -> bool {
         self.members.len() > self.max_direct()
     }
+}
+
+/// Command for a program.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ProgramCommand {
+    Send {
+        what: SendKind,
+        count: u64,
+        bytes: u64,
+        every: Duration,
+    },
+    Ask(CallSpec),
+    /// Changes key-values, which have this length.
+    Store {
+        bytes: u64,
+    },
+    /// Reads one message at each interval, for some time.
+    ReadSlowly {
+        every: Duration,
+        time: Duration,
+    },
+    /// Rejects all requests from now on.
+    RejectRequests,
+    /// Notes that all messages should have arrived.
+    Settle,
+    /// Expects no more deadlines for messages.
+    Rest,
+    /// Notes the number of remaining streams.
+    HasRested {
+        streams: usize,
+    },
 }
 
 /// A member with its program.
@@ -119,7 +143,7 @@ pub struct Program {
     /// Version of the member table, and the time of its last change.
     version: (u64, Instant),
     /// No more messages will be sent, so none may cause a deadline.
-    pub(crate) rests: bool,
+    rests: bool,
     now: Instant,
 }
 
@@ -191,16 +215,26 @@ impl Program {
         self.members.iter().find(|(_, number)| **number == author).map(|(id, _)| *id)
     }
 
-    /// Rejects all requests from now on.
-    pub(crate) fn serve_nothing(&mut self, now: Instant) {
-        self.talk.close(now, self.inboxes.jobs());
+    pub(crate) fn perform(&mut self, now: Instant, command: &ProgramCommand) {
+        match *command {
+            ProgramCommand::Send { what, count, bytes, every } => {
+                self.begin_sending(now, what, count, bytes, every);
+            }
+            ProgramCommand::Ask(call) => self.ask(now, call),
+            ProgramCommand::Store { bytes } => self.write_store(now, bytes),
+            ProgramCommand::ReadSlowly { every, time } => self.read_slowly(now, every, time),
+            ProgramCommand::RejectRequests => self.talk.close(now, self.inboxes.jobs()),
+            ProgramCommand::Settle => self.note(Note::Settled),
+            ProgramCommand::Rest => self.rests = true,
+            ProgramCommand::HasRested { streams } => {
+                // If datagrams are lost, members also probe each other over streams.
+                let streams = streams.saturating_sub(self.node().load().streams);
+                self.note(Note::Rested { streams, has_deadline: false });
+            }
+        }
     }
 
-    pub(crate) fn talk_mut(&mut self) -> &mut Talk {
-        &mut self.talk
-    }
-
-    pub(crate) fn note(&mut self, note: Note) {
+    fn note(&mut self, note: Note) {
         self.notes.push(note);
     }
 
@@ -286,7 +320,7 @@ impl Program {
     }
 
     /// Changes several values in one write.
-    pub(crate) fn write_store(&mut self, now: Instant, bytes: u64) {
+    fn write_store(&mut self, now: Instant, bytes: u64) {
         let number = self.next_number();
         let Some(Store { written, .. }) = &mut self.store else { return };
         let value = body(self.run, number, bytes);

@@ -6,12 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use sim::attack::{Attacker, Caller, Impostor, Liar, Lie, OnPath, Outsider, SlowConsumer, Trick, launch};
-use sim::scenario::{Outcome, Scenario};
+use sim::scenario::Outcome;
 use sim::{Arrival, Call, Checker, Cluster, NodeId, Nodes, Seed, Sent, Step, TraceHash};
 use swim_core::{
     ClusterId, Config, DropReason, Epoch, Key, Keyring, Local, Name, Node, State, StreamId, Suite, Transmit,
 };
 
+use crate::scenarios::run;
 use crate::times;
 
 const NODES: u32 = 5;
@@ -72,6 +73,14 @@ fn attack(cluster: &mut Cluster<Node>, attacker: impl Attacker + 'static, time: 
     cluster.run_for(time);
 }
 
+pub(crate) fn versions(cluster: &Cluster<Node>) -> Vec<u64> {
+    cluster.machines().iter().map(|(_, node)| node.version()).collect()
+}
+
+fn sum(cluster: &Cluster<Node>, count: impl Fn(&Node) -> u64) -> u64 {
+    cluster.machines().iter().map(|(_, node)| count(node)).sum()
+}
+
 fn dropped(cluster: &Cluster<Node>) -> u64 {
     cluster.machines().iter().flat_map(|(_, node)| node.stats().drops()).map(|(_, count)| count).sum()
 }
@@ -86,10 +95,7 @@ fn recovers(cluster: &mut Cluster<Node>, time: Duration) {
 /// would be a response.
 fn is_ignored(cluster: &mut Cluster<Node>, mut attacker: impl Attacker) {
     let acts = times(2_000);
-    let state = |cluster: &Cluster<Node>| {
-        let versions: Vec<_> = cluster.machines().iter().map(|(_, node)| node.version()).collect();
-        (versions, cluster.network.traffic().sent)
-    };
+    let state = |cluster: &Cluster<Node>| (versions(cluster), cluster.network.traffic().sent);
     let (before, dropped_before) = (state(cluster), dropped(cluster));
     for act in 1..=acts {
         attacker.act(cluster);
@@ -163,9 +169,6 @@ fn attacked_with(seed: u64, lie: Lie) -> (Nodes, Nodes) {
 
 /// Whether the nodes received the false messages and reacted.
 fn took_effect(lie: Lie, lied: &Cluster<Node>, spared: &Cluster<Node>) -> bool {
-    let sum = |cluster: &Cluster<Node>, count: &dyn Fn(&Node) -> u64| -> u64 {
-        cluster.machines().iter().map(|(_, node)| count(node)).sum()
-    };
     let rises = |count: &dyn Fn(&Node) -> u64| sum(lied, count) > sum(spared, count);
     let drops = |reason: DropReason| rises(&|node| node.stats().dropped(reason));
     match lie {
@@ -208,9 +211,6 @@ fn streams_without_the_key_change_nothing() {
         let outsiders = [(ours(), keys_of(seed, 8)), (ours(), Keyring::plain()), (theirs, keys(seed))];
         for (cluster_of, keys) in outsiders {
             let mut cluster = joined(seed);
-            let versions = |cluster: &Cluster<Node>| -> Vec<_> {
-                cluster.machines().iter().map(|(_, node)| node.version()).collect()
-            };
             let (before, dropped_before) = (versions(&cluster), dropped(&cluster));
             let identity = Local { cluster: cluster_of, ..attacker() };
             let caller = Caller::new(Seed::from(seed), identity, keys, &Lie::ALL, &Trick::ALL);
@@ -239,12 +239,9 @@ impl Checker<Node> for FailedStreams {
 
 /// Whether the nodes noticed the misuse of their streams.
 fn noticed(trick: Trick, tricked: &Cluster<Node>, failed_streams: u64) -> bool {
-    let sum = |count: &dyn Fn(&Node) -> u64| -> u64 {
-        tricked.machines().iter().map(|(_, node)| count(node)).sum()
-    };
-    let drops = |reason: DropReason| sum(&|node| node.stats().dropped(reason)) > 0;
+    let drops = |reason: DropReason| sum(tricked, |node| node.stats().dropped(reason)) > 0;
     match trick {
-        Trick::None => sum(&|node| node.stats().refutations) > 0,
+        Trick::None => sum(tricked, |node| node.stats().refutations) > 0,
         Trick::Silence | Trick::Unfinished => drops(DropReason::SlowStream),
         Trick::WrongEcho => drops(DropReason::BadEcho),
         Trick::OutOfPlace => drops(DropReason::OutOfPlace),
@@ -367,8 +364,7 @@ fn a_partitioned_member_learns_of_a_ban_despite_invented_members() {
                 steal n3 every 5 ms for 5 min\nrun 10 s\npartition n0 | rest\nban n3 at n1\n\
                 expect n1, n2, n4 believe n3 banned within 10 s\nrun 20 s\nreconnect\n\
                 expect n0 believes n3 banned within 2 min";
-    let scenario = Scenario::parse("theft", text, None).expect("a scenario");
-    assert_eq!(scenario.run(1, Vec::new(), Vec::new(), &mut |_| {}).explanation, None);
+    run(1, text, Vec::new());
 }
 
 #[test]

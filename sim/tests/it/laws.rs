@@ -21,10 +21,10 @@ fn ours() -> ClusterId {
     ClusterId::from_name("ours")
 }
 
-fn make(number: u16, seed: [u8; 32], now: Instant) -> Node {
+fn make(number: u16, config: Config, seed: [u8; 32], now: Instant) -> Node {
     let name = Name::new(&format!("m{number}")).unwrap();
     let local = Local { cluster: ours(), name, addr: addr(number), epoch: Epoch::new(EPOCH).unwrap() };
-    let mut node = Node::new(Config::lan(), local, Keyring::plain(), seed, now).unwrap();
+    let mut node = Node::new(config, local, Keyring::plain(), seed, now).unwrap();
     node.join(now, &[addr(0)]);
     node
 }
@@ -34,7 +34,8 @@ fn judged() -> (Cluster<Node>, [NodeId; 3], Quiet) {
     let mut cluster = Cluster::new(1);
     let (judge, quiet) = Judge::new(|_| ours());
     cluster.watch(judge);
-    let nodes = [0, 1, 2].map(|number| cluster.add(addr(number), |seed, now| make(number, seed, now)));
+    let nodes =
+        [0, 1, 2].map(|number| cluster.add(addr(number), |seed, now| make(number, Config::lan(), seed, now)));
     cluster.run_for(Duration::from_secs(30));
     assert_eq!(cluster.violation(), None);
     (cluster, nodes, quiet)
@@ -113,7 +114,7 @@ fn a_death_under_another_address_violates_s6_unless_the_member_responds() {
 #[test]
 fn a_start_with_the_same_epoch_violates_s7() {
     let (mut cluster, [node, ..], _) = judged();
-    cluster.restart(node, |seed, now| make(0, seed, now));
+    cluster.restart(node, |seed, now| make(0, Config::lan(), seed, now));
     assert_eq!(cluster.violation().map(|violation| violation.rule), Some("S7"));
 }
 
@@ -153,15 +154,6 @@ fn announce(length: u32) -> Vec<u8> {
 }
 
 impl Member {
-    fn node(number: u16, seed: [u8; 32], now: Instant) -> Self {
-        let name = Name::new(&format!("m{number}")).unwrap();
-        let epoch = Epoch::new(1).unwrap();
-        let local = Local { cluster: ClusterId::from_name("measured"), name, addr: addr(number), epoch };
-        let mut node = Node::new(Config::local(), local, Keyring::plain(), seed, now).unwrap();
-        node.join(now, &[addr(0)]);
-        Self::Measured(Box::new(node))
-    }
-
     fn attacker() -> Self {
         let dial = |number: u16| {
             let stream = StreamId::Dialed(u64::from(number));
@@ -234,7 +226,9 @@ fn the_memory_of_a_call_is_bounded_by_its_input() {
         cluster.network.set_links(Link { loss: 0.1, ..Link::default() });
         cluster.network.set_streams(StreamFaults { reset: 0.05, piece: 500, ..StreamFaults::default() });
         for number in 0..NODES {
-            cluster.add(addr(number), |seed, now| Member::node(number, seed, now));
+            cluster.add(addr(number), |seed, now| {
+                Member::Measured(Box::new(make(number, Config::local(), seed, now)))
+            });
         }
         cluster.run_for(Duration::from_secs(5));
         cluster.add(addr(NODES), |_, _| Member::attacker());

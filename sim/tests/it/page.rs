@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 use sim::page::{Recorder, Story, to_html};
-use sim::scenario::{Ending, Scenario};
+use sim::scenario::Outcome;
 use sim::swarm::{self, Class};
 use sim::{Broken, Checker, Cluster, JsonLines, NodeId, Step};
 use swim_core::{Addr, ClusterId, Config, Epoch, Fact, Instant, Keyring, Local, Name, Node};
+
+use crate::scenarios::{parse, run};
 
 fn story() -> Story {
     Story {
@@ -21,23 +23,21 @@ fn story() -> Story {
 }
 
 /// Crashes the last node, and waits until all others have declared it dead.
-fn play_crash(nodes: usize, seed: u64, watchers: Vec<Box<dyn Checker<Node>>>) -> Ending {
+fn play_crash(nodes: usize, seed: u64, watchers: Vec<Box<dyn Checker<Node>>>) -> Outcome {
     let text = format!(
         "cluster {nodes}\nrun until {CRASH:?}\ncrash last\nexpect everyone believes last dead within 30 s\n"
     );
-    let ending = Scenario::parse("crash", &text, None).expect("a scenario").play(seed, watchers, &mut |_| {});
-    assert_eq!(ending.failure, None);
-    ending
+    run(seed, &text, watchers)
 }
 
 /// Time of the crash.
 const CRASH: Duration = Duration::from_secs(15);
 
 /// Returns the page of a crash.
-fn crash(nodes: usize, seed: u64) -> (String, Ending) {
+fn crash(nodes: usize, seed: u64) -> (String, Outcome) {
     let recorder = Recorder::new();
-    let ending = play_crash(nodes, seed, vec![Box::new(recorder.clone())]);
-    (to_html(&recorder.recording(), &story()), ending)
+    let outcome = play_crash(nodes, seed, vec![Box::new(recorder.clone())]);
+    (to_html(&recorder.recording(), &story()), outcome)
 }
 
 /// Microseconds from the crash to each suspicion, and to each declaration of the death.
@@ -140,7 +140,7 @@ fn after_a_crash_all_nodes_agree_in_the_data_of_a_page() {
 
 #[test]
 fn packets_are_counted_by_kind_and_add_up() {
-    let (page, ending) = crash(8, 1);
+    let (page, outcome) = crash(8, 1);
     let load = &data(&page)["load"];
     let kinds: Vec<&str> = load["kinds"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
     let total = |kind: &str| -> u64 {
@@ -148,7 +148,7 @@ fn packets_are_counted_by_kind_and_add_up() {
         load["packets"].as_array().unwrap().iter().filter_map(|span| span[place].as_u64()).sum()
     };
     let datagrams: u64 = kinds.iter().filter(|kind| **kind != "stream").map(|kind| total(kind)).sum();
-    assert_eq!(datagrams, ending.datagrams);
+    assert_eq!(datagrams, outcome.datagrams);
     assert!(total("ping") > 0 && total("ack") > 0 && total("gossip") > 0 && total("other") == 0);
 }
 
@@ -171,8 +171,7 @@ fn partitions_are_in_the_text_and_the_data_of_a_page() {
 fn a_page_distinguishes_a_leave_from_a_crash() {
     let recorder = Recorder::new();
     let text = "cluster 6\nrun 10 s\nleave n2\nleave n4\nrun 20 s\n";
-    let scenario = Scenario::parse("departures", text, None).expect("a scenario");
-    scenario.play(1, vec![Box::new(recorder.clone())], &mut |_| {});
+    run(1, text, vec![Box::new(recorder.clone())]);
     let page = to_html(&recorder.recording(), &story());
     let (data, words) = (data(&page), between(&page, "<ul class=\"words\">", "</ul>"));
     let of = |turn: &str| -> Vec<u64> {
@@ -232,24 +231,24 @@ fn a_violation_is_at_the_top_of_the_page() {
 }
 
 /// Returns the trace of a crash.
-fn lines(nodes: usize) -> (Vec<Value>, Ending) {
+fn lines(nodes: usize) -> (Vec<Value>, Outcome) {
     let path = std::env::temp_dir().join(format!("sim-lines-{}-{nodes}.jsonl", std::process::id()));
     let lines = JsonLines::new(std::fs::File::create(&path).unwrap());
-    let ending = play_crash(nodes, 1, vec![Box::new(lines.clone())]);
+    let outcome = play_crash(nodes, 1, vec![Box::new(lines.clone())]);
     lines.finish().unwrap();
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::remove_file(&path).unwrap();
-    (text.lines().map(|line| serde_json::from_str(line).unwrap()).collect(), ending)
+    (text.lines().map(|line| serde_json::from_str(line).unwrap()).collect(), outcome)
 }
 
 #[test]
 fn a_trace_has_a_line_with_time_and_kind_for_everything_that_happens() {
-    let (lines, ending) = lines(4);
+    let (lines, outcome) = lines(4);
     let times: Vec<u64> = lines.iter().map(|line| line["at"].as_u64().unwrap()).collect();
     assert!(times.is_sorted());
     let number = |what: &str| lines.iter().filter(|line| line["what"] == what).count();
     assert_eq!((number("start"), number("crash"), number("network")), (4, 1, 1));
-    assert_eq!(number("datagram") as u64, ending.datagrams);
+    assert_eq!(number("datagram") as u64, outcome.datagrams);
     let failed = lines.iter().filter(|line| line["fact"] == "Failed" && line["state"] == "Dead");
     assert_eq!(failed.count(), 3, "each of the survivors");
     assert!(lines.iter().all(|line| line["what"].is_string()) && number("event") > 12);
@@ -278,7 +277,7 @@ fn a_trace_reports_write_errors_at_the_end() {
 #[test]
 fn a_page_counts_messages_and_calls() {
     let text = "cluster 3\nrun 8 s\ntell n0 -> n1 20 of 100 B\nask n2 -> n0\nrun 5 s";
-    let (scenario, recorder) = (Scenario::parse("talk", text, None).expect("a scenario"), Recorder::new());
+    let (scenario, recorder) = (parse(text), Recorder::new());
     let ending = scenario.play_messages(1, vec![recorder.of_programs()], &mut |_| {});
     assert_eq!(ending.failure, None);
     let page = to_html(&recorder.recording(), &story());

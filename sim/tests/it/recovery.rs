@@ -3,16 +3,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use sim::scenario::{Outcome, Scenario};
-use sim::{Call, Checker, NodeId, Step};
+use sim::{Call, NodeId, Step};
 use swim_core::{Addr, Fact, Instant, Node};
 
-fn run(text: &str, watchers: Vec<Box<dyn Checker<Node>>>) -> Outcome {
-    let scenario = Scenario::parse("story", text, None).expect("a good scenario");
-    let outcome = scenario.run(1, watchers, Vec::new(), &mut |_| {});
-    assert_eq!(outcome.explanation, None, "{text}");
-    outcome
-}
+use crate::scenarios::run;
 
 /// When a node started, and the senders of its datagrams.
 #[derive(Default)]
@@ -35,7 +29,7 @@ fn diary_of(node: NodeId, text: &str) -> Diary {
         }
         Ok(())
     };
-    run(text, vec![Box::new(watch)]);
+    run(1, text, vec![Box::new(watch)]);
     diary.take()
 }
 
@@ -61,7 +55,7 @@ fn a_node_that_joins_again_does_not_use_itself_as_a_seed() {
         }
         Ok(())
     };
-    run("cluster 3\nrun 30 s\njoin n1 through n0, n1\nrun 5 s", vec![Box::new(watch)]);
+    run(1, "cluster 3\nrun 30 s\njoin n1 through n0, n1\nrun 5 s", vec![Box::new(watch)]);
     assert!(matches!(joins.take().as_slice(), [_, again, ..] if again == "10.0.0.1:7946"));
 }
 
@@ -77,14 +71,14 @@ fn an_unplugged_host_receives_nothing_until_it_is_plugged_in() {
 fn a_copy_of_a_disk_takes_or_loses_the_name_of_its_original_and_all_recovers_after_it() {
     let text =
         "cluster 3\nexpect meeting\nclone n1\nrun 1 min\nexpect recovery of n0, n1 for 30 s\nexpect shutdown";
-    assert!(run(text, Vec::new()).marks.contains("event: name conflict"));
+    assert!(run(1, text, Vec::new()).marks.contains("event: name conflict"));
 }
 
 #[test]
 fn a_command_behind_a_time_happens_if_it_can() {
     let text = "cluster 3\nrun 10 s\nat 5 s crash n2\nat 5 s crash n2\nat 6 s set n2 role = db\nat 7 s replay 5\n\
                 expect n0, n1 believe n2 dead within 30 s";
-    run(text, Vec::new());
+    run(1, text, Vec::new());
 }
 
 #[test]
@@ -97,7 +91,7 @@ fn a_recovery_ends_the_faults_of_members_that_exchange_messages() {
         let text = format!(
             "cluster 3 with inbox waits\nrun 10 s\nat 0 s {fault}\nat 1 s {messages}\nexpect recovery"
         );
-        run(&text, Vec::new());
+        run(1, &text, Vec::new());
     }
 }
 
@@ -105,5 +99,5 @@ fn a_recovery_ends_the_faults_of_members_that_exchange_messages() {
 fn members_that_exchange_messages_recover_too() {
     let text = "cluster 3 with inbox waits\nrun 10 s\nat 0 s publish n0 1000 of 1 KB\nat 1 s bounce n1 down 3 s\n\
                 at 2 s slow n2 by 5 ms\nexpect recovery";
-    run(text, Vec::new());
+    run(1, text, Vec::new());
 }

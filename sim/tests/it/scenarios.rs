@@ -1,9 +1,18 @@
 //! Scenarios: what the files in `sim/scenarios` do not cover.
 
-use sim::scenario::{LIBRARY, Scenario, Told};
+use sim::Checker;
+use sim::scenario::{LIBRARY, Outcome, Scenario, Told};
+use swim_core::Node;
 
-fn parse(text: &str) -> Scenario {
+pub(crate) fn parse(text: &str) -> Scenario {
     Scenario::parse("story", text, None).expect("a good scenario")
+}
+
+/// Runs a scenario, and checks that it holds.
+pub(crate) fn run(seed: u64, text: &str, watchers: Vec<Box<dyn Checker<Node>>>) -> Outcome {
+    let outcome = parse(text).run(seed, watchers, Vec::new(), &mut |_| {});
+    assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
+    outcome
 }
 
 #[test]
@@ -79,7 +88,7 @@ fn a_scenario_holds_with_other_sizes_and_seeds() {
 
 #[test]
 fn a_panic_ends_a_scenario_and_is_reported_with_node_and_time() {
-    let watchers: Vec<Box<dyn sim::Checker<_>>> = vec![Box::new(crate::swarm::panic_at_ten_seconds)];
+    let watchers: Vec<Box<dyn Checker<_>>> = vec![Box::new(crate::swarm::panic_at_ten_seconds)];
     let mut told = String::new();
     let ending =
         parse("cluster 3\nrun 20 s\nrun 1 h").play(1, watchers, &mut |line| told += &format!("{line}\n"));
@@ -92,8 +101,7 @@ fn a_panic_ends_a_scenario_and_is_reported_with_node_and_time() {
 /// Checks that a scenario holds with several seeds.
 fn holds(text: &str) {
     for seed in 0..5 {
-        let (transcript, ending) = parse(text).transcript(seed);
-        assert_eq!(ending.failure, None, "seed {seed}:\n{transcript}");
+        run(seed, text, Vec::new());
     }
 }
 

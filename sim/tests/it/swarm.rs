@@ -5,6 +5,8 @@ use sim::swarm::{self, Class};
 use sim::{Broken, NodeId, Step};
 use swim_core::Node;
 
+use crate::scenarios::parse;
+
 fn run(seed: u64, class: Class) -> Outcome {
     swarm::draw(seed, Some(class)).run(seed, Vec::new(), Vec::new(), &mut |_| {})
 }
@@ -33,7 +35,7 @@ fn a_rule_that_cannot_hold_is_broken_made_small_and_repeated_from_its_text() {
     assert_eq!(small.commands().collect::<Vec<_>>(), ["cluster 2", "expect recovery"]);
     let outcome = run_with_canary(&small);
     assert_eq!(outcome.violation.expect("it sings").rule, "canary");
-    let again = Scenario::parse("again", &small.to_string(), None).expect("a scenario");
+    let again = parse(&small.to_string());
     assert_eq!(run_with_canary(&again).hash, outcome.hash);
 }
 

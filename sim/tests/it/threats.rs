@@ -3,27 +3,17 @@
 use std::time::Duration;
 
 use sim::fault::Eavesdropper;
-use sim::scenario::{Outcome, Scenario};
-use sim::{Broken, Checker, Cluster, NodeId, Nodes, Rng, Seed, Step};
+use sim::{Broken, Cluster, NodeId, Nodes, Rng, Seed, Step};
 use swim_core::{DropReason, Fact, Node, State, Suite};
 
+use crate::attack::versions;
+use crate::scenarios::{parse, run};
 use crate::times;
 use crate::toy::addr;
 
 const NODES: u32 = 5;
 const SEEDS: u64 = 5;
 const SECOND: Duration = Duration::from_secs(1);
-
-fn play(seed: u64, text: &str, watchers: Vec<Box<dyn Checker<Node>>>) -> Outcome {
-    let outcome = Scenario::parse("threat", text, None).expect("a scenario").run(
-        seed,
-        watchers,
-        Vec::new(),
-        &mut |_| {},
-    );
-    assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
-    outcome
-}
 
 /// Starts nodes that share a key and know each other.
 fn joined(suite: Suite, seed: u64) -> Nodes {
@@ -75,7 +65,7 @@ fn a_cluster_changes_its_key_under_crashes_and_partitions_without_losing_a_frame
                 text += "run 1 s\n";
             }
         }
-        play(seed, &(text + "expect agreement within 1 min"), vec![Box::new(no_frame_is_lost)]);
+        run(seed, &(text + "expect agreement within 1 min"), vec![Box::new(no_frame_is_lost)]);
     }
 }
 
@@ -85,7 +75,7 @@ fn a_member_without_the_new_key_is_reported_and_returns_with_the_key() {
                 keys n0..n3 install 2\nkeys n0..n3 use 2\nkeys n0..n3 remove 1\nrun 1 min\nevents of everyone\n\
                 keys n4 install 2\nkeys n4 use 2\nexpect agreement within 1 min";
     for seed in 0..times(SEEDS) {
-        let (told, _) = Scenario::parse("keys", text, None).expect("a scenario").transcript(seed);
+        let (told, _) = parse(text).transcript(seed);
         let reports = |by: &str, about: &str| {
             told.lines().any(|line| line.contains(by) && line.contains("KeyMismatch") && line.contains(about))
         };
@@ -159,7 +149,7 @@ fn two_clusters_with_the_same_key_stay_separate_when_their_addresses_are_mixed_u
     let text = "cluster 5 sealed\nforeigners 5\nrun 20 s\nmove n3\nreassign\nmove n1\nmove n2 reusing\n\
                 run 40 s\nexpect agreement\nexpect everyone remembers only everyone";
     for seed in 0..times(SEEDS) {
-        play(seed, text, Vec::new());
+        run(seed, text, Vec::new());
     }
 }
 
@@ -167,7 +157,7 @@ fn two_clusters_with_the_same_key_stay_separate_when_their_addresses_are_mixed_u
 fn a_hundred_sealed_nodes_boot_within_four_seconds_and_detect_a_crash() {
     let text = "cluster 100 sealed\nexpect agreement within 3 s\nrun 20 s\ncrash n50\nexpect agreement within 20 s\n\
                 expect no false suspicions";
-    play(1, text, Vec::new());
+    run(1, text, Vec::new());
 }
 
 #[test]
@@ -185,11 +175,11 @@ fn replayed_datagrams_are_dropped_before_and_after_a_restart() {
                     .iter()
                     .sum::<u64>()
             };
-            let (before, versions) = (late(cluster), versions(cluster));
+            let (before, unchanged) = (late(cluster), versions(cluster));
             let replays = times(2_000);
             (0..replays).for_each(|_| eavesdropper.replay(cluster, rng));
             cluster.run_for(Duration::ZERO);
-            assert_eq!((late(cluster) - before, self::versions(cluster)), (replays, versions));
+            assert_eq!((late(cluster) - before, versions(cluster)), (replays, unchanged));
         };
         replay(&mut cluster, &mut rng);
         cluster.restart(NodeId(4));
@@ -197,8 +187,4 @@ fn replayed_datagrams_are_dropped_before_and_after_a_restart() {
         replay(&mut cluster, &mut rng);
         cluster.agreement().unwrap();
     }
-}
-
-fn versions(cluster: &Cluster<Node>) -> Vec<u64> {
-    cluster.machines().iter().map(|(_, node)| node.version()).collect()
 }

@@ -1,13 +1,14 @@
 //! Scenario commands for faults of hosts and networks: each takes effect.
 
-use sim::scenario::Scenario;
 use sim::{Broken, Step};
 use swim_core::Node;
+
+use crate::scenarios::parse;
 
 /// Plays these commands on a cluster whose nodes know each other.
 fn play(story: &str) -> (String, sim::scenario::Ending) {
     let text = format!("cluster 3 with tombstone 10 min\nexpect agreement within 10 s\n{story}");
-    Scenario::parse("story", &text, None).expect("a good scenario").transcript(1)
+    parse(&text).transcript(1)
 }
 
 fn holds(story: &str) {
@@ -108,7 +109,7 @@ fn a_node_that_moves_is_reachable_at_its_new_address() {
         _ => Ok(()),
     };
     let text = "cluster 3\nexpect agreement within 10 s\nmove n2 through n0\nexpect agreement within 30 s";
-    let scenario = Scenario::parse("story", text, None).expect("a good scenario");
+    let scenario = parse(text);
     assert_eq!(scenario.transcript(1).1.failure, None);
     let moved = scenario.play(1, vec![Box::new(elsewhere)], &mut |_| {}).violation.expect("it moved");
     assert_eq!((moved.rule, moved.text.as_str()), ("moved", "n2"));
@@ -150,8 +151,7 @@ fn keys_rotate_under_every_suite_without_losing_a_member() {
              keys everyone use 2\nrun 5 s\nkeys everyone remove 1\nrestart n2\nexpect agreement within 10 s\n\
              expect no false deaths for 20 s"
         );
-        let (transcript, ending) =
-            Scenario::parse("story", &text, None).expect("a good scenario").transcript(1);
+        let (transcript, ending) = parse(&text).transcript(1);
         assert_eq!(ending.failure, None, "{transcript}");
     }
 }
@@ -160,7 +160,7 @@ fn keys_rotate_under_every_suite_without_losing_a_member() {
 fn a_node_without_the_new_key_is_declared_dead() {
     let text = "cluster 3 sealed\nexpect agreement within 10 s\nkeys n0, n1 install 2\nkeys n0, n1 use 2\n\
                 keys n0, n1 remove 1\nexpect n0, n1 believe n2 dead within 1 min\nkeys n2 use 2";
-    let (transcript, ending) = Scenario::parse("story", text, None).expect("a good scenario").transcript(1);
+    let (transcript, ending) = parse(text).transcript(1);
     assert!(ending.failure.is_some_and(|failure| failure.starts_with("n2 refuses: ")), "{transcript}");
 }
 

@@ -8,9 +8,9 @@ use std::process::Command;
 use clap::Parser;
 
 use crate::merge::{Header, Part, Shard, parse_seeds};
+use crate::run::Watch;
 use crate::sweep::{self, Class};
 use crate::system::Interrupt;
-use crate::watch::Watch;
 use crate::{Misuse, Verdict, output};
 
 #[derive(Debug, Parser)]

@@ -11,9 +11,9 @@ mod replay;
 mod run;
 mod sweep;
 mod system;
-mod watch;
 
 use std::fmt;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -101,6 +101,10 @@ impl Misuse {
     fn new(text: impl fmt::Display) -> Self {
         Self(text.to_string())
     }
+}
+
+fn file_error(path: &Path, error: &dyn fmt::Display) -> Misuse {
+    Misuse::new(format!("{}: {error}", path.display()))
 }
 
 fn main() -> ExitCode {

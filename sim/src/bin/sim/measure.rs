@@ -10,8 +10,7 @@ use sim::table::{self, COLUMNS, Cell, LOSSES, MEMBERS, Row};
 
 use crate::output::{self, Progress};
 use crate::system::{self, Interrupt};
-use crate::watch::file_error;
-use crate::{Misuse, Verdict};
+use crate::{Misuse, Verdict, file_error};
 
 #[derive(Debug, Parser)]
 #[command(after_help = "\

@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::sweep::{Class, SeedResult, Total, print_json};
-use crate::watch::file_error;
-use crate::{Misuse, Verdict, output, system};
+use crate::{Misuse, Verdict, file_error, output, system};
 
 #[derive(Debug, Parser)]
 #[command(after_help = "Example: sim merge part-*.jsonl --json > all.jsonl")]

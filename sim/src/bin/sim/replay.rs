@@ -17,10 +17,9 @@ use swim_core::{Identity, Key};
 use swim_trace::{Comparison, Difference, Differences, Ending, ReplayError, Seen, Trace};
 
 use crate::output::{self, Progress, shell_word};
-use crate::run::run_recorded;
+use crate::run::{Record, Show, Watch, run_recorded};
 use crate::system::{self, Interrupt};
-use crate::watch::{Record, Show, Watch, file_error};
-use crate::{Misuse, Verdict, sweep};
+use crate::{Misuse, Verdict, file_error, sweep};
 
 #[derive(Debug, Parser)]
 #[command(after_help = "\

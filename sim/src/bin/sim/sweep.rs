@@ -13,9 +13,8 @@ use sim::{messages, networks, swarm, thefts};
 
 use crate::merge::{Header, Shard, parse_seeds};
 use crate::output::{self, Progress};
-use crate::run::seed_command;
+use crate::run::{Watch, seed_command};
 use crate::system::{self, Interrupt};
-use crate::watch::Watch;
 use crate::{Misuse, Verdict, replay};
 
 #[derive(Debug, Parser)]
@@ -128,7 +127,10 @@ pub(crate) fn sweep(sweep: &Sweep) -> Result<Verdict, Misuse> {
     total.print(sweep.json);
     #[cfg(buggify)]
     if !sweep.json {
-        print_unused_switches(&total);
+        // Rare choices of nodes that occurred less often than a coverage mark should.
+        for (switch, times) in swim_core::fired().filter(|&(_, times)| times < total.seeds / SEEDS_PER_MARK) {
+            output::line(format_args!("  hardly tested, {times} times: switch {switch}"));
+        }
     }
     if !total.complete {
         eprintln!("interrupted after {} of {count} seeds", total.seeds);
@@ -141,14 +143,6 @@ pub(crate) fn sweep(sweep: &Sweep) -> Result<Verdict, Misuse> {
         }
     }
     Ok(if total.complete { Verdict::of(total.failed == 0) } else { Verdict::Interrupted })
-}
-
-/// Prints the rare choices of nodes that occurred less often than a coverage mark should.
-#[cfg(buggify)]
-fn print_unused_switches(total: &Total) {
-    for (switch, times) in swim_core::fired().filter(|&(_, times)| times < total.seeds / SEEDS_PER_MARK) {
-        output::line(format_args!("  hardly tested, {times} times: switch {switch}"));
-    }
 }
 
 /// Result of one seed: a line of `sim sweep --json`.

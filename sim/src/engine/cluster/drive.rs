@@ -1,14 +1,15 @@
 //! The driver: runs the next task, calls a machine, and carries out its outputs.
 
+use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
 use swim_core::{Addr, Instant, Machine, Transmit};
 
 use super::{Cluster, Happened, Outputs, Task, child, notify};
+use crate::engine::checker::{CallKind, PastCall};
 use crate::engine::machines::{AddrIndex, Wake};
 use crate::engine::network::{Held, Passage, Route};
-use crate::engine::report::{CallKind, PastCall};
 use crate::engine::streams::{Breach, Flow};
 use crate::{Arrival, Broken, Call, NodeId, Notice, Sent, Step};
 
@@ -43,7 +44,13 @@ impl<M: Machine> Cluster<M> {
     pub(super) fn run_task(&mut self, task: Task<M>) {
         match task {
             Task::Wake { node, at } => self.wake(node, at),
-            Task::Free(node) => self.run_waiting(node),
+            Task::Free(node) => {
+                while !self.is_busy(node)
+                    && let Some(task) = self.waiting.get_mut(&node).and_then(VecDeque::pop_front)
+                {
+                    self.run_task(task);
+                }
+            }
             Task::Datagram { from, to, bytes } => self.deliver_datagram(&from, to, bytes),
             Task::Stream(flow) => self.deliver_segment(flow),
             Task::Action(action) => action(self),
@@ -264,7 +271,11 @@ impl<M: Machine> Cluster<M> {
         let now = self.now();
         match transmit {
             Transmit::Datagram { to } => {
-                self.send(node, to, bytes);
+                let from = match self.network.route(to) {
+                    Some(Route::Loopback) => to.clone(),
+                    _ => self.machines.source(node, to).clone(),
+                };
+                self.send(node, &from, to, bytes);
                 Ok(())
             }
             Transmit::Connect { stream, to } => {
@@ -280,26 +291,19 @@ impl<M: Machine> Cluster<M> {
         }
     }
 
-    /// Sends a datagram, unless the network holds it.
-    fn send(&mut self, node: NodeId, to: &Addr, bytes: &[u8]) {
-        let from = match self.network.route(to) {
-            Some(Route::Loopback) => to.clone(),
-            _ => self.machines.source(node, to).clone(),
-        };
-        if self.network.has_holds()
-            && self.listener(node, to).is_some_and(|(_, receiver)| self.network.holds(node, receiver))
-        {
-            self.network.keep(Held { node, from, to: to.clone(), bytes: bytes.to_vec() });
-        } else {
-            self.send_from(node, &from, to, bytes);
+    /// Sends a datagram from this address of a node, unless the network holds it.
+    pub(super) fn send(&mut self, node: NodeId, from: &Addr, to: &Addr, bytes: &[u8]) {
+        let (now, listener) = (self.now(), self.listener(node, to));
+        if listener.is_some_and(|(_, receiver)| self.network.holds(node, receiver)) {
+            return self.network.keep(Held {
+                node,
+                from: from.clone(),
+                to: to.clone(),
+                bytes: bytes.to_vec(),
+            });
         }
-    }
-
-    /// Sends a datagram from this address of a node.
-    pub(super) fn send_from(&mut self, node: NodeId, from: &Addr, to: &Addr, bytes: &[u8]) {
-        let now = self.now();
         self.network.count_sent(bytes);
-        let Some((index, receiver)) = self.listener(node, to) else {
+        let Some((index, receiver)) = listener else {
             match self.mailboxes.get(to) {
                 Some(mailbox) => mailbox.put(node, bytes),
                 None => self.network.count_unheard(),

@@ -1,6 +1,5 @@
 //! Hosts of the nodes: their clocks, speed and addresses, and what waits while they are busy.
 
-use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -60,10 +59,6 @@ impl HostClock {
         // Rounded up, so that the clock has reached the reading at that time.
         let rounding = if self.rate == CORRECT_RATE { Duration::ZERO } else { Duration::from_nanos(1) };
         (self.rate > 0).then(|| self.since + scale(ahead, CORRECT_RATE, self.rate) + rounding)
-    }
-
-    fn set_rate(&mut self, now: Instant, rate: u32) {
-        *self = Self { since: now, reading: self.read(now), rate };
     }
 
     fn set(&mut self, now: Instant, reading: Instant) {
@@ -157,7 +152,9 @@ impl<M: Machine> Cluster<M> {
     /// Sets the rate of a node's clock, in thousandths of the correct rate. At 0 it stands still.
     pub fn set_clock_rate(&mut self, node: NodeId, thousandths: u32) {
         let now = self.now();
-        self.machines.slot_mut(node).host.clock.set_rate(now, thousandths);
+        let clock = &mut self.machines.slot_mut(node).host.clock;
+        clock.set(now, clock.read(now));
+        clock.rate = thousandths;
         self.reschedule(node);
     }
 
@@ -247,7 +244,7 @@ impl<M: Machine> Cluster<M> {
     /// Sends the datagrams that [`hold`](Network::hold) has held, in order, and ends all holding.
     pub fn release(&mut self) {
         for Held { node, from, to, bytes } in self.network.release() {
-            self.send_from(node, &from, &to, &bytes);
+            self.send(node, &from, &to, &bytes);
         }
     }
 }
@@ -274,16 +271,7 @@ impl<M: Machine> Cluster<M> {
         None
     }
 
-    /// Performs the tasks that have waited for a node, until it is busy again.
-    pub(super) fn run_waiting(&mut self, node: NodeId) {
-        while !self.is_busy(node)
-            && let Some(task) = self.waiting.get_mut(&node).and_then(VecDeque::pop_front)
-        {
-            self.run_task(task);
-        }
-    }
-
-    fn is_busy(&self, node: NodeId) -> bool {
+    pub(super) fn is_busy(&self, node: NodeId) -> bool {
         let host = &self.machines.slot(node).host;
         host.paused || host.busy_until > self.now()
     }
@@ -322,8 +310,7 @@ mod tests {
 
     #[test]
     fn a_fast_clock_is_ahead_and_its_deadlines_come_early() {
-        let mut clock = HostClock::default();
-        clock.set_rate(at(10), 2_000);
+        let clock = HostClock { since: at(10), reading: at(10), rate: 2_000 };
         assert_eq!(clock.read(at(15)), at(20));
         let due = clock.when(at(20)).expect("it runs");
         assert!(clock.read(due) >= at(20) && due <= at(15) + Duration::from_nanos(1));
@@ -331,8 +318,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_stands_still_never_reaches_a_deadline() {
-        let mut clock = HostClock::default();
-        clock.set_rate(at(10), 0);
+        let clock = HostClock { since: at(10), reading: at(10), rate: 0 };
         assert_eq!((clock.read(at(99)), clock.when(at(11)), clock.when(at(9))), (at(10), None, Some(at(10))));
     }
 

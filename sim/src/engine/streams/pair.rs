@@ -25,11 +25,9 @@ impl Side {
     }
 }
 
+/// Both ends, by [`Side`].
 #[derive(Debug)]
-pub(super) struct Pair {
-    dialer: End,
-    acceptor: End,
-}
+pub(super) struct Pair([End; 2]);
 
 impl Pair {
     pub(super) fn new(dialer: NodeId, stream: StreamId, acceptor: NodeId) -> Self {
@@ -40,12 +38,12 @@ impl Pair {
             stalled_since: None,
             has_buffered_write: false,
         };
-        Self { dialer: end(dialer, State::Dialing(stream)), acceptor: end(acceptor, State::Closed) }
+        Self([end(dialer, State::Dialing(stream)), end(acceptor, State::Closed)])
     }
 
     /// Both ends are closed.
     pub(super) fn is_over(&self) -> bool {
-        [&self.dialer, &self.acceptor].into_iter().all(|end| matches!(end.state, State::Closed))
+        self.0.iter().all(|end| matches!(end.state, State::Closed))
     }
 }
 
@@ -53,19 +51,13 @@ impl Index<Side> for Pair {
     type Output = End;
 
     fn index(&self, side: Side) -> &End {
-        match side {
-            Side::Dialer => &self.dialer,
-            Side::Acceptor => &self.acceptor,
-        }
+        &self.0[side as usize]
     }
 }
 
 impl IndexMut<Side> for Pair {
     fn index_mut(&mut self, side: Side) -> &mut End {
-        match side {
-            Side::Dialer => &mut self.dialer,
-            Side::Acceptor => &mut self.acceptor,
-        }
+        &mut self.0[side as usize]
     }
 }
 

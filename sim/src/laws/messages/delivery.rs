@@ -1,4 +1,5 @@
-//! Laws of delivery: every message that a reader misses is reported to it, in the place where it is missing.
+//! Laws of delivery, for messages, broadcasts and key-values. Every message that a reader misses is reported to it, in the
+//! place where it is missing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -8,7 +9,7 @@ use swim_core::Instant;
 
 use super::{MemberRun, MessageStep, Note, Rules, Topic};
 
-/// Position of a message in the series of its sender and topic: the run of the sender, and the number there.
+/// Position of a message or a write among those of its sender: the run of the sender, and the number there.
 type Position = (u32, u64);
 
 /// Messages of one sender on one topic to one reader.
@@ -158,12 +159,6 @@ impl Gap {
         let lowest = if self.rules == Some(Rules::Coalesces) { 0 } else { certain };
         (lowest as u64, self.messages.len() as u64 + self.read_before)
     }
-
-    /// Whether the message before the gap is of the same run of the sender.
-    fn is_within_run(&self) -> bool {
-        let first = self.messages.first().map(|message| message.position).or(self.between[1]);
-        self.between[0].is_some_and(|(before, _)| first.is_none_or(|(run, _)| run == before))
-    }
 }
 
 impl fmt::Display for Gap {
@@ -197,7 +192,11 @@ pub(super) fn order(step: &MessageStep<'_>) -> Result<(), String> {
 pub(super) fn count(step: &MessageStep<'_>) -> Result<(), String> {
     for gap in step.gaps {
         let (lowest, highest) = gap.bounds();
-        let is_visible = !step.has_relays || gap.is_within_run();
+        let first = gap.messages.first().map(|message| message.position).or(gap.between[1]);
+        // The message before the gap is of the same run of the sender.
+        let is_within_run =
+            gap.between[0].is_some_and(|(before, _)| first.is_none_or(|(run, _)| run == before));
+        let is_visible = !step.has_relays || is_within_run;
         if is_visible && !(lowest..=highest).contains(&gap.missed) {
             return Err(gap.to_string());
         }
@@ -289,4 +288,53 @@ pub(super) fn rest(step: &MessageStep<'_>) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+/// Time in which changes reach all members after a fault.
+const ARRIVAL: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Stores {
+    /// The last write of each member in its current run.
+    written: BTreeMap<u32, Position>,
+    copies: BTreeMap<(MemberRun, u32), Replica>,
+}
+
+#[derive(Default)]
+struct Replica {
+    current: Option<Position>,
+    latest: Option<Position>,
+}
+
+/// Members see each write as a whole. Their copies are never replaced by older ones, and equal the values of the owner in the
+/// end.
+pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), String> {
+    match *step.note {
+        Note::Began => drop(stores.written.remove(&step.by.member)),
+        Note::Stored { number } => {
+            stores.written.insert(step.by.member, (step.by.run, number));
+        }
+        Note::Copied { of, is_whole: false, .. } => return Err(format!("sees a part of a write of n{of}")),
+        Note::Copied { of, version, .. } => {
+            let copy = stores.copies.entry((step.by, of)).or_default();
+            if version.is_some()
+                && (version < copy.latest || version == copy.latest && copy.current.is_none())
+            {
+                return Err(format!("has old values of n{of} again"));
+            }
+            *copy = Replica { current: version, latest: version.max(copy.latest) };
+        }
+        Note::Settled if step.healthy_for() > ARRIVAL => {
+            for ((_, of), copy) in stores.copies.range((step.by, 0)..=(step.by, u32::MAX)) {
+                if copy.current != stores.written.get(of).copied() {
+                    return Err(format!("does not have the current values of n{of}"));
+                }
+            }
+            let missing =
+                stores.written.keys().find(|owner| !stores.copies.contains_key(&(step.by, **owner)));
+            return missing.map_or(Ok(()), |owner| Err(format!("has no values of n{owner}")));
+        }
+        _ => {}
+    }
+    Ok(())
 }

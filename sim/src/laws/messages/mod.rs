@@ -5,7 +5,6 @@
 
 mod calls;
 mod delivery;
-mod stores;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,6 +165,18 @@ impl fmt::Display for Note {
     }
 }
 
+/// Remembers how many notes of each run were read.
+#[derive(Debug, Default)]
+pub(crate) struct NoteReader(BTreeMap<MemberRun, usize>);
+
+impl NoteReader {
+    /// Returns the notes of a program since the last call.
+    pub(crate) fn unread<'a>(&mut self, program: &'a Program) -> &'a [Note] {
+        let notes = program.notes();
+        &notes[self.0.insert(program.run(), notes.len()).unwrap_or(0)..]
+    }
+}
+
 /// Time and number of the faults in a simulation, which the search announces to the laws.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trouble {
@@ -227,7 +238,7 @@ fn laws() -> Vec<MessageLaw> {
         ("truth", with_memory(calls::truth)),
         ("answered", with_memory(calls::answered)),
         ("leave", with_memory(calls::leave)),
-        ("store", with_memory(stores::store)),
+        ("store", with_memory(delivery::store)),
         ("rest", Box::new(delivery::rest)),
     ]
 }
@@ -243,8 +254,7 @@ fn with_memory<T: Default + 'static>(
 pub(crate) struct MessageJudge {
     trouble: Trouble,
     running: BTreeSet<MemberRun>,
-    /// Number of notes of each run that were checked.
-    checked: BTreeMap<MemberRun, usize>,
+    notes: NoteReader,
     ledger: Ledger,
     has_relays: bool,
     laws: Vec<MessageLaw>,
@@ -253,8 +263,8 @@ pub(crate) struct MessageJudge {
 impl MessageJudge {
     /// `has_relays` says whether members relay messages that go to many receivers.
     pub(crate) fn new(trouble: Trouble, has_relays: bool) -> Self {
-        let (running, checked) = (BTreeSet::new(), BTreeMap::new());
-        Self { trouble, running, checked, ledger: Ledger::default(), has_relays, laws: laws() }
+        let (running, notes) = (BTreeSet::new(), NoteReader::default());
+        Self { trouble, running, notes, ledger: Ledger::default(), has_relays, laws: laws() }
     }
 
     fn start(&mut self, run: MemberRun) {
@@ -289,9 +299,7 @@ impl Checker<Program> for MessageJudge {
         if !step.events.is_empty() {
             self.trouble.lasts_until(step.now);
         }
-        let notes = step.machine.notes();
-        let checked = self.checked.insert(by, notes.len()).unwrap_or(0);
-        notes[checked..].iter().try_for_each(|note| self.check_note(step.now, by, note))
+        self.notes.unread(step.machine).iter().try_for_each(|note| self.check_note(step.now, by, note))
     }
 
     fn notice(&mut self, _now: Instant, notice: &Notice<'_>) {

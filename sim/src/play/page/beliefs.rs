@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swim_core::{Instant, State};
 
-use super::numbers::varint;
+use super::varint;
 use crate::NodeId;
 
 /// Maximum number of changes: enough for 500 nodes that meet and lose each other many times.

@@ -21,9 +21,7 @@
 //! of time. Only the first [`NODES_MAX`] nodes are recorded. The page says which of these limits applied.
 
 mod beliefs;
-mod cuts;
 mod news;
-mod numbers;
 mod packets;
 mod recorder;
 mod words;
@@ -126,13 +124,13 @@ fn samples(recording: &Recording) -> String {
     let mail = recording.mail.flights();
     let seen = recording.flights.seen() + mail.seen();
     let kept = (recording.flights.kept() + mail.kept()) as u64;
-    let flights = match numbers::grouped(seen) {
+    let flights = match words::grouped(seen) {
         all if kept == seen => format!("All {all} messages are in this page."),
-        all => format!("{} of {all} messages are in this page, a random sample.", numbers::grouped(kept)),
+        all => format!("{} of {all} messages are in this page, a random sample.", words::grouped(kept)),
     };
     let beliefs = recording.beliefs.encode();
     let ends = beliefs.end.map_or_else(String::new, |end| {
-        format!(" Beliefs are shown up to {} only: there were too many.", numbers::seconds(end))
+        format!(" Beliefs are shown up to {} only: there were too many.", words::seconds(end))
     });
     let more = if recording.nodes.len() == NODES_MAX {
         format!(" Nodes after the first {NODES_MAX} are left out.")
@@ -162,9 +160,9 @@ fn data(recording: &Recording, story: &Story, deaths: &[Death], agreement: &Agre
         "moments": moments.map(|moment| json!([moment.at, moment.node.0, moment.turn.name()])).collect::<Vec<_>>(),
         "momentsSeen": recording.moments.len(),
         "shapes": shapes(recording),
-        "beliefs": { "step": beliefs.step, "end": beliefs.end, "data": numbers::base64(&beliefs.bytes) },
-        "flights": { "seen": flights.seen(), "kept": flights.kept(), "data": numbers::base64(&flights.encode()) },
-        "mail": { "kinds": PacketKind::MAIL.map(PacketKind::name), "data": numbers::base64(&recording.mail.flights().encode()) },
+        "beliefs": { "step": beliefs.step, "end": beliefs.end, "data": base64(&beliefs.bytes) },
+        "flights": { "seen": flights.seen(), "kept": flights.kept(), "data": base64(&flights.encode()) },
+        "mail": { "kinds": PacketKind::MAIL.map(PacketKind::name), "data": base64(&recording.mail.flights().encode()) },
         "load": {
             "span": recording.load.span,
             "kinds": PacketKind::ALL.map(PacketKind::name),
@@ -268,9 +266,34 @@ fn thinned(times: &[u64]) -> Vec<u64> {
     (0..POINTS_MAX).map(|place| times[place * (times.len() - 1) / (POINTS_MAX - 1)]).collect()
 }
 
+/// Appends a number as LEB128: seven bits a byte, the lowest first.
+fn varint(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    out.push(number.to_le_bytes()[0]);
+}
+
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+/// Encodes bytes in base 64 with padding.
+fn base64(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
+    for chunk in bytes.chunks(3) {
+        let byte = |place: usize| u32::from(chunk.get(place).copied().unwrap_or(0));
+        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
+        for place in 0..4 {
+            let digit = ALPHABET[(bits >> (18 - 6 * place) & 63) as usize];
+            text.push(if place <= chunk.len() { char::from(digit) } else { '=' });
+        }
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
-    use super::cuts::Shape;
+    use super::recorder::Shape;
     use super::*;
     use crate::{Network, Seed};
 
@@ -296,5 +319,23 @@ mod tests {
         let thin = thinned(&times);
         assert_eq!((thin.len(), thin[0], thin[POINTS_MAX - 1]), (POINTS_MAX, 0, 9_999));
         assert_eq!(thinned(&[3, 4]), [3, 4]);
+    }
+
+    #[test]
+    fn base64_is_the_usual_one() {
+        let cases = [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")];
+        for (plain, text) in cases {
+            assert_eq!(base64(plain.as_bytes()), text);
+        }
+        assert_eq!(base64(&[0xff, 0xfe, 0xfd]), "//79");
+    }
+
+    #[test]
+    fn a_number_takes_a_byte_for_every_seven_bits() {
+        for (number, bytes) in [(0, vec![0]), (127, vec![127]), (128, vec![0x80, 1]), (300, vec![0xac, 2])] {
+            let mut out = Vec::new();
+            varint(number, &mut out);
+            assert_eq!(out, bytes);
+        }
     }
 }

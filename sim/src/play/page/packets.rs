@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use swim_codec::{HEADER_LEN, Message, Messages};
-use swim_core::Instant;
 
 use super::beliefs::micros;
-use super::numbers::varint;
+use super::varint;
 use crate::NodeId;
 use crate::laws::messages::{Ended, MemberRun, Note};
-use crate::world::program::Program;
 
 /// Purpose of a packet. Updates travel on packets of every kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -246,8 +244,6 @@ const FOLLOWED_MAX: usize = 200_000;
 /// Messages and calls, from the notes of programs.
 #[derive(Debug, Default)]
 pub(super) struct Mail {
-    /// Number of notes that were read of each run.
-    noted: BTreeMap<MemberRun, usize>,
     /// Messages on their way, by sender, number and receiver: time of sending in microseconds, and whether they must arrive.
     unread: BTreeMap<(MemberRun, u64, MemberRun), (u64, bool)>,
     calls: BTreeMap<(MemberRun, u64), OpenCall>,
@@ -267,15 +263,7 @@ struct OpenCall {
 }
 
 impl Mail {
-    /// Reads the new notes of a program. Returns how many of its calls ended without a response.
-    pub(super) fn read_notes(&mut self, now: Instant, program: &Program) -> usize {
-        let (by, notes, before) = (program.run(), program.notes(), self.unanswered);
-        let noted = self.noted.insert(by, notes.len()).unwrap_or(0);
-        notes[noted..].iter().for_each(|note| self.read_note(micros(now), by, note));
-        usize::try_from(self.unanswered - before).unwrap_or(0)
-    }
-
-    fn read_note(&mut self, at: u64, by: MemberRun, note: &Note) {
+    pub(super) fn read_note(&mut self, at: u64, by: MemberRun, note: &Note) {
         match note {
             Note::Sent { number, to, is_certain, .. } if self.unread.len() < FOLLOWED_MAX => {
                 self.unread.extend(to.iter().map(|reader| ((by, *number, *reader), (at, *is_certain))));

@@ -7,11 +7,9 @@ use std::ops::Range;
 use swim_core::{Config, State};
 
 use super::beliefs::Learned;
-use super::cuts::Shape;
 use super::news::{AgreementCurve, Death, NewsTopic};
-use super::numbers::{count, decimal, grouped, seconds, size};
 use super::packets::Mail;
-use super::recorder::{NodeMoment, Recording, Turn};
+use super::recorder::{NodeMoment, Recording, Shape, Turn};
 use crate::{Link, NodeId};
 
 /// Maximum number of sentences of one kind. The page's table of moments has the rest.
@@ -263,14 +261,59 @@ fn wrong(recording: &Recording) -> (u64, u64, u64) {
 fn traffic(recording: &Recording) -> String {
     let (packets, bytes) = recording.load.datagrams();
     let (lost, cut) = (recording.load.lost, recording.load.cut);
-    let mut text =
-        format!("The nodes sent {} datagrams, together {}.", grouped(packets), size(decimal(bytes)));
+    let mut text = format!("The nodes sent {} datagrams, together {}.", grouped(packets), size(bytes as f64));
     if lost + cut > 0 {
         let _ = write!(text, " {} were lost, {} stopped by cuts.", grouped(lost), grouped(cut));
     }
     let streams = recording.load.stream_bytes();
     if streams > 0 {
-        let _ = write!(text, " Streams carried {}.", size(decimal(streams)));
+        let _ = write!(text, " Streams carried {}.", size(streams as f64));
     }
     text
+}
+
+/// Formats microseconds as seconds.
+pub(super) fn seconds(micros: u64) -> String {
+    format!("{:.3} s", micros as f64 / 1e6)
+}
+
+fn size(bytes: f64) -> String {
+    match bytes {
+        large if large >= 1e6 => format!("{:.1} MB", large / 1e6),
+        medium if medium >= 1e3 => format!("{:.1} kB", medium / 1e3),
+        small => format!("{small:.0} bytes"),
+    }
+}
+
+fn count(number: u64, what: &str) -> String {
+    format!("{} {what}{}", grouped(number), if number == 1 { "" } else { "s" })
+}
+
+/// Formats a number with thin spaces between thousands.
+pub(super) fn grouped(number: u64) -> String {
+    let digits = number.to_string();
+    let places = (1..=digits.len()).rev();
+    digits.chars().zip(places).fold(String::new(), |mut text, (digit, place)| {
+        text.push(digit);
+        if place > 1 && place % 3 == 1 {
+            text.push('\u{2009}');
+        }
+        text
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_written_for_people() {
+        assert_eq!(grouped(0), "0");
+        assert_eq!(grouped(1_234_567), "1\u{2009}234\u{2009}567");
+        assert_eq!(
+            (size(999.0), size(1_500.0), size(2_500_000.0)),
+            ("999 bytes".into(), "1.5 kB".into(), "2.5 MB".into())
+        );
+        assert_eq!(seconds(1_234_567), "1.235 s");
+    }
 }

@@ -87,6 +87,13 @@ pub(super) enum Act {
 }
 
 impl Act {
+    pub(super) fn faults(&self) -> &[Fault] {
+        match self {
+            Self::Faults(faults) | Self::OneByOne { faults, .. } | Self::Passing { faults, .. } => faults,
+            _ => &[],
+        }
+    }
+
     /// Returns how long it disturbs the cluster, or `None` if it is not a fault.
     pub(super) fn breaks_for(&self) -> Option<Duration> {
         match self {
@@ -125,12 +132,7 @@ impl Act {
 
     /// Whether it can partition the cluster.
     pub(super) fn cuts(&self) -> bool {
-        match self {
-            Self::Faults(faults) | Self::OneByOne { faults, .. } | Self::Passing { faults, .. } => {
-                faults.iter().any(|fault| matches!(fault, Fault::Network(fault) if fault.cuts()))
-            }
-            _ => false,
-        }
+        self.faults().iter().any(|fault| matches!(fault, Fault::Network(fault) if fault.cuts()))
     }
 
     /// Returns the minimum time until the next command.
@@ -171,17 +173,6 @@ impl Command {
             Self::Act(act) | Self::At { act, .. } => Some(act),
             _ => None,
         }
-    }
-
-    /// Whether it expects something that can follow from the commands before it.
-    pub(super) fn has_premises(&self) -> bool {
-        let Self::Expect { condition, .. } = self else { return false };
-        !matches!(condition, Condition::Meeting | Condition::Recovery { .. } | Condition::Shutdown)
-    }
-
-    /// Whether it changes something or lets time pass.
-    pub(super) fn takes_effect(&self) -> bool {
-        !matches!(self, Self::Expect { .. } | Self::Ask(_))
     }
 
     /// Whether it needs members that exchange messages.

@@ -6,7 +6,7 @@ use swim_core::{Fact, Instant, Name, Node, State};
 
 use super::command::{Belief, Condition, FalsePositive, Timing};
 use super::format::NodeSet;
-use super::stage::{Stage, node_of};
+use super::play::{Stage, node_of};
 use super::{messages, recovery, report};
 use crate::NodeId;
 use crate::world::Participant;
@@ -44,13 +44,15 @@ pub(super) fn expect<M: Participant>(
                 stage.note_change();
                 stage.world.cluster.run_for(time);
             }
-            let rate = report::bytes_per_node_second(stage);
+            let (_, rate) = stage.traffic_rates();
             let text = format!("{rate:.0} bytes per node and second");
             if rate < f64::from(*bytes) { Ok(text) } else { Err(format!("{text}, not below {bytes}")) }
         }
         (Condition::Answered(_), _) => {
             let output = check(stage, condition, timing)?;
-            stage.judged = messages::count_calls(stage);
+            let calls =
+                stage.programs().map(|(node, program)| (node, messages::calls(program.notes()).len()));
+            stage.judged = calls.collect();
             Ok(output)
         }
         _ => check(stage, condition, timing),

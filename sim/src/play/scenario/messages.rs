@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::command::Repetition;
 use super::format::NodeSet;
+use super::play::Stage;
 use super::report;
-use super::stage::Stage;
 use super::verbs::{Fault, MemberFault};
 use crate::NodeId;
 use crate::laws::messages::{Ended, MemberRun, Note};
-use crate::world::program::{CallSpec, Program, To};
+use crate::world::program::{CallSpec, To};
 use crate::world::{LARGE_CLUSTER, Participant, ProgramCommand, TIME_TO_LEAVE};
 
 /// How long a caller waits for the response to a job after its duration.
@@ -66,8 +66,7 @@ pub(super) fn leave_with_a_job<M: Participant>(
         Fault::from(MemberFault::Leave(node)).apply(&mut stage.world)?;
         if let Some(down) = down {
             let back = stage.now() + TIME_TO_LEAVE.max(job) + down;
-            let population = stage.world.population_of(node);
-            stage.world.cluster.at(back, move |cluster| population.restart(cluster, node, &population.seeds));
+            stage.world.population_of(node).restart_at(&mut stage.world.cluster, node, back);
         }
     }
     Ok(())
@@ -96,8 +95,8 @@ pub(super) fn recover<M: Participant>(stage: &mut Stage<M>) -> Result<String, St
         stage.world.cluster.release();
         stage.longest_fault = stage.longest_fault.max(begin.since(since));
     }
-    while stage.now() < stage.busy_until || programs(stage).any(|(_, program)| !program.has_sent_all()) {
-        let late = programs(stage).find(|(_, program)| !program.has_sent_all()).map(|(node, _)| node);
+    while stage.now() < stage.busy_until || stage.programs().any(|(_, program)| !program.has_sent_all()) {
+        let late = stage.programs().find(|(_, program)| !program.has_sent_all()).map(|(node, _)| node);
         if stage.world.cluster.violation().is_some() {
             return Ok(String::new());
         }
@@ -137,16 +136,12 @@ struct MailCount {
     missed: u64,
 }
 
-fn programs<M: Participant>(stage: &Stage<M>) -> impl Iterator<Item = (NodeId, &Program)> {
-    stage.world.cluster.machines().iter().filter_map(|(node, machine)| Some((node, machine.program()?)))
-}
-
 /// Counts the messages between each two members.
 fn mail<M: Participant>(stage: &Stage<M>) -> BTreeMap<(NodeId, NodeId), MailCount> {
     let runs: BTreeMap<MemberRun, NodeId> =
-        programs(stage).map(|(node, program)| (program.run(), node)).collect();
+        stage.programs().map(|(node, program)| (program.run(), node)).collect();
     let mut mail: BTreeMap<(NodeId, NodeId), MailCount> = BTreeMap::new();
-    for (node, program) in programs(stage) {
+    for (node, program) in stage.programs() {
         for note in program.notes() {
             match note {
                 Note::Sent { to, is_certain: true, .. } => {
@@ -171,7 +166,7 @@ fn mail<M: Participant>(stage: &Stage<M>) -> BTreeMap<(NodeId, NodeId), MailCoun
 
 /// Checks that every member that runs has received each message to it, or knows that it missed it.
 pub(super) fn is_all_read<M: Participant>(stage: &Stage<M>) -> Result<(), String> {
-    if let Some((node, _)) = programs(stage).find(|(_, program)| !program.has_sent_all()) {
+    if let Some((node, _)) = stage.programs().find(|(_, program)| !program.has_sent_all()) {
         return Err(format!("{node} still has messages to send"));
     }
     let wrong = mail(stage).into_iter().find(|(_, mail)| mail.read + mail.missed < mail.sent);
@@ -183,7 +178,7 @@ pub(super) fn is_all_read<M: Participant>(stage: &Stage<M>) -> Result<(), String
 }
 
 /// Returns the ends of all calls of a member, in the order of the calls; `None` for open ones.
-fn calls(notes: &[Note]) -> Vec<Option<&Ended>> {
+pub(super) fn calls(notes: &[Note]) -> Vec<Option<&Ended>> {
     let mut calls = BTreeMap::new();
     for note in notes {
         match note {
@@ -198,7 +193,7 @@ fn calls(notes: &[Note]) -> Vec<Option<&Ended>> {
 /// Checks that all calls since the last such check have ended, with a response or without one.
 pub(super) fn are_answered<M: Participant>(stage: &Stage<M>, answered: bool) -> Result<(), String> {
     let mut any = false;
-    for (node, program) in programs(stage) {
+    for (node, program) in stage.programs() {
         let judged = stage.judged.get(&node).copied().unwrap_or(0);
         for (place, end) in calls(program.notes()).into_iter().enumerate().skip(judged) {
             any = true;
@@ -215,11 +210,6 @@ pub(super) fn are_answered<M: Participant>(stage: &Stage<M>, answered: bool) -> 
     if any { Ok(()) } else { Err("no member that runs has asked anything".into()) }
 }
 
-/// Returns the number of calls of each member so far.
-pub(super) fn count_calls<M: Participant>(stage: &Stage<M>) -> BTreeMap<NodeId, usize> {
-    programs(stage).map(|(node, program)| (node, calls(program.notes()).len())).collect()
-}
-
 /// Returns one line for all receivers of a sender with the same numbers, and one for the calls of each member.
 pub(super) fn messages<M: Participant>(stage: &Stage<M>) -> Vec<String> {
     let mut alike: BTreeMap<(NodeId, MailCount), NodeSet> = BTreeMap::new();
@@ -231,7 +221,7 @@ pub(super) fn messages<M: Participant>(stage: &Stage<M>) -> Vec<String> {
         let sent = sent.max(read + missed);
         format!("{from} -> {to}: {sent} sent, {read} read, {missed} missed")
     });
-    let calls = programs(stage).filter_map(|(node, program)| {
+    let calls = stage.programs().filter_map(|(node, program)| {
         let calls = calls(program.notes());
         let answered = calls.iter().filter(|end| matches!(end, Some(Ended::Answered))).count();
         let open = calls.iter().filter(|end| end.is_none()).count();

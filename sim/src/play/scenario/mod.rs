@@ -29,31 +29,27 @@ mod command;
 mod draws;
 mod expect;
 mod format;
-mod gates;
 mod messages;
 mod parse;
 mod play;
-mod problem;
 mod recovery;
 mod report;
 mod settings;
 mod shrink;
-mod stage;
 mod verbs;
 mod words;
 
 pub(crate) use draws::FaultDraws;
 pub(crate) use format::{Size, Time, nodes};
-pub use parse::{BYTES_PER_PAIR, Scenario, similar};
+pub use parse::{BYTES_PER_PAIR, Problem, Scenario, ScenarioError, similar};
 pub use play::{Ending, Outcome, Told};
-pub use problem::{Problem, ScenarioError};
 pub use report::fact;
 pub(crate) use settings::{draw as draw_setting, draw_bound};
 pub use shrink::SHRINK_RUNS_MAX;
+pub(crate) use verbs::draw_insider;
 #[cfg(test)]
 pub(crate) use verbs::drawn_faults;
 pub use verbs::{Verb, verbs};
-pub(crate) use verbs::{attacker_text, draw_insider};
 
 /// Scenarios that come with the simulator: name and text, sorted by name.
 pub const LIBRARY: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/library.rs"));

@@ -1,4 +1,4 @@
-//! Parses a scenario.
+//! Parses a scenario, and describes errors in its text.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,9 +7,8 @@ use swim_core::Config;
 
 use super::command::{Act, Command, START, Timing, Wait};
 use super::format::NodeSet;
-use super::problem::{Problem, ScenarioError};
 use super::settings::{Settings, Setup};
-use super::verbs::{Fault, MemberFault, Verb, verbs};
+use super::verbs::{Fault, MemberFault};
 use super::words::{Known, Words};
 use crate::NodeId;
 
@@ -70,7 +69,14 @@ impl Scenario {
                     let before = reader.numbered;
                     let command = reader.read(line).map_err(error)?;
                     largest = if reader.numbered > before { number } else { largest };
-                    Line::Command { number, text: reader.as_meant(line, &command), command }
+                    // The text shows the real size of the cluster.
+                    let text = match (&command, nodes, line.split_whitespace().nth(1)) {
+                        (Command::Cluster(_), Some(size), Some(word)) => {
+                            line.replacen(word, &size.to_string(), 1)
+                        }
+                        _ => line.into(),
+                    };
+                    Line::Command { number, text, command }
                 }
             });
         }
@@ -184,8 +190,8 @@ struct Parser {
 
 impl Parser {
     fn read(&mut self, line: &str) -> Result<Command, Problem> {
-        let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-        let verb = find(first)?;
+        let mut words = Words::new(line, &mut self.known);
+        let verb = words.verb()?;
         let is_cluster = verb.name == "cluster";
         if is_cluster != (self.numbered == 0) {
             let text = if is_cluster {
@@ -195,19 +201,10 @@ impl Parser {
             };
             return Err(Problem::Order { text });
         }
-        let mut words = Words::new(rest, verb.usage, &mut self.known);
         let mut command = (verb.read)(&mut words)?;
         words.end()?;
         self.note(&mut command)?;
         Ok(command)
-    }
-
-    /// Returns the line with the real size of the cluster.
-    fn as_meant(&self, line: &str, command: &Command) -> String {
-        match (command, self.size, line.split_whitespace().nth(1)) {
-            (Command::Cluster(_), Some(size), Some(word)) => line.replacen(word, &size.to_string(), 1),
-            _ => line.into(),
-        }
     }
 
     /// Follows the nodes and the earliest time.
@@ -265,20 +262,120 @@ impl Parser {
     }
 }
 
-/// Returns the command with this name.
-pub(super) fn find(word: &str) -> Result<&'static Verb, Problem> {
-    if let Some(verb) = verbs().find(|verb| verb.name == word) {
-        return Ok(verb);
-    }
-    let similar = similar(word, verbs().map(|verb| verb.name));
-    Err(Problem::UnknownCommand { word: word.into(), similar })
-}
-
 /// Returns the most similar of these names, if any is similar.
 pub fn similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let scored = names.map(|name| (strsim::jaro_winkler(word, name), name));
     let best = scored.max_by(|one, other| one.0.total_cmp(&other.0));
     best.filter(|(score, _)| *score >= SIMILAR).map(|(_, name)| name)
+}
+
+/// An invalid line of a scenario.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScenarioError {
+    /// Name of the scenario, or its file.
+    pub scenario: String,
+    /// Number of the line, from 1.
+    pub line: usize,
+    /// The error.
+    pub problem: Problem,
+}
+
+/// An error in one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Problem {
+    /// No command has that name.
+    UnknownCommand {
+        /// The name.
+        word: String,
+        /// The command with the most similar name, if one is similar.
+        similar: Option<&'static str>,
+    },
+    /// The command has a different form.
+    Unexpected {
+        /// The word at this place; empty at the end of the line.
+        word: String,
+        /// The words that are possible here.
+        wanted: String,
+        /// The form of the whole command.
+        usage: &'static str,
+    },
+    /// The cluster does not contain the node.
+    NoSuchNode {
+        /// Its name.
+        node: String,
+        /// Nodes of the cluster.
+        nodes: String,
+    },
+    /// The text names no nodes.
+    Nobody {
+        /// The text.
+        word: String,
+    },
+    /// A command that needs nodes precedes `cluster`, or there are two clusters.
+    Order {
+        /// The error.
+        text: &'static str,
+    },
+    /// A time in the past.
+    Past {
+        /// The time.
+        wanted: Duration,
+        /// Earliest time that is possible.
+        earliest: Duration,
+    },
+    /// More nodes than can be simulated.
+    TooLarge {
+        /// Their number.
+        nodes: u32,
+        /// Maximum number.
+        most: u32,
+        /// Memory that they would need, in GiB.
+        gib: u128,
+    },
+    /// A setting of the nodes is out of its range.
+    Setting {
+        /// The error of the configuration.
+        text: String,
+    },
+}
+
+impl fmt::Display for ScenarioError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { scenario, line, problem } = self;
+        write!(f, "{scenario}:{line}: {problem}")
+    }
+}
+
+impl std::error::Error for ScenarioError {}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownCommand { word, similar: Some(similar) } => {
+                write!(f, "no command {word:?}; did you mean {similar:?}?")
+            }
+            Self::UnknownCommand { word, similar: None } => {
+                write!(f, "no command {word:?}; `sim list --commands` shows all")
+            }
+            Self::Unexpected { word, wanted, usage } if word.is_empty() => {
+                write!(f, "the line ends where {wanted} should be; the command is: {usage}")
+            }
+            Self::Unexpected { word, wanted, usage } => {
+                write!(f, "{word:?} where {wanted} should be; the command is: {usage}")
+            }
+            Self::NoSuchNode { node, nodes } => write!(f, "there is no node {node}, only {nodes}"),
+            Self::Nobody { word } => write!(f, "{word:?} names no node"),
+            Self::Order { text } => f.write_str(text),
+            Self::Past { wanted, earliest } => {
+                write!(f, "{wanted:?} is past: by then it is {earliest:?} or later")
+            }
+            Self::TooLarge { nodes, most, gib } => {
+                write!(f, "{nodes} nodes would need about {gib} GiB of memory; at most {most} are possible")
+            }
+            Self::Setting { text } => f.write_str(text),
+        }
+    }
 }
 
 #[cfg(test)]

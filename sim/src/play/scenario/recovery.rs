@@ -13,18 +13,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swim_codec::{Record, Snapshot};
-use swim_core::{Instant, Machine as _, Membership as _, State};
+use swim_core::{Config, Instant, Machine as _, Membership as _, State};
 
 use super::draws::DELAY_MAX_MS;
 use super::format::NodeSet;
-use super::gates::{
-    self, BOOT, CALM, CORE, CRASH, Gate, LEAVE, PARTLY_REACHABLE, RESTART, SPREAD, STORM, UNHARMED, UPDATE,
-};
+use super::play::Stage;
 use super::report;
-use super::stage::Stage;
 use super::verbs::{Fault, MemberFault, Value};
 use crate::laws::HasNode;
-use crate::world::agreement::{Disagreement, Group};
+use crate::world::agreement::{Disagreement, Group, Mistake};
 use crate::world::population::HostAddress;
 use crate::world::{EXIT, Participant, World};
 use crate::{Cluster, Link, NodeId, Rng};
@@ -131,7 +128,7 @@ impl<M: Participant> Recovery<'_, M> {
         if only_lies {
             self.pass(UNHARMED, &self.all.clone());
             // A node that has refuted many suspicions has a low local health, and detects late what it missed.
-            self.world.cluster.run_for(gates::health_recovery(&self.world.population.config));
+            self.world.cluster.run_for(health_recovery(&self.world.population.config));
         }
         self.world.cluster.run_for(EXIT.max(Duration::from_millis(DELAY_MAX_MS)));
         let switches = self.world.population.switches.clone();
@@ -178,9 +175,10 @@ impl<M: Participant> Recovery<'_, M> {
             let other = self.world.cluster.machines().addr(pair[1]).clone();
             self.world.cluster.with(pair[0], |machine, now| machine.member().join(now, &[other]));
         }
-        // A node that has just learned of a new address asks at the old one first.
-        let question = gates::address_check(&self.world.population.config);
-        self.world.cluster.run_for(question.max(Duration::from_millis(DELAY_MAX_MS)));
+        // A node that has just learned of a new address asks at the old one first, three times for half a timeout.
+        let config = &self.world.population.config;
+        let address_check = config.probe_timeout * (u32::from(config.health_max) + 1) * 3 / 2;
+        self.world.cluster.run_for(address_check.max(Duration::from_millis(DELAY_MAX_MS)));
         self.pass(CORE, &first);
         self.turn_switches_off(CORE, &first);
         self.stay(CORE, &first, together);
@@ -299,7 +297,7 @@ impl<M: Participant> Recovery<'_, M> {
     fn turn_switches_off(&mut self, gates: &[Gate], nodes: &[NodeId]) {
         if !self.world.population.switches.is_empty() {
             self.world.turn_on(&[]);
-            self.world.cluster.run_for(gates::health_recovery(&self.world.population.config));
+            self.world.cluster.run_for(health_recovery(&self.world.population.config));
             self.pass(gates, nodes);
         }
     }
@@ -406,6 +404,136 @@ fn known_to<M: HasNode>(cluster: &Cluster<M>, node: NodeId) -> BTreeSet<NodeId> 
     addrs.filter_map(|addr| cluster.machines().at(&addr.to_addr())).collect()
 }
 
+/// A condition on what nodes know of each other, which must hold within its time once all faults are over.
+#[derive(Clone, Copy)]
+struct Gate {
+    /// The law that is broken if the gate does not open in time.
+    rule: &'static str,
+    /// Returns the time for a number of members.
+    bound: fn(&Config, usize) -> Duration,
+    /// Mistakes that keep the gate shut.
+    matters: fn(&Mistake) -> bool,
+}
+
+/// All nodes have met each other after the start, suspected or not.
+const BOOT: &[Gate] = &[Gate { rule: "L3", bound: healing, matters: has_met_all }];
+
+/// An attacker with the key has lied, and has stopped.
+const UNHARMED: &[Gate] = &[
+    Gate {
+        rule: "S-BYZ",
+        bound: |_, _| LIES,
+        matters: |it| matches!(it, Mistake::Unknown | Mistake::State(_) | Mistake::Addr),
+    },
+    // Registers that it wrote in the names of others last longer. Where gossip misses the owner's value, that comes by
+    // anti-entropy, which takes two probes, and all nodes may have a low local health by then.
+    Gate { rule: "S-BYZ", bound: |config, _| LIES + health_recovery(config), matters: has_same_registers },
+];
+
+/// The first nodes run alone.
+const CORE: &[Gate] = &[
+    Gate { rule: "L9", bound: core, matters: knows_all },
+    Gate { rule: "L9", bound: core, matters: knows_no_others },
+    Gate { rule: "L9", bound: core, matters: has_same_registers },
+];
+
+/// All nodes run without faults.
+const CALM: &[Gate] = &[
+    Gate { rule: "L4", bound: healing, matters: knows_all },
+    Gate { rule: "L1", bound: mass_detection, matters: knows_no_others },
+    Gate { rule: "L7", bound: healing, matters: has_same_registers },
+];
+
+/// A node has set a register.
+const UPDATE: &[Gate] = &[
+    Gate { rule: "L7", bound: dissemination, matters: has_same_registers },
+    Gate { rule: "L7", bound: dissemination, matters: knows_all },
+];
+
+/// A node has set a register while a few datagrams are lost.
+const SPREAD: &[Gate] = &[Gate { rule: "L2", bound: lossy_dissemination, matters: has_same_registers }];
+
+/// Some nodes have set many registers at once.
+const STORM: &[Gate] = &[Gate { rule: "L8", bound: storm, matters: has_same_registers }];
+
+/// A node reaches the others only through one of them.
+const PARTLY_REACHABLE: &[Gate] = &[Gate { rule: "L10", bound: dissemination, matters: has_met_all }];
+
+/// A node has left. Gossip rarely misses a member, which then learns of it by anti-entropy.
+const LEAVE: &[Gate] = &[Gate { rule: "L6", bound: lossy_dissemination, matters: knows_no_others }];
+
+/// A node has crashed.
+const CRASH: &[Gate] = &[Gate { rule: "L1", bound: detection, matters: knows_no_others }];
+
+/// A node was killed and began a new epoch at once.
+const RESTART: &[Gate] = &[Gate { rule: "L5", bound: dissemination, matters: knows_all }];
+
+fn has_met_all(mistake: &Mistake) -> bool {
+    matches!(mistake, Mistake::Unknown | Mistake::State(State::Dead | State::Left))
+}
+
+fn knows_all(mistake: &Mistake) -> bool {
+    !matches!(mistake, Mistake::Gone | Mistake::Register(_))
+}
+
+fn has_same_registers(mistake: &Mistake) -> bool {
+    matches!(mistake, Mistake::Unknown | Mistake::Register(_))
+}
+
+fn knows_no_others(mistake: &Mistake) -> bool {
+    *mistake == Mistake::Gone
+}
+
+/// How long false updates may be believed after the attacker has stopped.
+const LIES: Duration = Duration::from_secs(10);
+
+/// How long `members` may take to detect that one of them is dead: a member is probed at least once in the rounds of two
+/// full turns (SWIM §4.3), and then has the longest time to refute.
+fn detection(config: &Config, members: usize) -> Duration {
+    let probes = u32::try_from(2 * members.max(2) - 2).unwrap_or(u32::MAX);
+    probes * config.probe_interval + config.suspicion_time(members, 0) + health_recovery(config)
+}
+
+/// How long nodes may take to detect all dead members. Where most are dead, a node receives no answers and lowers its local
+/// health, so its probes are as slow as they get.
+fn mass_detection(config: &Config, members: usize) -> Duration {
+    detection(config, members) * (u32::from(config.health_max) + 1)
+}
+
+/// How long nodes may take to meet, at the start and after a partition or a mistake. A node that waits for an answer on a
+/// stream that broke unnoticed tries no other member meanwhile.
+fn healing(config: &Config, members: usize) -> Duration {
+    let a_minute = config.heal_interval * 6;
+    a_minute.max(config.stream_timeout * 2) + health_recovery(config) + config.settle_time(members)
+}
+
+fn core(config: &Config, members: usize) -> Duration {
+    mass_detection(config, members) + healing(config, members)
+}
+
+/// How long an update may take to reach all nodes: 5 s in one data centre.
+fn dissemination(config: &Config, members: usize) -> Duration {
+    Duration::from_secs(5).max(config.settle_time(members) * 2)
+}
+
+/// The same with packet loss. One of seven nodes receives one update in ten thousand from no other member, and needs
+/// anti-entropy: two probes whose answers are not lost, behind other updates.
+fn lossy_dissemination(config: &Config, members: usize) -> Duration {
+    dissemination(config, members) + config.probe_interval * 4
+}
+
+/// The same with many updates at once: each is sent rarely, so gossip often misses a node.
+fn storm(config: &Config, members: usize) -> Duration {
+    lossy_dissemination(config, members).max(Duration::from_secs(10))
+}
+
+/// How long a node needs at most from the lowest local health to the best one. It probes up to nine times more slowly
+/// meanwhile, and gains a point with each successful probe.
+fn health_recovery(config: &Config) -> Duration {
+    let steps = u32::from(config.health_max);
+    config.probe_interval * (steps * (steps + 3) / 2)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -447,5 +575,15 @@ mod tests {
         population(&[2]).start(&mut cluster, nodes[1], HostAddress::At(addr(9)), &[addr(2)], None);
         assert_eq!(unconnected(&cluster, &nodes[..2]), [NodeId(0), NodeId(1)]);
         assert_eq!(unconnected(&cluster, &nodes), [NodeId(0), NodeId(1)]);
+    }
+
+    #[test]
+    fn bounds_grow_with_the_cluster_and_start_small() {
+        let seconds = |bound: fn(&Config, usize) -> Duration| {
+            [2, 8, 64].map(|members| bound(&Config::lan(), members).as_secs())
+        };
+        assert_eq!(seconds(detection), [50, 82, 213]);
+        assert_eq!(seconds(healing), [105, 105, 107]);
+        assert_eq!(seconds(dissemination), [5, 5, 6]);
     }
 }

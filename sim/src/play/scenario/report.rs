@@ -8,7 +8,7 @@ use swim_core::{DropReason, Fact, Member, Node, State};
 use super::command::{Belief, Query};
 use super::format::NodeSet;
 use super::messages;
-use super::stage::{Stage, node_of};
+use super::play::{Stage, node_of};
 use crate::NodeId;
 use crate::world::Participant;
 use crate::world::agreement::state_name;
@@ -20,7 +20,11 @@ pub(super) fn report(stage: &Stage<impl Participant>, query: &Query) -> Vec<Stri
         Query::News(subjects) => news(stage, subjects),
         Query::Events(nodes) => events(stage, nodes),
         Query::Registers(owners) => registers(stage, owners),
-        Query::Traffic => traffic(stage),
+        Query::Traffic => {
+            let (span, (datagrams, bytes)) =
+                (time(stage.now().since(stage.changed())), stage.traffic_rates());
+            vec![format!("in {span}, per node and second: {datagrams:.1} datagrams, {bytes:.0} bytes")]
+        }
         Query::Drops => vec![drops(stage)],
         Query::Messages => messages::messages(stage),
     }
@@ -91,25 +95,6 @@ fn registers(stage: &Stage<impl Participant>, owners: &NodeSet) -> Vec<String> {
     some(lines.collect(), "no registers")
 }
 
-fn traffic(stage: &Stage<impl Participant>) -> Vec<String> {
-    let (now, before) = (stage.world.cluster.network.traffic(), stage.traffic_before());
-    let datagrams = now.sent - before.sent;
-    let span = stage.now().since(stage.changed());
-    let node_seconds = span.as_secs_f64() * count(stage.running().len() as u64);
-    let rate = count(datagrams) / node_seconds.max(f64::MIN_POSITIVE);
-    vec![format!(
-        "in {}, per node and second: {rate:.1} datagrams, {:.0} bytes",
-        time(span),
-        bytes_per_node_second(stage)
-    )]
-}
-
-pub(super) fn bytes_per_node_second(stage: &Stage<impl Participant>) -> f64 {
-    let bytes = stage.world.cluster.network.traffic().bytes - stage.traffic_before().bytes;
-    let node_seconds = stage.now().since(stage.changed()).as_secs_f64() * count(stage.running().len() as u64);
-    count(bytes) / node_seconds.max(f64::MIN_POSITIVE)
-}
-
 fn drops(stage: &Stage<impl Participant>) -> String {
     let mut sums: BTreeMap<DropReason, u64> = BTreeMap::new();
     for (reason, count) in
@@ -165,11 +150,6 @@ pub(super) fn time(time: Duration) -> String {
 
 pub(super) fn some(lines: Vec<String>, none: &str) -> Vec<String> {
     if lines.is_empty() { vec![none.into()] } else { lines }
-}
-
-#[allow(clippy::cast_precision_loss, reason = "a rate for people")]
-pub(super) fn count(count: u64) -> f64 {
-    count as f64
 }
 
 /// Maximum number of different groups of observers that are named for one kind of news.

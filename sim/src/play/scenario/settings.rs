@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swim_core::{Config, Key, Keyring, Suite};
 
-use super::problem::Problem;
+use super::parse::Problem;
 use super::words::Words;
 use crate::world::KeyStep;
 use crate::world::population::Addresses;
@@ -100,8 +100,9 @@ const SETTINGS: &[(&str, Setting)] = &[
 /// Settings that seeds draw, with two ranges: for the whole cluster, where no value may violate a law by itself, and for a
 /// single node for a while. Times are in milliseconds.
 ///
-/// Rounds of gossip must be shorter than suspicions, and streams must last longer than a few slow round trips.
-const DRAWN: &[(&str, &str, [u64; 2], [u64; 2])] = &[
+/// Rounds of gossip must be shorter than suspicions, and streams must last longer than a few slow round trips. `tombstone` and
+/// `max_members` are left out: a node that forgets dead members violates a law by itself.
+pub(super) const DRAWN: &[(&str, &str, [u64; 2], [u64; 2])] = &[
     ("indirect_probes", "", [0, 8], [0, 8]),
     ("suspicion_multiplier", "", [1, 100], [1, 100]),
     ("suspicion_max_multiplier", "", [1, 100], [1, 100]),
@@ -144,13 +145,6 @@ pub(crate) fn draw_bound(rng: &mut Rng, nodes: u32) -> String {
     }
 }
 
-/// Draws a setting for a single node, at an end of its range. `tombstone` and `max_members` are left out: a node that forgets
-/// dead members violates a law by itself.
-pub(crate) fn draw_extreme(rng: &mut Rng) -> String {
-    let (name, unit, _, ends) = DRAWN[rng.index(DRAWN.len())];
-    format!("{name} {}{unit}", ends[rng.index(2)])
-}
-
 impl Settings {
     /// Returns the settings of a plain cluster.
     pub(super) fn new(config: Config) -> Self {
@@ -167,13 +161,9 @@ impl Settings {
                 Setting::Bytes(field) => *field(&mut self.config) = words.whole()?,
                 Setting::Small(field) => *field(&mut self.config) = words.whole()?,
                 Setting::Seed => setup.seed = Some(words.whole()?),
-                Setting::Inbox => {
-                    setup.inboxes.push(words.one_of(&Reader::ALL.map(|reader| (reader.name(), reader)))?);
-                }
+                Setting::Inbox => setup.inboxes.push(words.one_of(Reader::NAMED)?),
                 Setting::MaxDirect => setup.max_direct = Some(words.number_in(2..=1_024)?),
-                Setting::Addresses => {
-                    setup.addresses = words.one_of(&Addresses::ALL.map(|kind| (kind.name(), kind)))?;
-                }
+                Setting::Addresses => setup.addresses = words.one_of(Addresses::NAMED)?,
                 Setting::OnOneHost => setup.on_one_host = words.whole()?,
                 Setting::NameBytes => setup.name_bytes = words.whole()?,
                 Setting::Zones => setup.zones = words.whole()?,

@@ -5,6 +5,7 @@
 //! end all faults first.
 
 use super::Scenario;
+use super::command::{Command, Condition};
 
 /// Maximum number of runs that [`Scenario::shrink`] tries.
 pub const SHRINK_RUNS_MAX: u32 = 1_000;
@@ -63,7 +64,13 @@ impl<F: FnMut(&Scenario) -> bool> Shrinker<F> {
     /// Returns the number of lines up to the last expectation that can follow from them.
     fn premises(&self) -> usize {
         let commands: Vec<_> = self.best.parsed().collect();
-        commands.iter().rposition(|command| command.has_premises()).map_or(0, |last| last + 1)
+        let has_premises = |command: &&Command| match command {
+            Command::Expect { condition, .. } => {
+                !matches!(condition, Condition::Meeting | Condition::Recovery { .. } | Condition::Shutdown)
+            }
+            _ => false,
+        };
+        commands.iter().rposition(has_premises).map_or(0, |last| last + 1)
     }
 
     /// Leaves out half of the lines, then a quarter, and so on to single ones. The first one starts the cluster.
@@ -74,8 +81,9 @@ impl<F: FnMut(&Scenario) -> bool> Shrinker<F> {
             let mut start = 1;
             while start < self.lines.len() {
                 let end = (start + size).min(self.lines.len());
-                let is_allowed = end >= self.premises()
-                    || self.best.parsed().take(end).skip(start).all(|command| !command.takes_effect());
+                let only_observes = |command| matches!(command, &Command::Expect { .. } | &Command::Ask(_));
+                let is_allowed =
+                    end >= self.premises() || self.best.parsed().take(end).skip(start).all(only_observes);
                 let mut lines = self.lines.clone();
                 lines.drain(start..end);
                 if !is_allowed || !self.attempt(lines, None) {

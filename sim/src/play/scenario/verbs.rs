@@ -13,12 +13,12 @@ use std::time::Duration;
 use super::command::{Act, Command};
 use super::draws::DrawnFault;
 use super::format::NodeSet;
-use super::problem::Problem;
+use super::parse::Problem;
 use super::words::Words;
 use crate::NodeId;
 use crate::world::{Participant, World};
 pub(super) use attacks::AttackFault;
-pub(crate) use attacks::{attacker_text, draw_insider};
+pub(crate) use attacks::draw_insider;
 pub(super) use hosts::HostFault;
 pub(super) use members::{MemberFault, Value};
 pub(super) use network::NetworkFault;
@@ -33,6 +33,20 @@ pub struct Verb {
     /// Its effect.
     pub about: &'static str,
     pub(super) read: fn(&mut Words<'_>) -> Result<Command, Problem>,
+}
+
+impl Verb {
+    const fn new(
+        usage: &'static str,
+        about: &'static str,
+        read: fn(&mut Words<'_>) -> Result<Command, Problem>,
+    ) -> Self {
+        let mut end = 0;
+        while end < usage.len() && usage.as_bytes()[end] != b' ' {
+            end += 1;
+        }
+        Self { name: usage.split_at(end).0, usage, about, read }
+    }
 }
 
 /// Returns all commands, in the order in which a new user needs them.
@@ -66,7 +80,12 @@ impl Fault {
             // A member that lies announces that by itself, and switches are harmless.
             Self::Attack(AttackFault::Attack { by, .. }) if by.is_insider() => {}
             Self::Member(MemberFault::Switches(_)) => {}
-            _ => world.count_fault(),
+            _ => {
+                world.faults += 1;
+                if world.has_only_lies() {
+                    world.announce_lies(false);
+                }
+            }
         }
         match self {
             Self::Member(fault) => fault.apply(world)?,

@@ -5,8 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::format::NodeSet;
-use super::problem::Problem;
+use super::parse::{Problem, similar};
 use super::settings::Settings;
+use super::verbs::{Verb, verbs};
 use crate::engine::fault::Paths;
 use crate::{Link, NodeId};
 
@@ -31,21 +32,28 @@ pub(super) struct Words<'a> {
 }
 
 impl<'a> Words<'a> {
-    pub(super) fn new(line: &'a str, usage: &'static str, known: &'a mut Known) -> Self {
+    pub(super) fn new(line: &'a str, known: &'a mut Known) -> Self {
         let words = line.split_whitespace().flat_map(split).collect();
-        Self { words, next: 0, usage, known, named: NodeSet::default() }
+        Self { words, next: 0, usage: "", known, named: NodeSet::default() }
     }
 
-    /// Sets the form of the command, for errors.
-    pub(super) fn set_usage(&mut self, usage: &'static str) {
-        self.usage = usage;
+    /// Reads the name of a command, whose form errors show from now on.
+    pub(super) fn verb(&mut self) -> Result<&'static Verb, Problem> {
+        let word = self.text("a command")?;
+        let Some(verb) = verbs().find(|verb| verb.name == word) else {
+            let similar = similar(word, verbs().map(|verb| verb.name));
+            return Err(Problem::UnknownCommand { word: word.into(), similar });
+        };
+        self.usage = verb.usage;
+        Ok(verb)
     }
 
     pub(super) fn known(&mut self) -> &mut Known {
         self.known
     }
 
-    fn peek(&self) -> &'a str {
+    /// Returns the next word, which is empty at the end of the line.
+    pub(super) fn peek(&self) -> &'a str {
         self.words.get(self.next).copied().unwrap_or_default()
     }
 
@@ -53,10 +61,6 @@ impl<'a> Words<'a> {
         let found = self.peek() == word;
         self.next += usize::from(found);
         found
-    }
-
-    pub(super) fn is_at(&self, word: &str) -> bool {
-        self.peek() == word
     }
 
     pub(super) fn need(&mut self, word: &str) -> Result<(), Problem> {
@@ -106,8 +110,20 @@ impl<'a> Words<'a> {
 
 /// Numbers.
 impl Words<'_> {
-    pub(super) fn count(&mut self) -> Result<u32, Problem> {
-        self.whole()
+    /// Reads a value, and reports it as not what is `wanted` unless it `is_valid`.
+    fn checked<T>(
+        &mut self,
+        wanted: &str,
+        read: impl FnOnce(&mut Self) -> Result<T, Problem>,
+        is_valid: impl FnOnce(&T) -> bool,
+    ) -> Result<T, Problem> {
+        let first = self.next;
+        let value = read(self)?;
+        if is_valid(&value) {
+            return Ok(value);
+        }
+        self.next = first;
+        Err(self.unexpected(wanted))
     }
 
     pub(super) fn whole<N: FromStr>(&mut self) -> Result<N, Problem> {
@@ -122,13 +138,8 @@ impl Words<'_> {
     }
 
     pub(super) fn number_in(&mut self, range: RangeInclusive<u32>) -> Result<u32, Problem> {
-        let before = self.next;
-        let count = self.count()?;
-        if range.contains(&count) {
-            return Ok(count);
-        }
-        self.next = before;
-        Err(self.unexpected(&format!("a whole number from {} to {}", range.start(), range.end())))
+        let wanted = format!("a whole number from {} to {}", range.start(), range.end());
+        self.checked(&wanted, Self::whole, |number| range.contains(number))
     }
 
     /// Reads how many nodes on either side a node reaches in a ring.
@@ -140,22 +151,14 @@ impl Words<'_> {
         self.some(u32::MAX)
     }
 
-    pub(super) fn is_at_number(&self) -> bool {
-        self.peek().starts_with(|first: char| first.is_ascii_digit())
-    }
-
     /// Reads a length of at most this number of bytes.
     pub(super) fn size(&mut self, most: u64) -> Result<u64, Problem> {
-        let before = self.next;
-        let number = self.number("a size such as 100 B")?;
-        let bytes = number * self.one_of(&[("B", 1.0), ("KB", 1e3), ("MB", 1e6)])?;
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 0 to 10¹⁵")]
-        let bytes = bytes.round() as u64;
-        if bytes > most {
-            self.next = before;
-            return Err(self.unexpected(&format!("a size of at most {} KB", most / 1_000)));
-        }
-        Ok(bytes)
+        let read = |words: &mut Self| {
+            let number = words.number("a size such as 100 B")?;
+            #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 0 to 10¹⁵")]
+            Ok((number * words.one_of(&[("B", 1.0), ("KB", 1e3), ("MB", 1e6)])?).round() as u64)
+        };
+        self.checked(&format!("a size of at most {} KB", most / 1_000), read, |bytes| *bytes <= most)
     }
 
     fn number(&mut self, what: &str) -> Result<f64, Problem> {
@@ -168,58 +171,45 @@ impl Words<'_> {
     pub(super) fn duration(&mut self) -> Result<Duration, Problem> {
         const UNITS: [(&str, f64); 5] =
             [("ms", 0.001), ("s", 1.0), ("min", 60.0), ("h", 3600.0), ("days", 86400.0)];
-        let before = self.next;
-        let number = self.number("a time such as 20 s")?;
-        let unit = if self.eat("day") { 86400.0 } else { self.one_of(&UNITS)? };
-        if number * unit > LONGEST {
-            self.next = before;
-            return Err(self.unexpected("a time of at most 3650 days"));
-        }
-        Ok(Duration::from_secs_f64(number * unit))
+        let read = |words: &mut Self| {
+            let number = words.number("a time such as 20 s")?;
+            Ok(number * if words.eat("day") { 86400.0 } else { words.one_of(&UNITS)? })
+        };
+        self.checked("a time of at most 3650 days", read, |seconds| *seconds <= LONGEST)
+            .map(Duration::from_secs_f64)
+    }
+
+    /// Reads this word, and the time behind it.
+    pub(super) fn duration_after(&mut self, word: &str) -> Result<Duration, Problem> {
+        self.need(word)?;
+        self.duration()
     }
 
     /// Reads a time above 0.
     pub(super) fn period(&mut self) -> Result<Duration, Problem> {
-        let before = self.next;
-        let period = self.duration()?;
-        if period.is_zero() {
-            self.next = before;
-            return Err(self.unexpected("a time above 0 s"));
-        }
-        Ok(period)
+        self.checked("a time above 0 s", Self::duration, |period| !period.is_zero())
     }
 
     /// Reads `every TIME for TIME`: an interval and a duration.
     pub(super) fn every_for(&mut self) -> Result<(Duration, Duration), Problem> {
         self.need("every")?;
-        let every = self.period()?;
-        self.need("for")?;
-        Ok((every, self.duration()?))
+        Ok((self.period()?, self.duration_after("for")?))
+    }
+
+    fn percent(&mut self, what: &str, most: f64) -> Result<f64, Problem> {
+        let wanted = format!("{what} from 0 % to {most} %");
+        let percent = self.checked(&wanted, |words| words.number(&wanted), |percent| *percent <= most)?;
+        self.need("%").map(|()| percent)
     }
 
     pub(super) fn share(&mut self) -> Result<f64, Problem> {
-        let wanted = "a share from 0 % to 100 %";
-        let before = self.next;
-        let percent = self.number(wanted)?;
-        if percent > 100.0 {
-            self.next = before;
-            return Err(self.unexpected(wanted));
-        }
-        self.need("%")?;
-        Ok(percent / 100.0)
+        Ok(self.percent("a share", 100.0)? / 100.0)
     }
 
     /// Reads a percentage as thousandths.
     pub(super) fn rate(&mut self) -> Result<u32, Problem> {
-        let before = self.next;
-        let percent = self.number("a rate from 0 % to 1000 %")?;
-        if percent > 1_000.0 {
-            self.next = before;
-            return Err(self.unexpected("a rate from 0 % to 1000 %"));
-        }
-        self.need("%")?;
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 0 to 10 000")]
-        Ok((percent * 10.0).round() as u32)
+        Ok((self.percent("a rate", 1_000.0)? * 10.0).round() as u32)
     }
 
     /// Reads `20 ms to 50 ms loss 5 %`, or one of both parts.
@@ -370,7 +360,7 @@ mod tests {
     }
 
     fn nodes(line: &str) -> Result<String, Problem> {
-        Words::new(line, "", &mut known(8)).nodes().map(|nodes| nodes.to_string())
+        Words::new(line, &mut known(8)).nodes().map(|nodes| nodes.to_string())
     }
 
     #[test]
@@ -391,7 +381,7 @@ mod tests {
 
     #[test]
     fn the_rest_are_the_nodes_that_the_line_has_not_named() {
-        let groups = Words::new("n0 | n1..n3 | rest", "", &mut known(8)).groups().unwrap();
+        let groups = Words::new("n0 | n1..n3 | rest", &mut known(8)).groups().unwrap();
         let text = |group: Vec<NodeId>| group.into_iter().collect::<NodeSet>().to_string();
         assert_eq!(groups.into_iter().map(text).collect::<Vec<_>>(), ["n0", "n1..n3", "n4..n7"]);
     }
@@ -406,7 +396,7 @@ mod tests {
     #[test]
     fn units_may_stick_to_their_numbers() {
         for line in ["20ms to 0.05s loss 5%", "20 ms to 50 ms loss 5 %"] {
-            let link = Words::new(line, "", &mut known(0)).link().unwrap();
+            let link = Words::new(line, &mut known(0)).link().unwrap();
             assert_eq!(link.latency, Duration::from_millis(20)..=Duration::from_millis(50));
             assert!((link.loss - 0.05).abs() < 1e-9);
         }
@@ -414,7 +404,7 @@ mod tests {
 
     #[test]
     fn a_share_is_at_most_everything() {
-        assert!(Words::new("loss 101 %", "", &mut known(0)).link().is_err());
-        assert!(Words::new("-1 %", "", &mut known(0)).share().is_err());
+        assert!(Words::new("loss 101 %", &mut known(0)).link().is_err());
+        assert!(Words::new("-1 %", &mut known(0)).share().is_err());
     }
 }

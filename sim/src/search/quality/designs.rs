@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use swim_core::Config;
 
+use super::false_positives::Counts;
 use super::gossip::{missed_percent, set_registers};
-use super::heal::heal_time;
 use super::papers::{Slowness, slow_members};
-use super::{Effort, Row, detection, false_positives};
-use crate::search::samples::{Samples, figure};
+use super::{Effort, Row, detection};
+use crate::search::test_cluster::{Samples, Streams, TestCluster, figure};
 
 pub(super) fn run(effort: Effort) -> Vec<Row> {
     let fanout = |config: &mut Config, value| config.gossip_fanout = value;
@@ -73,8 +73,9 @@ fn misses(name: &str, config: &Config, effort: Effort) -> Row {
 fn suspicion_time(name: &str, config: &Config, effort: Effort) -> Row {
     let (nodes, seeds) = effort.pick((64, 1), (128, 2));
     let deaths: usize =
-        (1..=seeds).map(|seed| false_positives::false_deaths_without_streams(seed, nodes, 0.3, config)).sum();
-    let died = detection::first_deaths(64, effort.pick(10, 100), config);
+        (1..=seeds).map(|seed| Counts::of(seed, nodes, 0.3, Streams::Cut, config.clone()).false_deaths).sum();
+    let crashes = detection::crashes(64, 1, effort.pick(10, 100), Streams::Alive, config);
+    let died: Samples = crashes.iter().map(|crash| crash.died).collect();
     let ours = format!("{deaths} falsely dead, a crash after {} s", figure(died.p50()));
     Row::new(format!("{name}: 30 % loss, n = {nodes}; crash, n = 64"), died.len(), ours)
 }
@@ -94,6 +95,8 @@ fn single_suspicion(name: &str, config: &Config, effort: Effort) -> Row {
 fn healing(name: &str, config: &Config, effort: Effort) -> Row {
     let seeds = effort.pick(2, 20);
     let minute = Duration::from_secs(60);
-    let times: Samples = (1..=seeds).map(|seed| heal_time(seed, 64, minute, config.clone())).collect();
+    let times: Samples = (1..=seeds)
+        .map(|seed| TestCluster::quiet(seed, 64, config.clone()).heal_halves(minute).time)
+        .collect();
     Row::times(format!("{name}: split for 1 min, n = 64"), &times)
 }

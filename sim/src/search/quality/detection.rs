@@ -5,8 +5,7 @@ use std::time::Duration;
 use swim_core::{Config, Instant, Name};
 
 use super::{Effort, Row};
-use crate::search::samples::{Samples, at_most, figure};
-use crate::search::test_cluster::{Streams, TestCluster, dead, suspect};
+use crate::search::test_cluster::{Samples, Streams, TestCluster, at_most, dead, figure, suspect};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Earliest detection after the start of a probe, in probe intervals: indirect probes start after a quarter of the timeout,
@@ -81,12 +80,14 @@ fn without_streams(nodes: usize, count: usize) -> Row {
         .demand(format!("mean {theory:.2} s +- 20 %"), is_met)
 }
 
-/// Returns the times from a crash until the first node declares the member dead.
-pub(super) fn first_deaths(nodes: usize, count: usize, config: &Config) -> Samples {
-    crashes(nodes, 1, count, Streams::Alive, config).iter().map(|crash| crash.died).collect()
-}
-
-fn crashes(nodes: usize, at_once: usize, count: usize, streams: Streams, config: &Config) -> Vec<Crash> {
+/// Crashes this number of nodes in a new cluster, some at a time.
+pub(super) fn crashes(
+    nodes: usize,
+    at_once: usize,
+    count: usize,
+    streams: Streams,
+    config: &Config,
+) -> Vec<Crash> {
     let mut cluster = TestCluster::quiet(3, nodes, config.clone());
     let mut crashes = Vec::new();
     while crashes.len() < count {

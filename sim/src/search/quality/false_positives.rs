@@ -86,8 +86,8 @@ const TOLERANCE: f64 = 0.2;
 const FAILURES_MIN: f64 = 100.0;
 
 #[derive(Default)]
-struct Counts {
-    false_deaths: usize,
+pub(super) struct Counts {
+    pub(super) false_deaths: usize,
     probes: u64,
     failed: u64,
 }
@@ -132,7 +132,7 @@ impl Counts {
         sum
     }
 
-    fn of(seed: u64, nodes: usize, loss: f64, streams: Streams, config: Config) -> Self {
+    pub(super) fn of(seed: u64, nodes: usize, loss: f64, streams: Streams, config: Config) -> Self {
         let mut cluster = TestCluster::quiet(seed, nodes, config);
         let (probes, failed) = probes(&cluster);
         match streams {
@@ -159,11 +159,6 @@ impl Counts {
         let samples = usize::try_from(self.probes).unwrap_or(usize::MAX);
         Some(Row::new(what, samples, format!("{share:.2e}")).demand(format!("{theory:.2e} +- 20 %"), is_met))
     }
-}
-
-/// Returns the number of live members declared dead while packets are lost and streams are blocked.
-pub(super) fn false_deaths_without_streams(seed: u64, nodes: usize, loss: f64, config: &Config) -> usize {
-    Counts::of(seed, nodes, loss, Streams::Cut, config.clone()).false_deaths
 }
 
 fn probes(cluster: &TestCluster) -> (u64, u64) {

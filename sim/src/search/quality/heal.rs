@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use swim_core::Config;
 
-use super::lifecycle::leave;
+use super::gossip::leave;
 use super::{Effort, Row};
 use crate::NodeId;
-use crate::search::samples::{Samples, at_most};
-use crate::search::test_cluster::TestCluster;
+use crate::search::test_cluster::{Samples, TestCluster, at_most};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -21,33 +20,25 @@ const P99_MAX: Duration = Duration::from_secs(20);
 const MAX: Duration = Duration::from_secs(60);
 const RESTART_MAX: Duration = Duration::from_secs(30);
 
-/// Partition into two random halves, for each of some seeds.
-struct Split {
-    nodes: usize,
-    time: Duration,
-    name: &'static str,
-    seeds: u64,
-}
-
 pub(super) fn run(effort: Effort) -> Vec<Row> {
-    let split = |nodes, time, name, seeds| Split { nodes, time, name, seeds };
-    let quick = vec![split(8, MINUTE, "1 min", 20), split(64, MINUTE, "1 min", 3)];
+    // Nodes, duration of the partition and its text, and seeds.
+    let quick = vec![(8, MINUTE, "1 min", 20), (64, MINUTE, "1 min", 3)];
     let full = vec![
-        split(8, 10 * SECOND, "10 s", 100),
-        split(8, MINUTE, "1 min", 100),
-        split(8, 10 * MINUTE, "10 min", 100),
-        split(8, HOUR, "1 h", 10),
-        split(8, DAY, "1 day", 5),
-        split(64, 10 * SECOND, "10 s", 20),
-        split(64, MINUTE, "1 min", 20),
-        split(64, 10 * MINUTE, "10 min", 10),
-        split(64, HOUR, "1 h", 5),
-        split(256, 10 * SECOND, "10 s", 5),
-        split(256, MINUTE, "1 min", 10),
-        split(256, 10 * MINUTE, "10 min", 5),
+        (8, 10 * SECOND, "10 s", 100),
+        (8, MINUTE, "1 min", 100),
+        (8, 10 * MINUTE, "10 min", 100),
+        (8, HOUR, "1 h", 10),
+        (8, DAY, "1 day", 5),
+        (64, 10 * SECOND, "10 s", 20),
+        (64, MINUTE, "1 min", 20),
+        (64, 10 * MINUTE, "10 min", 10),
+        (64, HOUR, "1 h", 5),
+        (256, 10 * SECOND, "10 s", 5),
+        (256, MINUTE, "1 min", 10),
+        (256, 10 * MINUTE, "10 min", 5),
     ];
-    let mut tried: Vec<_> =
-        effort.pick(quick, full).iter().map(|split| split.tries(&Config::lan())).collect();
+    let split = |(nodes, time, name, seeds)| halves(nodes, time, name, seeds, &Config::lan());
+    let mut tried: Vec<_> = effort.pick(quick, full).into_iter().map(split).collect();
     tried.push(parts_of_any_size(effort.pick(20, 200)));
     tried.extend(old_splits(effort));
     let mut rows: Vec<_> = tried.iter().map(Tries::row).collect();
@@ -62,9 +53,9 @@ struct Tries {
     heals: Vec<Heal>,
 }
 
-struct Heal {
+pub(super) struct Heal {
     /// Time until all nodes know each other.
-    time: Option<Duration>,
+    pub(super) time: Option<Duration>,
     /// Members declared dead after the partition by a node of the same side.
     same_side: usize,
     /// Members declared dead after it by a node of another side. Suspicions that end with the partition can hardly be refuted
@@ -96,8 +87,7 @@ fn deaths(tried: &[Tries]) -> [Row; 2] {
 fn parts_of_any_size(seeds: u64) -> Tries {
     let heal = |seed| {
         let mut cluster = TestCluster::quiet(seed, 4 << (seed % 7), Config::lan());
-        let mut all: Vec<_> = cluster.running().collect();
-        cluster.rng.shuffle(&mut all);
+        let mut all = cluster.shuffled();
         let mut parts = vec![];
         for _ in 0..=cluster.rng.index(3) {
             if all.len() > 1 {
@@ -117,7 +107,7 @@ fn parts_of_any_size(seeds: u64) -> Tries {
 fn old_splits(effort: Effort) -> Vec<Tries> {
     let mut config = Config::lan();
     config.tombstone = MINUTE;
-    let split = |nodes, time, name, seeds| Split { nodes, time, name, seeds }.tries(&config);
+    let split = |nodes, time, name, seeds| halves(nodes, time, name, seeds, &config);
     let mut tried = vec![split(8, 30 * MINUTE, "30 tombstones", effort.pick(3, 30))];
     if effort == Effort::Full {
         tried.insert(0, split(8, MINUTE, "1 tombstone", 100));
@@ -137,16 +127,8 @@ pub(super) fn among_dead_members(effort: Effort) -> Vec<Row> {
     (0..batches).for_each(|_| replace_pods(&mut cluster, 250));
     cluster.crash(NodeId(0));
     cluster.run_for(MINUTE);
-    let all: Vec<_> = cluster.running().collect();
-    let gone = cluster.machines().get(all[0]).map_or(0, |node| node.departed().count());
-    let heals = (0..effort.pick(3, 20))
-        .map(|_| {
-            let mut all = all.clone();
-            cluster.rng.shuffle(&mut all);
-            let (left, right) = all.split_at(nodes / 2);
-            cluster.heal(&[left, right], MINUTE)
-        })
-        .collect();
+    let gone = cluster.machines().iter().next().map_or(0, |(_, node)| node.departed().count());
+    let heals = (0..effort.pick(3, 20)).map(|_| cluster.heal_halves(MINUTE)).collect();
     let what = format!("n = {nodes} and {gone} dead or left for good, split for 1 min");
     vec![Tries { what, heals }.row()]
 }
@@ -167,28 +149,20 @@ fn replace_pods(cluster: &mut TestCluster, count: usize) {
     cluster.run_for(MINUTE / 2);
 }
 
-impl Split {
-    fn tries(&self, config: &Config) -> Tries {
-        let Self { nodes, name, time, .. } = *self;
-        let heals = (1..=self.seeds).map(|seed| heal(seed, nodes, time, config.clone())).collect();
-        Tries { what: format!("n = {nodes}, split for {name}"), heals }
-    }
-}
-
-/// Returns the time from the end of a partition into two random halves until all nodes know each other.
-pub(super) fn heal_time(seed: u64, nodes: usize, split: Duration, config: Config) -> Option<Duration> {
-    heal(seed, nodes, split, config).time
-}
-
-fn heal(seed: u64, nodes: usize, split: Duration, config: Config) -> Heal {
-    let mut cluster = TestCluster::quiet(seed, nodes, config);
-    let mut all: Vec<_> = cluster.running().collect();
-    cluster.rng.shuffle(&mut all);
-    let (left, right) = all.split_at(nodes / 2);
-    cluster.heal(&[left, right], split)
+/// Partitions a new cluster into two random halves, for each of some seeds.
+fn halves(nodes: usize, time: Duration, name: &str, seeds: u64, config: &Config) -> Tries {
+    let heal = |seed| TestCluster::quiet(seed, nodes, config.clone()).heal_halves(time);
+    Tries { what: format!("n = {nodes}, split for {name}"), heals: (1..=seeds).map(heal).collect() }
 }
 
 impl TestCluster {
+    /// Partitions the cluster into two random halves.
+    pub(super) fn heal_halves(&mut self, split: Duration) -> Heal {
+        let all = self.shuffled();
+        let (left, right) = all.split_at(all.len() / 2);
+        self.heal(&[left, right], split)
+    }
+
     /// Partitions the cluster into these parts, and waits after the partition until all nodes know each other.
     fn heal(&mut self, parts: &[&[NodeId]], split: Duration) -> Heal {
         self.keep_events(false);
@@ -213,9 +187,7 @@ fn mass_restart(nodes: usize, seeds: u64) -> Row {
         .map(|seed| {
             let mut cluster = TestCluster::quiet(seed, nodes, Config::lan());
             cluster.keep_events(false);
-            let mut all: Vec<_> = cluster.running().collect();
-            cluster.rng.shuffle(&mut all);
-            for node in all {
+            for node in cluster.shuffled() {
                 let name = cluster.name(node);
                 cluster.restart(name, Some(node), None);
                 cluster.run_for(10 * SECOND / u32::try_from(nodes).expect("few"));

@@ -8,15 +8,13 @@ mod detection;
 mod false_positives;
 mod gossip;
 mod heal;
-mod lifecycle;
 mod papers;
 mod zones;
 
 use std::fmt;
 
+use super::test_cluster::Samples;
 pub(super) use false_positives::NodeTraffic;
-
-use super::samples::Samples;
 
 /// Size of the clusters and number of the runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +69,7 @@ pub const MEASURES: &[Measure] = &[
     Measure {
         name: "boot",
         about: "all start within 1 s through one seed: all know each other",
-        run: lifecycle::boot,
+        run: gossip::boot,
     },
     Measure {
         name: "loss",
@@ -99,7 +97,7 @@ pub const MEASURES: &[Measure] = &[
         about: "the same where thousands came under new names and went",
         run: heal::among_dead_members,
     },
-    Measure { name: "leave", about: "members leave: Left everywhere", run: lifecycle::leaves },
+    Measure { name: "leave", about: "members leave: Left everywhere", run: gossip::leaves },
     Measure { name: "pause", about: "one process stands still", run: detection::pauses },
     Measure { name: "registers", about: "a register is set: known everywhere", run: gossip::registers },
     Measure {
@@ -110,7 +108,7 @@ pub const MEASURES: &[Measure] = &[
     Measure {
         name: "restart",
         about: "kill and restart at n = 64: the new epoch alive everywhere",
-        run: lifecycle::restarts,
+        run: gossip::restarts,
     },
     Measure {
         name: "near",

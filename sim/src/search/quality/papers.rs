@@ -7,8 +7,7 @@ use std::time::Duration;
 use swim_core::{Config, Fact, Instant, Name};
 
 use super::{Effort, Row};
-use crate::search::samples::{Samples, at_most, figure};
-use crate::search::test_cluster::{TestCluster, dead, suspect};
+use crate::search::test_cluster::{Samples, TestCluster, at_most, dead, figure, suspect};
 use crate::{Link, NodeId};
 
 /// Duration of each experiment.

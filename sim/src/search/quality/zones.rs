@@ -12,10 +12,9 @@ use super::detection::{Crash, crash};
 use super::gossip::set_registers_in;
 use super::{Effort, Row};
 use crate::laws::messages::Note;
-use crate::search::samples::{Samples, at_most, figure};
-use crate::search::test_cluster::{Streams, TestCluster};
+use crate::search::test_cluster::{Samples, Streams, TestCluster, at_most, figure};
 use crate::world::population::{Population, addr};
-use crate::world::program::{CallSpec, Program, ProgramConfig, To};
+use crate::world::program::{CallSpec, Program, ProgramCommand, ProgramConfig, To};
 use crate::{Cluster, Link, NodeId, Verdict};
 
 const ZONES: u32 = 3;
@@ -217,14 +216,13 @@ fn calls_to_other_region(seed: u64) -> usize {
     // The caller has an even number.
     let is_far = |member: u32| member % 2 == 1;
     let mut cluster: Cluster<Program> = Cluster::new(seed);
-    let population = Population {
-        programs: Rc::new(ProgramConfig::of(CALLERS, Vec::new(), None)),
-        ..Population::plain("n", Config::lan(), vec![addr(0), addr(1)])
-    };
+    let mut population = Population::plain("n", Config::lan(), vec![addr(0), addr(1)]);
+    let names = (0..CALLERS).map(|number| population.name_of(number));
+    population.programs = Rc::new(ProgramConfig::new(names, Vec::new(), None));
     for _ in 0..CALLERS {
         population.add(&mut cluster);
     }
-    cluster.with(NodeId(0), Program::serve_nothing);
+    cluster.with(NodeId(0), |program, now| program.perform(now, &ProgramCommand::RejectRequests));
     let link = Link { latency: Duration::from_millis(24)..=Duration::from_millis(25), loss: 0.0 };
     for (a, b) in (0..CALLERS * CALLERS).map(|pair| (pair / CALLERS, pair % CALLERS)) {
         if is_far(a) != is_far(b) {
@@ -235,7 +233,7 @@ fn calls_to_other_region(seed: u64) -> usize {
     let (job, within) = (Duration::from_millis(2), SECOND * 5);
     let question = CallSpec { to: To::Any, bytes: 16, job, parts: 0, within, may_repeat: false };
     for _ in 0..CALLS {
-        cluster.with(NodeId(0), |program, now| program.ask(now, question));
+        cluster.with(NodeId(0), |program, now| program.perform(now, &ProgramCommand::Ask(question)));
         cluster.run_for(Duration::from_millis(100));
     }
     let programs = cluster.machines().iter().filter(|(node, _)| is_far(node.0));

@@ -10,68 +10,48 @@ use swim_codec::{
 };
 use swim_core::{Incarnation, Keyring, Local, MemberId, Node, StreamId};
 
-use super::Attacker;
-use super::forger::Forger;
 use super::liar::{Lie, LieBuilder, own_claim};
+use super::{Attacker, Forger, NOISE_MAX};
 use crate::{Arrival, Cluster, ExternalPeer, Seed};
 
-/// Behaviour of an attacker on a stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Trick {
-    /// Follows the protocol.
-    None,
-    /// Writes nothing.
-    Silence,
-    /// Responds to the challenge with a wrong cookie.
-    WrongEcho,
-    /// Writes messages that do not belong there.
-    OutOfPlace,
-    /// Writes everything twice, with the same sequence.
-    Again,
-    /// Continues in the name of another member.
-    OtherName,
-    /// Uses the name of its peer.
-    Mirror,
-    /// Responds to a ping with a wrong nonce.
-    OtherNonce,
-    /// Writes random bytes.
-    Noise,
-    /// Announces a frame of four gigabytes.
-    Gigabytes,
-    /// Finishes in the middle of a frame.
-    Half,
-    /// Aborts in the middle of a frame.
-    BreakOff,
-    /// Writes everything, and never finishes.
-    Unfinished,
-}
-
-impl Trick {
-    /// All of them.
-    pub const ALL: [Self; 13] = [
-        Self::None,
-        Self::Silence,
-        Self::WrongEcho,
-        Self::OutOfPlace,
-        Self::Again,
-        Self::OtherName,
-        Self::Mirror,
-        Self::OtherNonce,
-        Self::Noise,
-        Self::Gigabytes,
-        Self::Half,
-        Self::BreakOff,
-        Self::Unfinished,
-    ];
+named_enum! {
+    /// Behaviour of an attacker on a stream.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum Trick {
+        /// Follows the protocol.
+        None = "no-trick",
+        /// Writes nothing.
+        Silence = "silence",
+        /// Responds to the challenge with a wrong cookie.
+        WrongEcho = "wrong-echoes",
+        /// Writes messages that do not belong there.
+        OutOfPlace = "strays",
+        /// Writes everything twice, with the same sequence.
+        Again = "repetitions",
+        /// Continues in the name of another member.
+        OtherName = "other-names",
+        /// Uses the name of its peer.
+        Mirror = "mirrors",
+        /// Responds to a ping with a wrong nonce.
+        OtherNonce = "other-nonces",
+        /// Writes random bytes.
+        Noise = "noise",
+        /// Announces a frame of four gigabytes.
+        Gigabytes = "gigabytes",
+        /// Finishes in the middle of a frame.
+        Half = "halves",
+        /// Aborts in the middle of a frame.
+        BreakOff = "breaks",
+        /// Writes everything, and never finishes.
+        Unfinished = "open-ends",
+    }
 }
 
 /// Maximum number of streams that it opens at a time.
 const DIALED_MAX: usize = 16;
 /// Maximum number of lies on one stream.
 const LIES_MAX: usize = 16;
-/// Maximum length of noise, in bytes.
-const NOISE_MAX: usize = 1_400;
 
 /// Opens and accepts streams, and claims on each to be alive. It receives no datagrams, and needs no node.
 pub struct Caller {

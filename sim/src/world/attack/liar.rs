@@ -3,15 +3,14 @@
 use std::iter;
 
 use serde::{Deserialize, Serialize};
+use swim_codec::limits::{BUCKETS, SUM_LEN};
 use swim_codec::{
     Claim, Coordinate, Destination, Digest, Echo, Fingerprint, Message, Nonce, PingReq, Register, Sequence,
     Status, Sync,
-    limits::{BUCKETS, SUM_LEN},
 };
 use swim_core::{Epoch, Incarnation, Keyring, Local, Node, REGISTERS_MAX};
 
-use super::Attacker;
-use super::forger::{Forger, claim, want_all};
+use super::{Attacker, Forger, claim, want_all};
 use crate::{Cluster, Letter, Mailbox, NodeId, Seed};
 
 /// Position in a frame of the byte whose upper half is the version of the protocol.
@@ -103,87 +102,62 @@ impl Attacker for Liar {
     }
 }
 
-/// A false message of an attacker with the cluster key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Lie {
-    /// A member is suspect.
-    Suspicion,
-    /// A member is dead.
-    Death,
-    /// A member has left.
-    Farewell,
-    /// A member is dead in the highest incarnation.
-    AbsurdIncarnation,
-    /// A member is alive or dead in the last possible epoch.
-    LastLife,
-    /// A member is alive or dead in its next epoch.
-    NextLife,
-    /// A member wrote a register.
-    Register,
-    /// A member wrote more registers than it can have.
-    ManyRegisters,
-    /// A member wrote a register in its next epoch.
-    UnbornRegister,
-    /// A member wrote a register with the largest stamp.
-    AbsurdStamp,
-    /// A member wrote a register with a stamp far above all others, and farther with each lie.
-    FarStamp,
-    /// The liar wrote such a register itself.
-    OwnFarStamp,
-    /// A message of a member says that it is alive in an impossible incarnation.
-    InItsNameAbsurdIncarnation,
-    /// A message of a member says that it is alive in an epoch that no clock explains, in one just before that, or in the last
-    /// but one.
-    InItsNameLateLife,
-    /// The liar has a coordinate that is not a number.
-    AbsurdCoordinate,
-    /// A member has the address of the liar.
-    Theft,
-    /// A member has the address of the liar in its next epoch.
-    LaterLife,
-    /// All parts of the member tables differ.
-    Digest,
-    /// A request for the whole member table.
-    Want,
-    /// A request to probe a member.
-    PingReq,
-    /// Several such requests in one datagram.
-    ManyPingReqs,
-    /// A datagram starts an exchange that belongs on a stream.
-    OutOfPlace,
-    /// The datagram has an unknown version of the protocol.
-    Version,
+named_enum! {
+    /// A false message of an attacker with the cluster key.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum Lie {
+        /// A member is suspect.
+        Suspicion = "suspicions",
+        /// A member is dead.
+        Death = "deaths",
+        /// A member has left.
+        Farewell = "farewells",
+        /// A member is dead in the highest incarnation.
+        AbsurdIncarnation = "absurd-incarnations",
+        /// A member is alive or dead in the last possible epoch.
+        LastLife = "last-lives",
+        /// A member is alive or dead in its next epoch.
+        NextLife = "next-lives",
+        /// A member wrote a register.
+        Register = "registers",
+        /// A member wrote more registers than it can have.
+        ManyRegisters = "many-registers",
+        /// A member wrote a register in its next epoch.
+        UnbornRegister = "unborn-registers",
+        /// A member wrote a register with the largest stamp.
+        AbsurdStamp = "absurd-stamps",
+        /// A member wrote a register with a stamp far above all others, and farther with each lie.
+        FarStamp = "far-stamps",
+        /// The liar wrote such a register itself.
+        OwnFarStamp = "own-far-stamps",
+        /// A message of a member says that it is alive in an impossible incarnation.
+        InItsNameAbsurdIncarnation = "absurd-incarnations-in-its-name",
+        /// A message of a member says that it is alive in an epoch that no clock explains, in one just before that, or in the
+        /// last but one.
+        InItsNameLateLife = "late-lives-in-its-name",
+        /// The liar has a coordinate that is not a number.
+        AbsurdCoordinate = "absurd-coordinates",
+        /// A member has the address of the liar.
+        Theft = "thefts",
+        /// A member has the address of the liar in its next epoch.
+        LaterLife = "later-lives",
+        /// All parts of the member tables differ.
+        Digest = "digests",
+        /// A request for the whole member table.
+        Want = "wants",
+        /// A request to probe a member.
+        PingReq = "ping-requests",
+        /// Several such requests in one datagram.
+        ManyPingReqs = "many-ping-requests",
+        /// A datagram starts an exchange that belongs on a stream.
+        OutOfPlace = "exchanges",
+        /// The datagram has an unknown version of the protocol.
+        Version = "versions",
+    }
 }
 
 impl Lie {
-    /// All of them.
-    pub const ALL: [Self; 23] = [
-        Self::Suspicion,
-        Self::Death,
-        Self::Farewell,
-        Self::AbsurdIncarnation,
-        Self::LastLife,
-        Self::NextLife,
-        Self::Register,
-        Self::ManyRegisters,
-        Self::UnbornRegister,
-        Self::AbsurdStamp,
-        Self::FarStamp,
-        Self::OwnFarStamp,
-        Self::InItsNameAbsurdIncarnation,
-        Self::InItsNameLateLife,
-        Self::AbsurdCoordinate,
-        Self::Theft,
-        Self::LaterLife,
-        Self::Digest,
-        Self::Want,
-        Self::PingReq,
-        Self::ManyPingReqs,
-        Self::OutOfPlace,
-        Self::Version,
-    ];
-
     /// Whether the datagram names the member as its sender.
     fn impersonates(self) -> bool {
         matches!(self, Self::InItsNameAbsurdIncarnation | Self::InItsNameLateLife)
@@ -249,7 +223,13 @@ impl<'a> LieBuilder<'a> {
                 let absurd = if self.noise[1].is_multiple_of(2) { u64::MAX } else { least };
                 claim(about, Incarnation::new(absurd), Status::Alive)
             }
-            Lie::InItsNameLateLife => claim_in_epoch(about, self.late_epoch(epoch), Status::Alive),
+            Lie::InItsNameLateLife => {
+                let late = match CLOCKS_APART_MAX * u64::from(self.noise[1] % 4) {
+                    0 => Epoch::MAX.get() - 1,
+                    apart => epoch.get().saturating_add(apart).saturating_add(self.count + 1),
+                };
+                claim_in_epoch(about, Epoch::new(late).unwrap_or(Epoch::MAX), Status::Alive)
+            }
             Lie::AbsurdCoordinate => Message::Coordinate(Coordinate::from_bits([f32::NAN.to_bits(); 11])),
             Lie::Theft => self.claim_at_liar(epoch),
             Lie::LaterLife => self.claim_at_liar(next_epoch),
@@ -271,12 +251,6 @@ impl<'a> LieBuilder<'a> {
         } else {
             STAMP_STEP * steps.min(STAMP_END / STAMP_STEP - 1)
         }
-    }
-
-    fn late_epoch(&self, epoch: Epoch) -> Epoch {
-        let apart = CLOCKS_APART_MAX * u64::from(self.noise[1] % 4);
-        let late = epoch.get().saturating_add(apart).saturating_add(self.count + 1);
-        if apart == 0 { Epoch::new(Epoch::MAX.get() - 1) } else { Epoch::new(late) }.unwrap_or(Epoch::MAX)
     }
 
     /// Claims that the member is alive at the address of the liar.

@@ -13,8 +13,8 @@ use swim_codec::{
     Nonce, Ping, Proof, Proofs, Register, Sequence, Status,
 };
 use swim_core::{
-    Addr, Epoch, Event, Incarnation, Instant, Keyring, Link, Local, Machine, MemberId, Name, Node, Peer,
-    StreamId, StreamInput, Transmit,
+    Addr, Epoch, Incarnation, Instant, Keyring, Link, Local, Machine, MemberId, Name, Node, Peer, StreamId,
+    StreamInput, Transmit,
 };
 
 use crate::engine::fault::Eavesdropper;
@@ -126,14 +126,14 @@ impl RogueHost {
         while let Some((stream, arrival)) = self.endpoint.take() {
             rogue.handle_stream(now, stream, arrival.input(&mut Vec::new()));
         }
-        if rogue.poll_timeout().is_some_and(|timeout| timeout <= now) {
-            rogue.handle_timeout(now);
+        if rogue.node.poll_timeout().is_some_and(|timeout| timeout <= now) {
+            rogue.node.handle_timeout(now);
         }
         let mut bytes = Vec::new();
         while let Some(transmit) = rogue.poll_transmit(&mut bytes) {
             cluster.transmit(&self.endpoint, &transmit, &bytes);
         }
-        while rogue.poll_event().is_some() {}
+        while rogue.node.poll_event().is_some() {}
     }
 
     fn act<M: Participant>(&mut self, cluster: &mut Cluster<M>) {
@@ -399,34 +399,24 @@ fn push_lie(rng: &mut Rng, frame: &mut FrameWriter<'_>, by: MemberId, about: &Pe
     let anywhere: Addr = SocketAddr::from((Ipv4Addr::new(192, 0, 2, rng.any().to_be_bytes()[0]), 7)).into();
     let invented = format!("ghost-{}", rng.below(1_000));
     let lie = lie(now);
-    let status = match rng.below(7) {
-        0 => Status::Suspect { by },
-        1 => Status::Dead { by },
-        2 => Status::Left,
+    let in_state = |status| claim(name.as_str(), addr.as_ref(), *epoch, later, status);
+    let message = match rng.below(7) {
+        0 => in_state(Status::Suspect { by }),
+        1 => in_state(Status::Dead { by }),
+        2 => in_state(Status::Left),
         3 => {
             let (stamp, value) = (rng.below(1 << 20), Some(&lie[..]));
-            let register = Register { owner: name.as_str(), epoch: *epoch, key: "said", stamp, value };
-            let _fits = frame.push(&Message::Register(register));
-            return;
+            Message::Register(Register { owner: name.as_str(), epoch: *epoch, key: "said", stamp, value })
         }
-        4 => {
-            let alive = claim(&invented, anywhere.as_ref(), *epoch, Incarnation::default(), Status::Alive);
-            let _fits = frame.push(&alive);
-            return;
-        }
-        5 => {
-            let next = epoch.next().unwrap_or(*epoch);
-            let _fits = frame.push(&claim(name.as_str(), anywhere.as_ref(), next, later, Status::Alive));
-            return;
-        }
-        _ => Status::Alive,
+        4 => claim(&invented, anywhere.as_ref(), *epoch, Incarnation::default(), Status::Alive),
+        5 => claim(name.as_str(), anywhere.as_ref(), epoch.next().unwrap_or(*epoch), later, Status::Alive),
+        _ => in_state(Status::Alive),
     };
-    let _fits = frame.push(&claim(name.as_str(), addr.as_ref(), *epoch, later, status));
+    let _fits = frame.push(&message);
 }
 
-impl Machine for RogueNode {
-    type Event = Event;
-
+/// Inputs and outputs, as those of a [`Machine`].
+impl RogueNode {
     fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
         if !self.node.has_left() && !self.intercept(now, from, datagram) {
             self.node.handle_datagram(now, from, datagram);
@@ -448,10 +438,6 @@ impl Machine for RogueNode {
         }
     }
 
-    fn handle_timeout(&mut self, now: Instant) {
-        self.node.handle_timeout(now);
-    }
-
     fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
         if let Some((transmit, bytes)) = self.out.pop_front() {
             buf.clear();
@@ -465,13 +451,5 @@ impl Machine for RogueNode {
             self.rewrite(to, buf);
         }
         Some(transmit)
-    }
-
-    fn poll_event(&mut self) -> Option<Event> {
-        self.node.poll_event()
-    }
-
-    fn poll_timeout(&self) -> Option<Instant> {
-        self.node.poll_timeout()
     }
 }

@@ -48,7 +48,7 @@ impl Calls {
 }
 
 impl Program {
-    pub(crate) fn ask(&mut self, now: Instant, call: CallSpec) {
+    pub(super) fn ask(&mut self, now: Instant, call: CallSpec) {
         if self.has_ended() {
             return;
         }

@@ -46,7 +46,7 @@ impl Sending {
 /// Sending.
 impl Program {
     /// Sends `count` messages of this length, at this interval.
-    pub(crate) fn begin_sending(
+    pub(super) fn begin_sending(
         &mut self,
         now: Instant,
         what: SendKind,
@@ -271,7 +271,7 @@ impl Inboxes {
 
 /// Reading.
 impl Program {
-    pub(crate) fn read_slowly(&mut self, now: Instant, every: Duration, time: Duration) {
+    pub(super) fn read_slowly(&mut self, now: Instant, every: Duration, time: Duration) {
         self.note(Note::Pauses { until: now + every.min(time) });
         self.inboxes.pace = Some(Pace { every, next: now + every, until: now + time });
     }
@@ -340,38 +340,26 @@ fn topic_number(topic: swim_talk::TopicId) -> u8 {
     index.and_then(|index| u8::try_from(index).ok()).unwrap_or(u8::MAX)
 }
 
-/// Rules of an inbox.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Reader {
-    /// A full inbox drops its oldest message, as by default.
-    DropsOldest,
-    /// A full inbox drops the new message.
-    DropsNewest,
-    /// Senders wait while the inbox is full.
-    Waits,
-    /// Only the newest message of each sender is kept.
-    Coalesces,
-    /// The inbox holds ten messages.
-    IsSmall,
+named_enum! {
+    /// Rules of an inbox.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    #[non_exhaustive]
+    pub enum Reader {
+        /// A full inbox drops its oldest message, as by default.
+        DropsOldest = "drops-oldest",
+        /// A full inbox drops the new message.
+        DropsNewest = "drops-newest",
+        /// Senders wait while the inbox is full.
+        Waits = "waits",
+        /// Only the newest message of each sender is kept.
+        Coalesces = "coalesces",
+        /// The inbox holds ten messages.
+        IsSmall = "small",
+    }
 }
 
 impl Reader {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::DropsOldest, Self::DropsNewest, Self::Waits, Self::Coalesces, Self::IsSmall];
-
-    /// Returns the name in scenarios.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::DropsOldest => "drops-oldest",
-            Self::DropsNewest => "drops-newest",
-            Self::Waits => "waits",
-            Self::Coalesces => "coalesces",
-            Self::IsSmall => "small",
-        }
-    }
-
     pub(super) fn inbox(self) -> Inbox {
         let inbox = Inbox::new().messages_only();
         match self {

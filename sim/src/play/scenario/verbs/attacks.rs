@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::command::{Act, Command};
 use super::super::draws::{DrawnFault, RECORDED_MAX, separates};
 use super::super::format::Time;
-use super::super::problem::Problem;
+use super::super::parse::Problem;
 use super::super::words::Words;
 use super::Verb;
 use crate::world::attack::{Attack, AttackerKind, Lie, Trick, steal};
@@ -40,68 +40,58 @@ const DATAGRAMS_MAX: u32 = 100_000;
 const DATAGRAMS_AT_ONCE: usize = 1_000_000;
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb {
-        name: "eavesdrop",
-        usage: "eavesdrop",
-        about: "an attacker on the path records every datagram, until `repair`",
-        read: |_| Ok(Command::fault(AttackFault::Eavesdrop)),
-    },
-    Verb {
-        name: "replay",
-        usage: "replay N [astray]",
-        about: "so many of the recorded datagrams, drawn at random, arrive once more; astray: some of them at another node, or \
-                from an unknown sender",
-        read: |words| {
+    Verb::new("eavesdrop", "an attacker on the path records every datagram, until `repair`", |_| {
+        Ok(Command::fault(AttackFault::Eavesdrop))
+    }),
+    Verb::new(
+        "replay N [astray]",
+        "so many of the recorded datagrams, drawn at random, arrive once more; astray: some of them at another node, or \
+         from an unknown sender",
+        |words| {
             let count = words.some(DATAGRAMS_MAX)?;
             Ok(Command::fault(AttackFault::Replay { count, astray: words.eat("astray") }))
         },
-    },
-    Verb {
-        name: "lie",
-        usage: "lie LIE [and LIE …] [on streams [with TRICK [and TRICK …]]] for TIME",
-        about: "a hostile member, which is not a node and does not answer, sends such updates fifty times a second; on streams \
-                it dials nodes, is dialled, and breaks the rules with each trick",
-        read: lie,
-    },
-    Verb {
-        name: "attack",
-        usage: "attack KIND|LIE [and LIE …] [on streams [with TRICK [and TRICK …]]] every TIME for TIME",
-        about: "an attacker acts once in each pause while the scenario continues: a stranger, an ex-member, a neighbour or an \
-                impostor, one `on-path SHARE %` that changes datagrams, or a member that lies",
-        read: |words| {
+    ),
+    Verb::new(
+        "lie LIE [and LIE …] [on streams [with TRICK [and TRICK …]]] for TIME",
+        "a hostile member, which is not a node and does not answer, sends such updates fifty times a second; on streams \
+         it dials nodes, is dialled, and breaks the rules with each trick",
+        lie,
+    ),
+    Verb::new(
+        "attack KIND|LIE [and LIE …] [on streams [with TRICK [and TRICK …]]] every TIME for TIME",
+        "an attacker acts once in each pause while the scenario continues: a stranger, an ex-member, a neighbour or an \
+         impostor, one `on-path SHARE %` that changes datagrams, or a member that lies",
+        |words| {
             let by = attacker(words)?;
             let (every, time) = words.every_for()?;
             Ok(Command::fault(AttackFault::Attack { by, every, time }))
         },
-    },
-    Verb {
-        name: "steal",
-        usage: "steal NODE every TIME for TIME",
-        about: "an attacker with the files of this node acts once in each pause while the scenario continues, in a cluster \
-                `with identities`: as the node, in the names of others, and with all that was sent before",
-        read: |words| {
+    ),
+    Verb::new(
+        "steal NODE every TIME for TIME",
+        "an attacker with the files of this node acts once in each pause while the scenario continues, in a cluster \
+         `with identities`: as the node, in the names of others, and with all that was sent before",
+        |words| {
             let node = words.nodes()?.to_vec()[0];
             let (every, time) = words.every_for()?;
             Ok(Command::fault(AttackFault::Steal { node, every, time }))
         },
-    },
-    Verb {
-        name: "foreigners",
-        usage: "foreigners N",
-        about: "so many nodes of another cluster start, and try to join through ours",
-        read: |words| Ok(Command::Act(Act::Foreigners(words.some(u32::MAX)?))),
-    },
-    Verb {
-        name: "strangers",
-        usage: "strangers NODES",
-        about: "a node of another cluster starts at the address of each of them, which crash if they run",
-        read: |words| Ok(Command::Act(Act::TakeOver(words.nodes()?))),
-    },
-    Verb {
-        name: "garbage",
-        usage: "garbage N to NODES",
-        about: "so many datagrams of random bytes arrive at each of them from nowhere",
-        read: |words| {
+    ),
+    Verb::new(
+        "foreigners N",
+        "so many nodes of another cluster start, and try to join through ours",
+        |words| Ok(Command::Act(Act::Foreigners(words.some(u32::MAX)?))),
+    ),
+    Verb::new(
+        "strangers NODES",
+        "a node of another cluster starts at the address of each of them, which crash if they run",
+        |words| Ok(Command::Act(Act::TakeOver(words.nodes()?))),
+    ),
+    Verb::new(
+        "garbage N to NODES",
+        "so many datagrams of random bytes arrive at each of them from nowhere",
+        |words| {
             let count = words.some(DATAGRAMS_MAX)?;
             words.need("to")?;
             let nodes = words.nodes()?;
@@ -112,13 +102,12 @@ pub(super) const VERBS: &[Verb] = &[
             }
             Ok(Command::all(&nodes, |node| AttackFault::Garbage { node, count }))
         },
-    },
+    ),
 ];
 
 fn lie(words: &mut Words<'_>) -> Result<Command, Problem> {
     let by = liar(words)?;
-    words.need("for")?;
-    Ok(Command::Act(Act::Lie { by, during: words.duration()? }))
+    Ok(Command::Act(Act::Lie { by, during: words.duration_after("for")? }))
 }
 
 fn attacker(words: &mut Words<'_>) -> Result<AttackerKind, Problem> {
@@ -138,92 +127,24 @@ fn attacker(words: &mut Words<'_>) -> Result<AttackerKind, Problem> {
     liar(words)
 }
 
-/// `LIE [and LIE …] [on streams [with TRICK [and TRICK …]]]`
+/// Reads `LIE [and LIE …] [on streams [with TRICK [and TRICK …]]]`.
 fn liar(words: &mut Words<'_>) -> Result<AttackerKind, Problem> {
-    let mut lies = vec![words.one_of(LIES)?];
-    while words.eat("and") {
-        lies.push(words.one_of(LIES)?);
+    let lies = some_of(words, Lie::NAMED)?;
+    if !words.eat("on") {
+        return Ok(AttackerKind::Liar { lies });
     }
-    Ok(if words.eat("on") {
-        AttackerKind::Caller { lies, tricks: tricks(words)? }
-    } else {
-        AttackerKind::Liar { lies }
-    })
-}
-
-fn tricks(words: &mut Words<'_>) -> Result<Vec<Trick>, Problem> {
     words.need("streams")?;
-    if !words.eat("with") {
-        return Ok(vec![Trick::None]);
-    }
-    let mut tricks = vec![words.one_of(TRICKS)?];
-    while words.eat("and") {
-        tricks.push(words.one_of(TRICKS)?);
-    }
-    Ok(tricks)
+    let tricks = if words.eat("with") { some_of(words, Trick::NAMED)? } else { vec![Trick::None] };
+    Ok(AttackerKind::Caller { lies, tricks })
 }
 
-/// The lies of the hostile member.
-const LIES: &[(&str, Lie)] = &[
-    ("suspicions", Lie::Suspicion),
-    ("deaths", Lie::Death),
-    ("farewells", Lie::Farewell),
-    ("absurd-incarnations", Lie::AbsurdIncarnation),
-    ("last-lives", Lie::LastLife),
-    ("next-lives", Lie::NextLife),
-    ("registers", Lie::Register),
-    ("many-registers", Lie::ManyRegisters),
-    ("unborn-registers", Lie::UnbornRegister),
-    ("absurd-stamps", Lie::AbsurdStamp),
-    ("far-stamps", Lie::FarStamp),
-    ("own-far-stamps", Lie::OwnFarStamp),
-    ("absurd-incarnations-in-its-name", Lie::InItsNameAbsurdIncarnation),
-    ("late-lives-in-its-name", Lie::InItsNameLateLife),
-    ("absurd-coordinates", Lie::AbsurdCoordinate),
-    ("thefts", Lie::Theft),
-    ("later-lives", Lie::LaterLife),
-    ("digests", Lie::Digest),
-    ("wants", Lie::Want),
-    ("ping-requests", Lie::PingReq),
-    ("many-ping-requests", Lie::ManyPingReqs),
-    ("exchanges", Lie::OutOfPlace),
-    ("versions", Lie::Version),
-];
-
-/// Its violations of the rules of streams.
-const TRICKS: &[(&str, Trick)] = &[
-    ("no-trick", Trick::None),
-    ("silence", Trick::Silence),
-    ("wrong-echoes", Trick::WrongEcho),
-    ("strays", Trick::OutOfPlace),
-    ("repetitions", Trick::Again),
-    ("other-names", Trick::OtherName),
-    ("mirrors", Trick::Mirror),
-    ("other-nonces", Trick::OtherNonce),
-    ("noise", Trick::Noise),
-    ("gigabytes", Trick::Gigabytes),
-    ("halves", Trick::Half),
-    ("breaks", Trick::BreakOff),
-    ("open-ends", Trick::Unfinished),
-];
-
-/// Returns an attacker as a scenario names it.
-pub(crate) fn attacker_text(by: &AttackerKind) -> String {
-    fn names<T: PartialEq>(some: &[T], all: &[(&'static str, T)]) -> String {
-        let name = |it: &T| all.iter().find(|(_, other)| other == it).map_or("", |(name, _)| *name);
-        some.iter().map(name).collect::<Vec<_>>().join(" and ")
+/// Reads one or more of these words, with `and` between them.
+fn some_of<T: Clone>(words: &mut Words<'_>, choices: &[(&str, T)]) -> Result<Vec<T>, Problem> {
+    let mut some = vec![words.one_of(choices)?];
+    while words.eat("and") {
+        some.push(words.one_of(choices)?);
     }
-    match by {
-        AttackerKind::Stranger => "stranger".into(),
-        AttackerKind::OnPath { percent } => format!("on-path {percent} %"),
-        AttackerKind::ExMember => "ex-member".into(),
-        AttackerKind::Neighbour => "neighbour".into(),
-        AttackerKind::Impostor => "impostor".into(),
-        AttackerKind::Liar { lies } => names(lies, LIES),
-        AttackerKind::Caller { lies, tricks } => {
-            format!("{} on streams with {}", names(lies, LIES), names(tricks, TRICKS))
-        }
-    }
+    Ok(some)
 }
 
 impl AttackFault {
@@ -313,6 +234,10 @@ pub(crate) fn draw_insider(rng: &mut Rng, may_say: fn(Lie) -> bool) -> String {
     if rng.chance(0.2) {
         return "impostor".into();
     }
-    let lies = some(rng, LIES, may_say);
-    if rng.chance(0.4) { format!("{lies} on streams with {}", some(rng, TRICKS, |_| true)) } else { lies }
+    let lies = some(rng, Lie::NAMED, may_say);
+    if rng.chance(0.4) {
+        format!("{lies} on streams with {}", some(rng, Trick::NAMED, |_| true))
+    } else {
+        lies
+    }
 }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use swim_core::Instant;
+
 use super::super::command::Command;
 use super::super::draws::{DrawnFault, harmless, separates};
 use super::super::format::Time;
-use super::super::problem::Problem;
+use super::super::parse::Problem;
 use super::super::words::Words;
 use super::{Verb, each};
-use crate::world::{Clock, Participant, World};
+use crate::world::{Participant, World};
 use crate::{Flush, NodeId};
 
 #[derive(Clone, Debug)]
@@ -29,40 +31,39 @@ pub(in super::super) enum HostFault {
     Slow { node: NodeId, by: Duration },
 }
 
+/// Change of a host's clock.
+#[derive(Clone, Copy, Debug)]
+pub(in super::super) enum Clock {
+    /// In thousandths of the correct rate.
+    Rate(u32),
+    Forward(Duration),
+    Back(Duration),
+}
+
 pub(super) const VERBS: &[Verb] = &[
-    Verb {
-        name: "pause",
-        usage: "pause NODES [every TIME]",
-        about: "stops their processes, as a debugger does; their input waits",
-        read: |words| each(words, HostFault::Pause),
-    },
-    Verb {
-        name: "resume",
-        usage: "resume NODES [every TIME]",
-        about: "they continue, with the input that waited",
-        read: |words| each(words, HostFault::Resume),
-    },
-    Verb {
-        name: "slow",
-        usage: "slow NODES by TIME",
-        about: "they need this time for each input, and do nothing else meanwhile; `by 0 s` ends it",
-        read: |words| by(words, |node, by| HostFault::Slow { node, by }),
-    },
-    Verb {
-        name: "late",
-        usage: "late NODES by TIME",
-        about: "their timers expire up to this much later; `by 0 s` ends it",
-        read: |words| by(words, |node, within| HostFault::Late { node, within }),
-    },
-    Verb {
-        name: "batch",
-        usage: "batch NODES within TIME [at most COUNT]",
-        about: "their output waits for a timer, which expires up to this much later, and is sent in batches of at most this \
-                number of datagrams and steps of streams; `within 0 s` ends it",
-        read: |words| {
+    Verb::new(
+        "pause NODES [every TIME]",
+        "stops their processes, as a debugger does; their input waits",
+        |words| each(words, HostFault::Pause),
+    ),
+    Verb::new("resume NODES [every TIME]", "they continue, with the input that waited", |words| {
+        each(words, HostFault::Resume)
+    }),
+    Verb::new(
+        "slow NODES by TIME",
+        "they need this time for each input, and do nothing else meanwhile; `by 0 s` ends it",
+        |words| by(words, |node, by| HostFault::Slow { node, by }),
+    ),
+    Verb::new("late NODES by TIME", "their timers expire up to this much later; `by 0 s` ends it", |words| {
+        by(words, |node, within| HostFault::Late { node, within })
+    }),
+    Verb::new(
+        "batch NODES within TIME [at most COUNT]",
+        "their output waits for a timer, which expires up to this much later, and is sent in batches of at most this \
+         number of datagrams and steps of streams; `within 0 s` ends it",
+        |words| {
             let nodes = words.nodes()?;
-            words.need("within")?;
-            let within = words.duration()?;
+            let within = words.duration_after("within")?;
             let at_most = words.after("at", |words| {
                 words.need("most")?;
                 words.some(u32::MAX)
@@ -70,26 +71,21 @@ pub(super) const VERBS: &[Verb] = &[
             let flush = if within.is_zero() { Flush::AtOnce } else { Flush::WhenWoken { at_most } };
             Ok(Command::all(&nodes, |node| HostFault::Batch { node, within, flush }))
         },
-    },
-    Verb {
-        name: "wake",
-        usage: "wake NODES",
-        about: "wakes them now, before any of their deadlines",
-        read: |words| each(words, HostFault::Wake),
-    },
-    Verb {
-        name: "clock",
-        usage: "clock NODES rate SHARE % | clock NODES forward TIME | clock NODES back TIME",
-        about: "their clocks run at this rate, where 100 % is correct, or are set",
-        read: clock,
-    },
+    ),
+    Verb::new("wake NODES", "wakes them now, before any of their deadlines", |words| {
+        each(words, HostFault::Wake)
+    }),
+    Verb::new(
+        "clock NODES rate SHARE % | clock NODES forward TIME | clock NODES back TIME",
+        "their clocks run at this rate, where 100 % is correct, or are set",
+        clock,
+    ),
 ];
 
 /// Reads `NODES by TIME`.
 fn by(words: &mut Words<'_>, fault: fn(NodeId, Duration) -> HostFault) -> Result<Command, Problem> {
     let nodes = words.nodes()?;
-    words.need("by")?;
-    let time = words.duration()?;
+    let time = words.duration_after("by")?;
     Ok(Command::all(&nodes, |node| fault(node, time)))
 }
 
@@ -100,8 +96,7 @@ fn clock(words: &mut Words<'_>) -> Result<Command, Problem> {
     } else if words.eat("forward") {
         Clock::Forward(words.duration()?)
     } else {
-        words.need("back")?;
-        Clock::Back(words.duration()?)
+        Clock::Back(words.duration_after("back")?)
     };
     Ok(Command::all(&nodes, |node| HostFault::Clock { node, to }))
 }
@@ -113,14 +108,26 @@ impl HostFault {
             Self::Pause(node) => world.cluster.pause(node),
             Self::Resume(node) => world.cluster.resume(node),
             Self::Wake(node) => world.cluster.nudge(node),
-            Self::Clock { node, to } => world.set_clock(node, to),
-            Self::Late { node, within } => world.delay(node, within),
+            Self::Clock { node, to } => {
+                let shown = world.impair_host(node);
+                match to {
+                    Clock::Rate(thousandths) => world.cluster.set_clock_rate(node, thousandths),
+                    Clock::Forward(by) => world.cluster.set_clock(node, shown + by),
+                    Clock::Back(by) => {
+                        world.cluster.set_clock(node, Instant::ZERO + shown.since(Instant::ZERO + by));
+                    }
+                }
+            }
+            Self::Late { node, within } => {
+                world.impair_host(node);
+                world.cluster.set_lateness(node, Duration::ZERO..=within);
+            }
             Self::Batch { node, within, flush } => {
-                world.delay(node, within);
+                Self::Late { node, within }.apply(world);
                 world.cluster.set_flush(node, flush);
             }
             Self::Slow { node, by } => {
-                world.note_clock(node);
+                world.impair_host(node);
                 world.cluster.set_service_time(node, by);
             }
         }

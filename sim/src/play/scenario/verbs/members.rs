@@ -8,12 +8,12 @@ use swim_core::{Config, Key, Membership as _, SetRegisters as _};
 use super::super::command::{Act, Command};
 use super::super::draws::{DrawnFault, FaultDraws, harmless, separates};
 use super::super::format::{NodeSet, nodes};
-use super::super::problem::Problem;
+use super::super::parse::Problem;
 use super::super::settings::{self, Setup};
 use super::super::words::Words;
 use super::story::suite;
 use super::{FOR_EVER, Verb, each, one_by_one};
-use crate::world::{EXIT, KeyStep, NOTICE, NewAddress, Participant, Startup, World, exit, switches};
+use crate::world::{EXIT, KeyStep, NOTICE, NewAddress, Participant, SWITCHES, Startup, World, exit};
 use crate::{Cluster, NodeId};
 
 #[derive(Clone, Debug)]
@@ -101,189 +101,147 @@ pub(in super::super) enum Value {
 }
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb {
-        name: "crash",
-        usage: "crash NODES [every TIME]",
-        about: "cuts their power, one after the other",
-        read: |words| each(words, MemberFault::Crash),
-    },
-    Verb {
-        name: "restart",
-        usage: "restart NODES [through NODES] [every TIME]",
-        about: "starts them again without any saved state, crashing those that run",
-        read: |words| {
+    Verb::new("crash NODES [every TIME]", "cuts their power, one after the other", |words| {
+        each(words, MemberFault::Crash)
+    }),
+    Verb::new(
+        "restart NODES [through NODES] [every TIME]",
+        "starts them again without any saved state, crashing those that run",
+        |words| {
             let nodes = words.nodes()?;
             start(words, &nodes, Startup::New)
         },
-    },
-    Verb {
-        name: "leave",
-        usage: "leave NODES [every TIME] | leave NODES with a job of TIME [down TIME]",
-        about: "lets them leave; their processes end four seconds later. With a job: another member sends each of them a \
-                request that takes this long, and it leaves meanwhile; `down` after the job it starts again",
-        read: leave,
-    },
-    Verb {
-        name: "set",
-        usage: "set NODES KEY = VALUE | set NODES KEY = SIZE [N times]",
-        about: "sets a register of each of them; with a size, as in `= 500 B`, to a new value of this length, once or N times",
-        read: |words| {
+    ),
+    Verb::new(
+        "leave NODES [every TIME] | leave NODES with a job of TIME [down TIME]",
+        "lets them leave; their processes end four seconds later. With a job: another member sends each of them a \
+         request that takes this long, and it leaves meanwhile; `down` after the job it starts again",
+        leave,
+    ),
+    Verb::new(
+        "set NODES KEY = VALUE | set NODES KEY = SIZE [N times]",
+        "sets a register of each of them; with a size, as in `= 500 B`, to a new value of this length, once or N times",
+        |words| {
             let (nodes, key) = (words.nodes()?, words.text("a key")?);
             words.need("=")?;
             let value = value(words)?;
             Ok(Command::all(&nodes, |node| MemberFault::Set { node, key: key.into(), value: value.clone() }))
         },
-    },
-    Verb {
-        name: "remove",
-        usage: "remove NODES KEY",
-        about: "removes a register of each of them",
-        read: |words| {
-            let (nodes, key) = (words.nodes()?, words.text("a key")?);
-            Ok(Command::all(&nodes, |node| MemberFault::Remove { node, key: key.into() }))
-        },
-    },
-    Verb {
-        name: "deafen",
-        usage: "deafen NODES",
-        about: "their applications receive no events",
-        read: |words| each(words, MemberFault::Deafen),
-    },
-    Verb {
-        name: "listen",
-        usage: "listen NODES",
-        about: "their applications receive events again",
-        read: |words| each(words, MemberFault::Listen),
-    },
-    Verb {
-        name: "bounce",
-        usage: "bounce NODES down TIME [every TIME]",
-        about: "cuts their power, and starts them again after this time without any saved state",
-        read: |words| {
+    ),
+    Verb::new("remove NODES KEY", "removes a register of each of them", |words| {
+        let (nodes, key) = (words.nodes()?, words.text("a key")?);
+        Ok(Command::all(&nodes, |node| MemberFault::Remove { node, key: key.into() }))
+    }),
+    Verb::new("deafen NODES", "their applications receive no events", |words| {
+        each(words, MemberFault::Deafen)
+    }),
+    Verb::new("listen NODES", "their applications receive events again", |words| {
+        each(words, MemberFault::Listen)
+    }),
+    Verb::new(
+        "bounce NODES down TIME [every TIME]",
+        "cuts their power, and starts them again after this time without any saved state",
+        |words| {
             let nodes = words.nodes()?;
-            words.need("down")?;
-            let down = words.duration()?;
+            let down = words.duration_after("down")?;
             one_by_one(words, &nodes, |node| MemberFault::Bounce { node, down })
         },
-    },
-    Verb {
-        name: "vanish",
-        usage: "vanish NODES [every TIME]",
-        about: "unplugs their computers: streams to them hang instead of failing, and they are isolated until `repair`",
-        read: |words| each(words, MemberFault::Vanish),
-    },
-    Verb {
-        name: "move",
-        usage: "move NODES [beside|reusing|unreachable|loopback] [through NODES] [every TIME]",
-        about: "starts them again at other addresses, without any saved state. The old ones lead nowhere, or with `beside` \
-                still to them; `reusing` takes addresses that other nodes gave up before; the last two advertise an address that \
-                leads nowhere, or every member to itself",
-        read: |words| {
+    ),
+    Verb::new(
+        "vanish NODES [every TIME]",
+        "unplugs their computers: streams to them hang instead of failing, and they are isolated until `repair`",
+        |words| each(words, MemberFault::Vanish),
+    ),
+    Verb::new(
+        "move NODES [beside|reusing|unreachable|loopback] [through NODES] [every TIME]",
+        "starts them again at other addresses, without any saved state. The old ones lead nowhere, or with `beside` \
+         still to them; `reusing` takes addresses that other nodes gave up before; the last two advertise an address that \
+         leads nowhere, or every member to itself",
+        |words| {
             let nodes = words.nodes()?;
             let to = new_addr(words);
             start(words, &nodes, Startup::Moved(to))
         },
-    },
-    Verb {
-        name: "readdress",
-        usage: "readdress NODES [beside|reusing|unreachable|loopback] [every TIME]",
-        about: "gives their hosts other addresses, as `move` does, but they continue, and advertise them within 5 s",
-        read: |words| {
+    ),
+    Verb::new(
+        "readdress NODES [beside|reusing|unreachable|loopback] [every TIME]",
+        "gives their hosts other addresses, as `move` does, but they continue, and advertise them within 5 s",
+        |words| {
             let nodes = words.nodes()?;
             let to = new_addr(words);
             one_by_one(words, &nodes, |node| MemberFault::Readdress { node, to })
         },
-    },
-    Verb {
-        name: "reassign",
-        usage: "reassign",
-        about: "a node of another cluster gets the last address that one of ours gave up",
-        read: |_| Ok(Command::fault(MemberFault::Reassign)),
-    },
-    Verb {
-        name: "hide",
-        usage: "hide NODES from NODES",
-        about: "the last addresses of these do not lead those to them until `repair`, as IPv6 where a host has only IPv4",
-        read: |words| {
+    ),
+    Verb::new("reassign", "a node of another cluster gets the last address that one of ours gave up", |_| {
+        Ok(Command::fault(MemberFault::Reassign))
+    }),
+    Verb::new(
+        "hide NODES from NODES",
+        "the last addresses of these do not lead those to them until `repair`, as IPv6 where a host has only IPv4",
+        |words| {
             let nodes = words.nodes()?;
             words.need("from")?;
             let from = words.nodes()?.to_vec();
             Ok(Command::all(&nodes, |node| MemberFault::Hide { node, from: from.clone() }))
         },
-    },
-    Verb {
-        name: "loopback",
-        usage: "loopback NODES [every TIME]",
-        about: "starts them again; each advertises an address that leads every member to itself, until `restart`",
-        read: |words| each(words, |node| misled(node, NewAddress::LoopsBack)),
-    },
-    Verb {
-        name: "unreachable",
-        usage: "unreachable NODES [every TIME]",
-        about: "starts them again; each advertises an address that does not lead to it, until `restart`",
-        read: |words| each(words, |node| misled(node, NewAddress::Unreachable)),
-    },
-    Verb {
-        name: "save",
-        usage: "save NODES [every TIME]",
-        about: "writes a snapshot of each of them, over an older one",
-        read: |words| each(words, MemberFault::Save),
-    },
-    Verb {
-        name: "recover",
-        usage: "recover NODES [torn] [through NODES] [every TIME]",
-        about: "starts them again with the saved snapshot, crashing those that run; torn: its end did not reach the disk",
-        read: |words| {
+    ),
+    Verb::new(
+        "loopback NODES [every TIME]",
+        "starts them again; each advertises an address that leads every member to itself, until `restart`",
+        |words| each(words, |node| misled(node, NewAddress::LoopsBack)),
+    ),
+    Verb::new(
+        "unreachable NODES [every TIME]",
+        "starts them again; each advertises an address that does not lead to it, until `restart`",
+        |words| each(words, |node| misled(node, NewAddress::Unreachable)),
+    ),
+    Verb::new("save NODES [every TIME]", "writes a snapshot of each of them, over an older one", |words| {
+        each(words, MemberFault::Save)
+    }),
+    Verb::new(
+        "recover NODES [torn] [through NODES] [every TIME]",
+        "starts them again with the saved snapshot, crashing those that run; torn: its end did not reach the disk",
+        |words| {
             let nodes = words.nodes()?;
             let how = if words.eat("torn") { Startup::Torn } else { Startup::Saved };
             start(words, &nodes, how)
         },
-    },
-    Verb {
-        name: "renew",
-        usage: "renew NODES [every TIME]",
-        about: "gives them new identities, and starts them again without any saved state; in a cluster `with identities`",
-        read: |words| each(words, MemberFault::Renew),
-    },
-    Verb {
-        name: "ban",
-        usage: "ban NODES at NODE",
-        about: "bans them, and gives the bans to the last node, from which all others learn them",
-        read: |words| {
+    ),
+    Verb::new(
+        "renew NODES [every TIME]",
+        "gives them new identities, and starts them again without any saved state; in a cluster `with identities`",
+        |words| each(words, MemberFault::Renew),
+    ),
+    Verb::new(
+        "ban NODES at NODE",
+        "bans them, and gives the bans to the last node, from which all others learn them",
+        |words| {
             let nodes = words.nodes()?;
             words.need("at")?;
             let at = words.nodes()?.to_vec()[0];
             Ok(Command::all(&nodes, |node| MemberFault::Ban { node, at }))
         },
-    },
-    Verb {
-        name: "clone",
-        usage: "clone NODES",
-        about: "copies of their disks run on other hosts under the same names, until `expect recovery`",
-        read: |words| each(words, MemberFault::Copy),
-    },
-    Verb {
-        name: "join",
-        usage: "join NODES through NODES",
-        about: "they join again, through these",
-        read: |words| {
-            let nodes = words.nodes()?;
-            words.need("through")?;
-            let through = words.nodes()?.to_vec();
-            Ok(Command::all(&nodes, |node| MemberFault::Join { node, through: through.clone() }))
-        },
-    },
-    Verb {
-        name: "keys",
-        usage: "keys NODES install N [hmac|chacha|aes] | keys NODES use N | keys NODES remove N",
-        about: "changes their keyrings, where a sealed cluster starts with key 1; a node that restarts keeps its keys",
-        read: keys,
-    },
-    Verb {
-        name: "reconfigure",
-        usage: "reconfigure NODES with SETTING VALUE, …",
-        about: "gives them other settings while they run, until they start again",
-        read: |words| {
+    ),
+    Verb::new(
+        "clone NODES",
+        "copies of their disks run on other hosts under the same names, until `expect recovery`",
+        |words| each(words, MemberFault::Copy),
+    ),
+    Verb::new("join NODES through NODES", "they join again, through these", |words| {
+        let nodes = words.nodes()?;
+        words.need("through")?;
+        let through = words.nodes()?.to_vec();
+        Ok(Command::all(&nodes, |node| MemberFault::Join { node, through: through.clone() }))
+    }),
+    Verb::new(
+        "keys NODES install N [hmac|chacha|aes] | keys NODES use N | keys NODES remove N",
+        "changes their keyrings, where a sealed cluster starts with key 1; a node that restarts keeps its keys",
+        keys,
+    ),
+    Verb::new(
+        "reconfigure NODES with SETTING VALUE, …",
+        "gives them other settings while they run, until they start again",
+        |words| {
             let nodes = words.nodes()?;
             words.need("with")?;
             let mut settings = words.known().settings.clone();
@@ -296,23 +254,23 @@ pub(super) const VERBS: &[Verb] = &[
             let config = Box::new(settings.config);
             Ok(Command::all(&nodes, |node| MemberFault::Reconfigure { node, config: config.clone() }))
         },
-    },
-    Verb {
-        name: "switches",
-        usage: "switches [NAME …]",
-        about: "turns on these switches in all nodes, and all others off; only a build with `--cfg buggify` has any",
-        read: |words| {
+    ),
+    Verb::new(
+        "switches [NAME …]",
+        "turns on these switches in all nodes, and all others off; only a build with `--cfg buggify` has any",
+        |words| {
             let mut names = Vec::new();
             while !words.is_over() {
                 names.push(words.text("a switch")?.to_owned());
             }
-            if let Some(name) = switches::unknown(&names) {
+            // A switch that only an earlier version had is ignored, so that its replays still run.
+            if let Some(name) = names.first().filter(|_| SWITCHES.is_empty()) {
                 let text = format!("no switch {name}: build with RUSTFLAGS='--cfg buggify' to have any");
                 return Err(Problem::Setting { text });
             }
             Ok(Command::fault(MemberFault::Switches(names)))
         },
-    },
+    ),
 ];
 
 /// Maximum number of keys in a keyring.
@@ -337,8 +295,7 @@ fn leave(words: &mut Words<'_>) -> Result<Command, Problem> {
     }
     words.need("a")?;
     words.need("job")?;
-    words.need("of")?;
-    let job = words.duration()?;
+    let job = words.duration_after("of")?;
     let down = words.after("down", Words::duration)?;
     Ok(Command::Act(Act::LeaveWithJob { nodes, job, down }))
 }
@@ -378,10 +335,6 @@ fn start(words: &mut Words<'_>, nodes: &NodeSet, how: Startup) -> Result<Command
 }
 
 impl MemberFault {
-    pub(in super::super) fn set(node: NodeId, key: &str, value: &str) -> Self {
-        Self::Set { node, key: key.into(), value: Value::Text(value.into()) }
-    }
-
     pub(in super::super) fn apply<M: Participant>(&self, world: &mut World<M>) -> Result<(), String> {
         match self {
             Self::Crash(node) => world.stop(*node, Cluster::crash)?,
@@ -401,7 +354,9 @@ impl MemberFault {
                 world.cluster.network.hide(addr, &others);
             }
             Self::Bounce { node, down } => {
-                world.population_of(*node).bounce(&mut world.cluster, *node, *down);
+                let back = world.cluster.now() + *down;
+                world.cluster.crash(*node);
+                world.population_of(*node).restart_at(&mut world.cluster, *node, back);
             }
             Self::Leave(node) => {
                 world.cluster.resume(*node);
@@ -570,7 +525,8 @@ pub(super) const DRAWS: &[DrawnFault] = &[
         let setting = if it.rng.chance(0.5) {
             settings::draw(it.rng, it.nodes)
         } else {
-            settings::draw_extreme(it.rng)
+            let (name, unit, _, ends) = settings::DRAWN[it.rng.index(settings::DRAWN.len())];
+            format!("{name} {}{unit}", ends[it.rng.index(2)])
         };
         it.now(format!("reconfigure {node} with {setting}"))
     }),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::super::command::{Act, Command, Query, Repetition};
-use super::super::problem::Problem;
+use super::super::format::NodeSet;
+use super::super::parse::Problem;
 use super::super::words::Words;
 use super::Verb;
 use crate::world::ProgramCommand;
@@ -19,32 +20,21 @@ const COUNT_MAX: u32 = 100_000;
 const BYTES: u64 = 100;
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb {
-        name: "tell",
-        usage: "tell NODES -> any|NODES [COUNT [of SIZE]] [every TIME]",
-        about: "each of these sends messages, such as `10 of 1.5 MB`, without waiting for slow receivers",
-        read: |words| {
+    Verb::new(
+        "tell NODES -> any|NODES [COUNT [of SIZE]] [every TIME]",
+        "each of these sends messages, such as `10 of 1.5 MB`, without waiting for slow receivers",
+        |words| {
             let nodes = words.nodes()?;
             let to = receivers(words)?;
             let (count, bytes, every) = sending(words, BYTES_MAX)?;
-            let commands = to.into_iter().map(|to| ProgramCommand::Send {
-                what: SendKind::Tell(to),
-                count,
-                bytes,
-                every,
-            });
-            Ok(Command::Act(Act::Perform {
-                nodes,
-                commands: commands.collect(),
-                repetition: Repetition::ONCE,
-            }))
+            let tell = |to| ProgramCommand::Send { what: SendKind::Tell(to), count, bytes, every };
+            Ok(perform(nodes, to.into_iter().map(tell), Repetition::ONCE))
         },
-    },
-    Verb {
-        name: "publish",
-        usage: "publish NODES [COUNT [of SIZE]] [on N topics] [every TIME]",
-        about: "each of these publishes messages on each topic, and waits for slow subscribers",
-        read: |words| {
+    ),
+    Verb::new(
+        "publish NODES [COUNT [of SIZE]] [on N topics] [every TIME]",
+        "each of these publishes messages on each topic, and waits for slow subscribers",
+        |words| {
             let nodes = words.nodes()?;
             let (count, bytes) = amount(words, BYTES_MAX)?;
             let topics = words.after("on", |words| {
@@ -53,77 +43,60 @@ pub(super) const VERBS: &[Verb] = &[
             })?;
             let every = every(words)?;
             let topics = (0..PUBLISHED).take(topics.unwrap_or(1) as usize);
-            let commands = topics.map(|topic| ProgramCommand::Send {
-                what: SendKind::Publish(topic),
-                count,
-                bytes,
-                every,
-            });
-            Ok(Command::Act(Act::Perform {
-                nodes,
-                commands: commands.collect(),
-                repetition: Repetition::ONCE,
-            }))
+            let publish =
+                |topic| ProgramCommand::Send { what: SendKind::Publish(topic), count, bytes, every };
+            Ok(perform(nodes, topics.map(publish), Repetition::ONCE))
         },
-    },
-    Verb {
-        name: "broadcast",
-        usage: "broadcast NODES [COUNT [of SIZE]] [every TIME]",
-        about: "each of these broadcasts events to all members, also to those that are cut off and return",
-        read: |words| {
+    ),
+    Verb::new(
+        "broadcast NODES [COUNT [of SIZE]] [every TIME]",
+        "each of these broadcasts events to all members, also to those that are cut off and return",
+        |words| {
             let nodes = words.nodes()?;
             let (count, bytes, every) = sending(words, EVENT_MAX)?;
             let commands = vec![ProgramCommand::Send { what: SendKind::Broadcast, count, bytes, every }];
-            Ok(Command::Act(Act::Perform { nodes, commands, repetition: Repetition::ONCE }))
+            Ok(perform(nodes, commands, Repetition::ONCE))
         },
-    },
-    Verb {
-        name: "ask",
-        usage: "ask NODES -> any|NODES [COUNT [of SIZE]] [every TIME] [with jobs of TIME] [in N parts] [within TIME] [repeated]",
-        about: "each of these sends requests, whose handlers take the time of the jobs; `repeated`: lost requests are sent again",
-        read: ask,
-    },
-    Verb {
-        name: "store",
-        usage: "store NODES [COUNT [of SIZE]] [every TIME]",
-        about: "each of these changes its key-values, several in one write, and all others copy them",
-        read: |words| {
+    ),
+    Verb::new(
+        "ask NODES -> any|NODES [COUNT [of SIZE]] [every TIME] [with jobs of TIME] [in N parts] [within TIME] [repeated]",
+        "each of these sends requests, whose handlers take the time of the jobs; `repeated`: lost requests are sent again",
+        ask,
+    ),
+    Verb::new(
+        "store NODES [COUNT [of SIZE]] [every TIME]",
+        "each of these changes its key-values, several in one write, and all others copy them",
+        |words| {
             let nodes = words.nodes()?;
             let (count, bytes, every) = sending(words, VALUE_MAX)?;
             let repetition = Repetition { count: u32::try_from(count).unwrap_or(COUNT_MAX), every };
-            Ok(Command::Act(Act::Perform {
-                nodes,
-                commands: vec![ProgramCommand::Store { bytes }],
-                repetition,
-            }))
+            Ok(perform(nodes, [ProgramCommand::Store { bytes }], repetition))
         },
-    },
-    Verb {
-        name: "read",
-        usage: "read slowly NODES nothing|every TIME for TIME",
-        about: "they read one message at each interval, or none",
-        read: |words| {
+    ),
+    Verb::new(
+        "read slowly NODES nothing|every TIME for TIME",
+        "they read one message at each interval, or none",
+        |words| {
             words.need("slowly")?;
             let nodes = words.nodes()?;
-            let every = if words.eat("nothing") {
-                None
-            } else {
-                words.need("every")?;
-                Some(words.duration()?)
-            };
-            words.need("for")?;
-            let time = words.duration()?;
+            let every = if words.eat("nothing") { None } else { Some(words.duration_after("every")?) };
+            let time = words.duration_after("for")?;
             let commands = vec![ProgramCommand::ReadSlowly { every: every.unwrap_or(time), time }];
-            Ok(Command::Act(Act::Perform { nodes, commands, repetition: Repetition::ONCE }))
+            Ok(perform(nodes, commands, Repetition::ONCE))
         },
-    },
-    Verb {
-        name: "messages",
-        usage: "messages",
-        about: "prints the fate of all messages and calls of the members that run",
-        read: |_| Ok(Command::Ask(Query::Messages)),
-    },
+    ),
+    Verb::new("messages", "prints the fate of all messages and calls of the members that run", |_| {
+        Ok(Command::Ask(Query::Messages))
+    }),
 ];
+
+fn perform(
+    nodes: NodeSet,
+    commands: impl IntoIterator<Item = ProgramCommand>,
+    repetition: Repetition,
+) -> Command {
+    Command::Act(Act::Perform { nodes, commands: commands.into_iter().collect(), repetition })
+}
 
 fn ask(words: &mut Words<'_>) -> Result<Command, Problem> {
     let nodes = words.nodes()?;
@@ -131,8 +104,7 @@ fn ask(words: &mut Words<'_>) -> Result<Command, Problem> {
     let (count, bytes, every) = sending(words, BYTES_MAX)?;
     let job = words.after("with", |words| {
         words.need("jobs")?;
-        words.need("of")?;
-        words.duration()
+        words.duration_after("of")
     })?;
     let job = job.unwrap_or_default();
     let parts = words.after("in", |words| {
@@ -144,7 +116,7 @@ fn ask(words: &mut Words<'_>) -> Result<Command, Problem> {
     let may_repeat = words.eat("repeated");
     let ask = |to| ProgramCommand::Ask(CallSpec { to, bytes, job, parts, within, may_repeat });
     let repetition = Repetition { count: u32::try_from(count).unwrap_or(COUNT_MAX), every };
-    Ok(Command::Act(Act::Perform { nodes, commands: to.into_iter().map(ask).collect(), repetition }))
+    Ok(perform(nodes, to.into_iter().map(ask), repetition))
 }
 
 /// Reads `-> any|NODES`. Each node is one receiver, unless they are all nodes, or all but one.
@@ -170,7 +142,7 @@ fn sending(words: &mut Words<'_>, most: u64) -> Result<(u64, u64, Duration), Pro
 
 /// Reads `[COUNT [of SIZE]]`.
 fn amount(words: &mut Words<'_>, most: u64) -> Result<(u64, u64), Problem> {
-    if !words.is_at_number() {
+    if !words.peek().starts_with(|first: char| first.is_ascii_digit()) {
         return Ok((1, BYTES));
     }
     let count = words.some(COUNT_MAX)?;

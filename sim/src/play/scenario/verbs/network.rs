@@ -8,13 +8,13 @@ use swim_core::{Instant, ZONE};
 use super::super::command::{Act, Command};
 use super::super::draws::{DrawnFault, FaultDraws, harmless, separates};
 use super::super::format::{Time, nodes};
-use super::super::problem::Problem;
+use super::super::parse::Problem;
 use super::super::words::Words;
-use super::members::MemberFault;
+use super::members::{MemberFault, Value};
 use super::{FOR_EVER, Fault, Verb, passing};
 use crate::engine::fault::{Bursts, Copies, Damages, Firewall, LossOfKind, Mtu, Nat, Paths};
 use crate::world::{MessageKind, Participant, World};
-use crate::{Cluster, Link, Network, NodeId, Rng, StreamFaults, Verdict};
+use crate::{Cluster, Link, NodeId, Rng, StreamFaults, Verdict};
 
 #[derive(Clone, Debug)]
 pub(in super::super) enum NetworkFault {
@@ -65,155 +65,125 @@ pub(in super::super) enum NetworkFault {
 }
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb {
-        name: "links",
-        usage: "links [TIME [to TIME]] [loss SHARE %]",
-        about: "how all links behave: one-way latency and lost datagrams",
-        read: |words| Ok(Command::fault(NetworkFault::Links(words.link()?))),
-    },
-    Verb {
-        name: "link",
-        usage: "link NODES -> NODES [TIME [to TIME]] [loss SHARE %]",
-        about: "how the links from these to those behave",
-        read: |words| {
+    Verb::new(
+        "links [TIME [to TIME]] [loss SHARE %]",
+        "how all links behave: one-way latency and lost datagrams",
+        |words| Ok(Command::fault(NetworkFault::Links(words.link()?))),
+    ),
+    Verb::new(
+        "link NODES -> NODES [TIME [to TIME]] [loss SHARE %]",
+        "how the links from these to those behave",
+        |words| {
             let (from, to) = words.direction()?;
             Ok(Command::fault(NetworkFault::Link { from, to, link: words.link()? }))
         },
-    },
-    Verb {
-        name: "zones",
-        usage: "zones NODES | NODES [| NODES …] [TIME [to TIME]] [loss SHARE %]",
-        about: "the members of each group publish a zone, z1 and so on; how the links between zones behave",
-        read: zones,
-    },
-    Verb {
-        name: "partition",
-        usage: "partition NODES | NODES [| NODES …] [for TIME]",
-        about: "nodes of different groups cannot reach each other; those in no group reach all others",
-        read: |words| {
+    ),
+    Verb::new(
+        "zones NODES | NODES [| NODES …] [TIME [to TIME]] [loss SHARE %]",
+        "the members of each group publish a zone, z1 and so on; how the links between zones behave",
+        zones,
+    ),
+    Verb::new(
+        "partition NODES | NODES [| NODES …] [for TIME]",
+        "nodes of different groups cannot reach each other; those in no group reach all others",
+        |words| {
             let groups = words.groups()?;
             passing(words, vec![NetworkFault::Partition(groups)])
         },
-    },
-    Verb {
-        name: "oneway",
-        usage: "oneway NODES -> NODES",
-        about: "nothing that these send reaches those; the other direction works",
-        read: |words| {
+    ),
+    Verb::new(
+        "oneway NODES -> NODES",
+        "nothing that these send reaches those; the other direction works",
+        |words| {
             let (from, to) = words.direction()?;
             Ok(Command::fault(NetworkFault::Oneway { from, to }))
         },
-    },
-    Verb {
-        name: "isolate",
-        usage: "isolate NODES [for TIME]",
-        about: "each of them is cut off from all others",
-        read: |words| {
-            let nodes = words.nodes()?;
-            passing(words, nodes.iter().map(NetworkFault::Isolate).collect())
-        },
-    },
-    Verb {
-        name: "rejoin",
-        usage: "rejoin NODES",
-        about: "ends the isolation of each of them, also of those that vanished; partitions stay",
-        read: |words| Ok(Command::all(&words.nodes()?, NetworkFault::Rejoin)),
-    },
-    Verb {
-        name: "ring",
-        usage: "ring N|majority",
-        about: "every node reaches only the next N nodes on either side, or as many as make a majority with itself; the last is \
-                next to n0",
-        read: |words| {
+    ),
+    Verb::new("isolate NODES [for TIME]", "each of them is cut off from all others", |words| {
+        let nodes = words.nodes()?;
+        passing(words, nodes.iter().map(NetworkFault::Isolate).collect())
+    }),
+    Verb::new(
+        "rejoin NODES",
+        "ends the isolation of each of them, also of those that vanished; partitions stay",
+        |words| Ok(Command::all(&words.nodes()?, NetworkFault::Rejoin)),
+    ),
+    Verb::new(
+        "ring N|majority",
+        "every node reaches only the next N nodes on either side, or as many as make a majority with itself; the last is \
+         next to n0",
+        |words| {
             Ok(Command::fault(NetworkFault::Ring { reach: words.reach()? as usize, nodes: words.everyone() }))
         },
-    },
-    Verb {
-        name: "flap",
-        usage: "flap NODES | NODES [| NODES …] every TIME for TIME",
-        about: "a partition that begins and ends at this interval, and is over at the end",
-        read: |words| {
+    ),
+    Verb::new(
+        "flap NODES | NODES [| NODES …] every TIME for TIME",
+        "a partition that begins and ends at this interval, and is over at the end",
+        |words| {
             let groups = words.groups()?;
             let (every, during) = words.every_for()?;
             Ok(Command::Act(Act::Flap { groups, every, during }))
         },
-    },
-    Verb {
-        name: "reconnect",
-        usage: "reconnect",
-        about: "ends all partitions and isolation; all other faults continue",
-        read: |_| Ok(Command::fault(NetworkFault::Reconnect)),
-    },
-    Verb {
-        name: "repair",
-        usage: "repair",
-        about: "ends all faults of the network",
-        read: |_| Ok(Command::fault(NetworkFault::Repair)),
-    },
-    Verb {
-        name: "block",
-        usage: "block NODES | NODES [| NODES …]",
-        about: "the same as `only streams between NODES | NODES`",
-        read: |words| Ok(Command::fault(NetworkFault::StreamsOnly(Paths::between(&words.groups()?)))),
-    },
-    Verb {
-        name: "only",
-        usage: "only streams|datagrams [between NODES [| NODES …]]",
-        about: "the network drops the other kind, until `repair`: everywhere, between any two of the nodes, or from group to \
-                group",
-        read: |words| {
+    ),
+    Verb::new("reconnect", "ends all partitions and isolation; all other faults continue", |_| {
+        Ok(Command::fault(NetworkFault::Reconnect))
+    }),
+    Verb::new("repair", "ends all faults of the network", |_| Ok(Command::fault(NetworkFault::Repair))),
+    Verb::new(
+        "block NODES | NODES [| NODES …]",
+        "the same as `only streams between NODES | NODES`",
+        |words| Ok(Command::fault(NetworkFault::StreamsOnly(Paths::between(&words.groups()?)))),
+    ),
+    Verb::new(
+        "only streams|datagrams [between NODES [| NODES …]]",
+        "the network drops the other kind, until `repair`: everywhere, between any two of the nodes, or from group to \
+         group",
+        |words| {
             let only = words.one_of(&[
                 ("streams", NetworkFault::StreamsOnly as fn(Paths) -> NetworkFault),
                 ("datagrams", NetworkFault::DatagramsOnly),
             ])?;
             Ok(Command::fault(only(words.paths()?)))
         },
-    },
-    Verb {
-        name: "mtu",
-        usage: "mtu BYTES [between NODES [| NODES …]]",
-        about: "longer IP packets vanish without an error for the sender, until `repair`; streams pass",
-        read: |words| {
+    ),
+    Verb::new(
+        "mtu BYTES [between NODES [| NODES …]]",
+        "longer IP packets vanish without an error for the sender, until `repair`; streams pass",
+        |words| {
             let bytes = words.some(65_535)? as usize;
             Ok(Command::fault(NetworkFault::Mtu { bytes, paths: words.paths()? }))
         },
-    },
-    Verb {
-        name: "duplicate",
-        usage: "duplicate SHARE % within TIME",
-        about: "this share of the datagrams arrives twice, the second time up to this much later",
-        read: |words| {
+    ),
+    Verb::new(
+        "duplicate SHARE % within TIME",
+        "this share of the datagrams arrives twice, the second time up to this much later",
+        |words| {
             let share = words.share()?;
-            words.need("within")?;
-            Ok(Command::fault(NetworkFault::Duplicate { share, within: words.duration()? }))
+            Ok(Command::fault(NetworkFault::Duplicate { share, within: words.duration_after("within")? }))
         },
-    },
-    Verb {
-        name: "delay",
-        usage: "delay SHARE % within TIME",
-        about: "this share of the datagrams arrives up to this much later, until `repair`",
-        read: |words| {
+    ),
+    Verb::new(
+        "delay SHARE % within TIME",
+        "this share of the datagrams arrives up to this much later, until `repair`",
+        |words| {
             let share = words.share()?;
-            words.need("within")?;
-            Ok(Command::fault(NetworkFault::Delay { share, within: words.duration()? }))
+            Ok(Command::fault(NetworkFault::Delay { share, within: words.duration_after("within")? }))
         },
-    },
-    Verb {
-        name: "corrupt",
-        usage: "corrupt SHARE % [cut SHARE %]",
-        about: "this share of the datagrams arrives with a flipped bit, and the second share without its end",
-        read: |words| {
+    ),
+    Verb::new(
+        "corrupt SHARE % [cut SHARE %]",
+        "this share of the datagrams arrives with a flipped bit, and the second share without its end",
+        |words| {
             let flipped = words.share()?;
             let cut = words.after("cut", Words::share)?.unwrap_or(0.0);
             Ok(Command::fault(NetworkFault::Corrupt { flipped, cut }))
         },
-    },
-    Verb {
-        name: "bursts",
-        usage: "bursts good TIME bad TIME [loss SHARE %]",
-        about: "each link is good and bad in turns, for these times on average; while it is bad, it loses all datagrams, or this \
-                share",
-        read: |words| {
+    ),
+    Verb::new(
+        "bursts good TIME bad TIME [loss SHARE %]",
+        "each link is good and bad in turns, for these times on average; while it is bad, it loses all datagrams, or this \
+         share",
+        |words| {
             words.need("good")?;
             let good = words.period()?;
             words.need("bad")?;
@@ -221,69 +191,53 @@ pub(super) const VERBS: &[Verb] = &[
             let loss = words.after("loss", Words::share)?.unwrap_or(1.0);
             Ok(Command::fault(NetworkFault::Bursts { good, bad, loss }))
         },
-    },
-    Verb {
-        name: "bridge",
-        usage: "bridge NODES | NODES [| NODES …] over NODES",
-        about: "a partition in which the nodes after `over`, which are in no group, reach all others",
-        read: |words| {
+    ),
+    Verb::new(
+        "bridge NODES | NODES [| NODES …] over NODES",
+        "a partition in which the nodes after `over`, which are in no group, reach all others",
+        |words| {
             let groups = words.groups()?;
             words.need("over")?;
             let over = words.nodes()?;
             let apart = |group: Vec<NodeId>| group.into_iter().filter(|node| !over.has(*node)).collect();
             Ok(Command::fault(NetworkFault::Partition(groups.into_iter().map(apart).collect())))
         },
-    },
-    Verb {
-        name: "clog",
-        usage: "clog NODES within TIME",
-        about: "isolates them one after the other, and ends that in another order, all within this time",
-        read: |words| {
+    ),
+    Verb::new(
+        "clog NODES within TIME",
+        "isolates them one after the other, and ends that in another order, all within this time",
+        |words| {
             let nodes = words.nodes()?.to_vec();
             words.need("within")?;
             Ok(Command::fault(NetworkFault::Clog { nodes, within: words.period()? }))
         },
-    },
-    Verb {
-        name: "hold",
-        usage: "hold NODES -> NODES",
-        about: "holds the datagrams from these to those until `release`",
-        read: |words| {
-            let (from, to) = words.direction()?;
-            Ok(Command::fault(NetworkFault::Hold { from, to }))
-        },
-    },
-    Verb {
-        name: "release",
-        usage: "release",
-        about: "delivers the held datagrams in order, and holds no more",
-        read: |_| Ok(Command::fault(NetworkFault::Release)),
-    },
-    Verb {
-        name: "nat",
-        usage: "nat NODES for TIME",
-        about: "only responses to what they sent less than this time ago reach these, until `repair`",
-        read: |words| {
+    ),
+    Verb::new("hold NODES -> NODES", "holds the datagrams from these to those until `release`", |words| {
+        let (from, to) = words.direction()?;
+        Ok(Command::fault(NetworkFault::Hold { from, to }))
+    }),
+    Verb::new("release", "delivers the held datagrams in order, and holds no more", |_| {
+        Ok(Command::fault(NetworkFault::Release))
+    }),
+    Verb::new(
+        "nat NODES for TIME",
+        "only responses to what they sent less than this time ago reach these, until `repair`",
+        |words| {
             let nodes = words.nodes()?.to_vec();
-            words.need("for")?;
-            Ok(Command::fault(NetworkFault::Nat { nodes, memory: words.duration()? }))
+            Ok(Command::fault(NetworkFault::Nat { nodes, memory: words.duration_after("for")? }))
         },
-    },
-    Verb {
-        name: "mute",
-        usage: "mute KIND SHARE %",
-        about: "this share of the datagrams that begin with such a message is lost, until `repair`",
-        read: |words| {
-            Ok(Command::fault(NetworkFault::Mute { kind: words.one_of(KINDS)?, share: words.share()? }))
-        },
-    },
-    Verb {
-        name: "streams",
-        usage: "streams [reset SHARE %] [pieces N] [stalled SHARE % by TIME] [boastful SHARE %] [for TIME]",
-        about: "how streams fail, until `repair`: the share of pieces after which they break, the length of a piece in bytes, the \
-                share that arrives later, and the share of frames that announce 4 GB",
-        read: streams,
-    },
+    ),
+    Verb::new(
+        "mute KIND SHARE %",
+        "this share of the datagrams that begin with such a message is lost, until `repair`",
+        |words| Ok(Command::fault(NetworkFault::Mute { kind: words.one_of(KINDS)?, share: words.share()? })),
+    ),
+    Verb::new(
+        "streams [reset SHARE %] [pieces N] [stalled SHARE % by TIME] [boastful SHARE %] [for TIME]",
+        "how streams fail, until `repair`: the share of pieces after which they break, the length of a piece in bytes, the \
+         share that arrives later, and the share of frames that announce 4 GB",
+        streams,
+    ),
 ];
 
 /// The messages with which a datagram can begin.
@@ -305,11 +259,12 @@ const KINDS: &[(&str, MessageKind)] = &[
 fn zones(words: &mut Words<'_>) -> Result<Command, Problem> {
     let groups = words.groups()?;
     let link = if words.is_over() { None } else { Some(words.link()?) };
-    let name = |(number, group): (usize, &Vec<NodeId>)| {
-        let zone = format!("z{}", number + 1);
-        group.iter().map(|&node| Fault::from(MemberFault::set(node, ZONE, &zone))).collect::<Vec<_>>()
-    };
-    let mut faults: Vec<_> = groups.iter().enumerate().flat_map(name).collect();
+    let mut faults = Vec::new();
+    for (number, group) in (1..).zip(&groups) {
+        let set =
+            |&node| MemberFault::Set { node, key: ZONE.into(), value: Value::Text(format!("z{number}")) };
+        faults.extend(group.iter().map(set).map(Fault::from));
+    }
     for (from, to) in groups.iter().flat_map(|from| groups.iter().map(move |to| (from, to))) {
         let link = link.clone().filter(|_| from != to);
         faults
@@ -329,13 +284,12 @@ fn streams(words: &mut Words<'_>) -> Result<Command, Problem> {
     }
     if words.eat("stalled") {
         faults.stalled = words.share()?;
-        words.need("by")?;
-        faults.stall = words.duration()?;
+        faults.stall = words.duration_after("by")?;
     }
     if words.eat("boastful") {
         faults.boastful = words.share()?;
     }
-    let has_more = !words.is_over() && !words.is_at("for");
+    let has_more = !words.is_over() && words.peek() != "for";
     if is_empty || faults == StreamFaults::default() && has_more {
         return Err(words.unexpected("reset, pieces, stalled or boastful"));
     }
@@ -357,7 +311,7 @@ impl NetworkFault {
             Self::Oneway { from, to } => network.partition_oneway(&from, &to),
             Self::Isolate(node) => network.isolate(node),
             Self::Rejoin(node) => network.rejoin(node),
-            Self::Ring { nodes, reach } => ring(network, &nodes, reach),
+            Self::Ring { nodes, reach } => network.wide_ring(&nodes, reach),
             Self::Clog { nodes, within } => world.cluster.clog(&nodes, within),
             Self::Reconnect => network.repair(),
             Self::Repair => world.repair(),
@@ -422,17 +376,6 @@ impl NetworkFault {
 
 fn slices(groups: &[Vec<NodeId>]) -> Vec<&[NodeId]> {
     groups.iter().map(Vec::as_slice).collect()
-}
-
-fn ring(network: &mut Network, nodes: &[NodeId], reach: usize) {
-    for (place, &node) in nodes.iter().enumerate() {
-        let is_far = |other: usize| {
-            let apart = place.abs_diff(other);
-            apart.min(nodes.len() - apart) > reach
-        };
-        let far: Vec<_> = (0..nodes.len()).filter(|&other| is_far(other)).map(|other| nodes[other]).collect();
-        network.partition_oneway(&[node], &far);
-    }
 }
 
 #[cfg(test)]

@@ -3,105 +3,82 @@
 use swim_core::{Config, State, Suite};
 
 use super::super::command::{Act, Belief, Command, Condition, FalsePositive, Query, Timing, Wait};
-use super::super::parse::find;
-use super::super::problem::Problem;
+use super::super::parse::Problem;
 use super::super::settings::Settings;
 use super::super::words::Words;
 use super::Verb;
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb {
-        name: "cluster",
-        usage: "cluster N [local|lan|wan] [sealed [hmac|chacha|aes]] [with SETTING VALUE, …]",
-        about: "N nodes, n0 and so on, start within a second and join through n0 to n2; `with identities`, each has one from \
-                its operator",
-        read: cluster,
-    },
-    Verb {
-        name: "add",
-        usage: "add N [unreachable]",
-        about: "starts N more nodes within a second; unreachable ones advertise an address that does not lead to them",
-        read: |words| {
+    Verb::new(
+        "cluster N [local|lan|wan] [sealed [hmac|chacha|aes]] [with SETTING VALUE, …]",
+        "N nodes, n0 and so on, start within a second and join through n0 to n2; `with identities`, each has one from \
+         its operator",
+        cluster,
+    ),
+    Verb::new(
+        "add N [unreachable]",
+        "starts N more nodes within a second; unreachable ones advertise an address that does not lead to them",
+        |words| {
             let count = words.some(u32::MAX)?;
             Ok(Command::Act(Act::Add { count, unreachable: words.eat("unreachable") }))
         },
-    },
-    Verb {
-        name: "at",
-        usage: "at TIME COMMAND",
-        about: "executes the command this long after the last one without `at`, if it is possible then",
-        read: |words| {
+    ),
+    Verb::new(
+        "at TIME COMMAND",
+        "executes the command this long after the last one without `at`, if it is possible then",
+        |words| {
             let after = words.duration()?;
-            let verb = find(words.text("a command")?)?;
-            words.set_usage(verb.usage);
-            match (verb.read)(words)? {
+            match (words.verb()?.read)(words)? {
                 Command::Act(act) => Ok(Command::At { after, act }),
                 _ => Err(Problem::Order { text: "`at` needs a command that changes something" }),
             }
         },
-    },
-    Verb {
-        name: "run",
-        usage: "run TIME | run until TIME",
-        about: "lets time pass; after `until`, the time counts from the start",
-        read: run,
-    },
-    Verb {
-        name: "expect",
-        usage: "expect CONDITION [within TIME | for TIME]",
-        about: "fails unless the condition is true now, at some moment within the time, or during all of it. `expect recovery` \
-                ends all faults, and then all promises of the protocol must come true",
-        read: expect,
-    },
-    Verb {
-        name: "news",
-        usage: "news [of NODES]",
-        about: "prints the changes of which applications were notified since the last command that changed something",
-        read: |words| Ok(Command::Ask(Query::News(words.nodes_or_everyone("of")?))),
-    },
-    Verb {
-        name: "members",
-        usage: "members [of NODES]",
-        about: "prints the states of all others that they know",
-        read: |words| Ok(Command::Ask(Query::Members(words.nodes_or_everyone("of")?))),
-    },
-    Verb {
-        name: "who",
-        usage: "who believes NODES alive|suspect|dead|left|gone|unknown|banned",
-        about: "prints the nodes that believe this of all these",
-        read: who,
-    },
-    Verb {
-        name: "registers",
-        usage: "registers [of NODES]",
-        about: "prints their registers, with the nodes that read them",
-        read: |words| Ok(Command::Ask(Query::Registers(words.nodes_or_everyone("of")?))),
-    },
-    Verb {
-        name: "events",
-        usage: "events of NODES",
-        about: "prints every event that their applications received since the last command that changed something",
-        read: |words| {
+    ),
+    Verb::new(
+        "run TIME | run until TIME",
+        "lets time pass; after `until`, the time counts from the start",
+        run,
+    ),
+    Verb::new(
+        "expect CONDITION [within TIME | for TIME]",
+        "fails unless the condition is true now, at some moment within the time, or during all of it. `expect recovery` \
+         ends all faults, and then all promises of the protocol must come true",
+        expect,
+    ),
+    Verb::new(
+        "news [of NODES]",
+        "prints the changes of which applications were notified since the last command that changed something",
+        |words| Ok(Command::Ask(Query::News(words.nodes_or_everyone("of")?))),
+    ),
+    Verb::new("members [of NODES]", "prints the states of all others that they know", |words| {
+        Ok(Command::Ask(Query::Members(words.nodes_or_everyone("of")?)))
+    }),
+    Verb::new(
+        "who believes NODES alive|suspect|dead|left|gone|unknown|banned",
+        "prints the nodes that believe this of all these",
+        who,
+    ),
+    Verb::new("registers [of NODES]", "prints their registers, with the nodes that read them", |words| {
+        Ok(Command::Ask(Query::Registers(words.nodes_or_everyone("of")?)))
+    }),
+    Verb::new(
+        "events of NODES",
+        "prints every event that their applications received since the last command that changed something",
+        |words| {
             words.need("of")?;
             Ok(Command::Ask(Query::Events(words.nodes()?)))
         },
-    },
-    Verb {
-        name: "traffic",
-        usage: "traffic",
-        about: "prints the traffic since the last command that changed something",
-        read: |_| Ok(Command::Ask(Query::Traffic)),
-    },
-    Verb {
-        name: "drops",
-        usage: "drops",
-        about: "prints what nodes have dropped since they started, by reason",
-        read: |_| Ok(Command::Ask(Query::Drops)),
-    },
+    ),
+    Verb::new("traffic", "prints the traffic since the last command that changed something", |_| {
+        Ok(Command::Ask(Query::Traffic))
+    }),
+    Verb::new("drops", "prints what nodes have dropped since they started, by reason", |_| {
+        Ok(Command::Ask(Query::Drops))
+    }),
 ];
 
 fn cluster(words: &mut Words<'_>) -> Result<Command, Problem> {
-    let nodes = words.count()?;
+    let nodes = words.whole()?;
     let preset = if words.eat("wan") {
         Config::wan()
     } else if words.eat("local") {
@@ -124,7 +101,7 @@ fn cluster(words: &mut Words<'_>) -> Result<Command, Problem> {
 pub(super) fn suite(words: &mut Words<'_>) -> Result<Option<Suite>, Problem> {
     const SUITES: [(&str, Suite); 3] =
         [("hmac", Suite::HmacSha256), ("chacha", Suite::ChaCha20Poly1305), ("aes", Suite::Aes256Gcm)];
-    if words.is_over() || words.is_at("with") { Ok(None) } else { words.one_of(&SUITES).map(Some) }
+    if words.is_over() || words.peek() == "with" { Ok(None) } else { words.one_of(&SUITES).map(Some) }
 }
 
 fn run(words: &mut Words<'_>) -> Result<Command, Problem> {
@@ -180,7 +157,7 @@ fn condition(words: &mut Words<'_>) -> Result<Condition, Problem> {
     }
     if words.eat("traffic") {
         words.need("below")?;
-        return Ok(Condition::Traffic { bytes: words.count()? });
+        return Ok(Condition::Traffic { bytes: words.whole()? });
     }
     condition_of_nodes(words)
 }
