@@ -125,3 +125,12 @@ fn an_attacker_may_take_the_address_of_an_unreachable_member() {
     holds("cluster 5 lan sealed\nisolate n1\nlie thefts on streams for 1 min");
     holds("cluster 12 lan sealed\nrun 20 s\nmove n1\nlie thefts for 3 s\nrun 20 s");
 }
+
+/// Without a fault a call must succeed within a second, which is less than a round trip here.
+#[test]
+fn members_with_identities_are_held_to_the_laws_of_messages() {
+    let text =
+        "cluster 3 wan sealed with identities, links 600 ms\nrun 1 min\nask n0 -> n1 2 every 20 s\nrun 30 s";
+    let (transcript, ending) = parse(text).transcript(1);
+    assert_eq!(ending.violation.map(|violation| violation.rule), Some("answered"), "{transcript}");
+}

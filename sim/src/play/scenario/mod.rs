@@ -23,7 +23,14 @@
 //! line has not named before). Times have a unit (ms, s, min, h, days). In output, times count from the last command that
 //! changed something.
 //!
-//! All [laws](crate::laws) are checked at every call of every node.
+//! The [laws](crate::laws) of membership and those of messages are checked at every call of every node. Three kinds of
+//! scenarios are held to fewer:
+//!
+//! | scenario | not checked | reason |
+//! |---|---|---|
+//! | 40 members or more exchange messages | membership | it would take most of the time |
+//! | `with identities` | membership | the laws cannot open frames that are sealed for one receiver |
+//! | with `steal` | messages, too | a thief may send in any name; the laws of identities apply instead |
 
 mod command;
 mod draws;

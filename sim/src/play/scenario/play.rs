@@ -11,7 +11,7 @@ use super::command::{Act, Command, START, Wait};
 use super::format::NodeSet;
 use super::parse::{Line, Scenario};
 use super::settings::{Settings, Setup};
-use super::verbs::{FOR_EVER, Fault, NetworkFault};
+use super::verbs::{AttackFault, FOR_EVER, Fault, NetworkFault};
 use super::{expect, messages, report};
 use crate::laws::messages::{MessageJudge, Trouble};
 use crate::laws::theft::{Guard, Theft};
@@ -98,9 +98,11 @@ impl Scenario {
         });
         let theft = Theft::default();
         if identities {
-            // A thief may send messages in any name until it is banned.
             watchers.push(Box::new(Guard::new(theft.clone())));
-        } else {
+        }
+        // A thief may send messages in any name until it is banned.
+        let is_theft = |fault: &Fault| matches!(fault, Fault::Attack(AttackFault::Steal { .. }));
+        if !self.parsed().filter_map(Command::act).any(|act| act.faults().iter().any(is_theft)) {
             // Members also relay messages to one that is cut off.
             let pass_on = programs.pass_on() || self.parsed().filter_map(Command::act).any(Act::cuts);
             watchers.push(Box::new(MessageJudge::new(trouble.clone(), pass_on)));
