@@ -58,13 +58,16 @@ impl Checker<Node> for News {
     }
 }
 
-/// Returns the page of a seed.
-fn seed(seed: u64) -> String {
+/// Returns the page of a scenario.
+fn page_of(text: &str) -> String {
     let recorder = Recorder::new();
-    let watchers: Vec<Box<dyn Checker<Node>>> = vec![Box::new(recorder.clone())];
-    let outcome = swarm::draw(seed, Some(Class::S)).run(seed, watchers, Vec::new(), &mut |_| {});
-    assert_eq!(outcome.explanation, None);
+    run(1, text, vec![Box::new(recorder.clone())]);
     to_html(&recorder.recording(), &story())
+}
+
+/// Returns the page of the scenario that a seed draws.
+fn seed(seed: u64) -> String {
+    page_of(&swarm::text(seed, Some(Class::S)))
 }
 
 /// Returns the part of a page between two markers.
@@ -154,7 +157,7 @@ fn packets_are_counted_by_kind_and_add_up() {
 
 #[test]
 fn partitions_are_in_the_text_and_the_data_of_a_page() {
-    let page = seed(3);
+    let page = page_of("cluster 4\nrun 5 s\npartition half | rest for 20 s\nrestart n1\nrun 1 min");
     let data = data(&page);
     let cut = data["shapes"].as_array().unwrap().iter().find(|shape| shape["whole"] == false).unwrap();
     let text = cut["text"].as_str().unwrap();
@@ -169,10 +172,7 @@ fn partitions_are_in_the_text_and_the_data_of_a_page() {
 
 #[test]
 fn a_page_distinguishes_a_leave_from_a_crash() {
-    let recorder = Recorder::new();
-    let text = "cluster 6\nrun 10 s\nleave n2\nleave n4\nrun 20 s\n";
-    run(1, text, vec![Box::new(recorder.clone())]);
-    let page = to_html(&recorder.recording(), &story());
+    let page = page_of("cluster 6\nrun 10 s\nleave n2\nleave n4\nrun 20 s\n");
     let (data, words) = (data(&page), between(&page, "<ul class=\"words\">", "</ul>"));
     let of = |turn: &str| -> Vec<u64> {
         let moments = data["moments"].as_array().unwrap().iter().filter(|moment| moment[2] == turn);

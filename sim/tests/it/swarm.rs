@@ -50,7 +50,7 @@ fn run_with_canary(scenario: &Scenario) -> Outcome {
 #[test]
 fn a_panic_is_reported_with_node_time_and_the_last_calls() {
     let outcome =
-        swarm::draw(3, Some(Class::S)).run(3, vec![Box::new(panic_at_ten_seconds)], Vec::new(), &mut |_| {});
+        parse("cluster 3\nrun 1 min").run(3, vec![Box::new(panic_at_ten_seconds)], Vec::new(), &mut |_| {});
     let (violation, explanation) = outcome.violation.zip(outcome.explanation).expect("it panicked");
     assert_eq!((violation.rule, violation.node), ("S15", NodeId(1)));
     assert!((10..20).contains(&(violation.time.as_nanos() / 1_000_000_000)), "{violation}");
