@@ -20,7 +20,7 @@ use swim_core::{Epoch, Instant, MemberId};
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::form::Form;
-use crate::header::{HEADER_MAX, Header, Number, Payload, Prefix};
+use crate::header::{HEADER_MAX, Header, Number, Payload, Prefix, decode_topics};
 use crate::links::Lane;
 use crate::message::RunBuilder;
 use crate::publish::windows::Windows;
@@ -76,8 +76,21 @@ enum Burst {
     None,
     /// This message was just queued, and others may follow.
     Possible(TopicId, Payload),
-    /// Each receiver has a link, and `room` more bytes in its queue and its window.
-    Open { topic: TopicId, receivers: Arc<Receivers>, last: u64, overhead: usize, room: usize },
+    Open(OpenBurst),
+}
+
+/// A burst whose subscribers need no more than a copy on their link: no relay, forwarder or first number.
+struct OpenBurst {
+    topic: TopicId,
+    /// Encoded parent topics.
+    parents: Bytes,
+    receivers: Arc<Receivers>,
+    /// Whether this member is one of the receivers. It gets each message at once.
+    is_subscriber: bool,
+    /// Number of the last message.
+    last: Number,
+    /// Number of bytes that fit the queue and the window of each receiver.
+    room: usize,
 }
 
 /// Identifies the messages on a topic to all subscribers, or to one member.
@@ -224,48 +237,54 @@ impl Publisher {
 
     /// Adds a message to the burst, and returns the number of subscribers. Returns `None` if it has to be
     /// [published](Self::publish) alone.
-    pub(crate) fn extend_burst(&mut self, cx: &mut Context, topic: &TopicId, body: &[u8]) -> Option<usize> {
+    pub(crate) fn extend_burst(&mut self, cx: &mut Context, topic: &TopicId, body: &Bytes) -> Option<usize> {
         let is_same =
             |other: &TopicId| other == topic && other.form().map(Form::mark) == topic.form().map(Form::mark);
         if let Burst::Possible(other, first) = &self.burst
             && is_same(other)
             && body.len() < BURST_MAX
         {
-            self.burst = self.open_burst(cx, topic, &first.clone())?;
+            self.burst = Burst::Open(self.open_burst(cx, topic, &first.clone())?);
         }
-        let Burst::Open { topic: other, receivers, last, overhead, room } = &mut self.burst else {
-            return None;
-        };
-        let left = room.checked_sub(body.len() + *overhead).filter(|_| is_same(other))?;
+        let Burst::Open(burst) = &mut self.burst else { return None };
+        let size = BURST_OVERHEAD + burst.parents.len() + body.len();
+        let room = burst.room.checked_sub(size).filter(|_| is_same(&burst.topic))?;
         self.run.push(self.prefix.advance()?, body);
-        (*last, *room) = (*last + 1, left);
-        self.windows.record(topic.raw(), *last, body.len());
-        Some(receivers.members.len())
+        (burst.last.count, burst.room) = (burst.last.count + 1, room);
+        self.windows.record(topic.raw(), burst.last.count, body.len());
+        if burst.is_subscriber {
+            let parents: Vec<TopicKey> = decode_topics(&burst.parents).collect();
+            let payload = Payload::to_subscribers(topic.raw(), &parents, burst.last, body.clone());
+            cx.on_tell(payload.into_received(cx.id), topic.raw(), burst.last);
+        }
+        Some(burst.receivers.members.len())
     }
 
-    /// Returns a burst if no subscriber needs more than a copy on its link: no relay, forwarder or first number.
-    fn open_burst(&mut self, cx: &mut Context, topic: &TopicId, first: &Payload) -> Option<Burst> {
+    fn open_burst(&mut self, cx: &mut Context, topic: &TopicId, first: &Payload) -> Option<OpenBurst> {
+        let Header::Tell { number: last, .. } = first.header else { return None };
         let series = self.series.get(&SeriesKey { topic: topic.raw(), to: None })?;
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
         let is_current = series.version == Some(cx.node.version())
-            && Arc::ptr_eq(series.receivers.as_ref()?, &receivers)
-            && matches!(first.header, Header::Tell { number, .. } if number.count == series.last);
+            && series.last == last.count
+            && Arc::ptr_eq(series.receivers.as_ref()?, &receivers);
         // A member that leaves would take its links for idle.
         if !is_current || !cx.is_running() {
             return None;
         }
         let is_direct = receivers.members.len() <= cx.config.max_direct;
-        let mut room = BURST_MAX.min(self.windows.room(topic.raw()));
+        let (mut room, mut is_subscriber) = (BURST_MAX.min(self.windows.room(topic.raw())), false);
         for &Receiver { id, backpressure, .. } in &receivers.members {
             if !(is_direct || backpressure) || self.unconfirmed.contains_key(&Readers::One(id)) {
                 return None;
+            } else if id == cx.id {
+                is_subscriber = true;
+            } else {
+                room = room.min(cx.links.lanes.room_on_link((id, Lane::Bulk), receivers.members.len())?);
             }
-            room = room.min(cx.links.lanes.room_on_link((id, Lane::Bulk), receivers.members.len())?);
         }
         let [header, ids, _] = first.encoded_parts();
         self.prefix.reset(&first.header, &[header, ids]);
-        let overhead = BURST_OVERHEAD + ids.len();
-        Some(Burst::Open { topic: *topic, receivers, last: series.last, overhead, room })
+        Some(OpenBurst { topic: *topic, parents: first.ids.clone(), receivers, is_subscriber, last, room })
     }
 
     /// Returns whether a burst has messages that are not queued yet.
@@ -284,13 +303,15 @@ impl Publisher {
 
     #[inline(never)]
     fn queue_burst(&mut self, cx: &mut Context) {
-        let Burst::Open { topic, receivers, last, .. } = core::mem::take(&mut self.burst) else { return };
+        let Burst::Open(OpenBurst { topic, receivers, last, .. }) = core::mem::take(&mut self.burst) else {
+            return;
+        };
         if let Some(series) = self.series.get_mut(&SeriesKey { topic: topic.raw(), to: None }) {
-            (series.last, series.last_sent) = (last, cx.now);
+            (series.last, series.last_sent) = (last.count, cx.now);
         }
         if self.has_output() {
             let run = self.run.finish();
-            for receiver in &receivers.members {
+            for receiver in receivers.members.iter().filter(|receiver| receiver.id != cx.id) {
                 cx.links.push_run(&mut cx.stats, (receiver.id, Lane::Bulk), run.clone());
             }
         }

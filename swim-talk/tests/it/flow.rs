@@ -283,7 +283,7 @@ fn an_inbox_treats_a_burst_like_single_messages() {
     for inbox in inboxes {
         let read = |burst: usize| {
             let (mut cluster, nodes, _) = cluster(60, 3);
-            for &node in &nodes[1..] {
+            for &node in &nodes {
                 cluster.open(node, &[TOPIC], inbox);
                 cluster.with(node, |app, _| app.reads = false);
             }
@@ -302,6 +302,8 @@ fn an_inbox_treats_a_burst_like_single_messages() {
                 batches.inspect(|batch| assert!(batch.len() < 100)).flatten().collect::<Vec<_>>(),
                 single
             );
+            cluster.read(nodes[0]);
+            assert!(cluster.app(nodes[0]).delivered.iter().map(|(_, item)| item).eq(&single), "its own");
             single
         };
         let expected = read(1);

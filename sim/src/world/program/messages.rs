@@ -66,16 +66,24 @@ impl Program {
         let mut progress = false;
         for index in 0..self.sendings.len() {
             let Sending { what, bytes, .. } = self.sendings[index];
-            if self.sendings[index].next().is_none_or(|next| next > now) {
-                continue;
-            }
-            progress = true;
-            let room = self.send_one(now, what, bytes);
-            let sending = &mut self.sendings[index];
-            sending.room = room;
-            if room.is_none() {
-                sending.count -= 1;
-                sending.next = now + sending.every;
+            let mut receivers = None;
+            while self.sendings[index].count > 0
+                && self.sendings[index].next().is_some_and(|next| next <= now)
+            {
+                progress = true;
+                let room = self.send_one(now, what, bytes, &mut receivers);
+                let sending = &mut self.sendings[index];
+                sending.room = room;
+                if room.is_none() {
+                    sending.count -= 1;
+                    sending.next = now + sending.every;
+                }
+                // Only a publisher goes on without another command in between, so that its messages form a burst. Then
+                // other topics get their turn.
+                if room.is_some() || !matches!(what, SendKind::Publish(_)) || sending.count.is_multiple_of(50)
+                {
+                    break;
+                }
             }
         }
         self.sendings.retain(|sending| sending.count > 0);
@@ -83,12 +91,19 @@ impl Program {
     }
 
     /// Sends a message. Without room for it, returns the number that becomes ready when there is some.
-    fn send_one(&mut self, now: Instant, what: SendKind, bytes: u64) -> Option<u64> {
+    /// `receivers` has those of the message before it in a burst.
+    fn send_one(
+        &mut self,
+        now: Instant,
+        what: SendKind,
+        bytes: u64,
+        receivers: &mut Option<Vec<MemberRun>>,
+    ) -> Option<u64> {
         let number = self.last + 1;
         let body = Bytes::from(body(self.run, number, bytes));
         match what {
             SendKind::Publish(topic) => {
-                if self.send_to(now, To::All, topic, number, body) == Err(SendError::Full) {
+                if self.send_to(now, To::All, topic, body, receivers) == Err(SendError::Full) {
                     return Some(self.talk.wait_for_room(now, TOPICS[usize::from(topic)]));
                 }
             }
@@ -99,7 +114,7 @@ impl Program {
                     To::AllBut(_) if self.members.len() > self.max_direct => UNCOUNTED,
                     To::One(_) | To::AllBut(_) => TOLD,
                 };
-                let _unsent = self.send_to(now, to, topic, number, body);
+                let _unsent = self.send_to(now, to, topic, body, receivers);
             }
             SendKind::Broadcast => {
                 if self.talk.broadcast(now, TOPICS[usize::from(EVENTS)], body).is_ok() {
@@ -116,10 +131,10 @@ impl Program {
         now: Instant,
         to: To,
         topic: u8,
-        number: u64,
         body: Bytes,
+        known: &mut Option<Vec<MemberRun>>,
     ) -> Result<(), SendError> {
-        let id = TOPICS[usize::from(topic)];
+        let (id, number) = (TOPICS[usize::from(topic)], self.last + 1);
         let filter = self.filter(to);
         let receivers = match to {
             To::One(member) => {
@@ -127,7 +142,7 @@ impl Program {
                 let run = |known: Member<'_>| MemberRun { member, run: run_of(known.epoch().get()) };
                 node.member_by_id(self.id_of(member)).map(run).into_iter().collect()
             }
-            _ => self.receivers(now, topic, &filter),
+            _ => known.get_or_insert_with(|| self.receivers(now, topic, &filter)).clone(),
         };
         let reached = self.talk.tell(now, self.dest(to, &filter), id, body)?;
         self.last = number;
