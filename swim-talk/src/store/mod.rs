@@ -402,14 +402,11 @@ impl Store {
             match delivery {
                 Delivery::Message(message) => match message.request {
                     Some(request) => {
-                        let is_current = |owner, version: Version| {
-                            announced(services.cx, owner).is_none_or(|announced| announced.run == version.run)
-                        };
-                        self.server.accept(request.id, &message.body, &self.replicas.all, is_current);
+                        self.server.accept(services.cx, request.id, &message.body, &self.replicas)
                     }
                     // This member is a subscriber, too.
                     None if message.from == services.cx.id => {}
-                    None => self.on_published(services.cx, &message.body),
+                    None => self.on_published(services.cx, message.from, &message.body),
                 },
                 Delivery::Missed { from, .. } => self.fetcher.request(from, services.cx.now),
                 Delivery::Misfit { .. } => {}
@@ -471,7 +468,7 @@ impl Store {
             let changes = own.changes_of(core::mem::take(&mut self.unpublished.keys).iter());
             let max = PUBLISHED_MAX.min(cx.config.max_message.saturating_sub(PART_OVERHEAD));
             let is_complete = own.remembers(self.unpublished.sent);
-            let body = if is_complete && changes.iter().map(Change::size).sum::<usize>() <= max {
+            let body = if is_complete && changes.iter().map(Change::encoded_len).sum::<usize>() <= max {
                 Part::encode(cx.id, self.unpublished.sent, own.version, true, &changes)
             } else {
                 // Without the changes, the message lets the others know that they must fetch them.
@@ -496,9 +493,9 @@ impl Store {
         cx.node.set(cx.now, REGISTER, &[version.run.to_be_bytes(), version.number.to_be_bytes()].concat())
     }
 
-    fn on_published(&mut self, cx: &mut Context, body: &[u8]) {
+    fn on_published(&mut self, cx: &mut Context, sender: MemberId, body: &[u8]) {
         match Part::decode(body) {
-            Some(Part { owner, from, to, is_last: true, changes }) => {
+            Some(Part { owner, from, to, is_last: true, changes }) if owner == sender => {
                 self.on_update(cx, owner, from, to, changes);
             }
             _ => count(&mut cx.stats.store_updates_rejected),
@@ -532,7 +529,7 @@ impl Store {
         let has_room = copy.is_some() || self.replicas.all.len() <= cx.node.config().max_members as usize;
         if bytes > self.config.max_bytes || total > self.config.max_total_bytes || !has_room {
             count(&mut cx.stats.store_updates_rejected);
-            return self.fetcher.postpone(owner, cx.now);
+            return self.fetcher.postpone(owner, to.run, cx.now);
         }
         if number > last {
             // The register should follow.

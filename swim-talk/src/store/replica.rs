@@ -59,6 +59,7 @@ pub(super) struct Update {
     /// Number of the state that it applies to; 0 if it replaces everything.
     pub(super) from: u64,
     pub(super) to: Version,
+    /// Sorted by key, with each key once.
     pub(super) changes: Vec<Change>,
 }
 
@@ -87,19 +88,21 @@ impl Replica {
         self.bytes
     }
 
-    /// Returns the size of an entry; 0 if there is no value.
-    pub(super) fn bytes_of(&self, key: &str) -> usize {
-        self.entries.get(key).map_or(0, |entry| size(key, entry.value.as_ref()))
-    }
-
     /// Returns the size after an update.
     pub(super) fn bytes_after(&self, update: &Update) -> usize {
-        let added: usize = update.changes.iter().map(Change::size).sum();
         if update.from == 0 {
-            return added;
+            return update.changes.iter().map(Change::size).sum();
         }
-        let replaced: usize = update.changes.iter().map(|change| self.bytes_of(&change.key)).sum();
-        self.bytes + added - replaced
+        let mut bytes = self.bytes;
+        for change in &update.changes {
+            match self.entries.get(&change.key) {
+                // `put` ignores it.
+                Some(entry) if entry.number > change.number => {}
+                Some(entry) => bytes = bytes + change.size() - size(&change.key, entry.value.as_ref()),
+                None => bytes += change.size(),
+            }
+        }
+        bytes
     }
 
     /// Sets or removes a key. Returns `false` if it already had a newer value.
@@ -180,6 +183,18 @@ impl Change {
     pub(super) fn size(&self) -> usize {
         size(&self.key, self.value.as_ref())
     }
+
+    /// Returns an upper bound of the length in a message, in bytes. Unlike [`size`](Self::size), it counts a removal.
+    pub(super) fn encoded_len(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + ENTRY_OVERHEAD
+    }
+}
+
+/// Returns whether a store of at most `max_bytes` can result in these changes.
+pub(super) fn fits_store(changes: &[Change], max_bytes: usize) -> bool {
+    // Removed keys have no size, but a store remembers no more of them than it can have values.
+    let keys_max = 2 * REMOVED_MIN.max(max_bytes / ENTRY_OVERHEAD);
+    changes.len() <= keys_max && changes.iter().map(Change::size).sum::<usize>() <= max_bytes
 }
 
 /// Returns the approximate size of an entry in memory. Removed keys do not count: their number is limited.
@@ -240,6 +255,19 @@ mod tests {
         assert_eq!((update.from, update.changes.len()), (0, 1));
         assert_eq!(copy.apply(update), None);
         assert_eq!(values(&copy), values(&owner));
+    }
+
+    #[test]
+    fn a_change_that_is_older_than_its_entry_frees_no_room() {
+        let mut copy = Replica::new(7);
+        for _ in 0..3 {
+            write(&mut copy, "a", Some("value"));
+        }
+        let changes = alloc::vec![change(2, "a", None), change(4, "b", Some("value"))];
+        let update = Update { from: 1, to: Version { run: 7, number: 4 }, changes };
+        let expected = copy.bytes_after(&update);
+        copy.apply(update);
+        assert_eq!((copy.len(), copy.bytes()), (2, expected));
     }
 
     #[test]

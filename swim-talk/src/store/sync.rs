@@ -20,8 +20,8 @@ use crate::context::Context;
 use crate::dest::Dest;
 use crate::message::{CallId, RequestId};
 use crate::stats::count;
-use crate::store::replica::{Change, Key, Replica, Update, Version};
-use crate::store::{Replicas, Services, StoreView, TOPIC};
+use crate::store::replica::{Change, Key, Update, Version, fits_store};
+use crate::store::{KEY_MAX, Replicas, Services, StoreView, TOPIC, VALUE_MAX, announced};
 
 /// Time in which a change that was announced usually arrives without a request.
 const USUAL_DELAY: Duration = Duration::from_millis(100);
@@ -106,9 +106,18 @@ impl Part {
         postcard::to_allocvec(&part).unwrap_or_default().into()
     }
 
-    /// Copies keys and values, so that a small value does not keep a large message in memory.
+    /// Returns `None` if the part is malformed or contradicts itself.
     pub(super) fn decode(body: &[u8]) -> Option<Self> {
         let EncodedPart { owner, run, from, to, is_last, changes } = postcard::from_bytes(body).ok()?;
+        let is_valid = |change: &EncodedChange<'_>| {
+            (from < change.number && change.number <= to)
+                && change.key.len() <= KEY_MAX
+                && change.value.as_ref().is_none_or(|Blob(value)| value.len() <= VALUE_MAX)
+        };
+        if from > to || !changes.iter().all(is_valid) || !changes.is_sorted_by(|a, b| a.key < b.key) {
+            return None;
+        }
+        // Keys and values are copied, so that a small value does not keep a large message in memory.
         let changes = changes.into_iter().map(|EncodedChange { number, key, value }| Change {
             number,
             key: Key::from(key),
@@ -122,7 +131,8 @@ impl Part {
     fn after(mut self, earlier: Option<Self>) -> Option<Self> {
         let Some(mut earlier) = earlier else { return Some(self) };
         let belongs = |part: &Self| (part.owner, part.from, part.to);
-        let is_next = belongs(&earlier) == belongs(&self);
+        let is_sorted = earlier.changes.last().zip(self.changes.first()).is_none_or(|(a, b)| a.key < b.key);
+        let is_next = belongs(&earlier) == belongs(&self) && is_sorted;
         earlier.changes.append(&mut self.changes);
         is_next.then_some(Self { changes: earlier.changes, ..self })
     }
@@ -147,6 +157,8 @@ pub(super) struct Fetcher {
 struct Retry {
     due: Instant,
     attempts: u32,
+    /// Run of a store that was too large to be copied.
+    refused_run: Option<u64>,
 }
 
 struct OpenCall {
@@ -160,7 +172,7 @@ struct OpenCall {
 impl Fetcher {
     /// Requests the changes of a member now.
     pub(super) fn request(&mut self, owner: MemberId, now: Instant) {
-        let retry = self.behind.entry(owner).or_insert(Retry { due: now, attempts: 0 });
+        let retry = self.behind.entry(owner).or_insert(Retry { due: now, attempts: 0, refused_run: None });
         if retry.attempts == 0 {
             retry.due = retry.due.min(now);
         }
@@ -168,18 +180,22 @@ impl Fetcher {
 
     pub(super) fn request_from_owner(&mut self, owner: MemberId, now: Instant) {
         // The second attempt goes to the owner.
-        self.behind.insert(owner, Retry { due: now, attempts: 1 });
+        self.behind.insert(owner, Retry { due: now, attempts: 1, refused_run: None });
     }
 
     /// Requests changes that a member has announced, unless they arrive soon.
     pub(super) fn expect(&mut self, owner: MemberId, now: Instant) {
         let due = if self.has_joined { now + USUAL_DELAY } else { now };
-        self.behind.entry(owner).or_insert(Retry { due, attempts: 0 });
+        self.behind.entry(owner).or_insert(Retry { due, attempts: 0, refused_run: None });
     }
 
-    /// Requests the changes of a member much later.
-    pub(super) fn postpone(&mut self, owner: MemberId, now: Instant) {
-        self.behind.insert(owner, Retry { due: now + LONG_PAUSE, attempts: 1 });
+    /// Requests the changes of a member much later, because its store was too large.
+    pub(super) fn postpone(&mut self, owner: MemberId, run: u64, now: Instant) {
+        self.behind.insert(owner, Retry { due: now + LONG_PAUSE, attempts: 1, refused_run: Some(run) });
+        // Otherwise the end of the call would schedule an earlier request.
+        if let Some(call) = &mut self.call {
+            call.owners.retain(|&other| other != owner);
+        }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
@@ -213,7 +229,13 @@ impl Fetcher {
             let known = if self.has_joined {
                 owners.iter().map(known).collect()
             } else {
-                replicas.all.keys().map(known).collect()
+                // Claims the last possible version of a store that is too large, so that it is left out.
+                let refused =
+                    self.behind.iter().filter(|(_, retry)| retry.due > now).filter_map(|(owner, retry)| {
+                        let version = Some(Version { run: retry.refused_run?, number: u64::MAX });
+                        Some(Known { owner: *owner.as_bytes(), version })
+                    });
+                replicas.all.keys().map(known).chain(refused).collect()
             };
             let request = Request { known, wants_others: !self.has_joined };
             let body = Bytes::from(postcard::to_allocvec(&request).unwrap_or_default());
@@ -260,9 +282,12 @@ impl Fetcher {
             call.stalls_at = cx.now + STALLED;
             let part = body.map(|body| Part::decode(&body).and_then(|part| part.after(call.partial.take())));
             let is_valid = match &part {
-                Some(Some(part)) => part.changes.iter().map(Change::size).sum::<usize>() <= max_bytes,
+                Some(Some(part)) if !fits_store(&part.changes, max_bytes) => {
+                    self.postpone(part.owner, part.to.run, cx.now);
+                    false
+                }
                 Some(None) => false,
-                None => true,
+                Some(Some(_)) | None => true,
             };
             if is_last || !is_valid {
                 let call = self.call.take()?;
@@ -307,30 +332,22 @@ struct Response {
 }
 
 impl Server {
-    /// Accepts a request. `is_current` returns whether a state belongs to the last run of its owner.
-    pub(super) fn accept(
-        &mut self,
-        request: RequestId,
-        body: &[u8],
-        replicas: &BTreeMap<MemberId, Replica>,
-        is_current: impl Fn(MemberId, Version) -> bool,
-    ) {
+    /// Accepts a request. A malformed one gets an empty response.
+    pub(super) fn accept(&mut self, cx: &mut Context, request: RequestId, body: &[u8], replicas: &Replicas) {
+        let Request { known, wants_others } = postcard::from_bytes(body).unwrap_or_else(|_| {
+            count(&mut cx.stats.store_updates_rejected);
+            Request { known: Vec::new(), wants_others: false }
+        });
+        let known: BTreeMap<MemberId, Option<Version>> =
+            known.into_iter().map(|known| (MemberId::from_bytes(known.owner), known.version)).collect();
         let mut updates = VecDeque::new();
-        if let Ok(Request { known, wants_others }) = postcard::from_bytes(body) {
-            let known: BTreeMap<MemberId, Option<Version>> =
-                known.into_iter().map(|known| (MemberId::from_bytes(known.owner), known.version)).collect();
-            let requested = |owner: &MemberId| match known.get(owner) {
-                Some(&known) => Some(known),
-                None => wants_others.then_some(None),
-            };
-            for (&owner, replica) in replicas {
-                let Some(known) = requested(&owner) else { continue };
-                let is_newer = known.is_none_or(|known| {
-                    known.run != replica.version.run || known.number < replica.version.number
-                });
-                if is_newer && is_current(owner, replica.version) {
-                    updates.push_back((owner, replica.update_since(known)));
-                }
+        for (&owner, replica) in &replicas.all {
+            let Some(known) = known.get(&owner).copied().or(wants_others.then_some(None)) else { continue };
+            let Version { run, number } = replica.version;
+            let is_newer = known.is_none_or(|known| known.run != run || known.number < number);
+            let is_last_run = announced(cx, owner).is_none_or(|announced| announced.run == run);
+            if is_newer && is_last_run {
+                updates.push_back((owner, replica.update_since(known)));
             }
         }
         self.open.push(Response { request, updates, unsent: None });
@@ -376,7 +393,7 @@ impl Response {
         let (owner, update) = self.updates.front_mut()?;
         let (mut size, max) = (0, PART_SIZE.min(max_message / 2));
         let fits = |change: &&Change| {
-            size += change.size();
+            size += change.encoded_len();
             size <= max
         };
         let count = update.changes.iter().take_while(fits).count().max(1).min(update.changes.len());

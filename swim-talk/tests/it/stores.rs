@@ -5,9 +5,14 @@ use std::time::Duration;
 
 use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{MemberId, RegisterError};
-use swim_talk::{Bytes, Dest, StoreChange, StoreConfig, StoreError, StoreWrite, TopicId, WatchId};
+use swim_talk::{
+    Answer, Ask, Bytes, Delivery, Dest, Inbox, StoreChange, StoreConfig, StoreError, StoreWrite, TalkConfig,
+    TopicId, WatchId,
+};
 
-use crate::app::{App, Apps as _, Members, addr, cluster, id, member, ms, run, run_until_whole};
+use crate::app::{App, Apps as _, Members, addr, cluster, cluster_of, id, member, ms, run, run_until_whole};
+
+const TOPIC: TopicId = TopicId::new("talk/store", "1");
 
 /// Opens the store of each member, with these values.
 fn open(cluster: &mut Cluster<App>, nodes: &[NodeId], initial: &StoreWrite) {
@@ -251,24 +256,175 @@ fn traffic_grows_with_the_changes_and_not_with_the_size_of_the_stores() {
 }
 
 #[test]
+fn stores_at_rest_send_nothing_and_members_without_one_take_no_part() {
+    let (mut cluster, nodes, _) = cluster(11, 6);
+    let (with, without) = nodes.split_at(4);
+    open(&mut cluster, with, &StoreWrite::new().set("a", "1"));
+    run(&mut cluster, ms(3_000));
+    write(&mut cluster, with[0], StoreWrite::new().set("a", "2"));
+    run(&mut cluster, ms(3_000));
+    assert_eq!(values(&cluster, with[3], id(0))["a"], "2");
+    let sent = |cluster: &Cluster<App>| {
+        with.iter().map(|&node| cluster.app(node).talk.stats().messages_sent).sum::<u64>()
+    };
+    let before = sent(&cluster);
+    run(&mut cluster, ms(300_000));
+    assert_eq!(sent(&cluster), before);
+    assert!(without.iter().all(|&node| cluster.app(node).talk.stats().links_opened == 0));
+}
+
+/// The number of a change, its key, and its value.
+type Change<'a> = (u64, &'a str, Option<&'a [u8]>);
+
+/// Encodes an update of the store of `m0`, as `docs/wire.md` describes it.
+fn update(cluster: &Cluster<App>, (from, to): (u64, u64), is_last: bool, changes: &[Change<'_>]) -> Bytes {
+    let register = cluster.app(NodeId(0)).talk.node().local().register("talk/store").unwrap();
+    let run = u64::from_be_bytes(register[..8].try_into().unwrap());
+    postcard::to_allocvec(&(*id(0).as_bytes(), run, from, to, is_last, changes)).unwrap().into()
+}
+
+fn rejected(cluster: &Cluster<App>, node: NodeId) -> u64 {
+    cluster.app(node).talk.stats().store_updates_rejected
+}
+
+#[test]
 fn a_change_that_the_owner_has_not_made_is_replaced() {
     let (mut cluster, nodes, _) = with_stores(9, 4);
     write(&mut cluster, nodes[0], StoreWrite::new().set("a", "true"));
     run(&mut cluster, ms(1_000));
-    let run_of_owner =
-        cluster.app(nodes[2]).talk.node().member("m0").unwrap().register("talk/store").unwrap();
-    let run_of_owner = u64::from_be_bytes(run_of_owner[..8].try_into().unwrap());
-    let changes = [(u64::MAX, "a", Some(&b"false"[..]))];
-    let forged = (*id(0).as_bytes(), run_of_owner, 0_u64, u64::MAX, true, &changes[..]);
-    let forged = Bytes::from(postcard::to_allocvec(&forged).unwrap());
-    let topic = TopicId::new("talk/store", "1");
-    cluster.with(nodes[3], |app, now| app.talk.tell(now, Dest::All, topic, forged)).unwrap().unwrap();
+    let forged = update(&cluster, (0, u64::MAX), true, &[(u64::MAX, "a", Some(b"false"))]);
+    cluster.tell(nodes[0], Dest::All, TOPIC, forged).unwrap();
     let value = |cluster: &Cluster<App>| values(cluster, nodes[2], id(0)).remove("a");
     run(&mut cluster, ms(100));
     assert_eq!(value(&cluster), Some("false".into()));
     run(&mut cluster, ms(15_000));
     assert_eq!(value(&cluster), Some("true".into()));
     assert_eq!(values(&cluster, nodes[0], id(0)).remove("a"), Some("true".into()));
+}
+
+#[test]
+fn only_the_owner_publishes_changes() {
+    let (mut cluster, nodes, _) = with_stores(12, 3);
+    write(&mut cluster, nodes[0], StoreWrite::new().set("a", "true"));
+    run(&mut cluster, ms(1_000));
+    let forged = update(&cluster, (1, 2), true, &[(2, "a", Some(b"false"))]);
+    cluster.tell(nodes[1], Dest::One(id(2)), TOPIC, forged).unwrap();
+    run(&mut cluster, ms(100));
+    assert_eq!(values(&cluster, nodes[2], id(0))["a"], "true");
+    assert_eq!(rejected(&cluster, nodes[2]), 1);
+}
+
+#[test]
+fn damaged_and_contradictory_updates_are_counted_and_change_nothing() {
+    let (mut cluster, nodes, _) = with_stores(13, 2);
+    write(&mut cluster, nodes[0], StoreWrite::new().set("a", "1"));
+    write(&mut cluster, nodes[0], StoreWrite::new().set("a", "2"));
+    run(&mut cluster, ms(1_000));
+    let stored = values(&cluster, nodes[1], id(0));
+    let (long_key, long_value) = ("k".repeat(1_025), vec![0; (1 << 20) + 1]);
+    let whole = |versions, changes: &[Change<'_>]| update(&cluster, versions, true, changes);
+    let valid = whole((2, 3), &[(3, "a", Some(b"3"))]);
+    let invalid = [
+        ("a key twice", whole((2, 3), &[(3, "a", None), (3, "a", None)])),
+        ("a change after the last one", whole((2, 3), &[(4, "a", None)])),
+        ("a change before the first one", whole((2, 3), &[(2, "a", None)])),
+        ("the end before the start", whole((4, 3), &[])),
+        ("a long key", whole((2, 3), &[(3, &long_key, None)])),
+        ("a long value", whole((2, 3), &[(3, "a", Some(&long_value))])),
+        ("an incomplete update", update(&cluster, (2, 3), false, &[(3, "a", None)])),
+        ("a truncated update", valid.slice(..valid.len() - 1)),
+        ("no bytes", Bytes::new()),
+    ];
+    for (count, (what, body)) in (1..).zip(invalid) {
+        cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, body).unwrap();
+        run(&mut cluster, ms(500));
+        assert!(values(&cluster, nodes[1], id(0)) == stored, "{what}");
+        assert_eq!(rejected(&cluster, nodes[1]), count, "{what}");
+    }
+    let before = rejected(&cluster, nodes[1]);
+    cluster.ask(nodes[0], Dest::One(id(1)), TOPIC, vec![0xff; 3], Ask::new());
+    run(&mut cluster, ms(100));
+    assert_eq!(rejected(&cluster, nodes[1]), before + 1, "a damaged request");
+    cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, valid).unwrap();
+    run(&mut cluster, ms(100));
+    assert_eq!(values(&cluster, nodes[1], id(0))["a"], "3");
+}
+
+#[test]
+fn a_response_with_endless_removals_is_cancelled() {
+    let (mut cluster, nodes, _) = cluster(14, 2);
+    // This member has no store: the test responds in its place.
+    let inbox = cluster.with(nodes[0], |app, now| {
+        app.talk.set(now, "talk/store", &[1; 16]).unwrap();
+        app.talk.open(now, &[TOPIC], Inbox::new()).unwrap()
+    });
+    run(&mut cluster, ms(2_000));
+    let small = StoreConfig::new().max_bytes(10_000);
+    cluster.with(nodes[1], |app, now| app.talk.open_store(now, small, StoreWrite::new())).unwrap().unwrap();
+    run(&mut cluster, ms(500));
+    let delivery = cluster.with(nodes[0], |app, now| app.talk.next_delivery(now, inbox.unwrap())).unwrap();
+    let Some(Delivery::Message(message)) = delivery else { panic!("{delivery:?}") };
+    let request = message.request().unwrap().id();
+    for part in 0..10 {
+        let keys: Vec<String> = (0..1_000).map(|key| format!("{part}{key:04}")).collect();
+        let changes: Vec<Change<'_>> = keys.iter().map(|key| (2, key.as_str(), None)).collect();
+        let part = Answer::Part(update(&cluster, (1, 2), false, &changes));
+        let _closed = cluster.with(nodes[0], |app, now| app.talk.answer(now, request, part));
+        run(&mut cluster, ms(50));
+    }
+    assert!(!cluster.app(nodes[0]).talk.is_open(request));
+    assert_eq!(rejected(&cluster, nodes[1]), 1);
+}
+
+#[test]
+fn a_store_that_is_too_large_delays_no_other_and_is_requested_once_a_minute() {
+    // Stores are sent in the order of their owners' ids, so each owner has the large one once.
+    for large in 0..3 {
+        let (mut cluster, nodes, _) = cluster(15, 4);
+        open(&mut cluster, &nodes[..3], &StoreWrite::new().set("a", "1"));
+        write(&mut cluster, nodes[large], StoreWrite::new().set("large", vec![0; 20_000]));
+        run(&mut cluster, ms(3_000));
+        let small = StoreConfig::new().max_bytes(10_000);
+        cluster
+            .with(nodes[3], |app, now| app.talk.open_store(now, small, StoreWrite::new()))
+            .unwrap()
+            .unwrap();
+        run(&mut cluster, ms(1_000));
+        for owner in 0..3 {
+            assert_eq!(values(&cluster, nodes[3], id(owner)).len(), usize::from(owner != large), "m{owner}");
+        }
+        run(&mut cluster, ms(150_000));
+        assert_eq!(rejected(&cluster, nodes[3]), 3);
+        write(&mut cluster, nodes[large], StoreWrite::new().remove("large"));
+        run(&mut cluster, ms(60_000));
+        assert_eq!(values(&cluster, nodes[3], id(large)).len(), 1);
+    }
+}
+
+#[test]
+fn all_copies_together_stay_within_their_limit() {
+    let (mut cluster, nodes, _) = cluster(17, 4);
+    open(&mut cluster, &nodes[..3], &StoreWrite::new().set("a", vec![0; 4_000]));
+    run(&mut cluster, ms(3_000));
+    let small = StoreConfig::new().max_total_bytes(10_000);
+    cluster.with(nodes[3], |app, now| app.talk.open_store(now, small, StoreWrite::new())).unwrap().unwrap();
+    run(&mut cluster, ms(150_000));
+    assert_eq!((0..3).map(|owner| values(&cluster, nodes[3], id(owner)).len()).sum::<usize>(), 2);
+    assert_eq!(rejected(&cluster, nodes[3]), 3, "once a minute");
+}
+
+#[test]
+fn removals_that_exceed_a_message_arrive_in_parts() {
+    let mut config = TalkConfig::default();
+    config.max_message = 64 << 10;
+    let (mut cluster, nodes, _) = cluster_of(18, 2, config);
+    let keys = || (0..1_000).map(|key| format!("{key:01000}"));
+    open(&mut cluster, &nodes, &keys().fold(StoreWrite::new(), |write, key| write.set(key, "x")));
+    run(&mut cluster, ms(3_000));
+    assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1_000);
+    write(&mut cluster, nodes[0], keys().fold(StoreWrite::new(), StoreWrite::remove));
+    run(&mut cluster, ms(3_000));
+    assert_eq!(values(&cluster, nodes[1], id(0)).len(), 0);
 }
 
 /// Members write, restart, and lose the network. Each write sets two keys to one number, which never goes back.
