@@ -10,7 +10,7 @@ use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, Member, MemberId, RegisterError, State};
+use swim_core::{Instant, MemberId, RegisterError, State};
 
 use crate::answers::Answers;
 use crate::calls::Calls;
@@ -21,14 +21,12 @@ use crate::publish::Publisher;
 use crate::stats::count;
 use crate::store::replica::{Change, Key, Replica, Update, Version};
 use crate::store::sync::{Fetcher, Part, Server};
-use crate::store::watch::Watches;
 use crate::topic::TopicId;
 
 mod replica;
 mod sync;
-mod watch;
 
-pub use self::watch::StoreChange;
+pub use self::replica::StoreView;
 
 const TOPIC: TopicId = TopicId::new("talk/store", "1");
 /// `run (u64) · number (u64)` of the last change.
@@ -50,6 +48,9 @@ const COMPARE_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after which a register that does not fit a copy is believed. It is missing for a moment after a restart, and may
 /// arrive later than the changes.
 const REGISTER_DELAY_MAX: Duration = Duration::from_secs(10);
+/// A reader gets all values of a member in place of the changes once more keys are unread than this, and than the
+/// member has values.
+const UNREAD_MIN: usize = 1_024;
 
 /// Limits of the key-values of all members. The defaults suit most programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,51 +126,17 @@ impl StoreWrite {
     }
 }
 
-/// The key-values of one member.
-#[derive(Clone, Copy)]
-pub struct StoreView<'a>(&'a Replica);
-
-impl<'a> StoreView<'a> {
-    /// Returns whether a member publishes key-values. Its copy may not have arrived yet.
-    #[must_use]
-    pub fn is_published_by(member: &Member<'_>) -> bool {
-        member.register(REGISTER).is_some()
-    }
-
-    /// Returns the value of a key.
-    #[must_use]
-    pub fn get(&self, key: &str) -> Option<&'a Bytes> {
-        self.0.get(key)
-    }
-
-    /// Returns the keys that start with `prefix`, sorted, with their values.
-    pub fn prefix(&self, prefix: &'a str) -> impl Iterator<Item = (&'a Key, &'a Bytes)> + use<'a> {
-        self.0.prefix(prefix)
-    }
-
-    /// Returns the number of keys.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Returns whether there are no keys.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Returns a number that rises with each change. It starts again when the member restarts.
-    #[must_use]
-    pub fn version(&self) -> u64 {
-        self.0.version.number
-    }
-}
-
-impl fmt::Debug for StoreView<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.0.prefix("")).finish()
-    }
+/// Changes of one member's store that belong together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreChange {
+    /// Owner of the store.
+    pub member: MemberId,
+    /// Whether `changes` are all values of the member, and replace everything known before: at first, after the member
+    /// restarted, and for a reader that is far behind.
+    pub replaces: bool,
+    /// Keys with their current values, sorted by key; `None` for a removed one.
+    pub changes: Vec<(Key, Option<Bytes>)>,
 }
 
 /// The error when changing the values of this member. Nothing was changed.
@@ -233,7 +200,7 @@ pub(crate) struct Store {
     unpublished: Unpublished,
     fetcher: Fetcher,
     server: Server,
-    watches: Watches,
+    watches: BTreeMap<u64, Watch>,
     compared: Compared,
 }
 
@@ -268,6 +235,19 @@ struct Compared {
     /// Copies that will be removed if the registers of their owners stay the same: of members that are forgotten or no
     /// longer use their stores, and copies with later changes than the owner has made.
     outdated: BTreeMap<MemberId, (Option<Version>, Instant)>,
+}
+
+/// A reader of changes. A slow one gets the latest values, and not each value in between.
+struct Watch {
+    prefix: Key,
+    unread: BTreeMap<MemberId, Unread>,
+    /// Whether the program found nothing, and waits for `poll_ready`.
+    is_awaited: bool,
+}
+
+enum Unread {
+    Keys(BTreeSet<Key>),
+    Everything,
 }
 
 impl Replicas {
@@ -317,7 +297,7 @@ impl Store {
             unpublished: Unpublished::default(),
             fetcher: Fetcher::default(),
             server: Server::default(),
-            watches: Watches::default(),
+            watches: BTreeMap::new(),
             compared: Compared::default(),
         };
         store.replicas.all.insert(cx.id, Replica::new(cx.node.random()));
@@ -361,7 +341,7 @@ impl Store {
             return Err(StoreError::Full { max: self.config.max_bytes });
         }
         let changed = own.apply(update);
-        cx.ready.extend(self.watches.record(cx.id, changed.as_deref(), Some(own)));
+        self.notify_watches(cx, cx.id, changed.as_deref());
         for (key, value) in write.changes {
             let expires = value.and_then(|(_, time)| Some(cx.now + time?));
             let before = match expires {
@@ -382,15 +362,60 @@ impl Store {
     }
 
     pub(crate) fn watch(&mut self, id: u64, prefix: &str) {
-        self.watches.add(id, prefix.into(), self.replicas.all.iter().map(|(&id, replica)| (id, replica)));
+        let with_values =
+            self.replicas.all.iter().filter(|(_, replica)| replica.prefix(prefix).next().is_some());
+        let unread = with_values.map(|(&member, _)| (member, Unread::Everything)).collect();
+        self.watches.insert(id, Watch { prefix: prefix.into(), unread, is_awaited: false });
     }
 
     pub(crate) fn unwatch(&mut self, id: u64) {
-        self.watches.remove(id);
+        self.watches.remove(&id);
     }
 
     pub(crate) fn next_change(&mut self, id: u64) -> Option<StoreChange> {
-        self.watches.next(id, |member| self.replicas.all.get(&member))
+        let watch = self.watches.get_mut(&id)?;
+        let Some((member, unread)) = watch.unread.pop_first() else {
+            watch.is_awaited = true;
+            return None;
+        };
+        let replica = self.replicas.all.get(&member);
+        let (replaces, changes) = match unread {
+            Unread::Everything => {
+                let values = replica.into_iter().flat_map(|replica| replica.prefix(&watch.prefix));
+                (true, values.map(|(key, value)| (Key::clone(key), Some(value.clone()))).collect())
+            }
+            Unread::Keys(keys) => {
+                let value = |key: &Key| replica.and_then(|replica| replica.get(key)).cloned();
+                (false, keys.into_iter().map(|key| (Key::clone(&key), value(&key))).collect())
+            }
+        };
+        Some(StoreChange { member, replaces, changes })
+    }
+
+    /// Records the changed keys of a member for each reader; `None` if all its values were replaced.
+    fn notify_watches(&mut self, cx: &mut Context, member: MemberId, changed: Option<&[Key]>) {
+        let unread_max = UNREAD_MIN.max(self.replicas.all.get(&member).map_or(0, Replica::len));
+        for (&id, watch) in &mut self.watches {
+            match changed {
+                None => drop(watch.unread.insert(member, Unread::Everything)),
+                Some(keys) => {
+                    let mut matching = keys.iter().filter(|key| key.starts_with(&*watch.prefix)).peekable();
+                    if matching.peek().is_none() {
+                        continue;
+                    }
+                    let unread = watch.unread.entry(member).or_insert(Unread::Keys(BTreeSet::new()));
+                    if let Unread::Keys(unread_keys) = unread {
+                        unread_keys.extend(matching.cloned());
+                        if unread_keys.len() > unread_max {
+                            *unread = Unread::Everything;
+                        }
+                    }
+                }
+            }
+            if core::mem::take(&mut watch.is_awaited) {
+                cx.ready.push_back(id);
+            }
+        }
     }
 }
 
@@ -402,7 +427,7 @@ impl Store {
             match delivery {
                 Delivery::Message(message) => match message.request {
                     Some(request) => {
-                        self.server.accept(services.cx, request.id, &message.body, &self.replicas)
+                        self.server.accept(services.cx, request.id, &message.body, &self.replicas);
                     }
                     // This member is a subscriber, too.
                     None if message.from == services.cx.id => {}
@@ -465,15 +490,10 @@ impl Store {
         let Services { cx, publisher, .. } = services;
         let Some(own) = self.replicas.all.get(&cx.id) else { return };
         if !self.unpublished.keys.is_empty() && self.unpublished.next <= cx.now {
-            let changes = own.changes_of(core::mem::take(&mut self.unpublished.keys).iter());
             let max = PUBLISHED_MAX.min(cx.config.max_message.saturating_sub(PART_OVERHEAD));
-            let is_complete = own.remembers(self.unpublished.sent);
-            let body = if is_complete && changes.iter().map(Change::encoded_len).sum::<usize>() <= max {
-                Part::encode(cx.id, self.unpublished.sent, own.version, true, &changes)
-            } else {
-                // Without the changes, the message lets the others know that they must fetch them.
-                Part::encode(cx.id, own.version.number, own.version, true, &[])
-            };
+            let update =
+                own.update_of(core::mem::take(&mut self.unpublished.keys), self.unpublished.sent, max);
+            let body = Part::encode(cx.id, update.from, update.to, true, &update.changes);
             // Members that it does not reach learn of the changes from the register.
             let _sent = publisher.publish(cx, &TOPIC, body);
             self.unpublished.sent = own.version.number;
@@ -542,7 +562,7 @@ impl Store {
         let copy = self.replicas.all.entry(owner).or_default();
         let changed = copy.apply(update);
         self.replicas.bytes = self.replicas.bytes - before + copy.bytes();
-        cx.ready.extend(self.watches.record(owner, changed.as_deref(), Some(copy)));
+        self.notify_watches(cx, owner, changed.as_deref());
     }
 
     /// Compares the copies with the registers of all members.
@@ -570,7 +590,7 @@ impl Store {
             if until <= cx.now {
                 if is_forgotten {
                     self.replicas.remove(owner);
-                    cx.ready.extend(self.watches.record(owner, None, None));
+                    self.notify_watches(cx, owner, None);
                     continue;
                 }
                 // The register may be late while this node is cut off. Others may have the same wrong copy.

@@ -1,12 +1,16 @@
 //! The key-values of one member, at one version, and the differences between versions.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 use core::ops::Bound;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swim_core::Member;
+
+use crate::store::REGISTER;
 
 /// Memory that an entry needs besides its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
@@ -106,7 +110,7 @@ impl Replica {
     }
 
     /// Sets or removes a key. Returns `false` if it already had a newer value.
-    pub(super) fn put(&mut self, change: Change) -> bool {
+    fn put(&mut self, change: Change) -> bool {
         let Change { number, key, value } = change;
         let before = self.entries.get(&key);
         if before.is_some_and(|entry| entry.number > number) {
@@ -120,14 +124,6 @@ impl Replica {
         self.removed += usize::from(value.is_none());
         self.entries.insert(key, Entry { number, value });
         true
-    }
-
-    /// Forgets removed keys if there are too many.
-    pub(super) fn forget_removed(&mut self) {
-        if self.removed > REMOVED_MIN.max(self.len()) {
-            self.entries.retain(|_, entry| entry.value.is_some());
-            (self.removed, self.complete_since) = (0, self.version.number);
-        }
     }
 
     /// Returns the changes since a version, or everything if they are no longer known.
@@ -146,17 +142,24 @@ impl Replica {
     }
 
     /// Returns whether all keys that were removed since then are known, or there were none yet.
-    pub(super) fn remembers(&self, number: u64) -> bool {
+    fn remembers(&self, number: u64) -> bool {
         number == 0 || self.complete_since <= number
     }
 
-    /// Returns the last change of these keys.
-    pub(super) fn changes_of<'a>(&'a self, keys: impl Iterator<Item = &'a Key>) -> Vec<Change> {
-        let change = |key: &Key| {
-            let entry = self.entries.get(key)?;
-            Some(Change { number: entry.number, key: Key::clone(key), value: entry.value.clone() })
-        };
-        keys.filter_map(change).collect()
+    /// Returns the changes of these keys since a version, which are all that have changed. If some are no longer known, or
+    /// all exceed `max` bytes, the update is empty and starts at the current version: its receivers then fetch the changes.
+    pub(super) fn update_of(&self, keys: BTreeSet<Key>, from: u64, max: usize) -> Update {
+        let mut changes = Vec::new();
+        for key in keys {
+            if let Some(entry) = self.entries.get(&key) {
+                changes.push(Change { number: entry.number, key, value: entry.value.clone() });
+            }
+        }
+        if self.remembers(from) && changes.iter().map(Change::encoded_len).sum::<usize>() <= max {
+            Update { from, to: self.version, changes }
+        } else {
+            Update { from: self.version.number, to: self.version, changes: Vec::new() }
+        }
     }
 
     /// Applies an update as a whole. Returns the changed keys, or `None` if the update replaced everything.
@@ -173,8 +176,59 @@ impl Replica {
             }
         }
         self.version = to;
-        self.forget_removed();
+        if self.removed > REMOVED_MIN.max(self.len()) {
+            // Copies that are older than this version will get all values in place of the removals.
+            self.entries.retain(|_, entry| entry.value.is_some());
+            (self.removed, self.complete_since) = (0, to.number);
+        }
         (from > 0).then_some(changed)
+    }
+}
+
+/// The key-values of one member.
+#[derive(Clone, Copy)]
+pub struct StoreView<'a>(pub(super) &'a Replica);
+
+impl<'a> StoreView<'a> {
+    /// Returns whether a member publishes key-values. Its copy may not have arrived yet.
+    #[must_use]
+    pub fn is_published_by(member: &Member<'_>) -> bool {
+        member.register(REGISTER).is_some()
+    }
+
+    /// Returns the value of a key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&'a Bytes> {
+        self.0.get(key)
+    }
+
+    /// Returns the keys that start with `prefix`, sorted, with their values.
+    pub fn prefix(&self, prefix: &'a str) -> impl Iterator<Item = (&'a Key, &'a Bytes)> + use<'a> {
+        self.0.prefix(prefix)
+    }
+
+    /// Returns the number of keys.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns whether there are no keys.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns a number that rises with each change. It starts again when the member restarts.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.0.version.number
+    }
+}
+
+impl fmt::Debug for StoreView<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.0.prefix("")).finish()
     }
 }
 
@@ -213,9 +267,10 @@ mod tests {
     }
 
     fn write(replica: &mut Replica, key: &str, value: Option<&'static str>) {
-        replica.version.number += 1;
-        assert!(replica.put(change(replica.version.number, key, value)));
-        replica.forget_removed();
+        let from = replica.version.number;
+        let to = Version { number: from + 1, ..replica.version };
+        let changed = replica.apply(Update { from, to, changes: alloc::vec![change(to.number, key, value)] });
+        assert_eq!(changed, (from > 0).then(|| alloc::vec![Key::from(key)]));
     }
 
     fn values(replica: &Replica) -> Vec<(Key, Bytes)> {

@@ -178,9 +178,10 @@ impl Fetcher {
         }
     }
 
-    pub(super) fn request_from_owner(&mut self, owner: MemberId, now: Instant) {
+    /// Requests the changes from their owner, and not first from any member.
+    pub(super) fn request_from_owner(&mut self, owner: MemberId, due: Instant) {
         // The second attempt goes to the owner.
-        self.behind.insert(owner, Retry { due: now, attempts: 1, refused_run: None });
+        self.behind.insert(owner, Retry { due, attempts: 1, refused_run: None });
     }
 
     /// Requests changes that a member has announced, unless they arrive soon.
@@ -191,7 +192,8 @@ impl Fetcher {
 
     /// Requests the changes of a member much later, because its store was too large.
     pub(super) fn postpone(&mut self, owner: MemberId, run: u64, now: Instant) {
-        self.behind.insert(owner, Retry { due: now + LONG_PAUSE, attempts: 1, refused_run: Some(run) });
+        self.request_from_owner(owner, now + LONG_PAUSE);
+        self.behind.entry(owner).and_modify(|retry| retry.refused_run = Some(run));
         // Otherwise the end of the call would schedule an earlier request.
         if let Some(call) = &mut self.call {
             call.owners.retain(|&other| other != owner);
@@ -220,8 +222,15 @@ impl Fetcher {
             let Some((&first, retry)) = due.clone().min_by_key(|(_, retry)| retry.due) else { return };
             let owners: Vec<MemberId> = due.map(|(&owner, _)| owner).collect();
             // Any member may have the changes already. If that one does not, the owner has.
-            let from =
-                if retry.attempts % 2 == 1 && cx.can_talk(first) { Some(first) } else { random_source(cx) };
+            let from = if retry.attempts % 2 == 1 && cx.can_talk(first) {
+                Some(first)
+            } else {
+                let random = cx.node.random();
+                let others = cx.node.members().skip(1).filter(StoreView::is_published_by);
+                let at =
+                    random.checked_rem(others.clone().count() as u64).and_then(|at| usize::try_from(at).ok());
+                at.and_then(|at| others.map(|member| member.name().id()).nth(at))
+            };
             let known = |owner: &MemberId| Known {
                 owner: *owner.as_bytes(),
                 version: replicas.confirmed_version(*owner),
@@ -307,14 +316,6 @@ impl Fetcher {
             }
         }
     }
-}
-
-/// Returns a random live member with a store.
-fn random_source(cx: &mut Context) -> Option<MemberId> {
-    let random = cx.node.random();
-    let others = cx.node.members().skip(1).filter(StoreView::is_published_by);
-    let at = usize::try_from(random.checked_rem(others.clone().count() as u64)?).ok()?;
-    others.map(|member| member.name().id()).nth(at)
 }
 
 #[derive(Default)]
