@@ -1,15 +1,16 @@
-//! Configures and starts a member.
+//! Configures and starts a member, and keeps its state in a file.
 
-use std::fmt;
-use std::io;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Instant, Keyring, Local, Machine, Membership, Name, Node,
-    RegisterError, ZONE, is_reserved, read_zone,
+    RegisterError, RestoreError, ZONE, is_reserved, read_zone,
 };
 #[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};
@@ -17,7 +18,7 @@ use tracing::warn;
 
 use crate::Error;
 use crate::clock::{epoch_now, seed};
-use crate::discovery::{self, AddressFinder};
+use crate::discovery::{self, AddressFinder, EndWaiter};
 use crate::endpoint::{Endpoint, HostPort, OwnEndpoint, parse_member};
 use crate::events::Events;
 use crate::handle::{Handle, unexpected_end};
@@ -27,12 +28,13 @@ use crate::limits::Options;
 use crate::outbox::Outbox;
 use crate::sockets::Sockets;
 use crate::state::Shared;
-use crate::state_file;
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
 
 /// The default port.
 const PORT: u16 = 7946;
+/// Interval for checking whether the state has changed and must be saved.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Function of an adapter that drives the machine, and returns what the program uses.
 type Start<S, M = Node> = fn(Handle<M>, Events<M>, Driving<M>) -> io::Result<S>;
@@ -168,7 +170,8 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Sets a register, like [`Handle::set`]. Other members never see this one without it.
+    /// Sets a register, like [`Handle::set`], before the member joins. Members that learn of this one by gossip can still
+    /// see it without the register for a few gossip intervals; [`Handle::changes`] with a condition waits for it.
     pub fn set(mut self, key: &str, value: impl AsRef<[u8]>) -> Self {
         self.registers.push((key.into(), value.as_ref().into()));
         self
@@ -287,7 +290,7 @@ impl<S> Builder<S> {
         let cluster = ClusterId::from_name(&self.cluster);
         let local = Local { cluster, name, addr, epoch: epoch_now() };
         let mut node = match &self.state {
-            Some(file) => state_file::restore(file, self.config, local, self.keyring)?,
+            Some(file) => restore_node(file, self.config, local, self.keyring)?,
             None => Node::new(self.config, local, self.keyring, seed()?, Instant::ZERO)?,
         };
         if let Some(zone) = &self.zone {
@@ -361,7 +364,7 @@ impl Launch {
             discovery::follow_address(Arc::clone(&shared), finder)?;
         }
         if let Some(file) = self.state {
-            state_file::follow(Arc::clone(&shared), file)?;
+            keep_saving(Arc::clone(&shared), file)?;
         }
         let _first = shared.cluster.set(self.cluster);
         shared.lock().end_warning = Some(|member| unexpected_end(member.node()).map(ToString::to_string));
@@ -391,6 +394,76 @@ impl<S> fmt::Debug for Builder<S> {
     }
 }
 
+/// Creates a node, with the state in the file if there is one.
+fn restore_node(path: &Path, config: Config, local: Local, keyring: Keyring) -> Result<Node, Error> {
+    let failed = |reason: &dyn ToString| Error::State { path: path.into(), reason: reason.to_string() };
+    let saved = match fs::read(path) {
+        Ok(saved) => Some(saved),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => return Err(failed(&error)),
+    };
+    let node = match saved {
+        None => Node::new(config, local, keyring, seed()?, Instant::ZERO)?,
+        Some(saved) => match Node::restore(config, local, keyring, seed()?, Instant::ZERO, &saved) {
+            Ok(node) => node,
+            Err(RestoreError::Config(error)) => return Err(error.into()),
+            Err(error) => return Err(failed(&format_args!("{error}; remove the file to start without it"))),
+        },
+    };
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    folder.map_or(Ok(()), fs::create_dir_all).map_err(|error| failed(&error))?;
+    // An error now is better than one after the next change.
+    replace_file(path, &node.snapshot()).map_err(|error| failed(&error))?;
+    Ok(node)
+}
+
+/// Starts a thread that saves the state after each change.
+fn keep_saving<M>(shared: Arc<Shared<M>>, path: PathBuf) -> io::Result<()>
+where
+    M: Membership + Send + 'static,
+{
+    let run = move || {
+        let (end, mut saved, mut has_failed) = (EndWaiter::new(&shared), 0, false);
+        loop {
+            let has_ended = end.wait(SAVE_INTERVAL);
+            let changed = {
+                let state = shared.lock();
+                let node = state.machine.node();
+                (node.version() != saved).then(|| (node.version(), node.snapshot()))
+            };
+            if let Some((version, snapshot)) = changed {
+                match replace_file(&path, &snapshot) {
+                    Ok(()) => (saved, has_failed) = (version, false),
+                    Err(error) if !has_failed => {
+                        warn!(file = %path.display(), %error, "cannot save the state of this member");
+                        has_failed = true;
+                    }
+                    Err(_) => {}
+                }
+            }
+            if has_ended {
+                return;
+            }
+        }
+    };
+    thread::Builder::new().name("swim-state".into()).spawn(run).map(drop)
+}
+
+/// Replaces the content of a file. After a failure, the file has the old or the new content.
+fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut new = path.to_owned().into_os_string();
+    new.push(".new");
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true);
+    // The state has certificates and registers.
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file: File = options.open(&new)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&new, path)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -404,6 +477,39 @@ mod tests {
         let alice = start("shards").expect("a valid key");
         assert_eq!(alice.get("alice", "role").expect("it is set"), "indexer");
         assert!(matches!(start("talk/0"), Err(Error::Register(RegisterError::Reserved))));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_full_disk_is_reported_and_the_saved_state_stays() {
+        let folder = std::env::temp_dir().join(format!("swim-full-disk-{}", std::process::id()));
+        let file = folder.join("state");
+        let start = || {
+            let cluster = ClusterId::from_name("docs");
+            let name = Name::new("alice").expect("a valid name");
+            let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)).into();
+            restore_node(
+                &file,
+                Config::lan(),
+                Local { cluster, name, addr, epoch: epoch_now() },
+                Keyring::plain(),
+            )
+        };
+        let mut node = start().expect("a new node");
+        node.set(Instant::ZERO, "role", b"old").expect("room");
+        replace_file(&file, &node.snapshot()).expect("room on the disk");
+
+        // The new content is written to this file first.
+        std::os::unix::fs::symlink("/dev/full", folder.join("state.new")).expect("a link");
+        node.set(Instant::ZERO, "role", b"new").expect("room");
+        let error = replace_file(&file, &node.snapshot()).expect_err("the disk is full");
+        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        let error = start().err().expect("the disk is full").to_string();
+        assert!(error.contains(&*file.to_string_lossy()) && error.contains("No space left"), "{error}");
+
+        fs::remove_file(folder.join("state.new")).expect("the link");
+        assert_eq!(start().expect("a restored node").local().register("role"), Some(&b"old"[..]));
+        fs::remove_dir_all(&folder).expect("the folder");
     }
 
     #[test]

@@ -160,7 +160,11 @@ impl HostPort {
         let (host, port) = match text.rsplit_once(':') {
             // With a port behind it, this could be another address.
             Some((host, _)) if is_ipv6(host) => return Err(InvalidEndpoint::Brackets),
-            Some((host, port)) if !is_ipv6(text) && !text.ends_with(']') => (host, parse_port(port)?),
+            Some((host, port)) if !is_ipv6(text) && !text.ends_with(']') => {
+                let is_number = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+                let error = if is_number { InvalidEndpoint::Port } else { InvalidEndpoint::Form };
+                (host, port.parse().map_err(|_| error)?)
+            }
             // A number alone could be an address, but is probably meant as a port.
             _ if text.bytes().all(|byte| byte.is_ascii_digit()) => return Err(InvalidEndpoint::Form),
             _ => (text, default_port.ok_or(InvalidEndpoint::Form)?),
@@ -187,11 +191,6 @@ impl HostPort {
     pub fn resolve(&self) -> io::Result<impl Iterator<Item = SocketAddr> + use<>> {
         (self.name.as_str(), self.port).to_socket_addrs()
     }
-}
-
-fn parse_port(text: &str) -> Result<u16, InvalidEndpoint> {
-    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().map_err(|_| if is_number { InvalidEndpoint::Port } else { InvalidEndpoint::Form })
 }
 
 impl fmt::Display for Endpoint {

@@ -58,12 +58,10 @@ mod limits;
 mod lock;
 mod outbox;
 mod reactor;
-mod registers;
 #[cfg(feature = "server")]
 pub mod server;
 mod sockets;
 mod state;
-mod state_file;
 mod streams;
 mod system;
 #[cfg(feature = "talk")]
@@ -77,12 +75,11 @@ pub use clock::{Clock, epoch_now, seed};
 pub use endpoint::{Endpoint, HostPort, InvalidEndpoint};
 pub use error::Error;
 pub use events::{Change, Changes, Events, Watch, needs_operator};
-pub use handle::{Handle, WeakHandle};
+pub use handle::{Handle, Value, WeakHandle};
 pub use io::Progress;
 pub use key::{Ban, DocumentFileError, Identity, IdentityError, Key, KeyFileError};
 pub use limits::{IoStats, Limits, Options};
 pub use reactor::{Reactor, Watched, drive, drive_on_thread};
-pub use registers::Value;
 pub use sockets::{BindError, Sockets, UNIX_NAME_MAX};
 pub use state::Runtime;
 // For links in the documentation.

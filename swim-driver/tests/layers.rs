@@ -13,8 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["events"],
     &["handle"],
     &["turn"],
-    &["discovery", "key", "reactor", "registers", "tasks", "transport"],
-    &["state_file"],
+    &["discovery", "key", "reactor", "tasks", "transport"],
     &["server", "talk"],
     &["builder", "error"],
 ];

@@ -10,6 +10,10 @@ use swim_core::{Addr, Instant};
 use super::datagram::{Datagram, RecvError};
 use super::{DESCRIPTOR_BYTES, Options};
 use crate::lock::DeferredWakes;
+use crate::system;
+
+/// Clients checked for closed sockets when a new one arrives. Two, so that the table does not fill up.
+const CHECKS_AT_ONCE: usize = 2;
 
 /// The clients that have a handler, or will get one.
 #[derive(Default)]
@@ -145,18 +149,26 @@ impl Clients {
         }
     }
 
-    /// Returns whether `client` is new and at least half of all places are taken. Closed clients are then removed,
-    /// before all places are.
-    pub(super) fn needs_room_for(&self, client: &ClientId, options: &Options) -> bool {
-        self.table.len() >= options.clients / 2 && !self.table.contains_key(client)
-    }
-
-    /// Returns the next client to check for a closed socket, in turn.
-    pub(super) fn next_to_check(&mut self) -> Option<ClientId> {
-        let after = self.last_checked.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let next = self.table.range((after, Bound::Unbounded)).next().or(self.table.first_key_value());
-        self.last_checked = next.map(|(client, _)| client.clone());
-        self.last_checked.clone()
+    /// Looks for clients whose sockets are closed, if `client` is new and at least half of all places are taken. A client
+    /// does not announce that it has ended, and its handler may wait forever.
+    pub(super) fn make_room_for(
+        &mut self,
+        client: &ClientId,
+        options: &Options,
+        deferred: &mut DeferredWakes,
+    ) {
+        if self.table.len() < options.clients / 2 || self.table.contains_key(client) {
+            return;
+        }
+        for _ in 0..CHECKS_AT_ONCE {
+            let after = self.last_checked.take().map_or(Bound::Unbounded, Bound::Excluded);
+            let next = self.table.range((after, Bound::Unbounded)).next().or(self.table.first_key_value());
+            let Some(next) = next.map(|(client, _)| client.clone()) else { return };
+            if matches!(&next, ClientId::Named(addr) if system::is_closed(addr)) {
+                self.close(&next, deferred);
+            }
+            self.last_checked = Some(next);
+        }
     }
 
     /// Marks a client as closed. Its handler still receives the queued datagrams.

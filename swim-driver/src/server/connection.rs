@@ -15,8 +15,7 @@ use socket2::{Domain, Socket, Type};
 use swim_core::Addr;
 
 use super::Options;
-use super::ancillary::{self, Received, Receiver};
-use super::datagram::{Datagram, Decode, Encode, RecvError, SendError};
+use super::datagram::{self, Datagram, Decode, Encode, Received, Receiver, RecvError, SendError};
 use crate::reactor::{Reactor, Watched};
 use crate::sockets;
 use crate::system::{self, SocketFile};
@@ -47,7 +46,7 @@ impl Connection {
         if options.credentials && server.as_ip().is_none() {
             system::enable_credentials(&socket)?;
         }
-        let to = ancillary::address_for(sockets::domain(local.unwrap_or(server)), server)?;
+        let to = datagram::address_for(sockets::domain(local.unwrap_or(server)), server)?;
         rustix::net::connect(&socket, &to)?;
         drain(&socket);
         Ok(Self {
@@ -81,10 +80,10 @@ impl Connection {
     /// Sends immediately, or fails. Reconnects if the server was restarted.
     pub fn send(&self, body: impl Encode) -> Result<(), SendError> {
         let datagram = body.encode().map_err(SendError::Encode)?;
-        match ancillary::send(&self.socket, None, &datagram) {
+        match datagram::send(&self.socket, None, &datagram) {
             Err(error) if error == Errno::NOTCONN || system::is_refusal(error) => {
                 self.reconnect()?;
-                Ok(ancillary::send(&self.socket, None, &datagram)?)
+                Ok(datagram::send(&self.socket, None, &datagram)?)
             }
             sent => Ok(sent?),
         }

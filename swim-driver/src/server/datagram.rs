@@ -1,14 +1,22 @@
-//! Datagrams, their bodies, and the errors of receiving and sending them.
+//! Datagrams with their bodies, file descriptors and credentials, and how they are received and sent without blocking.
 
 use std::error::Error;
 use std::io;
+use std::net::{SocketAddr, SocketAddrV6};
 
 use rustix::fd::OwnedFd;
 use rustix::io::Errno;
+use rustix::net::SocketAddrAny;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use socket2::Domain;
+use swim_core::Addr;
 
-use crate::system::Credentials;
+#[cfg(unix)]
+pub(super) use self::unix::{Receiver, send};
+#[cfg(windows)]
+pub(super) use self::windows::{Receiver, send};
+use crate::system::{self, Credentials};
 
 /// A datagram with its file descriptors and credentials.
 ///
@@ -167,5 +175,202 @@ impl From<Errno> for SendError {
             Errno::MSGSIZE => Self::TooLong,
             error => Self::Refused(error.into()),
         }
+    }
+}
+
+/// Maximum number of descriptors in a datagram (Linux's `SCM_MAX_FD`).
+pub(super) const DESCRIPTORS_MAX: usize = 253;
+
+/// Result of receiving once.
+pub(super) enum Received {
+    Datagram {
+        /// `None` for a Unix socket without a name.
+        from: Option<Addr>,
+        datagram: Result<Datagram, RecvError>,
+        /// Set if some descriptors were lost.
+        descriptors_cut: bool,
+    },
+    Empty,
+    /// An error that concerns the network or an earlier datagram (ICMP). The next attempt can succeed.
+    Error(Errno),
+    /// The socket will never receive again.
+    Broken,
+}
+
+/// Converts an address for a socket of this domain. An IPv6 socket needs IPv4 addresses in their mapped form.
+pub(super) fn address_for(domain: Domain, addr: &Addr) -> Result<SocketAddrAny, Errno> {
+    match addr {
+        Addr::Ip(SocketAddr::V4(v4)) if domain == Domain::IPV6 => {
+            Ok(SocketAddr::V6(SocketAddrV6::new(v4.ip().to_ipv6_mapped(), v4.port(), 0, 0)).into())
+        }
+        Addr::Ip(ip) => Ok((*ip).into()),
+        Addr::UnixPath(path) => system::path_name(path),
+        Addr::UnixAbstract(name) => system::abstract_name(name),
+    }
+}
+
+#[cfg(unix)]
+mod unix {
+    use std::io::{IoSlice, IoSliceMut};
+    use std::mem::MaybeUninit;
+    use std::os::fd::{AsFd, BorrowedFd};
+
+    use rustix::cmsg_space;
+    use rustix::io::Errno;
+    use rustix::net::{
+        AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, ReturnFlags, SendAncillaryBuffer,
+        SendAncillaryMessage, SocketAddrAny, getsockname, recvmsg, sendmsg, sendmsg_addr,
+    };
+    use socket2::Socket;
+
+    use super::Received;
+    use crate::server::{Datagram, Options, RecvError};
+    use crate::{sockets, system};
+
+    /// Buffers for receiving.
+    pub(in crate::server) struct Receiver {
+        bytes: Vec<u8>,
+        control: Vec<MaybeUninit<u8>>,
+        /// Maximum number of descriptors in a datagram.
+        descriptors: usize,
+    }
+
+    impl Receiver {
+        pub(in crate::server) fn new(options: &Options) -> Self {
+            let space = match (options.descriptors, options.credentials) {
+                (0, false) => 0,
+                (count, false) => cmsg_space!(ScmRights(count)),
+                (count, true) => cmsg_space!(ScmRights(count)) + system::CREDENTIALS_ROOM,
+            };
+            Self {
+                bytes: vec![0; options.datagram_limit],
+                control: vec![MaybeUninit::uninit(); space],
+                descriptors: options.descriptors,
+            }
+        }
+
+        pub(in crate::server) fn receive(&mut self, socket: &Socket) -> Received {
+            let mut control = RecvAncillaryBuffer::new(&mut self.control);
+            let mut into = [IoSliceMut::new(&mut self.bytes)];
+            let received = match recvmsg(socket, &mut into, &mut control, system::RECEIVE) {
+                Ok(received) => received,
+                Err(Errno::AGAIN) => return Received::Empty,
+                Err(error) if system::is_broken(error) => return Received::Broken,
+                Err(error) => return Received::Error(error),
+            };
+            let (mut descriptors, mut credentials) = (Vec::new(), None);
+            for message in control.drain() {
+                match message {
+                    RecvAncillaryMessage::ScmRights(received) => {
+                        descriptors.extend(received.inspect(system::do_not_inherit));
+                    }
+                    other => credentials = system::credentials_of(&other).or(credentials),
+                }
+            }
+            // Because of padding, the buffer can have room for one more than the maximum.
+            let has_too_many = descriptors.len() > self.descriptors;
+            descriptors.truncate(self.descriptors);
+            let datagram = if received.flags.contains(ReturnFlags::TRUNC) {
+                Err(RecvError::TooLong { limit: self.bytes.len() })
+            } else {
+                Ok(Datagram { bytes: self.bytes[..received.bytes].to_vec(), descriptors, credentials })
+            };
+            Received::Datagram {
+                from: received.address.and_then(sockets::from_system),
+                datagram,
+                descriptors_cut: has_too_many || received.flags.contains(ReturnFlags::CTRUNC),
+            }
+        }
+    }
+
+    /// Sends immediately or not at all. Without `to`, the socket must be connected.
+    pub(in crate::server) fn send(
+        socket: &Socket,
+        to: Option<&SocketAddrAny>,
+        datagram: &Datagram,
+    ) -> Result<(), Errno> {
+        let descriptors: Vec<BorrowedFd<'_>> = datagram.descriptors.iter().map(AsFd::as_fd).collect();
+        let mut space = Vec::new();
+        let mut control = SendAncillaryBuffer::default();
+        if !descriptors.is_empty() || datagram.credentials.is_some() {
+            // Over UDP, Linux would silently send the bytes alone.
+            if getsockname(socket)?.address_family() != AddressFamily::UNIX {
+                return Err(Errno::OPNOTSUPP);
+            }
+            let room = cmsg_space!(ScmRights(descriptors.len())) + system::CREDENTIALS_ROOM;
+            space.resize(room, MaybeUninit::uninit());
+            control = SendAncillaryBuffer::new(&mut space);
+        }
+        if !descriptors.is_empty() {
+            control.push(SendAncillaryMessage::ScmRights(&descriptors));
+        }
+        if let Some(credentials) = datagram.credentials {
+            system::add_credentials(&mut control, credentials)?;
+        }
+        let from = [IoSlice::new(&datagram.bytes)];
+        match to {
+            Some(to) => sendmsg_addr(socket, to, &from, &mut control, system::NO_SIGNAL)?,
+            None => sendmsg(socket, &from, &mut control, system::NO_SIGNAL)?,
+        };
+        Ok(())
+    }
+}
+
+/// Windows has only UDP, without descriptors and credentials.
+#[cfg(windows)]
+mod windows {
+    use rustix::io::Errno;
+    use rustix::net::{RecvFlags, SendFlags, SocketAddrAny, recvfrom, sendto};
+    use socket2::Socket;
+
+    use super::Received;
+    use crate::server::{Datagram, Options, RecvError};
+    use crate::{sockets, system};
+
+    /// Length of the buffer, in bytes: more than any datagram has. If one does not fit, Windows returns an error
+    /// without the sender.
+    const BUFFER: usize = 1 << 16;
+
+    /// A buffer for receiving.
+    pub(in crate::server) struct Receiver {
+        bytes: Vec<u8>,
+        limit: usize,
+    }
+
+    impl Receiver {
+        pub(in crate::server) fn new(options: &Options) -> Self {
+            Self { bytes: vec![0; BUFFER], limit: options.datagram_limit }
+        }
+
+        pub(in crate::server) fn receive(&mut self, socket: &Socket) -> Received {
+            let (len, from) = match recvfrom(socket, &mut self.bytes[..], RecvFlags::empty()) {
+                Ok((len, _, from)) => (len, from),
+                Err(Errno::WOULDBLOCK) => return Received::Empty,
+                Err(error) if system::is_broken(error) => return Received::Broken,
+                Err(error) => return Received::Error(error),
+            };
+            let datagram = if len > self.limit {
+                Err(RecvError::TooLong { limit: self.limit })
+            } else {
+                Ok(Datagram::new(&self.bytes[..len]))
+            };
+            Received::Datagram { from: from.and_then(sockets::from_system), datagram, descriptors_cut: false }
+        }
+    }
+
+    /// Sends immediately or not at all. Without `to`, the socket must be connected.
+    pub(in crate::server) fn send(
+        socket: &Socket,
+        to: Option<&SocketAddrAny>,
+        datagram: &Datagram,
+    ) -> Result<(), Errno> {
+        if !datagram.descriptors.is_empty() || datagram.credentials.is_some() {
+            return Err(Errno::OPNOTSUPP);
+        }
+        match to {
+            Some(to) => sendto(socket, &datagram.bytes, SendFlags::empty(), to)?,
+            None => rustix::net::send(socket, &datagram.bytes, SendFlags::empty())?,
+        };
+        Ok(())
     }
 }

@@ -37,15 +37,14 @@
 //! }
 //! ```
 
-mod ancillary;
 mod clients;
 mod connection;
 mod datagram;
 mod peer;
 mod serving;
 
-use self::ancillary::DESCRIPTORS_MAX;
 pub use self::connection::{Client, Connection};
+use self::datagram::DESCRIPTORS_MAX;
 pub use self::datagram::{Datagram, Decode, Encode, Json, Postcard, RecvError, SendError};
 pub use self::peer::{Peer, Sender, attend};
 pub use self::serving::{Server, Serving, listen, serve};

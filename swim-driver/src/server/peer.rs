@@ -13,9 +13,8 @@ use rustix::net::SocketAddrAny;
 use swim_core::{Addr, Instant};
 use tracing::{Instrument, debug_span, field, warn};
 
-use super::ancillary;
 use super::clients::{Arrival, ClientId};
-use super::datagram::{Decode, Encode, RecvError, SendError};
+use super::datagram::{self, Decode, Encode, RecvError, SendError};
 use super::serving::{ServerState, SharedServer};
 use crate::sockets;
 
@@ -150,7 +149,7 @@ impl Drop for Peer {
 impl Sender {
     /// Returns `None` if the socket cannot send to this address.
     fn new(shared: &Arc<SharedServer>, addr: &Addr) -> Option<Self> {
-        let to = ancillary::address_for(sockets::domain(&shared.local_addr), addr).ok()?;
+        let to = datagram::address_for(sockets::domain(&shared.local_addr), addr).ok()?;
         Some(Self { shared: Arc::clone(shared), addr: addr.clone(), to })
     }
 
@@ -158,7 +157,7 @@ impl Sender {
     pub fn send(&self, body: impl Encode) -> Result<(), SendError> {
         let datagram = body.encode().map_err(SendError::Encode)?;
         let socket = self.shared.socket().ok_or(SendError::Closed)?;
-        Ok(ancillary::send(&socket, Some(&self.to), &datagram)?)
+        Ok(datagram::send(&socket, Some(&self.to), &datagram)?)
     }
 
     /// Returns the client's address.

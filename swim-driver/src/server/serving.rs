@@ -12,8 +12,8 @@ use socket2::Socket;
 use swim_core::{Addr, Instant};
 use tracing::warn;
 
-use super::ancillary::{Received, Receiver};
 use super::clients::{Arrival, ClientId, Clients, Pushed};
+use super::datagram::{Received, Receiver};
 use super::peer::{Peer, attend};
 use super::{Options, Stats, Unnamed};
 use crate::clock::Clock;
@@ -25,8 +25,6 @@ use crate::system::{self, SocketFile};
 
 /// Datagrams received before other tasks get their turn.
 const DATAGRAMS_AT_ONCE: usize = 32;
-/// Clients checked for closed sockets when a new one arrives. Two, so that the table does not fill up.
-const CHECKS_AT_ONCE: usize = 2;
 
 /// Binds a server, which then has to be driven. Datagrams that arrive in the meantime are queued by the system.
 ///
@@ -285,15 +283,7 @@ impl ServerState {
                 return;
             }
         };
-        if self.clients.needs_room_for(&client, options) {
-            // A client does not announce that it has ended, and its handler may wait forever.
-            for _ in 0..CHECKS_AT_ONCE {
-                let Some(client) = self.clients.next_to_check() else { break };
-                if matches!(&client, ClientId::Named(addr) if system::is_closed(addr)) {
-                    self.clients.close(&client, &mut self.deferred);
-                }
-            }
-        }
+        self.clients.make_room_for(&client, options, &mut self.deferred);
         match self.clients.push(client, arrival, options) {
             Pushed::Queued => {}
             Pushed::Awaited(waker) => self.deferred.wake([waker]),
