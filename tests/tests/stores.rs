@@ -33,6 +33,42 @@ fn knows_all(member: &Handle<Talk>, owners: usize) -> bool {
     (0..owners).all(|owner| member.store_of(&format!("m{owner}")).len() == KEYS)
 }
 
+#[test]
+fn members_on_threads_and_on_smol_read_and_watch_each_other() {
+    let key = || Key::from_bytes([7; 32]);
+    let alice = adapter_std::talk::member("stores", "alice", key()).bind("127.0.0.1:0").spawn().unwrap().0;
+    let bob = adapter_smol::talk::member("stores", "bob", key()).bind("127.0.0.1:0");
+    let bob = bob.join(alice.local_addr()).spawn().unwrap().0;
+    let own = alice.store_with(StoreConfig::new(), StoreWrite::new().set("role", "indexer")).unwrap();
+    let mut at_alice = alice.watch_store("task:").unwrap();
+    let mut next_at_alice = || loop {
+        if let Some(change) = at_alice.next_timeout(LIMIT).expect("a change").changes.pop() {
+            break change;
+        }
+    };
+    let of_bob = bob.store_with(StoreConfig::new(), StoreWrite::new().set("task:1", "running")).unwrap();
+    assert_eq!(next_at_alice(), ("task:1".into(), Some("running".into())));
+    assert_eq!(alice.store_of("bob").prefix("task:"), [("task:1".into(), "running".into())]);
+
+    let mut at_bob = bob.watch_store("lease").unwrap();
+    own.set("lease", "alice").unwrap();
+    smol::block_on(async { while at_bob.next().await.expect("bob runs").changes.is_empty() {} });
+    assert_eq!(bob.store_of("alice").get("role"), Some("indexer".into()));
+
+    of_bob.set_for(Duration::from_millis(1), "task:1", "done").unwrap();
+    while alice.store_of("bob").get("task:1").is_some() {
+        at_alice.next_timeout(LIMIT).expect("the removal");
+    }
+}
+
+#[tokio::test]
+async fn a_round_trip_is_known_once_a_member_was_probed() {
+    let first = start(0, None);
+    let _second = start(1, Some(&first));
+    until("a round trip", || first.round_trip("m1").is_some()).await;
+    assert_eq!(first.round_trip("unknown"), None);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_thousand_keys_reach_all_members_and_a_new_one() {
     let first = start(0, None);
