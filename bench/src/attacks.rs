@@ -15,8 +15,8 @@ use swim_codec::Suite;
 use swim_core::{Addr, Config, Fact, Instant, Node};
 
 use crate::Effort;
+use crate::figures::{Table, digits, median};
 use crate::swim::{RemoteMember, keyring, node};
-use crate::table::{Table, digits, median};
 
 /// The observations of one turn.
 struct Flooded {

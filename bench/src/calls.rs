@@ -5,9 +5,8 @@ use std::time::Instant as Clock;
 use swim_core::Node;
 
 use crate::cluster::{Calls, KNOWN, Peer};
+use crate::figures::{Axis, Panel, Plot, Row, Scale, median};
 use crate::foca::FocaPeer;
-use crate::plot::{Axis, Panel, Plot, Scale};
-use crate::table::{Row, median};
 use crate::{Effort, Outcome};
 
 /// The calls, and the number of repetitions per measurement.

@@ -159,6 +159,26 @@ impl<P: Peer + 'static> TestCluster<P> {
     }
 }
 
+/// Virtual time after which [`time_until_all`] gives up.
+pub(crate) const VIRTUAL_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Runs until a condition holds for all machines, and returns the time that this took.
+pub(crate) fn time_until_all<M: Machine + 'static>(
+    cluster: &mut Cluster<M>,
+    holds: impl Fn(&M) -> bool,
+) -> Option<Duration> {
+    let start = cluster.now();
+    while !cluster.machines().iter().all(|(_, machine)| holds(machine)) {
+        let elapsed = cluster.now().since(start);
+        if elapsed > VIRTUAL_TIMEOUT || cluster.violation().is_some() {
+            return None;
+        }
+        // A check is expensive, so the steps grow. The result is at most 2 % too long.
+        cluster.run_for((elapsed / 50).max(Duration::from_micros(100)));
+    }
+    Some(cluster.now().since(start))
+}
+
 /// A peer whose calls are measured, from the input until its output is taken. The work of the simulator is not
 /// included.
 pub(crate) struct Metered<P: Peer> {

@@ -9,9 +9,9 @@ use clap::ValueEnum;
 use swim_core::{Node, Suite};
 
 use crate::cluster::{Peer, TestCluster};
+use crate::figures::{Row, Table};
 use crate::foca::FocaPeer;
 use crate::swim::{forged, keyring, pairwise_keyring, sealed};
-use crate::table::{Row, Table};
 use crate::word;
 
 /// An operation whose instructions are counted.
@@ -81,18 +81,25 @@ fn compare(base: &Path) -> Result<(), String> {
         return fs::write(base, text).map_err(|error| format!("cannot write {}: {error}", base.display()));
     }
     let old = fs::read_to_string(base).map_err(|error| format!("cannot read {}: {error}", base.display()))?;
-    let worse: Vec<&str> =
-        counts.iter().filter(|count| count.is_worse(&old)).map(|count| &*count.name).collect();
-    counts.iter().for_each(|count| println!("{}", count.change(&old)));
-    if worse.is_empty() {
-        return Ok(());
+    check(&counts, &old).map_err(|worse| {
+        format!(
+            "over 5 % more instructions than in {}, or missing there: {worse}. If the change is worth it, run this with \
+             UPDATE=1 and give the reason in the commit",
+            base.display()
+        )
+    })
+}
+
+/// Prints how the counts differ from those in the file. The error lists the operations that exceed the tolerance.
+fn check(counts: &[Count], file: &str) -> Result<(), String> {
+    let mut worse = Vec::new();
+    for count in counts {
+        println!("{}", count.change(file));
+        if count.before(file).is_none_or(|before| count.now > before * TOLERANCE) {
+            worse.push(&*count.name);
+        }
     }
-    Err(format!(
-        "over 5 % more instructions than in {}, or missing there: {}. If the change is worth it, run this with \
-         UPDATE=1 and give the reason in the commit",
-        base.display(),
-        worse.join("; ")
-    ))
+    if worse.is_empty() { Ok(()) } else { Err(worse.join("; ")) }
 }
 
 /// Instructions of an operation. `Display` formats a line of the file.
@@ -110,10 +117,6 @@ impl Count {
     fn before(&self, file: &str) -> Option<f64> {
         let line = file.lines().find_map(|line| line.strip_prefix(&self.name)?.strip_prefix(' '))?;
         line.trim().parse().ok()
-    }
-
-    fn is_worse(&self, file: &str) -> bool {
-        self.before(file).is_none_or(|before| self.now > before * TOLERANCE)
     }
 
     fn change(&self, file: &str) -> String {
@@ -262,13 +265,13 @@ mod tests {
     #[test]
     fn an_increase_of_five_percent_is_accepted_and_one_of_six_is_not() {
         let file = count("ping", 1_000.0).to_string();
-        assert!(!count("ping", 1_050.0).is_worse(&file));
-        assert!(count("ping", 1_060.0).is_worse(&file));
-        assert!(!count("ping", 500.0).is_worse(&file));
+        assert_eq!(check(&[count("ping", 1_050.0)], &file), Ok(()));
+        assert_eq!(check(&[count("ping", 1_060.0)], &file), Err("ping".into()));
+        assert_eq!(check(&[count("ping", 500.0)], &file), Ok(()));
     }
 
     #[test]
     fn an_operation_without_a_previous_count_must_be_added_to_the_file() {
-        assert!(count("ping", 1.0).is_worse(""));
+        assert_eq!(check(&[count("ping", 1.0)], ""), Err("ping".into()));
     }
 }

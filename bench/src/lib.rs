@@ -5,16 +5,14 @@
 mod attacks;
 mod calls;
 mod cluster;
-mod failures;
+mod figures;
 mod foca;
-mod healthy;
 mod instructions;
 mod pings;
-mod plot;
 mod processes;
+mod simulated;
 mod stores;
 mod swim;
-mod table;
 mod talk;
 
 use std::ffi::OsStr;
@@ -24,9 +22,9 @@ use std::{env, fs, thread};
 
 use clap::{Parser, Subcommand, ValueEnum};
 
+use figures::Table;
 use instructions::{Case, Library};
 use processes::HostedCluster;
-use table::Table;
 
 /// Measures swim and other libraries with the same workloads
 #[derive(Parser)]
@@ -137,6 +135,10 @@ pub(crate) enum Part {
     Steady,
     Crash,
     Loss,
+    /// Key-values of up to two hundred members: traffic at rest and for a change; needs 4 GB of memory
+    Copies,
+    /// A thousand members are replaced, a hundred at a time
+    Replacement,
     /// Instructions per call, counted by valgrind
     Instructions,
     /// Pings over UDP: one core responds, another one sends
@@ -187,11 +189,13 @@ impl Part {
     pub(crate) fn measure(self, effort: Effort) -> Outcome {
         match self {
             Self::Calls => calls::measure(effort),
-            Self::Memory => healthy::measure_memory(effort).into(),
-            Self::Boot => healthy::measure_boot(effort).into(),
-            Self::Steady => healthy::measure_idle(effort).into(),
-            Self::Crash => failures::measure_crash(effort),
-            Self::Loss => failures::measure_loss(effort),
+            Self::Memory => simulated::measure_memory(effort).into(),
+            Self::Boot => simulated::measure_boot(effort).into(),
+            Self::Steady => simulated::measure_idle(effort).into(),
+            Self::Crash => simulated::measure_crash(effort),
+            Self::Loss => simulated::measure_loss(effort),
+            Self::Copies => stores::measure_copies(effort).into(),
+            Self::Replacement => simulated::measure_replacement(effort).into(),
             Self::Instructions => instructions::measure().into(),
             Self::Pings => pings::measure(effort).into(),
             Self::Flood => Table::or_missing("flood", attacks::measure_flood(effort)).into(),

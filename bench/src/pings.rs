@@ -11,8 +11,8 @@ use swim_codec::{Keyring, Suite};
 use swim_core::{Instant, Machine as _, Node};
 
 use crate::Effort;
+use crate::figures::{Table, digits, median, succeeded};
 use crate::swim::{RemoteMember, keyring, node};
-use crate::table::{Table, digits, median, succeeded};
 
 /// Number of pings in flight: enough to keep the server busy, and few enough for the buffer of its socket.
 const WINDOW: usize = 64;

@@ -16,9 +16,9 @@ use swim_core::{Instant, Machine, Node};
 
 use crate::Effort;
 use crate::cluster::Peer;
+use crate::figures::{Table, digits, median, succeeded};
 use crate::foca::FocaPeer;
 use crate::swim::{keyring, node};
-use crate::table::{Table, digits, median, succeeded};
 
 /// A cluster to measure.
 struct Cluster {

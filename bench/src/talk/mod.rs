@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use swim_codec::Suite;
 
 use crate::Effort;
-use crate::table::{Table, digits, median, succeeded};
+use crate::figures::{Table, digits, median, succeeded};
 
 /// Lengths of small and large messages, in bytes.
 const SMALL: usize = 100;

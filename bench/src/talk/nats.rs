@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant as Clock};
 
 use super::{AT_ONCE, Figures, MEMBERS, Meter, SMALL, Work, discard};
-use crate::table::median;
+use crate::figures::median;
 
 const BUFFER: usize = 64 * 1024;
 /// Number of attempts to connect to the starting server, and the pause between them.

@@ -10,8 +10,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::{AT_ONCE, MEMBERS, Work};
 use super::{Figures, Meter};
+use crate::figures::median;
 use crate::swim::keyring;
-use crate::table::median;
 
 const TOPIC: Topic<Bytes, Bytes, Raw> = Topic::new("bench");
 /// Time within which the members must know each other.

@@ -1,18 +1,167 @@
-//! Faults on the virtual network: crashes, and packet loss while all members are alive. Measures detection, false
-//! deaths and traffic.
+//! Membership on the virtual network: the start of a cluster, its cost and memory while idle, crashes, packet loss, and the
+//! replacement of all members.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use sim::{NodeId, Step};
-use swim_core::{Instant, Node};
+use sim::{Cluster, NodeId, Step};
+use swim_core::{Addr, Instant, Keyring, MemberId, Node};
 
-use crate::cluster::{Counters, Metered, Peer, TestCluster};
+use crate::cluster::{
+    Counters, Metered, Peer, TestCluster, VIRTUAL_TIMEOUT, addr, measure_allocations, time_until_all,
+};
+use crate::figures::{Axis, Figure, Panel, Plot, Row, Scale, Table, median};
 use crate::foca::FocaPeer;
-use crate::plot::{Axis, Panel, Plot, Scale};
-use crate::table::{Figure, Row, median};
+use crate::swim::node;
 use crate::{Effort, Outcome};
+
+/// Time after which the start of a cluster is aborted.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(200);
+
+pub(crate) fn measure_boot(effort: Effort) -> Table {
+    let sizes: &[u32] = effort.pick(&[64], &[64, 256, 1_000]);
+    let large: &[u32] = effort.pick(&[], &[4_000]);
+    let both = sizes.iter().map(|&nodes| {
+        let (swim, foca) =
+            effort.turns(|seed| seconds::<Node>(nodes, seed), |seed| seconds::<FocaPeer>(nodes, seed));
+        boot_row(nodes, median_time(swim), median_time(foca))
+    });
+    let alone = large.iter().map(|&nodes| {
+        let swim = (1..=effort.seeds).map(|seed| seconds::<Node>(nodes, seed)).collect();
+        boot_row(nodes, median_time(swim), Figure::Skipped)
+    });
+    both.chain(alone).collect()
+}
+
+fn boot_row(nodes: u32, swim: Figure, foca: Figure) -> Row {
+    Row { what: format!("boot of {nodes}: all nodes know each other after, s"), swim, foca }
+}
+
+fn median_time(times: Vec<Option<f64>>) -> Figure {
+    Figure::middle(BOOT_TIMEOUT.as_secs_f64(), times)
+}
+
+fn seconds<P: Peer + 'static>(nodes: u32, seed: u64) -> Option<f64> {
+    Some(TestCluster::<P>::start(nodes, seed).boot(BOOT_TIMEOUT)?.as_secs_f64())
+}
+
+/// Duration of each measurement of an idle cluster.
+const IDLE_TIME: Duration = Duration::from_secs(60);
+/// Share of packets to lose in the second measurement.
+const LOSS: f64 = 0.05;
+
+/// Average cost of a node or call.
+struct Cost {
+    packet_mean: f64,
+    packet_median: f64,
+    micros: f64,
+    packets: f64,
+    bytes: f64,
+    allocations: f64,
+}
+
+/// The cost in a cluster without loss, and then with loss.
+struct Run {
+    idle: Cost,
+    lossy: Cost,
+}
+
+pub(crate) fn measure_idle(effort: Effort) -> Table {
+    let sizes: &[u32] = effort.pick(&[64], &[64, 256, 1_000]);
+    let mut table = Table::of_both();
+    for &nodes in sizes {
+        let (swim, foca) = effort.turns(
+            |seed| measure_cluster::<Node>(nodes, seed),
+            |seed| measure_cluster::<FocaPeer>(nodes, seed),
+        );
+        let row = |when: &str, what: &str, of: fn(&Run) -> f64| {
+            let middle = |runs: &[Run]| median(runs.iter().map(of).collect());
+            Row::new(format!("{when}, {nodes} nodes: {what}"), middle(&swim), middle(&foca))
+        };
+        let rows = [
+            row("idle", "ns for a packet and its answer, mean", |run| run.idle.packet_mean),
+            row("idle", "ns for a packet and its answer, median", |run| run.idle.packet_median),
+            row("idle", "µs of CPU per node and second", |run| run.idle.micros),
+            row("idle", "packets per node and second", |run| run.idle.packets),
+            row("idle", "bytes per node and second", |run| run.idle.bytes),
+            row("idle", "allocations per call", |run| run.idle.allocations),
+            row("5 % loss", "allocations per call", |run| run.lossy.allocations),
+        ];
+        for row in rows {
+            table.push_row(row);
+        }
+    }
+    table
+}
+
+fn measure_cluster<P: Peer + 'static>(nodes: u32, seed: u64) -> Run {
+    let mut cluster = TestCluster::<P>::start(nodes, seed);
+    cluster.boot(Duration::from_secs(300));
+    cluster.settle();
+    let idle = cost(&mut cluster);
+    cluster.set_loss(LOSS);
+    Run { idle, lossy: cost(&mut cluster) }
+}
+
+/// Measures the cost from now on.
+fn cost<P: Peer + 'static>(cluster: &mut TestCluster<P>) -> Cost {
+    cluster.start_measuring();
+    cluster.run_for(IDLE_TIME);
+    let counters: Vec<&Counters> = cluster.counters().collect();
+    let node_seconds = f64::from(cluster.nodes) * IDLE_TIME.as_secs_f64();
+    let mut packets: Vec<f64> =
+        counters.iter().flat_map(|counters| &counters.packets).map(|&ns| f64::from(ns)).collect();
+    let sum = |of: fn(&Counters) -> f64| counters.iter().map(|counters| of(counters)).sum::<f64>();
+    let count = packets.len();
+    packets.sort_by(f64::total_cmp);
+    // The slowest 0.1 % are outliers: other processes interrupted them.
+    packets.truncate(count - count / 1_000);
+    Cost {
+        packet_mean: packets.iter().sum::<f64>() / packets.len() as f64,
+        packet_median: median(packets),
+        micros: sum(|counters| counters.time.as_secs_f64()) * 1e6 / node_seconds,
+        packets: sum(|counters| counters.sent as f64) / node_seconds,
+        bytes: sum(|counters| counters.bytes as f64) / node_seconds,
+        allocations: sum(|counters| counters.allocations as f64) / sum(|counters| counters.calls as f64),
+    }
+}
+
+pub(crate) fn measure_memory(effort: Effort) -> Table {
+    let sizes: &[u32] = effort.pick(&[1_000], &[64, 1_000, 10_000]);
+    let row = |&members: &u32| {
+        let what = format!("heap of a node that knows {members}, bytes per member");
+        Row::new(what, bytes::<Node>(members), bytes::<FocaPeer>(members))
+    };
+    let idle_sizes: &[u32] = effort.pick(&[64], &[64, 1_000]);
+    let idle_row = |&nodes: &u32| {
+        let what = format!("node in a cluster of {nodes} at rest, all included, bytes per member");
+        Row::new(what, idle_bytes::<Node>(nodes), idle_bytes::<FocaPeer>(nodes))
+    };
+    sizes.iter().map(row).chain(idle_sizes.iter().map(idle_row)).collect()
+}
+
+/// Measures the memory of all nodes in an idle cluster, by freeing them. The network is not included.
+fn idle_bytes<P: Peer + 'static>(nodes: u32) -> f64 {
+    let mut cluster = TestCluster::<P>::start(nodes, 1);
+    cluster.boot(Duration::from_secs(120));
+    cluster.settle();
+    cluster.free_buffers();
+    let peers: Vec<_> = (0..nodes).filter_map(|node| cluster.sim.crash(NodeId(node))).collect();
+    let freed = -measure_allocations(|| drop(peers)).bytes;
+    freed as f64 / f64::from(nodes) / f64::from(nodes - 1)
+}
+
+/// Measures the memory of a node that has just added all members, without that of an empty table.
+fn bytes<P: Peer>(members: u32) -> f64 {
+    let mut node = None;
+    let alone = measure_allocations(|| node = Some(P::with_members(1))).bytes;
+    drop(node.take());
+    let full = measure_allocations(|| node = Some(P::with_members(members))).bytes;
+    drop(node);
+    (full - alone) as f64 / f64::from(members - 1)
+}
 
 const SETTLE: Duration = Duration::from_secs(300);
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -240,4 +389,61 @@ fn deaths<P: Peer + 'static>(share: f64, seed: u64) -> u64 {
     });
     cluster.run_for(MEASURED);
     deaths.get()
+}
+
+/// Time between the replacements of two batches.
+const BATCH_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) fn measure_replacement(effort: Effort) -> Table {
+    let (members, batch) = effort.pick((100, 10), (1_000, 100));
+    let title = format!("{members} members, {batch} at a time: one cluster after, s");
+    let mut table = Table::new(&[&title, "oldest address first", "newest address first"]);
+    for (name, hosts_stay) in [("old hosts refuse connections", true), ("old hosts are gone", false)] {
+        let figures = [false, true].map(|is_newest_first| {
+            let time = replacement(members, batch, hosts_stay, is_newest_first);
+            Figure::within(VIRTUAL_TIMEOUT.as_secs_f64(), time.map(|time| time.as_secs_f64())).to_string()
+        });
+        table.push([name.to_owned()].into_iter().chain(figures));
+    }
+    table
+}
+
+/// Replaces all members by others with new names and addresses. Returns the time from the last batch until each member
+/// lists exactly those that run.
+fn replacement(members: u32, batch: u32, hosts_stay: bool, is_newest_first: bool) -> Option<Duration> {
+    let mut cluster: Cluster<Node> = Cluster::new(1);
+    cluster.keep_events(false);
+    let start = |cluster: &mut Cluster<Node>, number: u32, seeds: &[Addr]| {
+        cluster.add(addr(number), |seed, now| {
+            let mut node = node(number, addr(number), Keyring::plain(), seed, now);
+            node.join(now, seeds);
+            node
+        });
+    };
+    for number in 0..members {
+        start(&mut cluster, number, &[addr(0)]);
+        cluster.run_for(BATCH_INTERVAL / members);
+    }
+    time_until_all(&mut cluster, |node| node.members().len() == members as usize)?;
+    for first in (0..members).step_by(batch as usize) {
+        cluster.run_for(BATCH_INTERVAL);
+        // All addresses that were ever used, including those of this batch, which can form a cluster by itself.
+        let mut seeds: Vec<Addr> = (0..members + first + batch).map(addr).collect();
+        if is_newest_first {
+            seeds.reverse();
+        }
+        for old in first..first + batch {
+            if hosts_stay {
+                cluster.crash(NodeId(old));
+            } else {
+                cluster.vanish(NodeId(old));
+            }
+            start(&mut cluster, members + old, &seeds);
+        }
+    }
+    let new: BTreeSet<MemberId> =
+        cluster.machines().iter().map(|(_, node)| node.local().name().id()).collect();
+    time_until_all(&mut cluster, |node| {
+        node.members().len() == new.len() && node.members().all(|member| new.contains(&member.name().id()))
+    })
 }
