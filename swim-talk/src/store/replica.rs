@@ -1,12 +1,16 @@
 //! The key-values of one member, at one version, and the differences between versions.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 use core::ops::Bound;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swim_core::Member;
+
+use crate::store::REGISTER;
 
 /// Memory that an entry needs besides its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
@@ -59,6 +63,7 @@ pub(super) struct Update {
     /// Number of the state that it applies to; 0 if it replaces everything.
     pub(super) from: u64,
     pub(super) to: Version,
+    /// Sorted by key, with each key once.
     pub(super) changes: Vec<Change>,
 }
 
@@ -87,23 +92,25 @@ impl Replica {
         self.bytes
     }
 
-    /// Returns the size of an entry; 0 if there is no value.
-    pub(super) fn bytes_of(&self, key: &str) -> usize {
-        self.entries.get(key).map_or(0, |entry| size(key, entry.value.as_ref()))
-    }
-
     /// Returns the size after an update.
     pub(super) fn bytes_after(&self, update: &Update) -> usize {
-        let added: usize = update.changes.iter().map(Change::size).sum();
         if update.from == 0 {
-            return added;
+            return update.changes.iter().map(Change::size).sum();
         }
-        let replaced: usize = update.changes.iter().map(|change| self.bytes_of(&change.key)).sum();
-        self.bytes + added - replaced
+        let mut bytes = self.bytes;
+        for change in &update.changes {
+            match self.entries.get(&change.key) {
+                // `put` ignores it.
+                Some(entry) if entry.number > change.number => {}
+                Some(entry) => bytes = bytes + change.size() - size(&change.key, entry.value.as_ref()),
+                None => bytes += change.size(),
+            }
+        }
+        bytes
     }
 
     /// Sets or removes a key. Returns `false` if it already had a newer value.
-    pub(super) fn put(&mut self, change: Change) -> bool {
+    fn put(&mut self, change: Change) -> bool {
         let Change { number, key, value } = change;
         let before = self.entries.get(&key);
         if before.is_some_and(|entry| entry.number > number) {
@@ -117,14 +124,6 @@ impl Replica {
         self.removed += usize::from(value.is_none());
         self.entries.insert(key, Entry { number, value });
         true
-    }
-
-    /// Forgets removed keys if there are too many.
-    pub(super) fn forget_removed(&mut self) {
-        if self.removed > REMOVED_MIN.max(self.len()) {
-            self.entries.retain(|_, entry| entry.value.is_some());
-            (self.removed, self.complete_since) = (0, self.version.number);
-        }
     }
 
     /// Returns the changes since a version, or everything if they are no longer known.
@@ -143,17 +142,24 @@ impl Replica {
     }
 
     /// Returns whether all keys that were removed since then are known, or there were none yet.
-    pub(super) fn remembers(&self, number: u64) -> bool {
+    fn remembers(&self, number: u64) -> bool {
         number == 0 || self.complete_since <= number
     }
 
-    /// Returns the last change of these keys.
-    pub(super) fn changes_of<'a>(&'a self, keys: impl Iterator<Item = &'a Key>) -> Vec<Change> {
-        let change = |key: &Key| {
-            let entry = self.entries.get(key)?;
-            Some(Change { number: entry.number, key: Key::clone(key), value: entry.value.clone() })
-        };
-        keys.filter_map(change).collect()
+    /// Returns the changes of these keys since a version, which are all that have changed. If some are no longer known, or
+    /// all exceed `max` bytes, the update is empty and starts at the current version: its receivers then fetch the changes.
+    pub(super) fn update_of(&self, keys: BTreeSet<Key>, from: u64, max: usize) -> Update {
+        let mut changes = Vec::new();
+        for key in keys {
+            if let Some(entry) = self.entries.get(&key) {
+                changes.push(Change { number: entry.number, key, value: entry.value.clone() });
+            }
+        }
+        if self.remembers(from) && changes.iter().map(Change::encoded_len).sum::<usize>() <= max {
+            Update { from, to: self.version, changes }
+        } else {
+            Update { from: self.version.number, to: self.version, changes: Vec::new() }
+        }
     }
 
     /// Applies an update as a whole. Returns the changed keys, or `None` if the update replaced everything.
@@ -170,8 +176,59 @@ impl Replica {
             }
         }
         self.version = to;
-        self.forget_removed();
+        if self.removed > REMOVED_MIN.max(self.len()) {
+            // Copies that are older than this version will get all values in place of the removals.
+            self.entries.retain(|_, entry| entry.value.is_some());
+            (self.removed, self.complete_since) = (0, to.number);
+        }
         (from > 0).then_some(changed)
+    }
+}
+
+/// The key-values of one member.
+#[derive(Clone, Copy)]
+pub struct StoreView<'a>(pub(super) &'a Replica);
+
+impl<'a> StoreView<'a> {
+    /// Returns whether a member publishes key-values. Its copy may not have arrived yet.
+    #[must_use]
+    pub fn is_published_by(member: &Member<'_>) -> bool {
+        member.register(REGISTER).is_some()
+    }
+
+    /// Returns the value of a key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&'a Bytes> {
+        self.0.get(key)
+    }
+
+    /// Returns the keys that start with `prefix`, sorted, with their values.
+    pub fn prefix(&self, prefix: &'a str) -> impl Iterator<Item = (&'a Key, &'a Bytes)> + use<'a> {
+        self.0.prefix(prefix)
+    }
+
+    /// Returns the number of keys.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns whether there are no keys.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns a number that rises with each change. It starts again when the member restarts.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.0.version.number
+    }
+}
+
+impl fmt::Debug for StoreView<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.0.prefix("")).finish()
     }
 }
 
@@ -180,6 +237,18 @@ impl Change {
     pub(super) fn size(&self) -> usize {
         size(&self.key, self.value.as_ref())
     }
+
+    /// Returns an upper bound of the length in a message, in bytes. Unlike [`size`](Self::size), it counts a removal.
+    pub(super) fn encoded_len(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + ENTRY_OVERHEAD
+    }
+}
+
+/// Returns whether a store of at most `max_bytes` can result in these changes.
+pub(super) fn fits_store(changes: &[Change], max_bytes: usize) -> bool {
+    // Removed keys have no size, but a store remembers no more of them than it can have values.
+    let keys_max = 2 * REMOVED_MIN.max(max_bytes / ENTRY_OVERHEAD);
+    changes.len() <= keys_max && changes.iter().map(Change::size).sum::<usize>() <= max_bytes
 }
 
 /// Returns the approximate size of an entry in memory. Removed keys do not count: their number is limited.
@@ -198,9 +267,10 @@ mod tests {
     }
 
     fn write(replica: &mut Replica, key: &str, value: Option<&'static str>) {
-        replica.version.number += 1;
-        assert!(replica.put(change(replica.version.number, key, value)));
-        replica.forget_removed();
+        let from = replica.version.number;
+        let to = Version { number: from + 1, ..replica.version };
+        let changed = replica.apply(Update { from, to, changes: alloc::vec![change(to.number, key, value)] });
+        assert_eq!(changed, (from > 0).then(|| alloc::vec![Key::from(key)]));
     }
 
     fn values(replica: &Replica) -> Vec<(Key, Bytes)> {
@@ -240,6 +310,19 @@ mod tests {
         assert_eq!((update.from, update.changes.len()), (0, 1));
         assert_eq!(copy.apply(update), None);
         assert_eq!(values(&copy), values(&owner));
+    }
+
+    #[test]
+    fn a_change_that_is_older_than_its_entry_frees_no_room() {
+        let mut copy = Replica::new(7);
+        for _ in 0..3 {
+            write(&mut copy, "a", Some("value"));
+        }
+        let changes = alloc::vec![change(2, "a", None), change(4, "b", Some("value"))];
+        let update = Update { from: 1, to: Version { run: 7, number: 4 }, changes };
+        let expected = copy.bytes_after(&update);
+        copy.apply(update);
+        assert_eq!((copy.len(), copy.bytes()), (2, expected));
     }
 
     #[test]
