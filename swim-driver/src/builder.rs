@@ -170,8 +170,10 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Sets a register, like [`Handle::set`], before the member joins. Members that learn of this one by gossip can still
-    /// see it without the register for a few gossip intervals; [`Handle::changes`] with a condition waits for it.
+    /// Sets a register, like [`Handle::set`], before the member joins. Others learn of both from the same datagram.
+    ///
+    /// A register follows a few gossip intervals later if it does not fit beside the others, as when many members start
+    /// at once, or if a member of a release before 0.4 relays it. [`Handle::changes`] with a condition waits for it.
     pub fn set(mut self, key: &str, value: impl AsRef<[u8]>) -> Self {
         self.registers.push((key.into(), value.as_ref().into()));
         self

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use core::fmt;
 
-use swim_core::{Member, MemberId};
+use swim_core::{Member, MemberId, Name};
 
 use crate::owners::ShardKey;
 
@@ -34,11 +34,21 @@ pub enum Dest<'a> {
 }
 
 impl Dest<'_> {
+    /// Returns the member with this name, like [`Dest::One`]. Text that is not a valid name is an unknown member.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        Self::One(id_of(name))
+    }
+
     /// Returns the destination of a key: `Dest::owner("alice")`, `Dest::owner(42_u64)`. See [`Dest::Owner`].
     #[must_use]
     pub fn owner(key: impl Into<ShardKey>) -> Self {
         Self::OwnerOf(key.into())
     }
+}
+
+fn id_of(name: &str) -> MemberId {
+    Name::new(name).map_or(MemberId::from_bytes([0; 8]), |name| name.id())
 }
 
 type Condition = Arc<dyn Fn(&Member<'_>) -> bool + Send + Sync>;
@@ -64,6 +74,12 @@ pub enum To {
 }
 
 impl To {
+    /// Returns the member with this name, like [`Dest::named`].
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        Self::One(id_of(name))
+    }
+
     /// Returns the destination of a key, like [`Dest::owner`].
     #[must_use]
     pub fn owner(key: impl Into<ShardKey>) -> Self {

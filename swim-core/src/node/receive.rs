@@ -77,6 +77,7 @@ impl Node {
         let sender = frame.header.sender;
         let is_by_name = frame.header.destination == self.cx.id().destination();
         let (mut requests, mut has_corrected, mut source) = (Requests::default(), false, Source::Relayed);
+        let mut has_registers = false;
         for message in frame.messages() {
             let Ok(message) = message else {
                 self.cx.stats.drop(DropReason::Malformed);
@@ -118,9 +119,7 @@ impl Node {
                         }
                     }
                 }
-                Message::Register(register) => {
-                    self.refutation.on_register(&mut self.cx, &register, Relay::Forward);
-                }
+                Message::Register(_) => has_registers = true,
                 Message::Digest(digest) => {
                     self.sync.on_digest(&mut self.cx, &Recipient::new(sender, from), &digest);
                 }
@@ -133,6 +132,14 @@ impl Node {
                 // Replay protection has verified it.
                 Message::Echo(_) => {}
                 Message::Sync(_) => self.cx.stats.drop(DropReason::OutOfPlace),
+            }
+        }
+        // After the claims, because the registers of a new member can precede the claim that introduces it.
+        if has_registers {
+            for message in frame.messages() {
+                if let Ok(Message::Register(register)) = message {
+                    self.refutation.on_register(&mut self.cx, &register, Relay::Forward);
+                }
             }
         }
     }

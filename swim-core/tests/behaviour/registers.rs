@@ -402,3 +402,33 @@ fn forged_registers_take_no_room_from_the_nodes_own() {
     // 10 * 505 bytes are little more than half of a member's limit.
     assert_eq!(lab.node.set(lab.now, "own-9", &[1; 500]), Ok(()));
 }
+
+#[test]
+fn a_new_member_is_seen_with_the_registers_that_it_has_set_before_it_joins() {
+    let mut late = vec![];
+    for size in [5, 30, 80] {
+        let mut world = World::joined(size);
+        for port in 100..120 {
+            world.start(port, port, 10);
+            world.set(port, "role", b"indexer");
+            world.set(port, "version", b"1.2.3");
+            world.facts.clear();
+            world.join(port, 1 + port % size);
+            world.pass(5 * SECOND + SECOND / 7);
+            let name = format!("m{port}");
+            for (at, joined, fact) in &world.facts {
+                if matches!(fact, Fact::Joined { member } if member.name.as_str() == name) {
+                    let is_update =
+                        |fact: &Fact| matches!(fact, Fact::Updated { member, .. } if member.as_str() == name);
+                    let updates = world
+                        .facts
+                        .iter()
+                        .filter(|(by, time, fact)| by == at && time == joined && is_update(fact));
+                    late.extend((updates.count() < 2).then_some((size, port, *at)));
+                }
+            }
+        }
+        world.all_know(usize::from(size) + 20);
+    }
+    assert_eq!(late, [], "size of the cluster, new member, and who has seen it without them");
+}

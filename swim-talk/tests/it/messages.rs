@@ -182,3 +182,15 @@ fn each_subscription_counts_once_towards_the_limit_of_topics() {
     run(&mut cluster, ms(10_000));
     assert_eq!(cluster.tell(nodes[1], Dest::All, room(503, "door"), Bytes::new()), Ok(1));
 }
+
+#[test]
+fn a_member_is_addressed_by_its_name() {
+    let (mut cluster, nodes, _) = cluster(10, 3);
+    for (name, sent) in
+        [("m2", Ok(1)), ("m9", Err(SendError::UnknownMember)), ("", Err(SendError::UnknownMember))]
+    {
+        assert_eq!(cluster.tell(nodes[0], Dest::named(name), NEWS, name.into()), sent);
+    }
+    run(&mut cluster, ms(100));
+    assert_eq!([1, 2].map(|member| cluster.app(nodes[member]).bodies()), [vec![], vec![Bytes::from("m2")]]);
+}
