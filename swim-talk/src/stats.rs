@@ -53,7 +53,7 @@ counters! {
     replies_unread,
     /// Updates of other members' stores that were applied.
     store_updates_received,
-    /// Updates of other members' stores that were malformed or exceeded a limit.
+    /// Updates and requests of other members' stores that were malformed or exceeded a limit.
     store_updates_rejected,
 }
 
