@@ -70,7 +70,7 @@ fn drive_until<T>(members: [&Driving<Talk>; 2], mut what: impl FnMut() -> Option
 }
 
 #[test]
-fn messages_of_several_tasks_are_sent_with_one_write_and_a_single_call_immediately() {
+fn messages_of_several_tasks_are_sent_with_two_writes_and_a_single_call_immediately() {
     let ((caller, calling), (server, serving)) =
         (member("c", TalkConfig::default()), member("s", TalkConfig::default()));
     let both = [&calling, &serving];
@@ -104,14 +104,15 @@ fn messages_of_several_tasks_are_sent_with_one_write_and_a_single_call_immediate
         });
         let before = writes(&server);
         asked.into_iter().for_each(|request| request.answer(Ok(Bytes::new())));
-        assert_eq!((writes(&server), drive(&serving)), (before, Poll::Pending), "other tasks run first");
-        assert_eq!((drive(&serving), writes(&server)), (Poll::Ready(()), before + 1));
+        // The first few are written at once, so that the peer works on them meanwhile.
+        assert_eq!((writes(&server), drive(&serving)), (before + 1, Poll::Pending), "other tasks run first");
+        assert_eq!((drive(&serving), writes(&server)), (Poll::Ready(()), before + 2));
 
         drive_until(both, || calls.iter_mut().all(|call| poll(call.as_mut()).is_ready()).then_some(()));
         let before = writes(&caller);
         calls = std::iter::repeat_with(ask).take(AT_ONCE).collect();
-        assert_eq!((writes(&caller), drive(&calling)), (before, Poll::Pending), "other tasks run first");
-        assert_eq!((drive(&calling), writes(&caller)), (Poll::Ready(()), before + 1));
+        assert_eq!((writes(&caller), drive(&calling)), (before + 1, Poll::Pending), "other tasks run first");
+        assert_eq!((drive(&calling), writes(&caller)), (Poll::Ready(()), before + 2));
     }
 }
 

@@ -303,7 +303,8 @@ fn an_inbox_treats_a_burst_like_single_messages() {
                 single
             );
             cluster.read(nodes[0]);
-            assert!(cluster.app(nodes[0]).delivered.iter().map(|(_, item)| item).eq(&single), "its own");
+            assert_eq!(cluster.app(nodes[0]).bodies(), cluster.app(nodes[1]).bodies(), "its own");
+            assert_eq!(account(cluster.app(nodes[0]), 0), account(cluster.app(nodes[1]), 0));
             single
         };
         let expected = read(1);

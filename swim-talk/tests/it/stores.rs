@@ -441,11 +441,15 @@ fn copies_never_go_back_and_are_equal_in_the_end() {
             match rng.below(40) {
                 0 => cluster.network.isolate(node),
                 1..=3 => cluster.network.repair(),
-                4 => cluster.restart(node, |seed, now| {
-                    let mut app = member(member_number, 2 + step, false, &runs, seed, now);
-                    app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap();
-                    app
-                }),
+                4 => {
+                    // Its copies end with the process, and it may fetch the next ones from a member that is behind.
+                    highest.retain(|&(holder, _), _| holder != node);
+                    cluster.restart(node, |seed, now| {
+                        let mut app = member(member_number, 2 + step, false, &runs, seed, now);
+                        app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap();
+                        app
+                    });
+                }
                 _ => {
                     number += 1;
                     let value = format!("{number}");
