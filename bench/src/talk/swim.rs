@@ -1,6 +1,7 @@
 //! Members of a cluster on adapter-tokio. The sender and the receivers have one thread each.
 
 use std::io;
+use std::sync::mpsc;
 use std::time::{Duration, Instant as Clock};
 
 use adapter_tokio::talk::{Bytes, Dest, Fault, Inbox, Raw, Talk, Topic, TypedDelivery, WhenFull, member};
@@ -79,11 +80,13 @@ impl Drop for Side {
 }
 
 fn publish(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Result<Figures> {
-    let mut readers = Vec::new();
+    let (mut readers, (connected, connections)) = (Vec::new(), mpsc::channel());
     for member in &receivers.members {
         let rules = Inbox::new().when_full(WhenFull::Wait);
         let mut inbox = member.subscribe(&[&TOPIC], rules).map_err(io::Error::other)?;
+        let connected = connected.clone();
         readers.push(receivers.runtime.spawn(async move {
+            let _sent = connected.send(inbox.next().await);
             let mut left = count;
             while left > 0 {
                 match inbox.next().await {
@@ -96,6 +99,10 @@ fn publish(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Res
         }));
     }
     sender.await_subscribers(readers.len())?;
+    // As for the other carriers, the time to connect is not measured.
+    for _ in &readers {
+        connections.recv_timeout(TIMEOUT).map_err(io::Error::other)?;
+    }
     let (publisher, body) = (sender.members[0].clone(), Bytes::from(vec![7; work.size()]));
     let meter = Meter::start(None);
     let sending = sender.runtime.spawn(async move {
