@@ -203,15 +203,17 @@ struct SyncState {
     next_round: Option<Instant>,
     /// Time of the last fetch from each origin.
     fetched: BTreeMap<Origin, Instant>,
+    /// Set after a frontier of a member that did not count as live. Its rounds may end before it does again.
+    has_ignored_frontier: bool,
 }
 
 /// Anti-entropy.
 impl Broadcasts {
     /// Starts the rounds again, after a new broadcast, or after a member has joined or may have missed one.
     pub(crate) fn start_sync(&mut self, cx: &mut Context) {
-        // After a fetch, this member itself may have missed broadcasts, even if it stores none.
-        let is_needed = !self.store.is_empty() || !self.sync.fetched.is_empty();
-        if is_needed {
+        // This member itself may have missed broadcasts, even if it stores none.
+        let may_be_behind = !self.sync.fetched.is_empty() || self.sync.has_ignored_frontier;
+        if may_be_behind || !self.store.is_empty() {
             self.sync.rounds = ROUNDS;
             self.sync.next_round.get_or_insert(cx.now + cx.node.config().gossip_interval);
         }
@@ -239,10 +241,12 @@ impl Broadcasts {
     /// Handles a message that was received by datagram.
     pub(crate) fn on_payload(&mut self, cx: &mut Context, from: MemberId, payload: &[u8]) {
         let received = Received::decode(from, payload, |from, to| Bytes::copy_from_slice(&payload[from..to]));
-        if let Some(Received { header: Header::Frontier { is_answer, is_whole }, body, .. }) = received
-            && cx.is_live(from)
-        {
-            self.on_frontier(cx, from, &body, is_answer, is_whole);
+        if let Some(Received { header: Header::Frontier { is_answer, is_whole }, body, .. }) = received {
+            if cx.is_live(from) {
+                self.on_frontier(cx, from, &body, is_answer, is_whole);
+            } else {
+                self.sync.has_ignored_frontier = true;
+            }
         }
     }
 
