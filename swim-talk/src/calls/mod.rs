@@ -374,9 +374,12 @@ fn choose(
     among: Option<&[MemberId]>,
     except: &[MemberId],
 ) -> Option<MemberId> {
-    let is_candidate = |id: MemberId| among.is_none_or(|among| among.contains(&id)) && !except.contains(&id);
     let random = cx.node.random();
     let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
+    // The list can still have a member that has just died. It would fail at once, and be chosen again without end.
+    let is_candidate = |id: MemberId| {
+        among.is_none_or(|among| among.contains(&id)) && !except.contains(&id) && cx.is_live(id)
+    };
     let members = receivers.members.iter().map(|receiver| (receiver.id, receiver.in_other_zone));
     let members = members.filter(|&(id, _)| is_candidate(id));
     balance.choose(cx.now, topic.raw(), members, |member| cx.round_trip(member), random)

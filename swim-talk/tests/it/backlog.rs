@@ -159,3 +159,18 @@ fn calls_that_wait_behind_others_report_the_same_cause() {
         );
     }
 }
+
+#[test]
+fn a_call_to_any_member_waits_when_the_last_one_has_just_been_declared_dead() {
+    let (mut cluster, nodes, _) = cluster(308, 2);
+    cluster.crash(nodes[1]);
+    let mut calls = Vec::new();
+    // With frequent changes, the list of receivers is not collected again for the death.
+    for round in 0..1_000_u32 {
+        cluster.with(nodes[0], |app, now| app.talk.set(now, "round", &round.to_be_bytes()).unwrap());
+        calls.push(cluster.ask(nodes[0], Dest::Any, ECHO, "", Ask::new().timeout(ms(50))));
+        run(&mut cluster, ms(10));
+    }
+    run(&mut cluster, ms(100));
+    assert!(calls.iter().all(|&call| matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Fault(..)))));
+}
