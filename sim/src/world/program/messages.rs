@@ -13,6 +13,8 @@ use crate::laws::messages::{MemberRun, Note, Rules};
 
 /// Minimum interval between two messages.
 const INTERVAL_MIN: Duration = Duration::from_micros(20);
+/// Number of messages that a publisher without an interval sends with no other command between them.
+const BURST: u64 = 16;
 
 /// Messages that are still to be sent.
 pub(super) struct Sending {
@@ -76,13 +78,10 @@ impl Program {
                 sending.room = room;
                 if room.is_none() {
                     sending.count -= 1;
-                    sending.next = now + sending.every;
-                }
-                // Only a publisher goes on without another command in between, so that its messages form a burst. Then
-                // other topics get their turn.
-                if room.is_some() || !matches!(what, SendKind::Publish(_)) || sending.count.is_multiple_of(50)
-                {
-                    break;
+                    let is_burst = matches!(what, SendKind::Publish(_)) && sending.every == INTERVAL_MIN;
+                    if !is_burst || sending.count.is_multiple_of(BURST) {
+                        sending.next = now + sending.every;
+                    }
                 }
             }
         }
