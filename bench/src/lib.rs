@@ -137,7 +137,7 @@ pub(crate) enum Part {
     Loss,
     /// Key-values of up to two hundred members: traffic at rest and for a change; needs 4 GB of memory
     Copies,
-    /// A thousand members are replaced, a hundred at a time
+    /// A thousand members are replaced, a hundred at a time; takes seven minutes
     Replacement,
     /// Instructions per call, counted by valgrind
     Instructions,
