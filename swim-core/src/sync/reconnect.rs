@@ -13,7 +13,7 @@ use crate::members::MemberIndex;
 use crate::members::row::Row;
 use crate::sync::Sync;
 use crate::timers::Timer;
-use crate::transport::exchange::Purpose;
+use crate::transport::exchange::{Purpose, REPAIRS_MAX};
 use crate::transport::{Outgoing, Piggyback, PingPurpose, Recipient};
 
 /// Number of turns of all live nodes together in one heal interval.
@@ -24,6 +24,9 @@ const PENDING_MAX: usize = 64;
 const SEARCHED_MAX: usize = 64;
 /// Number of lost addresses that are pinged at a time in the first pass.
 const ADDRESSES_AT_ONCE: usize = 3;
+/// Maximum number of streams for repairs, including those to addresses that have responded. Above the limit of other
+/// repairs, so that these cannot keep a partition from healing while they stall.
+const STREAMS_MAX: usize = 2 * REPAIRS_MAX;
 
 /// Pings to lost members and addresses.
 #[derive(Default)]
@@ -181,7 +184,8 @@ impl Sync {
                 // All records are exchanged with an unknown member, because a cluster that lost its state may have come
                 // back as several; and with one that is claimed to be elsewhere, because others may be, too.
                 let is_known = cx.is_live(sender) && cx.table.is_at(sender, &addr);
-                if !is_known && !self.reconnects.has_dialed && !cx.is_leaving() {
+                let may_dial = !self.reconnects.has_dialed && cx.exchanges.repairs() < STREAMS_MAX;
+                if !is_known && may_dial && !cx.is_leaving() {
                     let purpose = Purpose::Repair { buckets: Buckets::ALL };
                     self.reconnects.has_dialed = cx.dial(purpose, addr).is_some();
                 }

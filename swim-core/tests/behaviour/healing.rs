@@ -125,6 +125,16 @@ fn a_seed_without_a_known_member_is_pinged_also_by_a_node_with_members() {
 }
 
 #[test]
+fn stalled_streams_to_a_seed_that_acks_do_not_pile_up() {
+    let (seed, unknown) = (Puppet::new("seed", 2), Puppet::new("unknown", 3));
+    let mut lab = joined(seed, 3);
+    let config = Config::lan().with(|config| config.heal_interval = MS * 10);
+    lab.node.reconfigure(lab.now, config).unwrap();
+    lab.pass_with(lab.node.config().stream_timeout / 2, &[seed, unknown]);
+    assert_eq!(lab.connects().len(), 8);
+}
+
+#[test]
 fn a_seed_is_pinged_again_once_its_member_is_claimed_to_be_elsewhere() {
     let (seed, elsewhere) = (Puppet::new("seed", 2), Puppet::new("seed", 4));
     let mut lab = joined(seed, 3);
