@@ -117,6 +117,10 @@ impl Zones {
         rng: &mut Rng,
         moved: impl FnMut(Moved),
     ) -> Option<MemberIndex> {
+        // Most clusters have no zones. This draws the same member as the general case, at a fraction of the cost.
+        if self.zones.is_empty() {
+            return self.unzoned.next(rng, moved);
+        }
         let is_far = |zones: &Self, zone| zones.is_far(zone) && !is_unreachable(zone);
         let far = self.count(|zone| is_far(self, zone), Ring::len);
         let mut goes_far = false;
@@ -307,6 +311,14 @@ impl Ring {
         self.order.pop();
     }
 
+    /// Returns a random member that has not had its turn in this round.
+    fn next(&mut self, rng: &mut Rng, moved: impl FnMut(Moved)) -> Option<MemberIndex> {
+        if self.waiting() == 0 {
+            self.done = 0;
+        }
+        self.take(rng.below(self.waiting()), moved)
+    }
+
     /// Returns one of the waiting members, by its position among them. The caller chooses it at random.
     pub(crate) fn take(&mut self, chosen: usize, mut moved: impl FnMut(Moved)) -> Option<MemberIndex> {
         let member = self.get(self.done + chosen)?;
@@ -480,12 +492,8 @@ mod tests {
         }
 
         fn next(&mut self) -> Option<MemberIndex> {
-            if self.ring.waiting() == 0 {
-                self.ring.done = 0;
-            }
-            let (places, chosen) = (&mut self.places, self.rng.below(self.ring.waiting()));
-            self.ring.take(chosen, |moved| {
-                places.insert(moved.member, moved.to);
+            self.ring.next(&mut self.rng, |moved| {
+                self.places.insert(moved.member, moved.to);
             })
         }
 
