@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swim_codec::Header;
 use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_core::{Addr, Epoch, Instant, Name, REGISTER_BYTES_MAX, REGISTERS_MAX, State, StreamId, Transmit};
 
@@ -66,9 +67,9 @@ pub(super) fn only_registers_of_announced_members_are_sent(
         dialed.remove(&stream);
     }
     for ((sent, datagram), write) in step.sent.iter().zip(step.datagrams).zip(step.writes) {
-        let (to, messages) = match &sent.transmit {
-            Transmit::Datagram { to } => (Some(to), datagram),
-            Transmit::Write { stream } => (dialed.get(stream), write),
+        let (to, destination, messages) = match &sent.transmit {
+            Transmit::Datagram { to } => (Some(to), Header::claimed_destination(&sent.bytes), datagram),
+            Transmit::Write { stream } => (dialed.get(stream), None, write),
             Transmit::Connect { stream, to } => {
                 dialed.insert(*stream, to.clone());
                 continue;
@@ -83,6 +84,8 @@ pub(super) fn only_registers_of_announced_members_are_sent(
             if let WireMessage::Register { owner, key, .. } = message
                 && !step.table.contains_key(owner)
                 && step.truth.member_at(to) != Some(owner)
+                // Another member may have the owner's address by now. It drops a frame that is not for it.
+                && destination != Some(owner.id().destination())
             {
                 return Err(format!("sends {key} of {owner}, which it never announced"));
             }
@@ -229,7 +232,10 @@ mod tests {
     #[test]
     fn registers_of_a_member_that_was_never_announced_are_reported() {
         let law = &mut each_run(only_registers_of_announced_members_are_sent);
-        let mut sends = TestStep::new().datagram(addr(2), frame(&[register(1, None)]));
+        let mut bytes = frame(&[register(1, None)]); // its destination is the owner
+        TestStep::new().datagram(addr(2), bytes.clone()).obeys(law);
+        bytes[32..36].fill(0); // no destination
+        let mut sends = TestStep::new().datagram(addr(2), bytes);
         sends.violates(law, "sends role of x");
         sends.truth.set_addr(&name("x"), &addr(2));
         sends.obeys(law);
