@@ -6,6 +6,7 @@ mod command_line;
 mod hosts;
 mod interrupts;
 mod laws;
+mod manual;
 mod members;
 mod network;
 mod page;

@@ -31,15 +31,6 @@ fn a_violated_law_ends_a_scenario() {
 }
 
 #[test]
-fn the_guide_shows_the_current_output_of_the_crash_scenario() {
-    let (guide, scenario) =
-        (include_str!("../../../docs/simulator.md"), include_str!("../../scenarios/crash.txt"));
-    let told = scenario.split_once("crash last").and_then(|(_, rest)| rest.split_once("traffic"));
-    let (told, _) = told.expect("both commands");
-    assert!(guide.contains(&format!("crash last{told}```")), "docs/simulator.md does not show:{told}");
-}
-
-#[test]
 fn every_scenario_has_a_title_of_whole_sentences() {
     for (name, text) in LIBRARY {
         let scenario = parse(text);

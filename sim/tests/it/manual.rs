@@ -1,0 +1,45 @@
+//! The commands and scenarios of `docs/simulator.md` do what the page says.
+
+use std::fs;
+
+use crate::command_line::{Ended, folder, program};
+use crate::scenarios::{parse, run};
+
+const PAGE: &str = include_str!("../../../docs/simulator.md");
+
+/// Returns the block of text that contains this line.
+fn block_with(line: &str) -> &'static str {
+    let mut blocks = PAGE.split("```text\n").skip(1).filter_map(|rest| rest.split("```").next());
+    blocks.find(|block| block.contains(line)).expect("a block with that line")
+}
+
+#[test]
+fn each_command_succeeds() {
+    let folder = folder("manual");
+    fs::write(folder.join("mine.txt"), block_with("cluster 5\n")).unwrap();
+    let commands = PAGE.lines().filter_map(|line| line.strip_prefix("cargo run --release -p sim -- "));
+    for command in commands {
+        let command = command.split(['#', '>']).next().unwrap_or_default().replace("0..500", "0..5");
+        let mut args: Vec<&str> = command.split_whitespace().collect();
+        // These take minutes, so only their arguments are checked. Other tests run them at a smaller size.
+        if ["compare", "table", "quality", "bench"].contains(&args[0]) {
+            args.push("--help");
+        }
+        assert_ne!(Ended::of(program().args(args).current_dir(&folder)).printed(0), "", "{command}");
+    }
+    for written in ["split.html", "split.jsonl", "seed.html"] {
+        assert!(fs::metadata(folder.join(written)).is_ok_and(|file| file.len() > 0), "no {written}");
+    }
+}
+
+#[test]
+fn the_output_of_the_crash_scenario_is_current() {
+    let shown = block_with("crash last\n");
+    let (transcript, _) = parse(include_str!("../../scenarios/crash.txt")).transcript(1);
+    assert!(transcript.contains(shown), "{transcript}");
+}
+
+#[test]
+fn the_example_of_a_saved_failure_can_be_played() {
+    run(1, block_with("cluster 3 with seed"), Vec::new());
+}
