@@ -198,7 +198,16 @@ impl Draw {
         let within = Time(if self.rng.chance(0.7) { 5_000 } else { self.rng.scaled(10..=20_000) });
         let parts = if parts > 0 { format!(" in {parts} parts") } else { String::new() };
         let repeated = if self.rng.chance(0.2) { " repeated" } else { "" };
-        format!("ask {from} -> {to} {count} of {bytes} with jobs of {job}{parts} within {within}{repeated}")
+        let ask = format!(
+            "ask {from} -> {to} {count} of {bytes} with jobs of {job}{parts} within {within}{repeated}"
+        );
+        if job.0 == 0 || self.rng.chance(0.5) {
+            return ask;
+        }
+        // A crash at a random time would rarely interrupt a job.
+        self.line(&ask);
+        self.now_ms += self.rng.number(1..=job.0);
+        self.bounce()
     }
 
     fn store(&mut self) -> String {

@@ -209,9 +209,9 @@ fn draw_suites(rng: &mut Rng) -> [&'static str; 2] {
 
 fn draw_addresses(rng: &mut Rng) -> Vec<String> {
     let addresses = match rng.below(100) {
-        0..60 => Addresses::V4,
-        60..70 => Addresses::V6,
-        70..80 => Addresses::Unix,
+        0..40 => Addresses::V4,
+        40..50 => Addresses::V6,
+        50..60 => Addresses::Unix,
         _ => Addresses::Mixed,
     };
     let mut settings = Vec::new();

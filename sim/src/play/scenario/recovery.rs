@@ -208,6 +208,9 @@ impl<M: Participant> Recovery<'_, M> {
                 self.set(node, key, WRITTEN);
             }
         }
+        // By then the updates of the others are queued at this node, and its own must not wait for them.
+        self.world.cluster.run_for(self.world.population.config.gossip_interval * 2);
+        self.set(first, "news", WRITTEN);
         self.pass(STORM, &all);
         self.pass(RESTART, &all);
 
