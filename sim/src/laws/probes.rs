@@ -56,7 +56,7 @@ pub(super) fn each_interval_has_a_probe(
         *last = current;
     } else if limit != last.limit {
         // New settings apply after the current probe.
-        *last = LastProbe { at: now + config.probe_interval, ..current };
+        *last = LastProbe { at: step.latest + config.probe_interval, ..current };
     } else if let Some(pause) = pause {
         // After a pause of its process, a node extends the current probe by as much, and by the time to read its socket.
         *last = LastProbe { at: now.max(last.at) + pause + config.probe_timeout, ..current };
@@ -277,6 +277,20 @@ mod tests {
         woken(21, 2).obeys(law);
         woken(44, 2).obeys(law);
         woken(45, 2).violates(law, "has probed no member for 15s");
+    }
+
+    #[test]
+    fn new_settings_also_count_from_the_highest_time_that_the_node_knew() {
+        let law = &mut each_run(each_interval_has_a_probe);
+        woken(30, 2).obeys(law);
+        let shorter = |seconds: u64| {
+            let mut step = TestStep { latest: at(seconds.max(30)), ..woken(seconds, 2) };
+            step.config.health_max = 0;
+            step
+        };
+        shorter(10).obeys(law);
+        shorter(29).obeys(law);
+        shorter(34).violates(law, "has probed no member for 3s");
     }
 
     #[test]
