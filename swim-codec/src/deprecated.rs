@@ -1,29 +1,39 @@
 //! Names of earlier releases. Programs that use them still compile.
 
 use crate::{
-    Addr, Certificate, CertificateOutcome, Challenger, Cookie, Epoch, Freshness, Header, Headers,
+    Addr, Ban, Certificate, CertificateOutcome, Challenger, Cookie, Epoch, Freshness, Header, Headers,
     KeyMismatch, KeyMismatches, Keyring, MemberId, Sequence, Windows,
 };
 
-/// Former name of [`CertificateOutcome`].
+/// Former form of [`CertificateOutcome`]. It is not an alias, because programs may import its variants.
 #[deprecated(note = "use `CertificateOutcome`")]
-pub type Met = CertificateOutcome;
-
-#[allow(non_upper_case_globals, missing_docs, reason = "they were variants")]
-impl CertificateOutcome {
-    #[deprecated(note = "use `Known`")]
-    pub const Before: Self = Self::Known;
-    #[deprecated(note = "use `Accepted`")]
-    pub const Now: Self = Self::Accepted;
-    #[deprecated(note = "use `AcceptedAfterBan`")]
-    pub const AfterBan: Self = Self::AcceptedAfterBan;
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Met {
+    /// [`CertificateOutcome::Known`].
+    Before,
+    /// [`CertificateOutcome::Accepted`].
+    Now,
+    /// [`CertificateOutcome::AcceptedAfterBan`].
+    AfterBan,
+    /// [`CertificateOutcome::Banned`].
+    Banned(Ban),
+    /// [`CertificateOutcome::Untrusted`].
+    Untrusted,
 }
 
 impl Keyring {
     /// Former name of [`add_certificate`](Self::add_certificate).
     #[deprecated(note = "use `add_certificate`")]
-    pub fn meet(&mut self, certificate: &Certificate) -> CertificateOutcome {
-        self.add_certificate(certificate)
+    #[allow(deprecated, reason = "returns the former type")]
+    pub fn meet(&mut self, certificate: &Certificate) -> Met {
+        match self.add_certificate(certificate) {
+            CertificateOutcome::Known => Met::Before,
+            CertificateOutcome::Accepted => Met::Now,
+            CertificateOutcome::AcceptedAfterBan => Met::AfterBan,
+            CertificateOutcome::Banned(ban) => Met::Banned(ban),
+            CertificateOutcome::Untrusted => Met::Untrusted,
+        }
     }
 
     /// Former name of [`has_certificate`](Self::has_certificate).
@@ -84,18 +94,18 @@ impl Headers {
 mod tests {
     #![allow(deprecated, reason = "former names stay available")]
 
-    use crate::Met;
+    use crate::Met::{self, Now};
 
     #[test]
-    fn former_variants_work_in_expressions_and_patterns() {
+    fn former_variants_work_in_imports_expressions_and_patterns() {
         let describe = |outcome: Met| match outcome {
             Met::Before => "known",
-            Met::Now => "accepted",
+            Now => "accepted",
             Met::AfterBan => "accepted after a ban",
             Met::Banned(_) => "banned",
             _ => "untrusted",
         };
-        let outcomes = [Met::Before, Met::Now, Met::AfterBan, Met::Untrusted].map(describe);
+        let outcomes = [Met::Before, Now, Met::AfterBan, Met::Untrusted].map(describe);
         assert_eq!(outcomes, ["known", "accepted", "accepted after a ban", "untrusted"]);
     }
 }

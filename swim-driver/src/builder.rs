@@ -4,7 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, thread};
 
@@ -39,8 +39,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Function of an adapter that drives the machine, and returns what the program uses.
 type Start<S, M = Node> = fn(Handle<M>, Events<M>, Driving<M>) -> io::Result<S>;
 
-/// Connects a machine with the transport of the program, if that has one.
-type Carry<M> = Option<Box<dyn FnOnce(&Arc<Shared<M>>) -> io::Result<()> + Send>>;
+/// Connects a machine with the transport of the program, if that has one. The mutex keeps the builder `Sync`.
+type Carry<M> = Option<Mutex<Box<dyn FnOnce(&Arc<Shared<M>>) -> io::Result<()> + Send>>>;
 
 enum Kind<S> {
     Node(Start<S>, Carry<Node>),
@@ -146,9 +146,13 @@ impl<S> Builder<S> {
     pub fn transport<T: Transport>(mut self, transport: T) -> Self {
         self.transport = Some(transport.local_addr());
         match &mut self.kind {
-            Kind::Node(_, carry) => *carry = Some(Box::new(|shared| transport::carry(transport, shared))),
+            Kind::Node(_, carry) => {
+                *carry = Some(Mutex::new(Box::new(|shared| transport::carry(transport, shared))));
+            }
             #[cfg(feature = "talk")]
-            Kind::Talk(_, carry) => *carry = Some(Box::new(|shared| transport::carry(transport, shared))),
+            Kind::Talk(_, carry) => {
+                *carry = Some(Mutex::new(Box::new(|shared| transport::carry(transport, shared))));
+            }
         }
         self
     }
@@ -372,7 +376,7 @@ impl Launch {
         shared.lock().end_warning = Some(|member| unexpected_end(member.node()).map(ToString::to_string));
         let started = run(handle, events, driving)?;
         if let Some(carry) = carry {
-            carry(&shared)?;
+            carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;
         }
         if !self.hosts.is_empty() {
             discovery::join(shared, self.hosts)?;

@@ -103,3 +103,12 @@ fn a_recorder_records_a_node() {
     let replayed = Trace::parse(&trace).expect("a trace").replay(&[], |_, _| {}).expect("no key is needed");
     assert_eq!((replayed.calls, replayed.node.local().register("role")), (2, Some(&b"web"[..])));
 }
+
+#[test]
+fn a_builder_can_be_shared_and_unwound() {
+    fn shared<T: Send + Sync + std::panic::UnwindSafe + std::panic::RefUnwindSafe>(builder: T) -> T {
+        builder
+    }
+    let builder = shared(adapter_std::member("docs", "alice", swim_core::Keyring::plain()));
+    assert!(builder.bind("127.0.0.1:0").spawn().is_ok());
+}
