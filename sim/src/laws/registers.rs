@@ -185,7 +185,7 @@ mod tests {
     use swim_core::State::{Alive, Dead, Suspect};
 
     use super::super::step::{all_nodes, each_change, each_run};
-    use super::super::test_step::{TestStep, addr, at, frame, name, row, stream_frame, version};
+    use super::super::test_step::{TestStep, addr, at, frame, frame_to, name, row, stream_frame, version};
     use super::*;
 
     fn learns(registers: BTreeMap<String, Vec<u8>>) -> TestStep {
@@ -232,10 +232,8 @@ mod tests {
     #[test]
     fn registers_of_a_member_that_was_never_announced_are_reported() {
         let law = &mut each_run(only_registers_of_announced_members_are_sent);
-        let mut bytes = frame(&[register(1, None)]); // its destination is the owner
-        TestStep::new().datagram(addr(2), bytes.clone()).obeys(law);
-        bytes[32..36].fill(0); // no destination
-        let mut sends = TestStep::new().datagram(addr(2), bytes);
+        TestStep::new().datagram(addr(2), frame_to("x", &[register(1, None)])).obeys(law);
+        let mut sends = TestStep::new().datagram(addr(2), frame_to("y", &[register(1, None)]));
         sends.violates(law, "sends role of x");
         sends.truth.set_addr(&name("x"), &addr(2));
         sends.obeys(law);

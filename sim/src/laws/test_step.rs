@@ -213,10 +213,15 @@ pub(super) fn ping() -> Message<'static> {
     Message::Ping(Ping { nonce: Nonce::from_u64(1), fingerprint: Fingerprint::default() })
 }
 
-/// Returns a plain datagram from `me`.
+/// Returns a plain datagram from `me` to `x`.
 pub(super) fn frame(messages: &[Message<'_>]) -> Vec<u8> {
+    frame_to("x", messages)
+}
+
+pub(super) fn frame_to(member: &str, messages: &[Message<'_>]) -> Vec<u8> {
+    let header = Header { destination: name(member).id().destination(), ..header() };
     let mut bytes = Vec::new();
-    fill(Keyring::plain().frame(&header(), 1400, &mut bytes), messages);
+    fill(Keyring::plain().frame(&header, 1400, &mut bytes), messages);
     bytes
 }
 
