@@ -25,20 +25,15 @@ mod timeout;
 #[path = "../../support/world.rs"]
 mod world;
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::Trial;
 
 use crate::behaviours::{BEHAVIOURS, Behaviour, OF_IPV4, OF_IPV6};
 use crate::places::Transport;
 use crate::world::{Adapters, World};
 
-/// Trials mostly wait, so many can run at once.
-const TRIALS_AT_ONCE: usize = 8;
-
 fn main() {
     log::record();
-    let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(TRIALS_AT_ONCE);
-    libtest_mimic::run(&arguments, trials()).exit();
+    tests::run(trials()).exit();
 }
 
 fn trials() -> Vec<Trial> {

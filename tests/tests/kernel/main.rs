@@ -1,7 +1,7 @@
 //! Nodes of every adapter on eight hosts of a real kernel: network namespaces on a link that delays, duplicates and
 //! corrupts packets, with nftables for loss and partitions. The results are in `tests/kernel.txt`.
 //!
-//! This needs root, `ip` and `nft`; otherwise the trials are reported as skipped. Some of them always run, all of them
+//! This needs root, `ip` and `nft`; otherwise the trials are reported as ignored. Some of them always run, all of them
 //! with `SWIM_KERNEL=all`, which fails where they cannot run:
 //!
 //! ```text
@@ -34,7 +34,7 @@ mod talker;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use libtest_mimic::{Arguments, Failed, Trial};
 use rustix::process::Signal;
 
 use crate::adapter::Adapter;
@@ -45,23 +45,19 @@ use crate::rig::Rig;
 use crate::rig_checks::CHECKS;
 use crate::scenarios::{SCENARIOS, Scenario};
 
-/// Together they take a third of a processor, so many can run at once.
-const TRIALS_AT_ONCE: usize = 16;
-
 fn main() -> ExitCode {
     moving::exec_swim();
     if let Some(role) = Role::from_args() {
         role.run();
         return ExitCode::SUCCESS;
     }
-    let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(TRIALS_AT_ONCE);
+    let arguments = Arguments::from_args();
     let all = std::env::var("SWIM_KERNEL").is_ok_and(|wanted| wanted == "all");
     let seed = seed();
     if !arguments.list {
         println!("seed {seed}, of the link (SWIM_KERNEL_SEED repeats it)");
     }
-    let conclusion = libtest_mimic::run(&arguments, trials(seed, all));
+    let conclusion = tests::run(trials(seed, all));
     let runs = results::runs();
     let beyond = results::beyond(&runs);
     if all && !arguments.list {
@@ -135,12 +131,12 @@ fn play(scenario: &'static Scenario, adapter: Adapter, seed: u64) -> Result<(), 
     Ok(())
 }
 
-/// A trial that is skipped where it cannot run, unless it is required.
+/// A trial that is ignored where it cannot run, unless it is required.
 fn trial(name: String, required: bool, body: impl FnOnce() -> Result<(), Failed> + Send + 'static) -> Trial {
     static POSSIBLE: LazyLock<Result<(), String>> = LazyLock::new(|| Rig::new(0).map(drop));
-    Trial::ignorable_test(name, move || match &*POSSIBLE {
-        Ok(()) => body().map(|()| Completion::Completed),
-        Err(why) if required => Err(why.into()),
-        Err(why) => Ok(Completion::ignored_with(why)),
+    tests::trial(name, move || match &*POSSIBLE {
+        Ok(()) => body().unwrap_or_else(|failed| panic!("{}", failed.message().unwrap_or_default())),
+        Err(why) if required => panic!("{why}"),
+        Err(why) => tests::cannot_run(why),
     })
 }

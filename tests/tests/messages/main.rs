@@ -18,7 +18,7 @@ mod talker;
 #[path = "../../support/timeout.rs"]
 mod timeout;
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::Trial;
 
 use crate::adapters::Adapters;
 use crate::behaviours::BEHAVIOURS;
@@ -36,5 +36,5 @@ fn main() {
         })
         .collect();
     trials.push(page::trial("messages", page::table(&trials)));
-    libtest_mimic::run(&Arguments::from_args(), trials).exit();
+    tests::run(trials).exit();
 }

@@ -1,7 +1,7 @@
 //! Interoperability with the systems that swim replaces: their unchanged programs exchange messages through a bridge.
 //!
 //! `SWIM_ORIGINALS` names a Python that has the packages of these systems; `.ci/run interop` makes one. Without it the
-//! tests are reported as skipped.
+//! tests are reported as ignored.
 
 #![forbid(unsafe_code)]
 
@@ -19,10 +19,6 @@ mod scratch;
 
 use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Completion, Trial};
-
-use crate::python::python;
-
 const TESTS: &[(&str, fn())] = &[
     ("member::members_of_both_clusters_see_each_other_and_their_values", member::see_each_other),
     ("member::a_crash_on_either_side_is_a_failure_on_the_other_until_the_return", member::crash_and_return),
@@ -38,17 +34,5 @@ const TESTS: &[(&str, fn())] = &[
 ];
 
 fn main() -> ExitCode {
-    let trials = TESTS.iter().map(|&(name, test)| {
-        Trial::ignorable_test(name, move || match python() {
-            Some(_) => {
-                test();
-                Ok(Completion::Completed)
-            }
-            None => Ok(Completion::ignored_with("SWIM_ORIGINALS names no Python")),
-        })
-    });
-    let mut arguments = Arguments::from_args();
-    // Tests mostly wait, so all can run at once.
-    arguments.test_threads.get_or_insert(TESTS.len());
-    libtest_mimic::run(&arguments, trials.collect()).exit_code()
+    tests::run(TESTS.iter().map(|&(name, test)| tests::trial(name, test)).collect()).exit_code()
 }

@@ -11,8 +11,9 @@ use serde_json::Value;
 
 use crate::process::TIMEOUT;
 
-pub(crate) fn python() -> Option<OsString> {
-    std::env::var_os("SWIM_ORIGINALS").filter(|path| !path.is_empty())
+fn python() -> OsString {
+    let python = std::env::var_os("SWIM_ORIGINALS").filter(|path| !path.is_empty());
+    python.unwrap_or_else(|| tests::cannot_run("SWIM_ORIGINALS names no Python"))
 }
 
 /// A running program; killed when dropped.
@@ -26,7 +27,7 @@ impl Python {
     /// Starts a program of this folder.
     pub(crate) fn start(program: &str, args: &[&str]) -> Self {
         let path = format!("{}/tests/originals/{program}.py", env!("CARGO_MANIFEST_DIR"));
-        let mut child = Command::new(python().expect("a Python"))
+        let mut child = Command::new(python())
             .arg(path)
             .args(args)
             .stdin(Stdio::piped())

@@ -1,7 +1,7 @@
 //! Compatibility with earlier releases: nodes, files and command lines.
 //!
 //! `SWIM_RELEASED` names a folder with the program of each release, as `81cf4bb/swim`; `.ci/run released` makes it.
-//! Without it the tests are reported as skipped.
+//! Without it the tests are reported as ignored.
 
 #![forbid(unsafe_code)]
 
@@ -19,7 +19,7 @@ use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use libtest_mimic::Trial;
 
 use crate::process::Swim;
 
@@ -64,13 +64,13 @@ struct Release {
 }
 
 impl Release {
-    fn find(commit: &str, version: Option<&'static str>) -> Result<Self, String> {
-        let folder = env::var("SWIM_RELEASED").map_err(|_| "SWIM_RELEASED names no folder")?;
+    fn find(commit: &str, version: Option<&'static str>) -> Self {
+        let Ok(folder) = env::var("SWIM_RELEASED") else {
+            tests::cannot_run("SWIM_RELEASED names no folder")
+        };
         let program = format!("{folder}/{commit}/swim");
-        match Path::new(&program).exists() {
-            true => Ok(Self { program, version }),
-            false => Err(format!("{program} does not exist")),
-        }
+        assert!(Path::new(&program).exists(), "{program} does not exist");
+        Self { program, version }
     }
 
     fn start(&self, args: &str) -> Swim {
@@ -85,32 +85,17 @@ impl Release {
 
 /// A test with two releases and this one.
 fn mixed() -> Trial {
-    Trial::ignorable_test(
-        "members_with_identities_and_without_are_one_cluster_until_identities_are_required",
-        || {
-            let [(first, ..), (second, ..), ..] = RELEASES;
-            match (Release::find(first, None), Release::find(second, None)) {
-                (Ok(first), Ok(second)) => {
-                    clusters::mix(&first, &second);
-                    Ok(Completion::Completed)
-                }
-                (Err(why), _) | (_, Err(why)) => Ok(Completion::ignored_with(why)),
-            }
-        },
-    )
+    tests::trial("members_with_identities_and_without_are_one_cluster_until_identities_are_required", || {
+        let [(first, ..), (second, ..), ..] = RELEASES;
+        clusters::mix(&Release::find(first, None), &Release::find(second, None));
+    })
 }
 
 fn main() -> ExitCode {
     let trials = RELEASES.iter().flat_map(|&(commit, version, tests)| {
         tests.iter().copied().flatten().map(move |&(name, test)| {
-            Trial::ignorable_test(format!("{commit}::{name}"), move || match Release::find(commit, version) {
-                Ok(release) => {
-                    test(&release);
-                    Ok::<_, Failed>(Completion::Completed)
-                }
-                Err(why) => Ok(Completion::ignored_with(why)),
-            })
+            tests::trial(format!("{commit}::{name}"), move || test(&Release::find(commit, version)))
         })
     });
-    libtest_mimic::run(&Arguments::from_args(), trials.chain([mixed()]).collect()).exit_code()
+    tests::run(trials.chain([mixed()]).collect()).exit_code()
 }

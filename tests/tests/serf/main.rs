@@ -1,7 +1,7 @@
 //! Interoperability with Serf: its clients command a node of swim, and the commands of swim an agent of Serf.
 //!
 //! It needs Debian's `serf`, and a Python with the package `serfclient` that `SWIM_SERF` names. Without them the trials
-//! are reported as skipped; `.ci/run serf` installs them. All sockets are on the loopback interface.
+//! are reported as ignored; `.ci/run serf` installs them. All sockets are on the loopback interface.
 
 #![forbid(unsafe_code)]
 
@@ -19,8 +19,6 @@ use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, ExitCode, Stdio};
 
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
-
 use crate::process::{Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
 
@@ -30,12 +28,11 @@ fn main() -> ExitCode {
     let python = std::env::var("SWIM_SERF").is_ok();
     let serf = Command::new(PROGRAM).arg("version").output().is_ok();
     let trial = |path: &str, is_possible: bool, run: fn()| {
-        Trial::ignorable_test(path.rsplit(':').next().unwrap_or(path).trim(), move || {
+        tests::trial(path.rsplit(':').next().unwrap_or(path).trim(), move || {
             if !is_possible {
-                return Ok::<_, Failed>(Completion::ignored_with("its programs are not installed"));
+                tests::cannot_run("serf is not installed, or SWIM_SERF names no Python");
             }
             run();
-            Ok(Completion::Completed)
         })
     };
     /// The requirement and the function of each trial.
@@ -58,7 +55,7 @@ fn main() -> ExitCode {
         serf: moving::lists_of_backends_are_complete_while_five_hosts_move;
         python: a_python_program_answers_queries;
     };
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    tests::run(trials).exit_code()
 }
 
 /// A node that takes commands over TCP.

@@ -26,7 +26,7 @@ mod timeout;
 mod unix;
 mod world;
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::Trial;
 
 use crate::places::Transport;
 use crate::world::{Adapters, World};
@@ -43,7 +43,7 @@ const NOT_IN_WINE: [&str; 3] = [
 
 fn main() {
     log::record();
-    libtest_mimic::run(&Arguments::from_args(), trials()).exit();
+    tests::run(trials()).exit();
 }
 
 fn trials() -> Vec<Trial> {

@@ -1,6 +1,6 @@
 //! Wrong clocks, and clocks that are corrected while a node runs.
 
-use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
@@ -9,30 +9,35 @@ use crate::identities::Operator;
 use crate::process::{Swim, eventually};
 use crate::scratch::Scratch;
 
-/// Library that changes the time that a program sees; Debian's package is `faketime`.
-const FAKER: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
-
-/// A machine whose clock is set by a file. `new` returns `None` where this is not possible.
-struct Machine(Scratch);
+/// A machine whose clock is set by a file.
+struct Machine {
+    scratch: Scratch,
+    /// The library of `faketime`, which changes the time that a program sees.
+    library: String,
+}
 
 impl Machine {
-    fn new(offset: &str) -> Option<Self> {
-        if !Path::new(FAKER).exists() {
-            println!("skipped: faketime is not installed");
-            return None;
-        }
-        let machine = Self(Scratch::new());
+    fn new(offset: &str) -> Self {
+        // Its path depends on the distribution and the processor.
+        let Ok(output) = Command::new("faketime").args(["-f", "+0", "printenv", "LD_PRELOAD"]).output()
+        else {
+            tests::cannot_run("faketime is not installed");
+        };
+        let library = String::from_utf8(output.stdout).expect("a path").trim().to_owned();
+        let machine = Self { scratch: Scratch::new(), library };
         machine.set(offset);
-        Some(machine)
+        machine
     }
 
     fn set(&self, offset: &str) {
-        self.0.file("clock", offset);
+        self.scratch.file("clock", offset);
     }
 
     fn start(&self, args: &str) -> Swim {
-        let [faker, clock] =
-            [format!("LD_PRELOAD={FAKER}"), format!("FAKETIME_TIMESTAMP_FILE={}", self.0.path("clock"))];
+        let [faker, clock] = [
+            format!("LD_PRELOAD={}", self.library),
+            format!("FAKETIME_TIMESTAMP_FILE={}", self.scratch.path("clock")),
+        ];
         let wrap = ["env", &faker, &clock, "FAKETIME_NO_CACHE=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
         Swim::start_wrapped(&wrap, args.split_whitespace())
     }
@@ -52,7 +57,7 @@ fn now() -> SystemTime {
 
 #[test]
 fn a_corrected_clock_takes_effect_at_once() {
-    let Some(machine) = Machine::new("+2h") else { return };
+    let machine = Machine::new("+2h");
     let mut alice = machine.start("run --name alice --bind 127.0.0.1:0 --plain --json");
     let begun = alice.wait_for("listening", |_| true);
     assert!(seconds_off(&begun).abs_diff(7_200) < 600, "{begun}");
@@ -69,7 +74,7 @@ fn a_corrected_clock_takes_effect_at_once() {
 
 #[test]
 fn a_host_with_a_wrong_clock_is_reported_with_the_difference() {
-    let Some(machine) = Machine::new("+30h") else { return };
+    let machine = Machine::new("+30h");
     let mut alice = Swim::node("alice", "--plain");
     let join = format!("--plain --join {}", alice.addr());
     let mut bob = Swim::node("bob", &join);
@@ -84,8 +89,8 @@ fn a_host_with_a_wrong_clock_is_reported_with_the_difference() {
 
 #[test]
 fn a_board_that_starts_in_1970_joins_a_cluster_that_gets_its_first_key() {
-    let Some(machine) = Machine::new("1970-01-02 00:00:00") else { return };
-    let key = machine.0.key("key");
+    let machine = Machine::new("1970-01-02 00:00:00");
+    let key = machine.scratch.key("key");
     let until = humantime::format_rfc3339_seconds(now() + Duration::from_secs(86_400));
     let args = format!(
         "run --name alice --bind 127.0.0.1:0 --json {key} --plain-frames accept --plain-until {until}"
@@ -95,7 +100,7 @@ fn a_board_that_starts_in_1970_joins_a_cluster_that_gets_its_first_key() {
 
 #[test]
 fn a_ban_with_a_time_in_the_future_prints_when_it_ends() {
-    let Some(machine) = Machine::new("+2h") else { return };
+    let machine = Machine::new("+2h");
     let operator = Operator::new();
     let mut alice = operator.start("alice", "");
     let join = format!("--join {}", alice.addr());

@@ -377,7 +377,7 @@ fn the_error_for_another_users_node_contains_its_address() {
         .output()
         .is_ok_and(|ended| ended.status.success())
     {
-        return println!("skipped: this machine makes no namespaces of users");
+        tests::cannot_run("user namespaces are not available");
     }
     let scratch = Scratch::new();
     let (session, folder) = (scratch.path("run"), scratch.path("run/swim"));

@@ -159,7 +159,7 @@ fn a_node_that_is_the_first_process_of_a_container_ends_while_it_waits() {
     let wrap = ["unshare", "--map-root-user", "--user", "--pid", "--fork", "--kill-child", "--mount-proc"];
     let possible = std::process::Command::new(wrap[0]).args(&wrap[1..]).arg("true").output();
     let Some(_) = possible.ok().filter(|output| output.status.success()) else {
-        return println!("skipped: this machine makes no namespaces of processes");
+        tests::cannot_run("PID namespaces are not available");
     };
     let node = waiting(&wrap, &Dns::start());
     node.signal_child(Signal::TERM);

@@ -69,9 +69,8 @@ fn web_hooks_receive_troubles_as_json() {
     for line in commands {
         let command = line["run = ".len()..].trim_matches(['"', '\'']);
         let program = if command.contains("wget") { "wget" } else { "curl" };
-        // Not every host has both.
         if Command::new(program).arg("--version").output().is_err() {
-            continue;
+            tests::cannot_run(format!("{program} is not installed"));
         }
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/hook", listener.local_addr().expect("an address"));

@@ -58,7 +58,7 @@ fn a_key_file_of_another_user_may_be_read_by_its_group() {
     let path = scratch.path("key");
     Swim::run(["keygen", &path]);
     if std::os::unix::fs::chown(&path, Some(65_532), None).is_err() {
-        return println!("skipped: only root gives a file away");
+        tests::cannot_run("only root may change the owner of a file");
     }
     for (mode, is_reported) in [(0o440, false), (0o444, true)] {
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("root may");

@@ -5,6 +5,9 @@
 
 #![forbid(unsafe_code)]
 
+#[macro_use]
+extern crate test_attribute;
+
 mod audit;
 mod clocks;
 mod configuration;
@@ -14,6 +17,7 @@ mod demo;
 mod discovery;
 mod dns;
 mod documentation;
+mod documents;
 mod handlers;
 mod http;
 mod identities;
@@ -38,3 +42,7 @@ mod trouble;
 mod typed;
 mod unauthorized;
 mod zones;
+
+fn main() -> std::process::ExitCode {
+    tests::run(tests::registered()).exit_code()
+}

@@ -12,16 +12,13 @@ use crate::scratch::Scratch;
 const SLOW: ServerOptions = ServerOptions { is_silent: false, delay: Duration::from_millis(200), room: None };
 
 /// A name server on port 53 for the system's resolver.
-fn server(options: ServerOptions) -> Option<Dns> {
-    let server = Dns::start_for_system(options);
-    if let Err(error) = &server {
-        println!("skipped: this process may not use the port of name servers: {error}");
-    }
-    server.ok()
+fn server(options: ServerOptions) -> Dns {
+    Dns::start_for_system(options)
+        .unwrap_or_else(|error| tests::cannot_run(format!("cannot bind port 53: {error}")))
 }
 
 /// A machine that uses these name servers.
-fn machine(servers: &[&Dns], more: &str, hosts: &str) -> Option<Machine> {
+fn machine(servers: &[&Dns], more: &str, hosts: &str) -> Machine {
     let servers: String = servers.iter().map(|dns| format!("nameserver {}\n", dns.addr.ip())).collect();
     Machine::new(&format!("{servers}options timeout:1 attempts:1\n{more}"), hosts)
 }
@@ -35,11 +32,14 @@ fn the_next_name_server_is_used_after_a_failure() {
     let mut node = Swim::node("alice", &format!("--plain --bind a.example.org:0 {servers}"));
     assert_eq!(node.addr().ip().to_string(), "127.0.0.1");
     assert!(!has_event(&node, "not_found"), "{:?}", node.lines);
+}
 
-    let (Some(failing), Some(knowing)) = (server(ServerOptions::default()), server(SLOW)) else { return };
+#[test]
+fn the_next_name_server_of_the_system_is_used_after_a_failure() {
+    let (failing, knowing) = (server(ServerOptions::default()), server(SLOW));
     failing.fails("a.example.org");
     knowing.hosts("a.example.org", &["127.0.0.1"]);
-    let Some(machine) = machine(&[&failing, &knowing], "", "") else { return };
+    let machine = machine(&[&failing, &knowing], "", "");
     let mut node = machine.node("alice", "--bind a.example.org:0");
     assert_eq!(node.addr().ip().to_string(), "127.0.0.1");
     assert!(!has_event(&node, "not_found"), "{:?}", node.lines);
@@ -58,10 +58,13 @@ fn the_first_response_of_a_name_server_counts() {
     for _ in 0..5 {
         Swim::node("alice", &format!("--plain --bind db.internal:0 {servers}")).addr();
     }
+}
 
-    let (Some(inside), Some(outside)) = (server(SLOW), server(ServerOptions::default())) else { return };
+#[test]
+fn the_first_response_of_a_name_server_of_the_system_counts() {
+    let (inside, outside) = (server(SLOW), server(ServerOptions::default()));
     inside.hosts("db.internal", &["127.0.0.1"]);
-    let Some(machine) = machine(&[&inside, &outside], "", "") else { return };
+    let machine = machine(&[&inside, &outside], "", "");
     for _ in 0..5 {
         machine.node("alice", "--bind db.internal:0").addr();
     }
@@ -69,9 +72,9 @@ fn the_first_response_of_a_name_server_counts() {
 
 #[test]
 fn a_failed_lookup_is_repeated_with_a_search_domain_too() {
-    let Some(dns) = server(ServerOptions::default()) else { return };
+    let dns = server(ServerOptions::default());
     dns.fails("db-1.svc.test");
-    let Some(machine) = machine(&[&dns], "search svc.test\n", "") else { return };
+    let machine = machine(&[&dns], "search svc.test\n", "");
     let mut node = machine.node("alice", "--bind db-1:0");
     assert_eq!(node.wait_for("not_found", |_| true)["name"], "db-1:0");
     dns.hosts("db-1.svc.test", &["127.0.0.1"]);
@@ -80,16 +83,16 @@ fn a_failed_lookup_is_repeated_with_a_search_domain_too() {
 
 #[test]
 fn a_silent_name_server_is_reported_and_tried_again() {
-    let Some(dns) = server(ServerOptions { is_silent: true, ..ServerOptions::default() }) else { return };
-    let Some(machine) = machine(&[&dns], "search svc.test\n", "") else { return };
+    let dns = server(ServerOptions { is_silent: true, ..ServerOptions::default() });
+    let machine = machine(&[&dns], "search svc.test\n", "");
     let mut node = machine.node("alice", "--bind db-1:0");
     node.wait_for("not_found", |event| event["name"] == "db-1:0" && event["retry_in"] == 2.0);
 }
 
 #[test]
 fn peers_in_the_hosts_file_need_no_name_server() {
-    let Some(dns) = server(ServerOptions { is_silent: true, ..ServerOptions::default() }) else { return };
-    let Some(machine) = machine(&[&dns], "", "127.0.0.1 db-1 db-1.example.org\n") else { return };
+    let dns = server(ServerOptions { is_silent: true, ..ServerOptions::default() });
+    let machine = machine(&[&dns], "", "127.0.0.1 db-1 db-1.example.org\n");
     let (_alice, port) = member();
     machine.node("bob", &format!("--join db-1:{port}")).wait_for("has_joined", |_| true);
     assert_eq!(dns.asked(), 0);
@@ -99,10 +102,10 @@ fn peers_in_the_hosts_file_need_no_name_server() {
 
 #[test]
 fn a_short_name_is_looked_up_only_in_the_search_list() {
-    let Some(dns) = server(ServerOptions::default()) else { return };
+    let dns = server(ServerOptions::default());
     dns.hosts("db-1.host.test", &["127.0.0.9"]);
     dns.hosts("db-1.svc.test", &["127.0.0.1"]);
-    let Some(machine) = machine(&[&dns], "search svc.test\n", "") else { return };
+    let machine = machine(&[&dns], "search svc.test\n", "");
     let machine = machine.called("node1.host.test");
     let mut node = machine.node("alice", "--bind db-1:0");
     assert_eq!(node.addr().ip().to_string(), "127.0.0.1");
@@ -134,26 +137,35 @@ fn a_node_that_is_not_yet_in_dns_listens_at_once() {
     }
 }
 
+/// A name server that returns only three records of a name.
+const TRUNCATING: ServerOptions = ServerOptions { is_silent: false, delay: Duration::ZERO, room: Some(3) };
+
+fn add_thirty_tasks(dns: &Dns) {
+    let ips: Vec<_> = (1..=30).map(|number| format!("127.0.0.{number}")).collect();
+    dns.hosts("tasks.web", &ips.iter().map(String::as_str).collect::<Vec<_>>());
+}
+
 #[test]
 fn a_truncated_response_of_a_name_server_is_used() {
-    let small = ServerOptions { room: Some(3), ..ServerOptions::default() };
     let (_alice, port) = member();
-    let ips: Vec<_> = (1..=30).map(|number| format!("127.0.0.{number}")).collect();
-    let ips: Vec<_> = ips.iter().map(String::as_str).collect();
-    let dns = Dns::start_as(small);
-    dns.hosts("tasks.web", &ips);
+    let dns = Dns::start_as(TRUNCATING);
+    add_thirty_tasks(&dns);
     let mut bob = Swim::node("bob", &format!("--plain --discover tasks.web:{port} {}", dns.option()));
     bob.wait_for("has_joined", |_| true);
+}
 
-    let Some(dns) = server(small) else { return };
-    dns.hosts("tasks.web", &ips);
-    let Some(machine) = machine(&[&dns], "", "") else { return };
+#[test]
+fn a_truncated_response_of_a_name_server_of_the_system_is_used() {
+    let (_alice, port) = member();
+    let dns = server(TRUNCATING);
+    add_thirty_tasks(&dns);
+    let machine = machine(&[&dns], "", "");
     machine.node("carol", &format!("--discover tasks.web:{port}")).wait_for("has_joined", |_| true);
 }
 
 #[test]
 fn a_node_waits_for_an_address_that_its_interface_gets_later() {
-    let Some(machine) = Machine::new("", "").map(Machine::offline) else { return };
+    let machine = Machine::new("", "").offline();
     let mut node = machine.node("alice", "--bind 10.9.8.7:0");
     let reported = node.wait_for("not_found", |_| true);
     assert_eq!(reported["name"], "10.9.8.7:0");
@@ -164,7 +176,7 @@ fn a_node_waits_for_an_address_that_its_interface_gets_later() {
 
 #[test]
 fn a_link_local_address_has_the_name_of_its_interface() {
-    let Some(machine) = Machine::new("", "").map(Machine::offline) else { return };
+    let machine = Machine::new("", "").offline();
     let mut node = machine.node("alice", "--bind [fe80::1%lo]:0");
     node.wait_for("not_found", |_| true);
     inside(&node, "ip address add fe80::1/64 dev lo");
@@ -174,13 +186,12 @@ fn a_link_local_address_has_the_name_of_its_interface() {
 
 #[test]
 fn without_a_name_server_in_its_file_the_system_asks_this_machine() {
-    let Ok(dns) = Dns::start_at("127.0.0.1:53", ServerOptions::default()) else {
-        return println!("skipped: the port of name servers is taken");
-    };
+    let dns = Dns::start_at("127.0.0.1:53", ServerOptions::default())
+        .unwrap_or_else(|error| tests::cannot_run(format!("cannot bind port 53: {error}")));
     let (_alice, port) = member();
     dns.hosts("db-1.example.org", &["127.0.0.1"]);
     dns.srv("_swim._udp.example.org", &[("db-1.example.org", port)]);
-    let Some(machine) = Machine::new("options timeout:1\n", "") else { return };
+    let machine = Machine::new("options timeout:1\n", "");
     for peers in [format!("--join db-1.example.org:{port}"), "--discover _swim._udp.example.org".into()] {
         machine.node("bob", &peers).wait_for("has_joined", |_| true);
     }
@@ -209,7 +220,7 @@ fn two_members_with_one_dns_name_cause_a_warning() {
 
 #[test]
 fn a_failed_join_names_a_missing_route_of_this_host() {
-    let Some(machine) = Machine::new("", "") else { return };
+    let machine = Machine::new("", "");
     let machine = machine.offline();
     let mut node = machine.node("alice", "--join 192.0.2.1:7946");
     let failed = node.wait_for("join_failed", |_| true);
@@ -219,7 +230,7 @@ fn a_failed_join_names_a_missing_route_of_this_host() {
 
 #[test]
 fn the_command_join_names_a_missing_route_of_the_host_of_its_node() {
-    let Some(machine) = Machine::new("", "") else { return };
+    let machine = Machine::new("", "");
     let machine = machine.offline();
     let mut node = machine.node("alice", "");
     node.addr();
@@ -235,18 +246,16 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Returns `None`, and prints the reason, if this process may not create one.
-    pub(crate) fn new(resolv_conf: &str, hosts: &str) -> Option<Self> {
+    pub(crate) fn new(resolv_conf: &str, hosts: &str) -> Self {
         let scratch = Scratch::new();
         scratch.file("resolv.conf", resolv_conf);
         scratch.file("hosts", &format!("127.0.0.1 localhost\n{hosts}"));
         let machine = Self { scratch, host_name: "node1", has_own_network: false };
         let works = |output: Output| output.status.success();
-        if Command::new("unshare").args(&machine.wrap()[1..]).arg("true").output().is_ok_and(works) {
-            return Some(machine);
+        if !Command::new("unshare").args(&machine.wrap()[1..]).arg("true").output().is_ok_and(works) {
+            tests::cannot_run("only root may mount files over those of the system");
         }
-        println!("skipped: this process may not mount files over those of the system");
-        None
+        machine
     }
 
     pub(crate) fn called(mut self, host_name: &'static str) -> Self {
@@ -256,6 +265,9 @@ impl Machine {
 
     /// Leaves only the loopback interface.
     pub(crate) fn offline(mut self) -> Self {
+        if Command::new("ip").arg("-V").output().is_err() {
+            tests::cannot_run("ip is not installed");
+        }
         self.has_own_network = true;
         self
     }

@@ -53,7 +53,7 @@ fn idle_contexts_leave_descriptors_to_the_node() {
 #[test]
 fn localhost_is_each_loopback_address() {
     if TcpListener::bind("[::1]:0").is_err() {
-        return println!("skipped: this machine has no IPv6");
+        tests::cannot_run("this machine has no IPv6");
     }
     let rpc = free_addr().port();
     let mut alice = Swim::node("alice", &format!("--plain --http localhost:0 --rpc localhost:{rpc}"));
@@ -106,7 +106,7 @@ fn a_command_finds_the_node_of_another_session_of_its_user() {
     let mut attempt = std::process::Command::new(wrap[0]);
     attempt.args(&wrap[1..]).args(["mount", "-t", "tmpfs", "none", "/run"]);
     if !attempt.output().is_ok_and(|ended| ended.status.success()) {
-        return println!("skipped: this machine makes no namespaces of users");
+        tests::cannot_run("user namespaces are not available");
     }
     let script = "mount -t tmpfs none /run && mkdir -p /run/user/0 && ip link set lo up 2>/dev/null
         XDG_RUNTIME_DIR=/run/user/0 \"$1\" run --name alice --bind unix:@session --plain >/run/log & node=$!

@@ -54,9 +54,9 @@ fn an_ipv6_socket_reaches_ipv4_addresses(on: Adapter) {
     assert_eq!(next(&mut events), Seen::Datagram(addr(&four), b"pong".to_vec()));
 }
 
-/// Other hosts omit the scope, which is local to a host. Skipped on hosts without such an address.
+/// Other hosts omit the scope, which is local to a host.
 fn a_link_local_address_is_reached_without_its_scope(on: Adapter) {
-    let Some(own) = link_local() else { return };
+    let Some(own) = link_local() else { tests::cannot_run("this host has no link-local address") };
     let toy = || start(on, Sockets::bind(own).expect("a free port"), Limits::default());
     let ((a, mut events), (b, _)) = (toy(), toy());
     let claimed = addr(&b).as_ref().to_addr();

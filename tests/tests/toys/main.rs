@@ -18,7 +18,7 @@ mod streams;
 mod toy;
 mod world;
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::Trial;
 
 use crate::adapter::Adapter;
 use crate::world::Behaviour;
@@ -28,7 +28,7 @@ const LISTS: [(&[(&str, Behaviour)], bool); 4] =
     [(datagrams::ALL, false), (datagrams::OF_IPV6, true), (streams::ALL, false), (sockets::ALL, false)];
 
 fn main() {
-    libtest_mimic::run(&Arguments::from_args(), trials()).exit();
+    tests::run(trials()).exit();
 }
 
 fn trials() -> Vec<Trial> {

@@ -3,12 +3,6 @@
 //! In a block of `console`, a line after `$ ` is a command, and the lines below are its output. Times, addresses and
 //! fingerprints may differ. A line that begins with a date and time is an event of the first node.
 
-#![cfg(unix)]
-#![forbid(unsafe_code)]
-
-#[path = "../support/free_addr.rs"]
-mod free_addr;
-
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -17,15 +11,12 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use free_addr::free_addr;
-
-/// How long anything may take, on the busiest of machines.
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::process::{PROGRAM, TIMEOUT, free_addr};
 
 #[test]
 fn the_tutorial_shows_what_happens() {
     let mut cluster = Cluster::new("tutorial", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
-    for Shown { command, output } in commands(include_str!("../../docs/tutorial.md")) {
+    for Shown { command, output } in commands(include_str!("../../../docs/tutorial.md")) {
         if command.starts_with("swim run ") {
             cluster.start(command.trim_end_matches(" &"));
         } else if command == "kill -9 $!" {
@@ -44,7 +35,7 @@ fn the_tutorial_shows_what_happens() {
 #[test]
 fn operators_see_what_the_manual_shows() {
     let mut cluster = Cluster::new("operation", ["10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946"]);
-    let commands = commands(include_str!("../../docs/operations.md"));
+    let commands = commands(include_str!("../../../docs/operations.md"));
     let check =
         commands.iter().find(|shown| shown.command.starts_with("swim check --wait")).expect("a check");
     let mut run = String::new();
@@ -107,8 +98,7 @@ fn the_program_knows_each_command_of_the_documents() {
             }
         }
     }
-    let shell =
-        Command::new("sh").args(["-c", &script]).env("SWIM", env!("CARGO_BIN_EXE_swim-under-test")).output();
+    let shell = Command::new("sh").args(["-c", &script]).env("SWIM", PROGRAM).output();
     let output = shell.expect("a shell");
     let unknown = String::from_utf8_lossy(&output.stdout);
     assert!(
@@ -122,15 +112,15 @@ fn the_program_knows_each_command_of_the_documents() {
 fn the_program_accepts_each_settings_file_of_the_documents() {
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("documents-{}.toml", std::process::id()));
     for page in [
-        include_str!("../../docs/configuration.md"),
-        include_str!("../../docs/operations.md"),
-        include_str!("../../docs/services.md"),
+        include_str!("../../../docs/configuration.md"),
+        include_str!("../../../docs/operations.md"),
+        include_str!("../../../docs/services.md"),
     ] {
         assert!(blocks(page, "```toml\n").next().is_some(), "the page has no settings");
         for settings in blocks(page, "```toml\n") {
             fs::write(&file, settings).expect("a file");
             // Unlike `--check`, this does not open the files that the settings name.
-            let mut show = Command::new(env!("CARGO_BIN_EXE_swim-under-test"));
+            let mut show = Command::new(PROGRAM);
             let output = show.args(["config", "--show"]).arg(&file).output().expect("the program starts");
             let errors = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success() && errors.is_empty(), "{settings}\n{errors}");
@@ -195,7 +185,7 @@ impl Cluster {
     fn command(&self, command: &str) -> Command {
         let replaced =
             self.addrs.iter().fold(command.to_owned(), |text, (shown, free)| text.replace(shown, free));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_swim-under-test"));
+        let mut command = Command::new(PROGRAM);
         command
             .args(replaced.split(' ').skip(1))
             .current_dir(&self.folder)

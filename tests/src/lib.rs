@@ -1,0 +1,89 @@
+//! The harness of the test programs in this crate.
+//!
+//! It differs from the built-in harness in two ways. A test can find at run time that this machine lacks something, and is
+//! then reported as ignored, with the reason. And many tests run at once, because they mostly wait for processes and sockets.
+
+use std::fmt::Display;
+use std::panic::{self, AssertUnwindSafe};
+
+#[doc(hidden)]
+pub use inventory::submit;
+use libtest_mimic::{Arguments, Completion, Conclusion, Trial};
+
+/// More would let nodes with short timeouts starve each other on two cores.
+const TESTS_AT_ONCE: usize = 16;
+
+/// A function with the `#[test]` of the crate `test-attribute`.
+#[doc(hidden)]
+pub struct Test {
+    pub path: &'static str,
+    pub body: fn(),
+}
+
+inventory::collect!(Test);
+
+/// The payload with which [`cannot_run`] unwinds.
+struct Missing(String);
+
+/// Runs the trials that the command line selects.
+pub fn run(trials: Vec<Trial>) -> Conclusion {
+    let mut arguments = Arguments::from_args();
+    arguments.test_threads.get_or_insert(TESTS_AT_ONCE);
+    libtest_mimic::run(&arguments, trials)
+}
+
+/// Returns a trial for each `#[test]` of the program.
+#[must_use]
+pub fn registered() -> Vec<Trial> {
+    let tests = inventory::iter::<Test>.into_iter();
+    let mut trials: Vec<_> = tests
+        .map(|test| trial(test.path.split_once("::").map_or(test.path, |(_program, name)| name), test.body))
+        .collect();
+    trials.sort_by(|one, other| one.name().cmp(other.name()));
+    trials
+}
+
+/// Returns a trial whose body may call [`cannot_run`].
+pub fn trial(name: impl Into<String>, body: impl FnOnce() + Send + 'static) -> Trial {
+    let is_required = std::env::var_os("SWIM_TESTS").is_some_and(|tests| tests == "all");
+    Trial::ignorable_test(name, move || Ok(complete(body, is_required)?))
+}
+
+/// Ends the calling test, which is reported as ignored. With `SWIM_TESTS=all`, as in `.ci/run`, it fails instead.
+pub fn cannot_run(reason: impl Display) -> ! {
+    // Unlike `panic!`, this prints nothing.
+    panic::resume_unwind(Box::new(Missing(reason.to_string())))
+}
+
+fn complete(body: impl FnOnce(), is_required: bool) -> Result<Completion, String> {
+    let Err(payload) = panic::catch_unwind(AssertUnwindSafe(body)) else { return Ok(Completion::Completed) };
+    match payload.downcast::<Missing>() {
+        Ok(missing) if is_required => Err(format!("cannot run: {}", missing.0)),
+        Ok(missing) => Ok(Completion::ignored_with(missing.0)),
+        Err(failure) => panic::resume_unwind(failure),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_cannot_run_is_ignored_with_its_reason() {
+        let completion = complete(|| cannot_run("no IPv6"), false);
+        assert!(
+            matches!(completion, Ok(Completion::Ignored { reason: Some(reason) }) if reason == "no IPv6")
+        );
+    }
+
+    #[test]
+    fn a_required_test_that_cannot_run_fails() {
+        assert_eq!(complete(|| cannot_run("no IPv6"), true).err().as_deref(), Some("cannot run: no IPv6"));
+    }
+
+    #[test]
+    #[should_panic = "the assertion"]
+    fn a_panic_is_not_taken_for_a_missing_requirement() {
+        let _completion = complete(|| panic!("the assertion"), false);
+    }
+}
