@@ -81,7 +81,7 @@ fn a_host_with_a_wrong_clock_is_reported_with_the_difference() {
     let mut carol = machine.start(&format!("run --name carol --bind 127.0.0.1:0 --json {join}"));
     bob.wait_for_member("joined", "carol");
     carol.wait_for_member("joined", "bob");
-    let names_it = |line: &String| line.starts_with("carol\tits clock is off: 1day 6h ahead; ");
+    let names_it = |line: &String| line.starts_with("carol\tits clock is wrong: 1day 6h ahead; ");
     assert!(eventually(|| alice.command("check").lines.iter().any(names_it)));
     let begin = machine.start(&format!("maintenance 1h --rpc {}", carol.socket())).end();
     assert!(begin.refused(1).contains("is 1day 6h ahead"), "{}", begin.stderr);
@@ -109,7 +109,7 @@ fn a_ban_with_a_time_in_the_future_prints_when_it_ends() {
     let file = operator.scratch.path("bob.ban");
     machine.start(&format!("ban bob --signed-by {} {file}", operator.key)).end().success();
     let given = alice.command(&format!("ban {file}"));
-    assert!(given.stderr.contains(" from now: the operator's clock is ahead. "), "{}", given.stderr);
+    assert!(given.stderr.contains(" in the future, because the operator's clock is ahead. "), "{}", given.stderr);
 
     let remedy = "because the operator's clock was ahead when it signed the ban";
     let ended = bob.end();
