@@ -84,6 +84,14 @@ fn replayed(is_serf: bool) -> [Vec<String>; 2] {
     ] {
         alice.event(name, payload.as_bytes(), coalesce).expect("it is sent");
     }
+    // Serf coalesces events that it still gossips, and not those that it replays. It gossips only if it has a peer.
+    let _peer = is_serf.then(|| {
+        let (peer, peer_rpc) = start(is_serf, "dave", [&free_addr().to_string(), ""], &[]);
+        drop(client(&peer_rpc));
+        assert_eq!(serf(&peer_rpc, &format!("join {place}")).0, 0);
+        assert!(eventually(|| serf(&rpc, "info").1.contains("event_queue = 0")));
+        peer
+    });
     let late = [("bob", "-replay "), ("carol", "")].map(|(name, replay)| {
         let output = Output(Scratch::new());
         let script = format!("user=echo \"$SERF_USER_EVENT $(cat)\" >> {}", output.path());
