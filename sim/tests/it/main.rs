@@ -24,3 +24,5 @@ mod verbs;
 fn times(usual: u64) -> u64 {
     usual * std::env::var("EFFORT").map_or(1, |effort| effort.parse().expect("EFFORT is a number"))
 }
+mod name_conflicts;
+mod paper;

@@ -2,7 +2,7 @@
 //!
 //! Sections of two papers are cited: SWIM (Das, Gupta, Motivala: "SWIM: Scalable Weakly-consistent Infection-style
 //! Process Group Membership Protocol", DSN 2002) and Lifeguard (Dadgar, Phillips, Currey: "Lifeguard: Local Health
-//! Awareness for More Accurate Failure Detection", DSN-W 2018). `sim/tests/paper.rs` tests what they claim of whole
+//! Awareness for More Accurate Failure Detection", DSN-W 2018). `sim/tests/it/paper.rs` tests what they claim of whole
 //! groups.
 
 #![allow(unreachable_pub, reason = "shared by all test modules")]

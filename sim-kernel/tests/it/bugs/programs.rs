@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use crate::lines::{ask, ask_again, load, save, serve};
+use super::lines::{ask, ask_again, load, save, serve};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,7 @@
 //! Wakers of tasks that no longer wait, and wakers that own their task, like those of a task whose executor was
 //! dropped.
 
-#[path = "../../adapter-std/tests/common/toy.rs"]
+#[path = "../../../adapter-std/tests/common/toy.rs"]
 #[allow(dead_code, unreachable_pub, reason = "shared with the tests of an adapter")]
 mod toy;
 

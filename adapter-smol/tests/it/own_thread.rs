@@ -1,6 +1,6 @@
 //! A member that is not blocked by the tasks of its program.
 
-#[path = "../../tests/support/own_thread.rs"]
+#[path = "../../../tests/support/own_thread.rs"]
 mod own_thread;
 
 /// The executor has one thread, unless `SMOL_THREADS` is set.

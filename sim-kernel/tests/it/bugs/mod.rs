@@ -1,5 +1,4 @@
 //! Bugs of the kinds that real systems had are found, in programs that know nothing of the simulator.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 mod lines;
 mod programs;

@@ -2,7 +2,7 @@ use std::io::{Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 
-use crate::{Results, same_as_linux};
+use super::{Results, same_as_linux};
 
 struct Epoll(i32);
 

@@ -1,5 +1,4 @@
 //! The program `swim` as it is, with one node on each host.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Key-values of members with real sockets.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use adapter_tokio::talk::{StoreConfig, StoreWrite, Talk, member};

@@ -1,5 +1,4 @@
 //! Services whose hosts fail, and the report of a test that they fail.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -140,7 +139,7 @@ fn a_failure_by_chance_blames_no_fault() {
     };
     let (sent, silent) = (test(true), test(false));
     assert!(sent.contains("two runs differ, first here:"), "{sent}");
-    assert!(sent.contains("sends 8 bytes at tests/members.rs:"), "{sent}");
+    assert!(sent.contains("sends 8 bytes at tests/it/members.rs:"), "{sent}");
     // Where two more runs differ, it quotes them, and says otherwise that others end differently.
     assert!(silent.contains(" differ"), "{silent}");
     assert!(!(sent + &silent).contains("with these faults"));

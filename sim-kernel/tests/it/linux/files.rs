@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::ptr::null_mut;
 
-use crate::{Results, same_as_linux};
+use super::{Results, same_as_linux};
 
 /// Runs a program in a new folder, and removes it.
 fn in_folder(results: &mut Results, program: fn(&mut Results, &Path)) {

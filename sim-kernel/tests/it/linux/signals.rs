@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use crate::same_as_linux;
+use super::same_as_linux;
 
 static LAST: AtomicI32 = AtomicI32::new(0);
 

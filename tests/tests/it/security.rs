@@ -45,7 +45,7 @@ fn sources(folder: &Path) -> Box<dyn Iterator<Item = PathBuf>> {
 
 #[test]
 fn every_threat_has_a_test_and_every_test_exists() {
-    let list = include_str!("../threats.txt");
+    let list = include_str!("../../threats.txt");
     for threat in list.split("\n\n").skip(1) {
         let (name, commands) = threat.split_once('\n').expect("a threat, and commands");
         for command in commands.lines() {

@@ -1,5 +1,4 @@
 //! Faults as Linux has them: programs learn of them late, or never.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

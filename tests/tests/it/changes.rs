@@ -1,7 +1,5 @@
 //! The differences between member lists, and the end of a member, as programs follow them.
 
-#![forbid(unsafe_code)]
-
 use std::future::Future;
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! A run that cannot continue says why in one sentence, and only its test fails.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +34,10 @@ fn a_deadlock_names_who_waits() {
         let (_sender, receiver) = mpsc::channel::<()>();
         receiver.recv().unwrap();
     });
-    assert!(message.contains(&format!("deadlock: the test waits at tests/failures.rs:{line}")), "{message}");
+    assert!(
+        message.contains(&format!("deadlock: the test waits at tests/it/failures.rs:{line}")),
+        "{message}"
+    );
 }
 
 #[test]
@@ -49,7 +51,7 @@ fn a_thread_that_never_yields_is_found() {
             }
         });
     });
-    assert!(message.contains("computes at tests/failures.rs:"), "{message}");
+    assert!(message.contains("computes at tests/it/failures.rs:"), "{message}");
 }
 
 #[test]
@@ -58,13 +60,16 @@ fn an_unknown_call_is_refused_by_name() {
         // SAFETY: it has no effect on memory.
         unsafe { libc::ptrace(libc::PTRACE_TRACEME, 0, 0, 0) };
     });
-    assert!(message.contains("ptrace is not simulated, but was called at tests/failures.rs:"), "{message}");
+    assert!(
+        message.contains("ptrace is not simulated, but was called at tests/it/failures.rs:"),
+        "{message}"
+    );
 }
 
 #[test]
 fn other_programs_are_not_started() {
     let message = failure(|_| drop(std::process::Command::new("true").status()));
-    assert!(message.contains("is not simulated, but was called at tests/failures.rs:"), "{message}");
+    assert!(message.contains("is not simulated, but was called at tests/it/failures.rs:"), "{message}");
 }
 
 #[test]
@@ -79,7 +84,7 @@ fn a_run_without_an_end_is_ended() {
         .join();
     });
     assert!(message.contains("no end after 10001 system calls"), "{message}");
-    assert!(message.contains("while the test is at tests/failures.rs:"), "{message}");
+    assert!(message.contains("while the test is at tests/it/failures.rs:"), "{message}");
 }
 
 #[test]
@@ -94,7 +99,7 @@ fn a_program_that_differs_is_named() {
     });
     let message = *result.expect_err("the runs differ").downcast::<String>().unwrap();
     assert!(message.contains("two runs differ, first here:"), "{message}");
-    assert!(message.contains(&format!("sends 8 bytes at tests/failures.rs:{line}")), "{message}");
+    assert!(message.contains(&format!("sends 8 bytes at tests/it/failures.rs:{line}")), "{message}");
 }
 
 #[test]
@@ -111,7 +116,10 @@ fn system_calls_without_libc_are_refused_by_name() {
             std::arch::asm!("syscall", inout("rax") libc::SYS_ptrace => _, in("rdi") 0, out("rcx") _, out("r11") _);
         }
     });
-    assert!(message.contains("ptrace is not simulated, but was called at tests/failures.rs:"), "{message}");
+    assert!(
+        message.contains("ptrace is not simulated, but was called at tests/it/failures.rs:"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -119,7 +127,7 @@ fn a_connection_to_the_outside_ends_the_test() {
     let message = failure(|_| drop(std::net::TcpStream::connect("192.0.2.1:80")));
     assert!(
         message.contains(
-            "a program sends to 192.0.2.1:80, outside of the simulated network, at tests/failures.rs:"
+            "a program sends to 192.0.2.1:80, outside of the simulated network, at tests/it/failures.rs:"
         ),
         "{message}"
     );
@@ -147,7 +155,7 @@ fn a_thread_that_never_ends_is_found_by_who_joins_it() {
         });
         clock.join().unwrap();
     });
-    assert!(message.contains("while the test is at tests/failures.rs:"), "{message}");
+    assert!(message.contains("while the test is at tests/it/failures.rs:"), "{message}");
 }
 
 #[test]
@@ -156,7 +164,10 @@ fn a_thread_that_waits_for_ever_is_found_by_who_joins_it() {
     let message = failure(|_| {
         std::thread::spawn(std::thread::park).join().unwrap();
     });
-    assert!(message.contains(&format!("deadlock: the test waits at tests/failures.rs:{line}")), "{message}");
+    assert!(
+        message.contains(&format!("deadlock: the test waits at tests/it/failures.rs:{line}")),
+        "{message}"
+    );
 }
 
 #[test]
@@ -164,7 +175,7 @@ fn an_unknown_call_names_the_crate_that_made_it_and_the_cure() {
     // rustix makes its system calls without libc.
     let message = failure(|_| assert!(rustix::process::getpgid(None).is_ok()));
     let line = message.lines().next().unwrap();
-    assert!(line.contains("getpgid is not simulated, but was called at tests/failures.rs:"), "{message}");
+    assert!(line.contains("getpgid is not simulated, but was called at tests/it/failures.rs:"), "{message}");
     assert!(line.contains(" through rustix-"), "{message}");
     assert!(line.ends_with(": put it behind a trait that the test replaces"), "{message}");
 }
@@ -182,7 +193,7 @@ fn a_runtime_inside_a_runtime_fails_as_on_linux() {
 fn a_run_inside_a_run_is_refused() {
     let line = line!() + 1;
     let message = failure(|_| sim_kernel::run(1, |_| ()));
-    assert!(message.contains(&format!("a second run begins at tests/failures.rs:{line}")), "{message}");
+    assert!(message.contains(&format!("a second run begins at tests/it/failures.rs:{line}")), "{message}");
 }
 
 #[test]
@@ -191,7 +202,7 @@ fn a_wait_for_a_thread_outside_of_the_run_is_a_deadlock() {
     let (_end, ended) = mpsc::channel::<()>();
     std::thread::spawn(move || (ended.recv(), sender));
     let message = failure(move |_| receiver.recv().unwrap());
-    assert!(message.contains("deadlock: the test waits at tests/failures.rs:"), "{message}");
+    assert!(message.contains("deadlock: the test waits at tests/it/failures.rs:"), "{message}");
 }
 
 #[test]

@@ -1,13 +1,11 @@
 //! Binding sockets.
 
-mod common;
-
 use std::error::Error;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
+use crate::common::localhost;
 use adapter_std::{BindError, Sockets, epoch_now, seed};
-use common::localhost;
 
 #[test]
 fn port_0_is_replaced_by_one_that_is_free_for_both() {

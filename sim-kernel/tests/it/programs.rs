@@ -1,5 +1,4 @@
 //! Ordinary programs on simulated hosts. Nothing but `sim_kernel::run` and the hosts knows of a simulation.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -3,7 +3,7 @@ use std::sync::{Arc, Barrier, Condvar, Mutex, RwLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::{Results, same_as_linux};
+use super::{Results, same_as_linux};
 
 #[test]
 fn locks_of_std() {

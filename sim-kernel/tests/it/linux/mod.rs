@@ -1,7 +1,6 @@
 //! Small programs that run on Linux, then on the simulated kernel, and must return the same.
 //!
 //! Their results are errors, lengths, bits and orders, never times or numbers that the kernel is free to choose.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 mod files;
 mod signals;

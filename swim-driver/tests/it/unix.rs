@@ -2,8 +2,6 @@
 
 #![cfg(target_os = "linux")]
 
-mod quiet;
-
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
-use quiet::{Quiet, turn};
+use crate::quiet::{Quiet, turn};
 use swim_core::Addr;
 use swim_driver::server::{self, Connection};
 use swim_driver::{BindError, Options, Sockets, UNIX_NAME_MAX, start};

@@ -1,5 +1,4 @@
 //! Uses of tokio, threads and rayon that stand-ins for sockets and timers get wrong.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::collections::BTreeSet;
 use std::thread;

@@ -1,5 +1,4 @@
 //! Members of a cluster with `adapter-tokio` as it is, on its real sockets.
-#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};

@@ -2,8 +2,6 @@
 
 #![cfg(target_os = "linux")]
 
-mod quiet;
-
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -11,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 use std::thread;
 
-use quiet::{Quiet, turn};
+use crate::quiet::{Quiet, turn};
 use swim_driver::{Driving, Handle, Options, Sockets, Source, start};
 
 #[test]

@@ -1,0 +1,8 @@
+//! Tests that can share a process.
+
+#[cfg(target_os = "linux")]
+mod quiet;
+mod rebinding;
+mod talk;
+mod unix;
+mod wakers;

@@ -1,0 +1,8 @@
+//! Tests of several crates that need no process of their own.
+
+#![forbid(unsafe_code)]
+
+mod changes;
+mod former_names;
+mod security;
+mod stores;
