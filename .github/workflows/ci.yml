@@ -62,11 +62,11 @@ jobs:
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: .ci/run advisories
 
-  seeds:
+  thorough:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
-      - run: .ci/run seeds
+      - run: .ci/run thorough
