@@ -149,7 +149,7 @@ VALUES: list[tuple[Any, Any]] = [
 def library(request, monkeypatch):
     """Convert with the library, and without it."""
     if request.param == "alone":
-        monkeypatch.setattr(typed, "_is_fast", lambda *_: False)
+        monkeypatch.setattr(typed, "_is_fast", lambda _: False)
 
 
 @pytest.mark.usefixtures("library")

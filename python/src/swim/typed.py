@@ -1,15 +1,19 @@
 """Converts values between Python's types and JSON.
 
-Uses `msgspec` if it is installed, which is many times faster. Types that it does not support are converted here.
+Records, containers and the scalars of `_SCALARS` are converted here, so that they need no library and have the same
+JSON in every release. That list is closed: pydantic or msgspec converts every other type, or its topic is refused.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import enum
+import inspect
+import json
 import types
 import typing
-from collections.abc import Callable
+from collections import Counter, abc
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
@@ -17,32 +21,57 @@ from functools import lru_cache
 from typing import Any, Literal, NewType, TypeVar, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
-try:
-    import msgspec
-except ImportError:  # pragma: no cover - the tests have it
-    msgspec = None  # type: ignore[assignment]
-
-try:
-    import pydantic
-except ImportError:  # pragma: no cover
-    pydantic = None  # type: ignore[assignment]
+from swim import libraries
 
 Write = Callable[[Any], Any]
 Read = Callable[[Any, Any], Any]
 
-_BYTES = bytes, bytearray, memoryview
-_JSON = dict, list, str, int, float, bool, type(None), bytes
-_TEXTS = UUID, Decimal, date, datetime, time
+_NONE = type(None)
+_JSON = str, int, float, bool, _NONE, bytes
+_SCALARS = *_JSON, UUID, Decimal, date, datetime, time
+_UNIONS = Union, types.UnionType
+_CONTAINERS: dict[Any, type] = {
+    **{kind: kind for kind in (list, tuple, set, frozenset, dict)},
+    **dict.fromkeys((abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable, abc.Reversible), list),
+    **dict.fromkeys((abc.Mapping, abc.MutableMapping), dict),
+    abc.Set: frozenset,
+    abc.MutableSet: set,
+}
+
+
+def codec(kind: Any) -> tuple[Write, Read]:
+    """Return the functions that write and read values of this type. Raises `TypeError`."""
+    try:
+        inside = list(_walk(kind, []))
+        is_ambiguous = any([_check(each) for each in inside])  # noqa: C419 - all types are checked
+    except NameError:  # a class that is defined later
+        return write, read
+
+    def checked(value: Any) -> Any:
+        written = write(value)
+        try:
+            arrived = read(written, kind)
+        except ValueError:
+            return written  # not of this type, which the receiver reports
+        if Counter(_variants(value, kind)) - Counter(_variants(arrived, kind)) and arrived != value:
+            raise ValueError(f"{value!r:.80} would be decoded as another type of {name_of(kind)}")
+        return written
+
+    if is_ambiguous:
+        return checked, read
+    if kind not in (object, _NONE, None) and all(map(_is_fast, inside)):
+        return libraries.accelerated(kind, write, read)
+    return write, read
 
 
 def write(value: Any) -> Any:
     """Convert a value to JSON types. Supports dataclasses, pydantic models, dates, enums, UUIDs and decimal numbers."""
+    if type(value) in _JSON:
+        return value
     if hasattr(value, "model_dump"):
-        return value.model_dump(mode="json")
+        return libraries.write(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: write(getattr(value, field.name)) for field in dataclasses.fields(value)}
-    if _is_struct(type(value)):
-        return msgspec.to_builtins(value, builtin_types=_BYTES, str_keys=True)
     match value:
         case enum.Enum():
             return write(value.value)
@@ -50,14 +79,11 @@ def write(value: Any) -> Any:
             return value.isoformat()
         case UUID() | Decimal():
             return str(value)
-        case dict():
+        case abc.Mapping():
             return {_write_key(key): write(each) for key, each in value.items()}
         case list() | tuple() | set() | frozenset():
             return [write(each) for each in value]
-    if pydantic is not None and not isinstance(value, (*_BYTES, str, int, float, type(None))):
-        with suppress(ValueError):
-            return pydantic.TypeAdapter(Any).dump_python(value, mode="json")
-    return value
+    return value if isinstance(value, (*_JSON, bytearray, memoryview)) else libraries.write(value)
 
 
 def _write_key(key: Any) -> Any:
@@ -67,147 +93,74 @@ def _write_key(key: Any) -> Any:
 
 def read(value: Any, kind: Any) -> Any:
     """Convert the result of `write` back to a value of this type. Raises `ValueError`."""
-    kind = _plain(kind)
-    origin, of = get_origin(kind), get_args(kind)
-    if origin in (Union, types.UnionType):
-        return _read_one(value, kind, of)
-    if origin is Literal:
-        return _read_literal(value, kind, of)
-    if kind in (Any, object) or isinstance(kind, TypeVar):
+    kind, made, of = _split(kind)
+    if made is object:
         return value
-    if hasattr(kind, "model_validate"):
-        return kind.model_validate(value)
-    if _is_struct(kind):
-        try:
-            return msgspec.convert(value, kind, builtin_types=_BYTES, str_keys=True)
-        except msgspec.ValidationError as error:
-            raise ValueError(str(error)) from error
-    made = origin or kind
-    if dataclasses.is_dataclass(made) and isinstance(made, type):
-        fields, hints = _expect(value, dict, kind), _hints(made)
-        known = (field.name for field in dataclasses.fields(made) if field.init and field.name in fields)
-        return _make(made, **{name: read(fields[name], hints[name]) for name in known})
-    if typing.is_typeddict(made):
-        return _read_typed_dict(value, made)
-    if _is_named_tuple(made):
-        hints, values = _hints(made), _expect(value, list, kind)
-        if len(values) > len(made._fields):
-            raise _unfit(value, kind)
-        return _make(
-            made, *(read(each, hints.get(name, Any)) for name, each in zip(made._fields, values, strict=False))
-        )
-    if made in (datetime, date, time):
-        return made.fromisoformat(_expect(value, str, kind))
-    if made in (UUID, Decimal):
-        return _make(made, value)
-    if isinstance(made, type) and issubclass(made, enum.Enum):
-        return _read_enum(value, made)
-    if made is dict:
+    if made in _UNIONS:
+        return _read_union(value, kind, of)
+    is_enum = isinstance(made, enum.EnumType)
+    if is_enum or get_origin(kind) is Literal:
+        for each in of or made.__members__.values():
+            if type(written := write(each)) is type(value) and written == value:
+                return each
+        return _make(made, value) if is_enum else _expect(value, (), kind)
+    if not _is_own(made):
+        return libraries.read(value, kind)
+    if (fields := _fields(kind)) is not None:
+        return _read_record(value, made, fields)
+    if _CONTAINERS.get(made) is dict:
         key, each = of or (Any, Any)
         return {_read_key(name, key): read(item, each) for name, item in _expect(value, dict, kind).items()}
     if made is tuple and of and of[-1] is not Ellipsis:
-        return tuple(read(each, each_kind) for each, each_kind in zip(_expect(value, list, kind), of, strict=True))
-    if made in (list, tuple, set, frozenset):
-        return made(read(each, of[0] if of else Any) for each in _expect(value, list, kind))
-    if made is float and type(value) is int:
-        return float(value)
-    if made in (bytearray, memoryview):
-        return made(_expect(value, bytes, kind))
-    if pydantic is not None and not _is_readable(made):
-        return _adapter(kind).validate_python(value)
-    return _expect(value, made, kind)
+        return tuple(read(*each) for each in zip(_expect(value, list, kind), of, strict=True))
+    if made in _CONTAINERS and (made is _CONTAINERS[made] or not isinstance(value, str | bytes | dict)):
+        return _CONTAINERS[made](read(each, of[0] if of else Any) for each in _expect(value, list, kind))
+    if made in (datetime, date, time):
+        return made.fromisoformat(_expect(value, str, kind))
+    if made in (UUID, Decimal) or (made is float and type(value) is int):
+        return _make(made, value)
+    return made(_expect(value, bytes, kind)) if made in (bytearray, memoryview) else _expect(value, made, kind)
 
 
-def _plain(kind: Any) -> Any:
-    """Return the type inside `Annotated`, `NewType`, `type` aliases and qualifiers of fields."""
-    while True:
-        if kind is None:
-            return type(None)
-        if isinstance(kind, NewType):
-            kind = kind.__supertype__
-        elif get_origin(kind) in (typing.Annotated, typing.Required, typing.NotRequired, typing.Final):
-            kind = get_args(kind)[0]
-        elif type(kind).__name__ == "TypeAliasType":
-            kind = kind.__value__
-        else:
-            return kind
-
-
-@lru_cache(maxsize=4096)
-def _hints(kind: Any) -> dict[str, Any]:
-    return get_type_hints(kind, include_extras=True)
-
-
-def _read_one(value: Any, kind: Any, of: tuple[Any, ...]) -> Any:
+def _read_union(value: Any, kind: Any, of: tuple[Any, ...]) -> Any:
     """Read a value of a union: of the type that would be written in this form."""
-    of = tuple(map(_plain, of))
+    of = tuple(_split(each)[0] for each in of)
     if type(value) in of and type(value) is not str:
         return value
-    first: list[Any] = []
+    found: list[Any] = []
     # Every text is a valid `str`, so try that type last.
     for each in sorted(of, key=lambda kind: kind is str):
-        try:
-            found = read(value, each)
-            if write(found) == value:
+        with suppress(ValueError, TypeError):
+            found.append(read(value, each))
+            if write(found[-1]) == value:
+                return found[-1]
+    return found[0] if found else _expect(value, (), kind)
+
+
+def _read_record(value: Any, made: Any, fields: dict[str, Any]) -> Any:
+    if issubclass(made, tuple):
+        given = _expect(value, list, made)
+        return _make(made, *map(read, given, fields.values()), *given[len(fields) :])
+    values = {name: read(each, fields[name]) for name, each in _expect(value, dict, made).items() if name in fields}
+    if typing.is_typeddict(made):
+        if missing := made.__required_keys__ - values.keys():
+            raise ValueError(f"{made.__name__}: missing {', '.join(sorted(missing))}")
+        return values
+    later = {name: values.pop(name) for name in list(values) if not made.__dataclass_fields__[name].init}
+    record = _make(made, **values)
+    for name, each in later.items():
+        object.__setattr__(record, name, each)  # also if it is frozen
+    return record
+
+
+def _read_key(key: Any, kind: Any) -> Any:
+    """Read the key of a `dict`. JSON has turned numbers, booleans and `None` into text."""
+    if _split(kind)[1] not in (str, object):
+        with suppress(ValueError, TypeError):
+            found = read(float(key) if key in ("inf", "-inf") else json.loads(key), kind)
+            if not isinstance(write(found), str):
                 return found
-            first.append(found)
-        except (ValueError, TypeError):
-            continue
-    if first:
-        return first[0]
-    raise _unfit(value, kind)
-
-
-def _read_literal(value: Any, kind: Any, of: tuple[Any, ...]) -> Any:
-    for each in of:
-        written = write(each)
-        if type(written) is type(value) and written == value:
-            return each
-    raise _unfit(value, kind)
-
-
-def _read_enum(value: Any, kind: type[enum.Enum]) -> Any:
-    for member in kind:
-        written = write(member.value)
-        if type(written) is type(value) and written == value:
-            return member
-    return _make(kind, value)
-
-
-def _read_typed_dict(value: Any, kind: Any) -> dict[str, Any]:
-    fields, hints = _expect(value, dict, kind), _hints(kind)
-    if missing := kind.__required_keys__ - fields.keys():
-        raise ValueError(f"{kind.__name__}: missing {', '.join(sorted(missing))}")
-    return {name: read(each, hints[name]) for name, each in fields.items() if name in hints}
-
-
-def _read_key(key: str, kind: Any) -> Any:
-    """Read the key of a `dict`, which is text in JSON."""
-    kind = _plain(kind)
-    if get_origin(kind) in (Union, types.UnionType):
-        kinds = sorted(map(_plain, get_args(kind)), key=lambda kind: kind is str)
-    else:
-        kinds = [kind]
-    for each in kinds:
-        if each in (int, float):
-            try:
-                return each(key)
-            except ValueError:
-                continue
-        if each is bool and key in ("true", "false"):
-            return key == "true"
-        if each is type(None) and key == "null":
-            return None
-        if isinstance(each, type) and issubclass(each, enum.Enum):
-            for member in each:
-                if str(_write_key(member)) == key:
-                    return member
-            continue
-        try:
-            return read(key, each)
-        except ValueError:
-            continue
-    raise _unfit(key, kind)
+    return read(key, kind)
 
 
 def _make(kind: Any, /, *values: Any, **fields: Any) -> Any:
@@ -219,12 +172,8 @@ def _make(kind: Any, /, *values: Any, **fields: Any) -> Any:
 
 def _expect(value: Any, form: Any, kind: Any) -> Any:
     if not isinstance(value, form) or (isinstance(value, bool) and form is not bool):
-        raise _unfit(value, kind)
+        raise ValueError(f"{value!r:.80} is not of type {name_of(kind)}")
     return value
-
-
-def _unfit(value: Any, kind: Any) -> ValueError:
-    return ValueError(f"{value!r:.80} is not of type {name_of(kind)}")
 
 
 def name_of(kind: Any) -> str:
@@ -232,154 +181,141 @@ def name_of(kind: Any) -> str:
     return kind.__name__ if isinstance(kind, type) and not get_args(kind) else str(kind)
 
 
-def _is_named_tuple(kind: Any) -> bool:
-    return isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields")
+def _split(kind: Any) -> tuple[Any, Any, tuple[Any, ...]]:
+    """Return the type inside `Annotated`, `NewType`, aliases and qualifiers, with its class and its arguments."""
+    if type(kind) is type:
+        return kind, kind, ()
+    if kind is None or kind is Any or isinstance(kind, TypeVar):
+        return _split(_NONE if kind is None else object)
+    if isinstance(kind, NewType):
+        return _split(kind.__supertype__)
+    if get_origin(kind) in (typing.Annotated, typing.Required, typing.NotRequired, typing.Final):
+        return _split(get_args(kind)[0])
+    if type(kind).__name__ == "TypeAliasType":
+        return _split(kind.__value__)
+    return kind, get_origin(kind) or kind, get_args(kind)
 
 
-def _is_struct(kind: Any) -> bool:
-    return msgspec is not None and isinstance(kind, type) and issubclass(kind, msgspec.Struct)
-
-
-def _is_readable(kind: Any) -> bool:
-    """Return whether JSON values can be instances of this class."""
-    return isinstance(kind, type) and any(issubclass(each, kind) for each in _JSON)
-
-
-@lru_cache(maxsize=1024)
-def _adapter(kind: Any) -> Any:
-    return pydantic.TypeAdapter(kind)
-
-
-def check(kind: Any, seen: frozenset[Any] = frozenset()) -> None:
-    """Raise `TypeError` if values of this type, or of a type inside it, cannot be decoded unambiguously."""
-    kind = _plain(kind)
-    origin, of = get_origin(kind), get_args(kind)
-    made, is_union = origin or kind, origin in (Union, types.UnionType)
-    if kind in seen or kind in (Any, object, Ellipsis) or origin is Literal or isinstance(kind, TypeVar):
-        return
-    if is_union:
-        forms = [fields for each in of if (fields := _fields(_plain(each))) is not None]
-        if len(set(forms)) < len(forms):
-            raise TypeError(f"{name_of(kind)}: two types have the same fields, so they cannot be distinguished")
-    fields = _fields(made)
-    if fields is not None:
-        try:
-            of = tuple(_hints(made).get(name, Any) for name in fields)
-        except NameError:  # a class that is defined later
-            return
-    elif not is_union and not _is_known(made):
-        _check_adapter(kind)
-        return
-    for each in of:
-        check(each, seen | {kind})
-
-
-def _is_known(kind: Any) -> bool:
-    """Return whether `read` supports this class."""
-    if kind in (*_TEXTS, dict, list, tuple, set, frozenset) or hasattr(kind, "model_validate") or _is_struct(kind):
+@lru_cache(maxsize=4096)
+def _is_own(made: Any) -> bool:
+    """Return whether this module converts the values of a class."""
+    if hasattr(made, "model_validate") or hasattr(made, "__pydantic_validator__"):
+        return False
+    if made in (*_SCALARS, *_CONTAINERS, *_UNIONS, Literal, bytearray, memoryview) or isinstance(made, enum.EnumType):
         return True
-    return _is_readable(kind) or (isinstance(kind, type) and issubclass(kind, enum.Enum | bytearray | memoryview))
+    # Classes such as `numbers.Real`, of which JSON values are instances.
+    return _names(made) is not None or (isinstance(made, type) and any(issubclass(each, made) for each in _JSON))
 
 
-def _check_adapter(kind: Any) -> None:
-    if pydantic is not None:
-        with suppress(pydantic.PydanticUserError):
-            _adapter(kind)
-            return
-    raise TypeError(
-        f"values of type {name_of(kind)} cannot be sent: use a dataclass or JSON types, or pass `write` and `read`"
-    )
-
-
-def _fields(kind: Any) -> tuple[str, ...] | None:
+def _names(made: Any) -> list[str] | None:
     """Return the names of the fields of a dataclass, a typed dict or a named tuple."""
-    if dataclasses.is_dataclass(kind) and isinstance(kind, type):
-        return tuple(sorted(field.name for field in dataclasses.fields(kind)))
-    if typing.is_typeddict(kind):
-        return tuple(sorted(kind.__annotations__))
-    return tuple(kind._fields) if _is_named_tuple(kind) else None
+    if isinstance(made, type) and dataclasses.is_dataclass(made):
+        return [field.name for field in dataclasses.fields(made)]
+    if typing.is_typeddict(made):
+        return list(made.__annotations__)
+    return getattr(made, "_fields", None) if isinstance(made, type) and issubclass(made, tuple) else None
 
 
-def has_union(kind: Any, seen: frozenset[Any] = frozenset()) -> bool:
-    """Return whether this type contains a union, except with `None`."""
-    kind = _plain(kind)
-    if kind in seen:
-        return False
-    of = get_args(kind)
-    if get_origin(kind) in (Union, types.UnionType) and len([each for each in of if each is not type(None)]) > 1:
-        return True
-    made, seen = get_origin(kind) or kind, seen | {kind}
-    if fields := _fields(made):
-        try:
-            of = (*of, *(_hints(made).get(name, Any) for name in fields))
-        except NameError:  # a class that is defined later
-            return False
-    return get_origin(kind) is not Literal and any(has_union(each, seen) for each in of)
+@lru_cache(maxsize=4096)
+def _hints(made: Any) -> dict[str, Any] | None:
+    names = _names(made)
+    hints = {} if names is None else get_type_hints(made)
+    return None if names is None else {name: hints.get(name, Any) for name in names}
 
 
-def is_same(one: Any, other: Any) -> bool:
-    """Return whether two values have the same types, including the values inside them."""
-    if isinstance(one, list | tuple) and isinstance(other, list | tuple):
-        return len(one) == len(other) and all(map(is_same, one, other))
-    if type(one) is not type(other):
-        return False
-    if isinstance(one, dict):
-        return one.keys() == other.keys() and all(is_same(each, other[key]) for key, each in one.items())
-    if dataclasses.is_dataclass(one):
-        return all(is_same(getattr(one, f.name), getattr(other, f.name)) for f in dataclasses.fields(one))
-    return True
+def _fields(kind: Any) -> dict[str, Any] | None:
+    """Return the types of the fields of a record, with its arguments in place of type variables."""
+    kind, made, _ = _split(kind)
+    fields = _hints(made)
+    if fields and hasattr(made, "__parameters__"):
+        for generic in (*getattr(made, "__orig_bases__", ()), kind):
+            given = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
+            fields = {name: _substitute(each, given) for name, each in fields.items()}
+    return fields
 
 
-def _is_fast(kind: Any, seen: frozenset[Any] = frozenset()) -> bool:
-    """Return whether msgspec converts values of this type in the same way."""
-    kind = _plain(kind)
-    origin, of = get_origin(kind), get_args(kind)
-    made = origin or kind
-    if kind in seen or _is_struct(kind) or kind in (Any, int, float, str, bool, bytes, type(None), *_TEXTS):
-        return True
-    if origin in (Union, types.UnionType) or made in (dict, list, tuple, set, frozenset):
-        return all(each is Ellipsis or _is_fast(each, seen) for each in of)
-    if dataclasses.is_dataclass(made) and isinstance(made, type):
-        fields = dataclasses.fields(made)
-        is_usual = all(field.init and not field.name.startswith("_") for field in fields)
-        return is_usual and all(_is_fast(_hints(made)[field.name], seen | {kind}) for field in fields)
-    return False
+def _substitute(kind: Any, given: dict[Any, Any]) -> Any:
+    if isinstance(kind, TypeVar):
+        return given.get(kind, kind)
+    variables = getattr(kind, "__parameters__", ()) if get_origin(kind) else ()
+    return kind[tuple(given.get(each, each) for each in variables)] if variables else kind
 
 
-def codec(kind: Any) -> tuple[Write, Read]:
-    """Return the functions that write and read values of this type. Raises `TypeError`."""
-    check(kind)
-    if has_union(kind):
-        return _checked(kind), read
-    try:
-        if msgspec is not None and kind not in (Any, object) and _is_fast(kind):
-            return _fast(kind)
-    except NameError:  # a class that is defined later
-        pass
-    return write, read
+def _walk(kind: Any, seen: list[Any]) -> Iterator[Any]:
+    """Yield a type and those inside it, except inside the types of libraries."""
+    kind, made, of = _split(kind)
+    if kind is not Ellipsis and kind not in seen:
+        seen.append(kind)
+        yield kind
+        if made is not Literal and _is_own(made):
+            fields = _fields(kind)
+            for each in fields.values() if fields else of:
+                yield from _walk(each, seen)
 
 
-def _checked(kind: Any) -> Write:
-    def checked(value: Any) -> Any:
-        written = write(value)
-        if not is_same(value, read(written, kind)):
-            raise ValueError(f"{value!r:.80} would be decoded as another type of {name_of(kind)}")
-        return written
+def _check(kind: Any) -> bool:
+    """Raise `TypeError` if values of a type cannot arrive. Returns whether one may arrive as another variant."""
+    kind, made, of = _split(kind)
+    if not _is_own(made):
+        return libraries.check(kind, name_of(kind))
+    if hasattr(made, "__dataclass_fields__"):
+        needed = [each for each in inspect.signature(made).parameters.values() if each.default is each.empty]
+        if any(each.name not in (_hints(made) or ()) and not str(each).startswith("*") for each in needed):
+            raise TypeError(f"values of type {name_of(kind)} cannot be sent: an argument of __init__ is not a field")
+    if _CONTAINERS.get(made) is dict and of:
+        keys = [_split(each)[1] for each in _walk(of[0], [])]
+        if any(key in _CONTAINERS or key is bytes or _names(key) or hasattr(key, "model_dump") for key in keys):
+            raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
+        return keys[0] in _UNIONS
+    records = [fields for each in of if made in _UNIONS and (fields := _fields(each)) is not None]
+    if any(records.count(each) > 1 for each in records):
+        raise TypeError(f"{name_of(kind)}: two types have the same fields, so they cannot be distinguished")
+    return made in _UNIONS and len(of) - (_NONE in of) > 1
 
-    return checked
+
+def _is_fast(kind: Any) -> bool:
+    """Return whether msgspec converts a type in the same way."""
+    kind, made, _ = _split(kind)
+    if _is_own(made) and dataclasses.is_dataclass(made):
+        is_usual = all(field.init and not field.name.startswith("_") for field in dataclasses.fields(made))
+        return is_usual and kind is made
+    return made in (*_SCALARS, *_UNIONS, object) or _CONTAINERS.get(made) is made or libraries.is_struct(made)
 
 
-def _fast(kind: Any) -> tuple[Write, Read]:
-    def fast_write(value: Any) -> Any:
-        try:
-            return msgspec.to_builtins(value, builtin_types=_BYTES, str_keys=True)
-        except (TypeError, ValueError, RecursionError):
-            return write(value)
+def _items(value: Any, kind: Any) -> list[tuple[Any, Any]]:
+    """Return the values inside a value, each with its declared type."""
+    kind, made, of = _split(kind)
+    fields = _fields(kind) or {name: each.annotation for name, each in getattr(made, "model_fields", {}).items()}
+    if fields:
+        is_dict = isinstance(value, dict)
+        return [(value.get(name) if is_dict else getattr(value, name, None), each) for name, each in fields.items()]
+    if isinstance(value, abc.Mapping) and len(of) == 2:
+        return [item for pair in value.items() for item in zip(pair, of, strict=True)]
+    if not of or not isinstance(value, abc.Collection) or isinstance(value, str | bytes):
+        return []
+    is_fixed = made is tuple and of[-1] is not Ellipsis
+    return list(zip(value, of if is_fixed else of[:1] * len(value), strict=False))
 
-    def fast_read(value: Any, _: Any) -> Any:
-        try:
-            return msgspec.convert(value, kind, builtin_types=_BYTES, str_keys=True)
-        except (msgspec.MsgspecError, TypeError, ValueError, RecursionError):
-            return read(value, kind)  # supports more formats of dates, and has better errors
 
-    return fast_write, fast_read
+def _is_instance(value: Any, kind: Any) -> bool:
+    kind, made, of = _split(kind)
+    if made in _UNIONS:
+        return any(_is_instance(value, each) for each in of)
+    if made is Literal:
+        return value in of
+    if typing.is_typeddict(made):
+        made = dict
+    elif made not in _CONTAINERS:
+        return not isinstance(made, type) or isinstance(value, made)
+    return isinstance(value, made) and all(_is_instance(*item) for item in _items(value, kind))
+
+
+def _variants(value: Any, kind: Any) -> Iterator[str]:
+    """Yield the variants that a value, and the values inside it, have in their unions."""
+    kind, made, of = _split(kind)
+    for each in of if made in _UNIONS else ():
+        if _is_instance(value, each):
+            yield repr(each)
+            yield from _variants(value, each)
+    for item in () if made in _UNIONS else _items(value, kind):
+        yield from _variants(*item)
