@@ -81,7 +81,9 @@ impl TopicId {
         id
     }
 
-    pub(crate) fn form(&self) -> Option<&'static Form> {
+    /// Returns the form that was [added](Self::with_form).
+    #[must_use]
+    pub fn form(&self) -> Option<&'static Form> {
         self.form
     }
 
@@ -233,6 +235,15 @@ pub trait Format<T>: FormatName {
     fn form() -> Option<Form> {
         None
     }
+
+    /// Encodes a value whose type has this [`form`](Self::form).
+    ///
+    /// # Errors
+    ///
+    /// Those of [`encode`](Self::encode), and [`CodecError`] if the bytes would be decoded as another value.
+    fn encode_checked(value: &T, _form: &Form) -> Result<Bytes, CodecError> {
+        Self::encode(value)
+    }
 }
 
 /// Bytes, sent as they are and received without a copy.
@@ -290,6 +301,22 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     fn form() -> Option<Form> {
         Form::of::<T>()
     }
+
+    fn encode_checked(value: &T, form: &Form) -> Result<Bytes, CodecError> {
+        let bytes = Self::encode(value)?;
+        let Some(skip) = form.find_skip(value) else { return Ok(bytes) };
+        // Two enums may have the same name, and a field may be skipped in both directions.
+        match <Self as Format<T>>::decode(bytes.clone()).and_then(|decoded| Self::encode(&decoded)) {
+            Ok(again) if again.len() == bytes.len() && sum(&again) == sum(&bytes) => Ok(bytes),
+            _ => Err(CodecError::new(&skip)),
+        }
+    }
+}
+
+/// Returns a checksum that does not depend on the order of the entries of a hash map.
+#[cfg(feature = "postcard")]
+fn sum(bytes: &[u8]) -> u64 {
+    bytes.iter().map(|&byte| u64::from(byte)).sum()
 }
 
 /// JSON, for programs in other languages, and for types that change.

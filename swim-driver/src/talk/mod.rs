@@ -25,7 +25,7 @@ pub use self::serve::{Answers, Incoming, Requests};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
 
-use self::forms::{message_topic, request_topic};
+use self::forms::{encode_for, message_topic, request_topic};
 use crate::Error;
 use crate::handle::{Handle, unexpected_end};
 use crate::limits::{Limits, Options};
@@ -72,7 +72,8 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Result<usize, TellError> {
-        let (id, body) = (message_topic(topic), F::encode(value).map_err(TellError::Codec)?);
+        let id = message_topic(topic);
+        let body = encode_for::<Q, F>(id.form(), value).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent = self.shared().send(|state, now| state.machine.tell(now, to, id, body));
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
@@ -91,7 +92,7 @@ impl Handle<Talk> {
         value: &Q,
     ) -> impl Future<Output = Result<usize, TellError>> + Send + use<Q, A, F> {
         let (shared, name, topic) = (Arc::clone(self.shared()), topic.name(), message_topic(topic));
-        let body = F::encode(value);
+        let body = encode_for::<Q, F>(topic.form(), value);
         async move {
             let body = body.map_err(TellError::Codec)?;
             trace_message(name, &body);
@@ -112,7 +113,8 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Result<Stamp, TellError> {
-        let (id, body) = (message_topic(topic), F::encode(value).map_err(TellError::Codec)?);
+        let id = message_topic(topic);
+        let body = encode_for::<Q, F>(id.form(), value).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent = self.shared().send(|state, now| state.machine.broadcast(now, id, body));
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
@@ -205,7 +207,8 @@ impl Handle<Talk> {
         value: &Q,
         ask: Ask,
     ) -> Result<CallId, Fault> {
-        let (name, topic, body) = (topic.name(), request_topic(topic), <F as Format<Q>>::encode(value)?);
+        let (name, topic) = (topic.name(), request_topic(topic));
+        let body = encode_for::<Q, F>(topic.form(), value)?;
         trace_message(name, &body);
         let call = self.shared().send(|state, now| state.machine.ask(now, to, topic, body, ask));
         call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())

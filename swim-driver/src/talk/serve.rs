@@ -13,6 +13,7 @@ use swim_talk::{
     Talk, Topic,
 };
 
+use super::forms::encode;
 use super::subscription::OpenInbox;
 use super::{decode, trace_message};
 use crate::handle::Handle;
@@ -272,7 +273,7 @@ struct PendingRequest<A, F> {
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
     fn answer(&mut self, answer: Result<A, Fault>) {
-        let answer = answer.and_then(|value| F::encode(&value).map_err(Fault::from));
+        let answer = answer.and_then(|value| encode::<A, F>(&value).map_err(Fault::from));
         if let Ok(body) = &answer {
             trace_message("an answer", body);
         }
@@ -337,7 +338,7 @@ impl<A, F: Format<A>> Answers<A, F> {
     ///
     /// [`Fault`], if the caller no longer waits or the response cannot be sent. The handler should return then.
     pub async fn send(&mut self, value: &A) -> Result<(), Fault> {
-        let body = F::encode(value)?;
+        let body = encode::<A, F>(value)?;
         trace_message("an answer", &body);
         let part = Answer::Part(body);
         self.shared.answer_when_read(self.request, &part).await

@@ -33,6 +33,8 @@ use crate::owners::mix;
 use crate::sha256::first_bits;
 
 mod compare;
+#[cfg(feature = "postcard")]
+mod skips;
 mod trace;
 
 use self::compare::NESTING_MAX;
@@ -59,20 +61,19 @@ pub struct Form {
 impl Form {
     /// Returns the form of a type, found by running its `Deserialize`. It may not be [complete](Self::is_complete).
     ///
-    /// To reach the later elements of a tuple, the earlier ones are deserialized from samples. With `panic = "abort"`,
-    /// only types of the standard library are.
+    /// That receives errors, and no values.
     ///
     /// # Panics
     ///
-    /// If the `Deserialize` of the type panics for a sample or an error. The feature `std` catches that.
+    /// If the `Deserialize` of the type panics at an error. The feature `std` catches that.
     #[must_use]
     pub fn of<T: DeserializeOwned>() -> Option<Self> {
-        Self::new([type_name::<T>(), ""], trace::trace::<T>(cfg!(panic = "unwind")), None)
+        Self::new([type_name::<T>(), ""], trace::trace::<T>(), None)
     }
 
     /// Returns whether the form has all parts of the type and their names, so that all differences are detected. It
-    /// lacks the names that have aliases, the elements of a tuple behind one that rejects all samples, and details that
-    /// exceed 16 KiB.
+    /// lacks the names that have aliases, the elements of a tuple behind one that is not of the standard library, and
+    /// details that exceed 16 KiB.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_complete
@@ -137,7 +138,7 @@ impl Form {
 
 impl fmt::Display for Form {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        f.pad(&self.text)
     }
 }
 
@@ -280,51 +281,7 @@ impl Mark {
 
 #[cfg(test)]
 mod tests {
-    use alloc::collections::BTreeMap;
-    use alloc::string::ToString;
-    use core::sync::atomic::{AtomicU32, Ordering};
-
     use super::*;
-
-    fn without_panics<T: DeserializeOwned>() -> String {
-        Form::new(["", ""], trace::trace::<T>(false), None).expect("a form").to_string()
-    }
-
-    #[derive(Deserialize)]
-    #[serde(from = "u8")]
-    struct Level;
-
-    impl From<u8> for Level {
-        fn from(_: u8) -> Self {
-            CONVERSIONS.fetch_add(1, Ordering::Relaxed);
-            Self
-        }
-    }
-
-    static CONVERSIONS: AtomicU32 = AtomicU32::new(0);
-
-    #[derive(Deserialize)]
-    #[allow(dead_code, reason = "only the form is needed")]
-    enum Alarm {
-        Raised {
-            level: Level,
-            levels: BTreeMap<u8, Level>,
-            count: u32,
-        },
-        Listed(String, Vec<Level>, Level),
-        Counted(Level, u32),
-        Renamed {
-            #[serde(alias = "a")]
-            level: Level,
-        },
-    }
-
-    #[test]
-    fn a_program_that_aborts_at_a_panic_converts_no_sample() {
-        let expected = "<Raised{level: u8, levels: [(u8, u8)], count: u32} | Listed(str, [u8], u8) | Counted(u8, ?) | Renamed?>";
-        assert_eq!(without_panics::<Alarm>(), expected);
-        assert_eq!(CONVERSIONS.load(Ordering::Relaxed), 0);
-    }
 
     #[test]
     fn a_mark_stands_beside_its_topic_only() {

@@ -2,7 +2,10 @@
 //!
 //! Each attempt follows one route from the type to a part, such as "field 2, variant 0", and ends there with an error.
 //! So it creates no value, and runs no conversion of the program. The exception is a route to a later element of a
-//! tuple: serde requests that only after the earlier ones, for which samples are tried.
+//! tuple: serde requests that only after the earlier ones. Those get a sample if only serde and the standard library see
+//! it. Otherwise the later elements are unknown.
+//!
+//! Serde tells such types apart by nothing but [`type_name`]. The tests of forms fail if those names change.
 
 #[cfg(feature = "std")]
 extern crate std;
@@ -21,33 +24,10 @@ use serde::de::{
 
 /// Maximum number of values that are deserialized. Further parts are unknown.
 const READS_MAX: u32 = 1_000_000;
-/// Maximum nesting of values, which bounds the stack.
-const DEPTH_MAX: usize = 90;
+/// Maximum nesting of values. The stack is that of the caller, and decoding such a value needs about as much.
+const DEPTH_MAX: usize = 40;
 /// Maximum length of a tuple. The form of a longer one would not fit into a message.
 const TUPLE_MAX: usize = 4_096;
-
-/// Samples that types with a format, such as dates and addresses, may accept.
-const TEXTS: [&str; 15] = [
-    "",
-    "a",
-    "1",
-    "2000-01-01T00:00:00Z",
-    "2000-01-01",
-    "00:00:00",
-    "1.0.0",
-    "http://a.example/",
-    "127.0.0.1:1",
-    "127.0.0.1",
-    "2000-01-01T00:00:00+00:00[+00:00]",
-    "2000-01-01T00:00:00",
-    "PT1S",
-    "Mon",
-    "a@a.example",
-];
-/// Number of the `TEXTS` that earlier releases try.
-const EARLIER_SAMPLES: usize = 10;
-const NUMBERS: [u8; 5] = [0, 1, 2, 10, 100];
-const LENGTHS: [usize; 10] = [0, 16, 32, 12, 20, 24, 64, 8, 4, 1];
 
 /// Index of the node for all unknown parts.
 const UNKNOWN: usize = 0;
@@ -57,6 +37,8 @@ const UNKNOWN: usize = 0;
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     pub(super) root: usize,
+    /// The name of each enum, and those of its variants with their aliases.
+    pub(super) enums: Vec<(&'static str, &'static [&'static str])>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,46 +61,39 @@ pub(super) enum Kind {
     Enum,
 }
 
-/// Returns the parts of a type. Without `may_panic`, only types of the standard library receive samples.
-pub(super) fn trace<T: DeserializeOwned>(may_panic: bool) -> Graph {
-    let trace = Trace {
-        deserialize: |at| T::deserialize(at).is_ok(),
-        may_panic,
-        nodes: vec![Node { kind: Kind::Unknown, parts: Vec::new() }],
+/// Returns the parts of a type.
+pub(super) fn trace<T: DeserializeOwned>() -> Graph {
+    let nodes = vec![Node { kind: Kind::Unknown, parts: Vec::new() }];
+    let mut trace = Trace {
+        deserialize: |at| mem::forget(T::deserialize(at)),
+        graph: Graph { nodes, root: UNKNOWN, enums: Vec::new() },
         known: BTreeMap::new(),
-        samples: TEXTS.len(),
-        rejected: BTreeMap::new(),
         reads: 0,
         attempt: Attempt::default(),
     };
-    trace.explore()
+    // A type may unwrap the error that ends an attempt. The hook of the program reports that once, and the parts found
+    // so far remain.
+    #[cfg(feature = "std")]
+    let _panic = std::panic::catch_unwind(core::panic::AssertUnwindSafe(|| trace.explore()));
+    #[cfg(not(feature = "std"))]
+    trace.explore();
+    trace.graph
 }
 
 struct Trace {
-    deserialize: fn(At<'_>) -> bool,
-    may_panic: bool,
-    nodes: Vec<Node>,
+    deserialize: fn(At<'_>),
+    graph: Graph,
     /// Nodes by the name of their visitor.
     known: BTreeMap<(&'static str, Kind, &'static [&'static str]), usize>,
-    /// Number of samples that are tried.
-    samples: usize,
-    /// Number of rejected samples, which is the index of the next one.
-    rejected: BTreeMap<Sampled, usize>,
     reads: u32,
     attempt: Attempt,
 }
-
-/// The name of a type, and its position in a tuple. The position separates fields with `#[serde(with)]`, whose types
-/// have equal names.
-type Sampled = (&'static str, usize);
 
 #[derive(Default)]
 struct Attempt {
     outcome: Outcome,
     /// Identifies the last field or variant of the route. It is equal for a name and its aliases.
     identifier: Option<String>,
-    /// Samples that were begun and not accepted, the innermost last, each with the number of choices for it.
-    open: Vec<(Sampled, usize)>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -132,21 +107,23 @@ enum Outcome {
 
 impl Trace {
     /// Visits all parts breadth first, so that routes are as short as possible.
-    fn explore(mut self) -> Graph {
-        let Outcome::Found(root) = self.follow(&[]).outcome else {
-            return Graph { nodes: self.nodes, root: UNKNOWN };
-        };
-        let (mut queue, mut aliased) = (VecDeque::from([(root, Vec::new())]), Vec::new());
+    fn explore(&mut self) {
+        let Outcome::Found(root) = self.follow(&[]).outcome else { return };
+        self.graph.root = root;
+        let mut queue = VecDeque::from([(root, Vec::new())]);
         while let Some((node, route)) = queue.pop_front() {
             let (mut parts, mut previous) = (Vec::new(), None);
-            let names: Vec<_> = self.nodes[node].parts.iter().map(|part| part.0).collect();
+            let names: Vec<_> = self.graph.nodes[node].parts.iter().map(|part| part.0).collect();
             for (step, &name) in names.iter().enumerate() {
-                let (route, first_new) = ([&route[..], &[step]].concat(), self.nodes.len());
+                let (route, first_new) = ([&route[..], &[step]].concat(), self.graph.nodes.len());
                 let Attempt { outcome, identifier, .. } = self.follow(&route);
                 let part = match outcome {
                     Outcome::Found(part) => part,
                     Outcome::Absent
-                        if matches!(self.nodes[node].kind, Kind::Tuple(_) | Kind::Struct | Kind::Enum) =>
+                        if matches!(
+                            self.graph.nodes[node].kind,
+                            Kind::Tuple(_) | Kind::Struct | Kind::Enum
+                        ) =>
                     {
                         break;
                     }
@@ -163,60 +140,31 @@ impl Trace {
                     queue.push_back((part, route));
                 }
             }
-            if previous.is_some() && parts.len() < names.len() {
-                aliased.push((node, route, names));
-            }
-            self.nodes[node].parts = parts;
-        }
-        self.match_earlier_releases(aliased);
-        Graph { nodes: self.nodes, root }
-    }
-
-    /// Earlier releases notice aliases only when a struct accepts their samples, or an enum rejects a number. Otherwise
-    /// they take each alias for a part, and refuse a form that does not.
-    fn match_earlier_releases(&mut self, aliased: Vec<(usize, Vec<usize>, Vec<&'static str>)>) {
-        self.samples = EARLIER_SAMPLES;
-        self.rejected.clear();
-        for (node, route, names) in aliased {
-            if self.follow(&[&route[..], &[names.len()]].concat()).outcome == Outcome::Absent {
-                continue;
-            }
-            let Node { kind, parts } = &mut self.nodes[node];
-            if *kind == Kind::Struct && !self.may_panic {
-                (*kind, *parts) = (Kind::Unknown, Vec::new());
-            } else {
+            // Earlier releases notice aliases only when a struct accepts their samples, or an enum rejects a number.
+            // Otherwise they take each alias for a part, and refuse a form that does not.
+            if previous.is_some()
+                && parts.len() < names.len()
+                && self.follow(&[&route[..], &[names.len()]].concat()).outcome != Outcome::Absent
+            {
+                if self.graph.nodes[node].kind == Kind::Struct {
+                    self.graph.nodes[node] = Node { kind: Kind::Unknown, parts: Vec::new() };
+                    continue;
+                }
                 parts.resize(names.len(), ("", UNKNOWN));
                 parts.iter_mut().zip(names).for_each(|(part, name)| part.0 = name);
             }
+            self.graph.nodes[node].parts = parts;
         }
     }
 
-    /// Follows a route, and repeats that with other samples while one is rejected.
     fn follow(&mut self, route: &[usize]) -> Attempt {
-        loop {
-            let deserialize = self.deserialize;
-            let attempt = || deserialize(At { trace: self, goal: Goal::Part(route), depth: 0 });
-            // A panic is a rejection like any other: an attempt records its results before it returns.
-            #[cfg(feature = "std")]
-            let _ = std::panic::catch_unwind(core::panic::AssertUnwindSafe(attempt));
-            #[cfg(not(feature = "std"))]
-            let _ = { attempt }();
-            let attempt = mem::take(&mut self.attempt);
-            let has_choice = |(sampled, choices): &&(Sampled, usize)| {
-                self.rejected.get(sampled).copied().unwrap_or(0) < *choices
-            };
-            match attempt.open.iter().rev().find(has_choice) {
-                Some(&(sampled, _)) if attempt.outcome == Outcome::Failed && self.reads < READS_MAX => {
-                    *self.rejected.entry(sampled).or_default() += 1;
-                }
-                _ => return attempt,
-            }
-        }
+        (self.deserialize)(At { trace: self, route: Some(route), depth: 0 });
+        mem::take(&mut self.attempt)
     }
 
     /// Records the part at the end of the route.
     fn record(&mut self, visitor: Option<&'static str>, kind: Kind, names: &'static [&'static str]) {
-        let new = self.nodes.len();
+        let new = self.graph.nodes.len();
         let node = visitor.map_or(new, |visitor| *self.known.entry((visitor, kind, names)).or_insert(new));
         if node == new {
             let parts = match kind {
@@ -226,24 +174,13 @@ impl Trace {
                 Kind::Tuple(len) => vec![("", UNKNOWN); len],
                 Kind::Struct | Kind::Enum => names.iter().map(|&name| (name, UNKNOWN)).collect(),
             };
-            self.nodes.push(Node { kind, parts });
+            self.graph.nodes.push(Node { kind, parts });
         }
         self.attempt.outcome = Outcome::Found(node);
     }
-
-    /// Begins a sample, and returns its index. A type that has rejected none uses the index of the enclosing one, which
-    /// may have rejected the value as a whole.
-    fn begin_sample(&mut self, sampled: Sampled, choices: usize, enclosing: usize) -> usize {
-        self.attempt.open.push((sampled, choices));
-        match self.rejected.get(&sampled) {
-            Some(&rejected) if rejected < choices => rejected,
-            _ => enclosing,
-        }
-    }
 }
 
-/// Returns whether the samples of a type consist of values of the standard library only. The content of an option or a
-/// list is checked when it is needed.
+/// Returns whether the sample of a type consists of values of the standard library only. An option or a list is empty.
 fn is_standard(name: &str) -> bool {
     let mut paths = name.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
     name.starts_with("alloc::vec::Vec<")
@@ -253,18 +190,15 @@ fn is_standard(name: &str) -> bool {
         })
 }
 
-#[derive(Clone, Copy)]
-enum Goal<'t> {
-    /// Find the part at the end of this route.
-    Part(&'t [usize]),
-    /// Create a value from the samples with this index.
-    Sample(usize),
+fn is_derived<V>() -> bool {
+    type_name::<V>().contains("::__Visitor")
 }
 
 /// Deserializer of one value.
 struct At<'t> {
     trace: &'t mut Trace,
-    goal: Goal<'t>,
+    /// Route from here to the part that is sought. `None` in a sample.
+    route: Option<&'t [usize]>,
     depth: usize,
 }
 
@@ -276,32 +210,31 @@ impl<'t> At<'t> {
         kind: Kind,
         names: &'static [&'static str],
     ) -> Result<Parts<'t>, Refused> {
-        let Self { trace, goal, depth } = self;
+        let Self { trace, route, depth } = self;
         trace.reads = trace.reads.saturating_add(1);
         if depth >= DEPTH_MAX || trace.reads >= READS_MAX {
             return Err(Refused);
         }
-        let (step, route, sample) = match goal {
-            Goal::Part([]) => {
+        let (step, route) = match route {
+            Some([]) => {
                 trace.record(visitor, kind, names);
                 return Err(Refused);
             }
-            Goal::Part([step, route @ ..]) => (Some(*step), route, 0),
-            Goal::Sample(sample) => (None, &[][..], sample),
+            Some([step, route @ ..]) => (Some(*step), route),
+            None => (None, &[][..]),
         };
         let len = match kind {
             Kind::Array(len) | Kind::Tuple(len) => len,
             Kind::Struct | Kind::Enum => names.len(),
             Kind::Map => step.map_or(0, |_| 2),
-            // Every second sample of a list is empty.
-            _ => step.map_or(sample % 2, |_| 1),
+            _ => step.map_or(0, |_| 1),
         };
-        Ok(Parts { trace, step, route, sample, names, next: 0, len, depth: depth + 1 })
+        Ok(Parts { trace, step, route, names, next: 0, len, depth: depth + 1, takes_samples: false })
     }
 
-    /// Returns the sample for a plain value.
-    fn plain<T: Copy>(self, name: &'static str, samples: &[T]) -> Result<T, Refused> {
-        Ok(samples[self.enter(None, Kind::Plain(name), &[])?.sample % samples.len()])
+    /// Returns the sample for a plain value. All types of the standard library accept it.
+    fn plain<T>(self, name: &'static str, sample: T) -> Result<T, Refused> {
+        self.enter(None, Kind::Plain(name), &[]).map(|_| sample)
     }
 }
 
@@ -311,15 +244,18 @@ struct Parts<'t> {
     /// The part through which the route leads, and the route behind it. `None` in a sample.
     step: Option<usize>,
     route: &'t [usize],
-    sample: usize,
     names: &'static [&'static str],
     next: usize,
     len: usize,
     depth: usize,
+    /// Set unless the visitor is code of the program.
+    takes_samples: bool,
 }
 
 impl Parts<'_> {
     fn visit_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+        let is_of_serde = ["serde::", "serde_core::"].iter().any(|root| type_name::<V>().starts_with(root));
+        self.takes_samples = is_of_serde || is_derived::<V>();
         let value = visitor.visit_seq(&mut self)?;
         let Some(step) = self.step else { return Ok(value) };
         if self.route.is_empty() && self.next <= step {
@@ -332,29 +268,19 @@ impl Parts<'_> {
 
     /// Returns the deserializer of the part through which the route leads.
     fn on_route(&mut self) -> At<'_> {
-        At { trace: self.trace, goal: Goal::Part(self.route), depth: self.depth }
-    }
-
-    /// Returns the deserializer of the next part, which has the type of this name.
-    fn begin(&mut self, name: &'static str) -> Result<At<'_>, Refused> {
-        let position = self.next;
-        self.next += 1;
-        if self.step == Some(position) {
-            return Ok(self.on_route());
-        }
-        // A visitor may ignore the error at the end of the route, and continue.
-        if self.step.is_some_and(|step| step < position) || !(self.trace.may_panic || is_standard(name)) {
-            return Err(Refused);
-        }
-        let sample = self.trace.begin_sample((name, position), self.trace.samples, self.sample);
-        Ok(At { trace: self.trace, goal: Goal::Sample(sample), depth: self.depth })
+        At { trace: self.trace, route: Some(self.route), depth: self.depth }
     }
 
     fn read<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
-        let open = self.trace.attempt.open.len();
-        let value = seed.deserialize(self.begin(type_name::<S::Value>())?)?;
-        self.trace.attempt.open.truncate(open);
-        Ok(value)
+        let position = self.next;
+        self.next += 1;
+        match self.step {
+            Some(step) if step == position => seed.deserialize(self.on_route()),
+            // A visitor may ignore the error at the end of the route, and continue.
+            Some(step) if step < position => Err(Refused),
+            Some(_) if !(self.takes_samples && is_standard(type_name::<S::Value>())) => Err(Refused),
+            _ => seed.deserialize(At { trace: self.trace, route: None, depth: self.depth }),
+        }
     }
 
     /// Selects a field or a variant by its name, if the type was derived. Otherwise by its number, as postcard does.
@@ -394,7 +320,8 @@ impl MapAccess<'static> for Parts<'_> {
     fn next_key_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<Option<S::Value>, Refused> {
         match self.step {
             None => Ok(None),
-            Some(_) if self.next > 0 => Err(Refused),
+            // A visitor that skips invalid entries continues until the end.
+            Some(_) if self.next > 0 => Ok(None),
             Some(_) if self.names.is_empty() => self.read(seed).map(Some),
             Some(step) => {
                 self.next = step;
@@ -413,7 +340,7 @@ impl MapAccess<'static> for Parts<'_> {
         K: DeserializeSeed<'static>,
         V: DeserializeSeed<'static>,
     {
-        match self.step {
+        match self.step.filter(|_| mem::replace(&mut self.next, 1) == 0) {
             None => return Ok(None),
             Some(0) => mem::forget(key.deserialize(self.on_route())),
             Some(_) => mem::forget(value.deserialize(self.on_route())),
@@ -427,7 +354,7 @@ impl<'t> EnumAccess<'static> for Parts<'t> {
     type Variant = At<'t>;
 
     fn variant_seed<S: DeserializeSeed<'static>>(mut self, seed: S) -> Result<(S::Value, At<'t>), Refused> {
-        let index = self.step.unwrap_or(self.next);
+        let index = self.step.unwrap_or(0);
         let variant = self.identify(seed, index);
         if self.step.is_some() && variant.is_err() {
             self.trace.attempt.outcome = Outcome::Absent;
@@ -435,8 +362,7 @@ impl<'t> EnumAccess<'static> for Parts<'t> {
         if index >= self.len {
             return Err(Refused);
         }
-        let goal = if self.step.is_some() { Goal::Part(self.route) } else { Goal::Sample(self.sample) };
-        Ok((variant?, At { trace: self.trace, goal, depth: self.depth }))
+        Ok((variant?, At { trace: self.trace, route: self.step.map(|_| self.route), depth: self.depth }))
     }
 }
 
@@ -468,8 +394,7 @@ impl VariantAccess<'static> for At<'_> {
 fn visit_struct<V: Visitor<'static>>(fields: Parts<'_>, visitor: V) -> Result<V::Value, Refused> {
     // A derived struct is also a map, so each field is reached without samples of those before it. Other visitors may
     // only read sequences.
-    let is_derived = type_name::<V>().contains("::__Visitor");
-    if is_derived && fields.step.is_some_and(|step| step < fields.len) {
+    if is_derived::<V>() && fields.step.is_some_and(|step| step < fields.len) {
         visitor.visit_map(fields)
     } else {
         fields.visit_seq(visitor)
@@ -479,7 +404,7 @@ fn visit_struct<V: Visitor<'static>>(fields: Parts<'_>, visitor: V) -> Result<V:
 macro_rules! numbers {
     ($($method:ident $visit:ident $type:ident)*) => {$(
         fn $method<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
-            visitor.$visit($type::from(self.plain(stringify!($type), &NUMBERS)?))
+            visitor.$visit(self.plain(stringify!($type), $type::from(true))?)
         }
     )*};
 }
@@ -496,6 +421,8 @@ impl Deserializer<'static> for At<'_> {
     type Error = Refused;
 
     numbers! {
+        deserialize_bool visit_bool bool
+        deserialize_i8 visit_i8 i8
         deserialize_i16 visit_i16 i16
         deserialize_i32 visit_i32 i32
         deserialize_i64 visit_i64 i64
@@ -507,7 +434,6 @@ impl Deserializer<'static> for At<'_> {
         deserialize_u128 visit_u128 u128
         deserialize_f32 visit_f32 f32
         deserialize_f64 visit_f64 f64
-        deserialize_char visit_char char
     }
 
     // Formats that are not self-describing, such as postcard, do not support these either.
@@ -517,16 +443,12 @@ impl Deserializer<'static> for At<'_> {
         false
     }
 
-    fn deserialize_i8<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_i8(self.plain("i8", &NUMBERS)?.cast_signed())
-    }
-
-    fn deserialize_bool<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_bool(self.plain("bool", &[false, true])?)
+    fn deserialize_char<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_char(self.plain("char", 'a')?)
     }
 
     fn deserialize_str<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_str(self.plain("str", &TEXTS)?)
+        visitor.visit_borrowed_str(self.plain("str", "")?)
     }
 
     fn deserialize_string<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
@@ -534,7 +456,7 @@ impl Deserializer<'static> for At<'_> {
     }
 
     fn deserialize_bytes<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_bytes(&[0; 64][..self.plain("bytes", &LENGTHS)?])
+        visitor.visit_borrowed_bytes(self.plain("bytes", &[])?)
     }
 
     fn deserialize_byte_buf<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
@@ -606,24 +528,19 @@ impl Deserializer<'static> for At<'_> {
 
     fn deserialize_enum<V: Visitor<'static>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Refused> {
-        let mut parts = self.enter(Some(type_name::<V>()), Kind::Enum, variants)?;
-        if parts.step.is_none() {
-            let sampled = (type_name::<V>(), 0);
-            // A sample that contains its own enum would never end, so an enclosing one tries another variant.
-            if variants.is_empty() || parts.trace.attempt.open.iter().any(|open| open.0 == sampled) {
-                return Err(Refused);
-            }
-            parts.next = parts.trace.begin_sample(sampled, variants.len(), parts.sample) % variants.len();
+        if self.route.is_some_and(<[usize]>::is_empty) && !self.trace.graph.enums.contains(&(name, variants))
+        {
+            self.trace.graph.enums.push((name, variants));
         }
-        visitor.visit_enum(parts)
+        visitor.visit_enum(self.enter(Some(type_name::<V>()), Kind::Enum, variants)?)
     }
 }
 
-/// Ends an attempt: the route has ended, or the type rejects a sample.
+/// Ends an attempt: the route has ended, or cannot be followed.
 #[derive(Debug)]
 struct Refused;
 

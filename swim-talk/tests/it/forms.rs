@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use sim::Cluster;
 use swim_talk::{
@@ -252,9 +252,9 @@ struct Wrapper<T>(T, u8);
 #[test]
 fn types_may_contain_themselves() {
     assert_eq!(form::<Tree>(), "{value: i32, children: [^2], parent: Option<^2>}");
-    let term = "<Sum(^2, ^2) | Number(i32) | Of([{name: str, body: Option<^5>}])>";
+    let term = "<Sum(^2, ?) | Number(i32) | Of([{name: str, body: Option<^5>}])>";
     assert_eq!(form::<Term>(), term);
-    assert_eq!(form::<Wrapper<Wrapper<u8>>>(), "((u8, u8), u8)");
+    assert_eq!(form::<Wrapper<Wrapper<u8>>>(), "((u8, u8), ?)");
 }
 
 #[derive(Serialize, Deserialize)]
@@ -274,13 +274,9 @@ enum Json {
 #[test]
 fn types_may_contain_themselves_in_a_map() {
     assert_eq!(form::<Folder>(), "{name: str, folders: [(str, ^3)]}");
-    assert_eq!(
-        form::<Json>(),
-        "<Null | Object([(str, ^4)]) | Array([^3]) | Pair(Option<(^4, {name: str, folders: [(str, ^3)]})>)>"
-    );
+    assert_eq!(form::<Json>(), "<Null | Object([(str, ^4)]) | Array([^3]) | Pair(Option<(^4, ?)>)>");
 }
 
-/// Rejects all samples.
 #[derive(Serialize, Deserialize)]
 #[serde(try_from = "String")]
 struct Email(String);
@@ -321,7 +317,7 @@ struct Aliased {
 }
 
 #[test]
-fn fields_behind_one_that_rejects_all_samples_are_found() {
+fn fields_behind_one_that_validates_its_values_are_found() {
     let last = "<Open | Paid(u64) | Moved(i8, i8) | Sent{by: Option<str>}>";
     let expected = format!("{{count: u32, email: str, range: (u8, u8), last: Option<{last}>}}");
     assert_eq!(form::<Strict>(), expected);
@@ -345,8 +341,8 @@ enum Extensible {
 }
 
 #[test]
-fn aliases_count_as_parts_where_earlier_releases_count_them() {
-    assert_eq!(form::<Login>(), "{email: str, user: u8, tries: ?}");
+fn a_form_with_aliases_fits_those_of_earlier_releases() {
+    assert_eq!(form::<Login>(), "?");
     assert_eq!(form::<Extensible>(), "<Put(u8) | Set | Unknown?>");
 }
 
@@ -390,4 +386,108 @@ fn a_request_and_a_response_that_are_too_large_together_have_a_form() {
     assert!(large.to_string().len() > 8 << 10);
     let both = large.with_answer(&large).expect("a form").to_string();
     assert_eq!(both.matches("Last").count(), 2);
+}
+
+/// Panics for every value.
+#[derive(Deserialize)]
+#[serde(from = "u16")]
+struct Currency;
+
+impl From<u16> for Currency {
+    fn from(code: u16) -> Self {
+        panic!("no member has sent {code}")
+    }
+}
+
+/// Has a visitor of its own, which skips invalid entries, or panics for the first element.
+struct Lenient<const IS_MAP: bool>;
+
+impl<'de, const IS_MAP: bool> Visitor<'de> for Lenient<IS_MAP> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("numbers")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
+        let ends = (0..100).any(|_| matches!(map.next_entry::<u8, i8>(), Ok(None)));
+        assert!(ends, "the map does not end");
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self, A::Error> {
+        panic!("no member has sent {:?}", elements.next_element::<u8>()?)
+    }
+}
+
+impl<'de, const IS_MAP: bool> Deserialize<'de> for Lenient<IS_MAP> {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        if IS_MAP { from.deserialize_map(Self) } else { from.deserialize_tuple(2, Self) }
+    }
+}
+
+#[test]
+fn no_code_of_the_program_receives_an_invented_value() {
+    #[derive(Deserialize)]
+    #[allow(dead_code, reason = "only the form is needed")]
+    struct All {
+        price: (Currency, u64),
+        prices: (Vec<Currency>, Option<Currency>, Currency),
+        by_name: BTreeMap<String, Currency>,
+        map: Lenient<true>,
+        tuple: Lenient<false>,
+        // A panic would end the search before it is this deep.
+        last: Vec<Vec<Vec<bool>>>,
+    }
+    let expected = "{price: (u16, ?), prices: ([u16], Option<u16>, u16), by_name: [(str, u16)], map: [(u8, i8)], \
+                    tuple: (u8, ?), last: [[[bool]]]}";
+    assert_eq!(form::<All>(), expected);
+}
+
+#[test]
+fn the_deepest_form_is_found_with_a_small_stack() {
+    #[derive(Deserialize)]
+    #[allow(dead_code, reason = "only the form is needed")]
+    struct Layer<T> {
+        inner: T,
+    }
+    type Four<T> = Layer<Layer<Layer<Layer<T>>>>;
+    type Twelve<T> = Four<Four<Four<T>>>;
+    let thread = std::thread::Builder::new().stack_size(128 << 10);
+    let found = thread.spawn(form::<Twelve<Twelve<Twelve<Twelve<u8>>>>>).unwrap().join().unwrap();
+    assert_eq!(found, format!("{}?{}", "{inner: ".repeat(40), "}".repeat(40)));
+}
+
+#[test]
+fn a_value_that_an_attribute_of_serde_would_change_is_refused_by_its_sender() {
+    #[derive(Serialize, Deserialize)]
+    #[allow(dead_code, reason = "it only takes a number")]
+    enum Command {
+        Start,
+        #[serde(skip)]
+        Local,
+        Stop,
+        Wipe,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Job {
+        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+        cache: Option<u8>,
+        commands: Vec<Command>,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Note {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        text: Option<String>,
+    }
+    fn refusal<T: Serialize + DeserializeOwned>(value: &T) -> String {
+        let encoded = Postcard::encode_checked(value, &Form::of::<T>().expect("a form"));
+        encoded.err().map(|error| error.to_string()).unwrap_or_default()
+    }
+    assert_eq!(refusal(&Job { cache: None, commands: vec![Command::Start] }), "");
+    assert_eq!(refusal(&Note { text: Some("a".into()) }), "");
+    for command in [Command::Stop, Command::Wipe] {
+        assert!(refusal(&vec![Command::Start, command]).contains("#[serde(skip)]"));
+    }
+    assert!(refusal(&Note { text: None }).contains("text is left out by #[serde(skip_serializing_if)]"));
 }
