@@ -107,7 +107,7 @@ pub(crate) fn fault(fault: &Fault) -> PyErr {
     exception(class, &text, fault.kind().may_have_run(), fault.context().collect())
 }
 
-fn exception(class: &str, text: &str, may_have_run: bool, context: Vec<(&str, &str)>) -> PyErr {
+pub(crate) fn exception(class: &str, text: &str, may_have_run: bool, context: Vec<(&str, &str)>) -> PyErr {
     let made = Python::attach(|py| {
         let class = py.import("swim.faults")?.getattr(class)?;
         let error = class.call_method1("received", (text, may_have_run, context))?;

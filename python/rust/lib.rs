@@ -31,6 +31,9 @@ mod _swim {
     #[allow(non_upper_case_globals, reason = "a convention of Python")]
     const __version__: &str = env!("CARGO_PKG_VERSION");
 
+    #[pymodule_export]
+    const OTHER_FORMAT: &[u8] = crate::messages::OTHER_FORMAT;
+
     #[pymodule_init]
     fn init(_module: &Bound<'_, PyModule>) -> PyResult<()> {
         let _first = tracing::subscriber::set_global_default(crate::event_loop::Warnings);

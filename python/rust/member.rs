@@ -1,13 +1,13 @@
 //! A running member: its registers, the other members, bans, leaving, and its protection in a forked process.
 
 use std::mem;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use adapter_std::talk::{Bytes, Talk, is_reserved, member_for_tasks};
+use adapter_std::talk::{Bytes, Talk, TalkConfig, is_reserved, member_for_tasks};
 use adapter_std::{
     Addr, Ban, BanOutcome, Config, Event, Fact, Identity, Key, Keyring, RegisterError, Roster, State,
     epoch_now,
@@ -54,14 +54,14 @@ impl<'py> IntoPyObject<'py> for Octets {
 #[pymethods]
 impl Member {
     #[new]
-    #[pyo3(signature = (notifier, cluster, name, *, key, identity, require_identities, bind, advertise, join, zone, preset))]
+    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, max_message))]
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     fn new(
         py: Python<'_>,
         notifier: &Notifier,
         cluster: &str,
         name: &str,
-        key: Option<&Bound<'_, PyAny>>,
+        keys: Vec<Bound<'_, PyAny>>,
         identity: Option<PathBuf>,
         require_identities: bool,
         bind: Option<String>,
@@ -69,8 +69,13 @@ impl Member {
         join: Vec<String>,
         zone: Option<String>,
         preset: &str,
+        max_message: usize,
     ) -> PyResult<Self> {
-        let mut builder = member_for_tasks(cluster, name, keyring(key)?).config(config(preset)?);
+        let mut keyring = keys.first().map(key).transpose()?.map_or(Keyring::plain(), Keyring::from);
+        replace_keys(&mut keyring, &keys)?;
+        let mut messages = TalkConfig::default();
+        (messages.max_message, messages.long_messages) = (max_message, true);
+        let mut builder = member_for_tasks(cluster, name, keyring).config(config(preset)?).messages(messages);
         if let Some(file) = identity {
             builder = builder.identity(Identity::from_file(file).map_err(error)?);
         }
@@ -112,6 +117,47 @@ impl Member {
 
     fn members(&self) -> PyResult<Vec<Record>> {
         Ok(records(&self.handle.get()?.look(Roster::of)))
+    }
+
+    /// Returns the names of the members that have failed, and are not forgotten yet.
+    fn failed(&self) -> PyResult<Vec<String>> {
+        Ok(self.handle.get()?.look(|node| {
+            let failed = node.departed().filter(|member| member.state() == State::Dead);
+            failed.map(|member| member.name().to_string()).collect()
+        }))
+    }
+
+    fn metrics(&self) -> PyResult<String> {
+        Ok(self.handle.get()?.metrics())
+    }
+
+    /// Joins the members at these addresses or host names, each with its port.
+    fn join(&self, py: Python<'_>, places: Vec<String>) -> PyResult<()> {
+        let mut addrs = Vec::new();
+        for place in &places {
+            let found = py.detach(|| place.to_socket_addrs());
+            addrs
+                .extend(found.map_err(|why| PyValueError::new_err(format!("cannot join {place:?}: {why}")))?);
+        }
+        self.handle.get()?.join(&addrs);
+        Ok(())
+    }
+
+    fn set_keys(&self, keys: Vec<Bound<'_, PyAny>>) -> PyResult<()> {
+        let handle = self.handle.get()?;
+        let mut keyring = handle.look(|node| node.keyring().clone());
+        if keys.is_empty() || !keyring.seals() {
+            return Err(PyValueError::new_err("only a restart changes between a key and none"));
+        }
+        replace_keys(&mut keyring, &keys)?;
+        handle.with(|talk, _| talk.set_keyring(keyring));
+        Ok(())
+    }
+
+    /// Ends the member without notifying the others.
+    fn crash(&self) -> PyResult<()> {
+        self.handle.get()?.end();
+        Ok(())
     }
 
     /// Returns a stream of the members: first the current ones, then again after each change.
@@ -183,16 +229,35 @@ fn ban(handle: &Handle<Talk>, file: &Path) -> PyResult<()> {
     Err(PyValueError::new_err::<String>(reason))
 }
 
-fn keyring(key: Option<&Bound<'_, PyAny>>) -> PyResult<Keyring> {
-    let Some(key) = key else { return Ok(Keyring::plain()) };
+/// Makes a keyring seal with the first of these keys, and accept only these.
+fn replace_keys(keyring: &mut Keyring, keys: &[Bound<'_, PyAny>]) -> PyResult<()> {
+    let refused = |why| PyValueError::new_err(format!("cannot use these keys: {why}"));
+    let mut ids = Vec::new();
+    for each in keys {
+        let single = Keyring::from(key(each)?);
+        for key in single.keys() {
+            if !keyring.keys().any(|present| present.fingerprint() == key.fingerprint()) {
+                keyring.install(key.clone()).map_err(refused)?;
+            }
+            ids.push(key.id());
+        }
+    }
+    if let Some(&first) = ids.first() {
+        keyring.use_key(first).map_err(refused)?;
+    }
+    let others: Vec<_> = keyring.key_ids().filter(|id| !ids.contains(id)).collect();
+    others.into_iter().try_for_each(|id| keyring.remove(id).map_err(refused))
+}
+
+fn key(key: &Bound<'_, PyAny>) -> PyResult<Key> {
     if let Ok(bytes) = key.cast::<PyBytes>() {
         let bytes = bytes.as_bytes().try_into();
         let bytes = bytes.map_err(|_| {
             PyValueError::new_err("a key has 32 bytes: create one with secrets.token_bytes(32)")
         })?;
-        return Ok(Key::from_bytes(bytes).into());
+        return Ok(Key::from_bytes(bytes));
     }
-    Ok(Key::from_file(key.extract::<PathBuf>()?).map_err(error)?.into())
+    Key::from_file(key.extract::<PathBuf>()?).map_err(error)
 }
 
 fn config(preset: &str) -> PyResult<Config> {

@@ -18,7 +18,7 @@ use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
 
-use crate::error::{error, fault, register, send_error, send_error_to, unanswered};
+use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered};
 use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock};
 use crate::member::{ForkGuard, Octets, duration};
 use crate::stream::Source;
@@ -26,13 +26,44 @@ use crate::stream::Source;
 /// The extension does not decode bodies, whatever their format.
 type Body = Topic<Bytes, Bytes, Raw>;
 
+/// Prefix of a response that is JSON to a request in bytes, or bytes to one in JSON. Long, because other programs may
+/// respond with any bytes.
+pub(crate) const OTHER_FORMAT: &[u8] = b"\xffswim\x03other format";
+
+/// Maximum number of bytes that wait for a subscriber or a handler: several long values.
+const INBOX_BYTES: usize = 128 << 20;
+
 fn topic(name: &str, is_json: bool) -> Body {
     Topic::from_id(TopicId::new(name, if is_json { Json::NAME } else { Raw::NAME }))
 }
 
-/// The sender, whether it was authenticated, whether the message is JSON, its body, the id of its topic, and the number
-/// of messages lost before it.
-type Delivered = (Option<String>, bool, bool, Option<Octets>, u64, u64);
+/// Returns a topic for messages, which carry its name.
+fn named(name: &str, is_json: bool) -> Body {
+    if is_json { Topic::<(), (), Json>::named(name).cast() } else { Topic::named(name) }
+}
+
+/// Returns a topic for requests, whose responses may have either format.
+fn called(name: &str, is_json: bool) -> Body {
+    Topic::from_id(topic(name, is_json).id().with_any_format())
+}
+
+/// Returns whether a response is JSON, and its body.
+fn response(is_json: bool, body: Bytes) -> (bool, Octets) {
+    match body.starts_with(OTHER_FORMAT) {
+        true => (!is_json, Octets(body.slice(OTHER_FORMAT.len()..))),
+        false => (is_json, Octets(body)),
+    }
+}
+
+/// The sender, whether it was authenticated, whether the message is JSON, its body, the name of its topic or else the
+/// id, and the number of messages lost before it.
+type Delivered = (Option<String>, bool, bool, Option<Octets>, TopicName, u64);
+
+#[derive(IntoPyObject)]
+enum TopicName {
+    Known(String),
+    Id(u64),
+}
 
 /// Returns the ids of a topic for JSON and for bytes.
 #[pyfunction]
@@ -41,7 +72,7 @@ pub(crate) fn topic_keys(name: &str) -> (u64, u64) {
 }
 
 /// The name of the member that responds, and its response or an exception.
-type Reply = (Option<String>, Option<Octets>, Option<PyErr>);
+type Reply = (Option<String>, Option<(bool, Octets)>, Option<PyErr>);
 
 /// Sends and receives the messages of a member.
 #[pyclass(frozen, module = "swim._swim")]
@@ -71,7 +102,7 @@ impl Messages {
         timeout: f64,
         may_repeat: bool,
     ) -> PyResult<Awaitable> {
-        let (topic, body) = (topic(name, is_json), shared(body));
+        let (topic, body) = (called(name, is_json), shared(body));
         let ask = match owner {
             // The next owner is known only after a while.
             Some(_) if may_repeat => Ask::keep_trying(duration(timeout)?),
@@ -84,9 +115,10 @@ impl Messages {
             (None, Some([one])) => handle.ask_with(Dest::One(id(one)?), &topic, &body, ask),
             (None, Some(names)) => handle.ask_with(Dest::AnyWhere(&among(names)), &topic, &body, ask),
         };
-        let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to });
-        self.event_loop
-            .wait(py, async move { call.await.map(octets).map_err(|why| info.fault(&handle, &why)) })
+        let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to, timeout });
+        self.event_loop.wait(py, async move {
+            call.await.map(|body| response(is_json, body)).map_err(|why| info.fault(&handle, &why))
+        })
     }
 
     /// Returns the names of the members that serve a topic, in either format.
@@ -99,17 +131,20 @@ impl Messages {
     /// Returns the names of the members that subscribe to a topic, in either format.
     fn reading(&self, name: &str) -> PyResult<Vec<String>> {
         let handle = self.handle.get()?;
-        let reading = RefCell::new(Vec::new());
-        // The machine calls this for each subscriber. Because it always returns `false`, nothing is sent.
-        let note = |member: &Member<'_>| {
-            reading.borrow_mut().push(member.name().id());
-            false
-        };
-        for is_json in [true, false] {
-            let sent = handle.tell(Dest::Where(&note), &topic(name, is_json), &Bytes::new());
-            sent.map_err(|error| send_error(&error))?;
-        }
-        Ok(names_of(handle, reading.into_inner()))
+        let reading = [receivers(handle, &topic(name, true))?, receivers(handle, &topic(name, false))?];
+        Ok(names_of(handle, reading.concat()))
+    }
+
+    /// Returns whether a member in Python before version 0.5 receives a topic, and is in `to` if that is given.
+    fn has_earlier_receiver(&self, name: &str, to: Option<Vec<String>>) -> PyResult<bool> {
+        let handle = self.handle.get()?;
+        // Only Python receives both formats, and since version 0.5 it publishes its limit.
+        let (mut earlier, raw) =
+            (receivers(handle, &topic(name, true))?, receivers(handle, &topic(name, false))?);
+        earlier.retain(|&member| {
+            raw.contains(&member) && handle.with(|talk, _| talk.max_message_of(member)).is_none()
+        });
+        Ok(names_of(handle, earlier).iter().any(|name| to.as_ref().is_none_or(|to| to.contains(name))))
     }
 
     /// Returns the names of the owner of a key and of the next owners.
@@ -131,19 +166,19 @@ impl Messages {
         to: Option<Vec<String>>,
         timeout: f64,
     ) -> PyResult<Source> {
-        let (topic, body, ask) = (topic(name, is_json), shared(body), options(timeout, false)?);
+        let (topic, body, ask) = (called(name, is_json), shared(body), options(timeout, false)?);
         let handle = self.handle.get()?;
         let replies = match &to {
             None => handle.ask_many(Dest::All, &topic, &body, ask),
             Some(names) => handle.ask_many(Dest::Where(&among(names)), &topic, &body, ask),
         };
-        let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to });
+        let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to, timeout });
         Ok(Source::new(&self.event_loop, replies, move |reply| reply_of(&handle, &info, reply)))
     }
 
     /// Sends a message to members by name. Returns how many of them are known to subscribe to its topic.
     fn tell(&self, name: &str, is_json: bool, body: PyBackedBytes, to: Vec<String>) -> PyResult<usize> {
-        let (topic, body) = (topic(name, is_json), shared(body));
+        let (topic, body) = (named(name, is_json), shared(body));
         let handle = self.handle.get()?;
         let count =
             handle.tell(Dest::Where(&among(&to)), &topic, &body).map_err(|error| send_error(&error))?;
@@ -155,18 +190,18 @@ impl Messages {
     }
 
     fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Awaitable> {
-        let published = self.handle.get()?.publish(&topic(name, is_json), &shared(body));
+        let published = self.handle.get()?.publish(&named(name, is_json), &shared(body));
         self.event_loop.wait(py, async move { published.await.map_err(|error| send_error(&error)) })
     }
 
     fn broadcast(&self, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<()> {
-        let sent = self.handle.get()?.broadcast(&topic(name, is_json), &shared(body));
+        let sent = self.handle.get()?.broadcast(&named(name, is_json), &shared(body));
         sent.map(drop).map_err(|error| send_error(&error))
     }
 
     /// Subscribes to a topic and those below it, in both formats with a common order.
     fn subscribe(&self, name: &str, waits: bool, coalesce: bool, replay: bool) -> PyResult<Source> {
-        let mut rules = Inbox::new();
+        let mut rules = Inbox::new().max_bytes(INBOX_BYTES);
         if waits {
             rules = rules.when_full(WhenFull::Wait);
         }
@@ -179,35 +214,53 @@ impl Messages {
         let handle = self.handle.get()?.clone();
         let (json, raw) = (topic(name, true), topic(name, false));
         let both = handle.subscribe(&[&json, &raw], rules).map_err(|why| register(&why))?;
-        let convert =
-            move |received: Received<Bytes>| delivered(&handle, received.topic.is_under(json.id()), received);
+        let (name, json, raw) = (name.to_owned(), json.id(), raw.id());
+        let convert = move |received: Received<Bytes>| {
+            let topic = match &received.topic_name {
+                _ if [json, raw].contains(&received.topic) => TopicName::Known(name.clone()),
+                Some(name) => TopicName::Known(name.to_string()),
+                None => TopicName::Id(received.topic.raw()),
+            };
+            delivered(&handle, received.topic.is_under(json), topic, received)
+        };
         Ok(Source::new(&self.event_loop, Receiving(both), convert))
     }
 
     /// Returns the requests on a topic, in both formats.
     fn requests(&self, name: &str, at_once: usize) -> PyResult<Source> {
-        let (handle, rules) = (self.handle.get()?.clone(), Inbox::new().max_active(at_once));
+        let (handle, rules) =
+            (self.handle.get()?.clone(), Inbox::new().max_bytes(INBOX_BYTES).max_active(at_once));
         let ask = |is_json| handle.requests(&topic(name, is_json), rules).map_err(|why| register(&why));
         let both = BothFormats([(true, ask(true)?), (false, ask(false)?)]);
         let event_loop = Arc::clone(&self.event_loop);
         Ok(Source::new(&self.event_loop, both, move |(is_json, incoming)| {
             let (caller, body) = (name_of(&handle, incoming.from()), Octets(incoming.value().clone()));
             let is_proven = incoming.request().is_proven();
+            let accepts_any_format = incoming.request().accepts_any_format();
             let incoming = ForkGuard::new(Mutex::new(Some(incoming)));
-            let request =
-                Request { event_loop: Arc::clone(&event_loop), incoming, handler: Mutex::default() };
+            let request = Request {
+                event_loop: Arc::clone(&event_loop),
+                incoming,
+                handler: Mutex::default(),
+                accepts_any_format,
+            };
             Some((caller, is_proven, is_json, body, request))
         }))
     }
 }
 
-fn delivered(handle: &Handle<Talk>, is_json: bool, received: Received<Bytes>) -> Option<Delivered> {
+fn delivered(
+    handle: &Handle<Talk>,
+    is_json: bool,
+    topic: TopicName,
+    received: Received<Bytes>,
+) -> Option<Delivered> {
     let (body, missed) = match received.value {
-        Ok(body) => (Some(octets(body)), 0),
+        Ok(body) => (Some(Octets(body)), 0),
         Err(Loss::Missed(count)) => (None, count),
         Err(_) => return None,
     };
-    Some((name_of(handle, received.from), received.is_proven, is_json, body, received.topic.raw(), missed))
+    Some((name_of(handle, received.from), received.is_proven, is_json, body, topic, missed))
 }
 
 /// The parameters of a call, for its errors.
@@ -215,6 +268,7 @@ struct CallInfo {
     topic: String,
     is_json: bool,
     to: Option<Vec<String>>,
+    timeout: f64,
 }
 
 impl CallInfo {
@@ -224,13 +278,19 @@ impl CallInfo {
                 Some(text) => unanswered(&text),
                 None => fault(why),
             },
+            FaultKind::TimedOut => {
+                let member = why.member().and_then(|member| name_of(handle, member));
+                let member = member.map(|member| format!(" of {member:?}")).unwrap_or_default();
+                let text = format!("no response{member} on {:?} within {} s", self.topic, self.timeout);
+                exception("TimedOut", &text, true, why.context().collect())
+            }
             _ => fault(why),
         }
     }
 
     /// Returns why no member accepts the request, if that is known.
     fn unanswered(&self, handle: &Handle<Talk>) -> Option<String> {
-        let Self { topic: name, is_json, to } = self;
+        let Self { topic: name, is_json, to, .. } = self;
         if let Some([one]) = to.as_deref()
             && !handle.members().iter().any(|member| member.name.as_str() == one)
         {
@@ -266,8 +326,16 @@ pub(crate) fn shared(body: PyBackedBytes) -> Bytes {
     if body.len() < 1 << 16 { Bytes::copy_from_slice(&body) } else { Bytes::from_owner(body) }
 }
 
-fn octets(body: Bytes) -> Octets {
-    Octets(body)
+/// Returns the members that subscribe to a topic, or serve it.
+fn receivers(handle: &Handle<Talk>, topic: &Body) -> PyResult<Vec<MemberId>> {
+    let found = RefCell::new(Vec::new());
+    // The machine calls this for each receiver. Because it always returns `false`, nothing is sent.
+    let note = |member: &Member<'_>| {
+        found.borrow_mut().push(member.name().id());
+        false
+    };
+    handle.tell(Dest::Where(&note), topic, &Bytes::new()).map_err(|error| send_error(&error))?;
+    Ok(found.into_inner())
 }
 
 fn id(name: &str) -> PyResult<MemberId> {
@@ -296,12 +364,12 @@ fn names_of(handle: &Handle<Talk>, members: Vec<MemberId>) -> Vec<String> {
 fn reply_of(handle: &Handle<Talk>, info: &CallInfo, reply: TypedReply<Bytes>) -> Option<Vec<Reply>> {
     let of = |member, body, why| (name_of(handle, member), body, why);
     match reply {
-        TypedReply::Answer { from, value } => Some(vec![of(from, Some(octets(value)), None)]),
+        TypedReply::Answer { from, value } => Some(vec![of(from, Some(response(info.is_json, value)), None)]),
         TypedReply::Fault(Some(from), why) => Some(vec![of(from, None, Some(fault(&why)))]),
         TypedReply::Fault(None, why) => Some(vec![(None, None, Some(info.fault(handle, &why)))]),
         TypedReply::Done { unanswered } => {
-            let late = || Some(fault(&FaultKind::TimedOut.into()));
-            Some(unanswered.into_iter().map(|member| of(member, None, late())).collect())
+            let late = |member| Some(info.fault(handle, &Fault::from(FaultKind::TimedOut).of(member)));
+            Some(unanswered.into_iter().map(|member| of(member, None, late(member))).collect())
         }
         _ => None,
     }
@@ -343,6 +411,9 @@ pub(crate) struct Request {
     incoming: ForkGuard<PendingRequest>,
     /// Cancels the task of the handler.
     handler: Mutex<Option<Arc<WaiterHandle>>>,
+    /// Set if the caller is a member in Python, since version 0.5.
+    #[pyo3(get)]
+    accepts_any_format: bool,
 }
 
 /// `None` after the response.

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::mem;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use futures_core::Stream;
 use pyo3::IntoPyObjectExt as _;
@@ -25,8 +25,8 @@ pub(crate) struct Source {
 /// The stream, unless a task is reading it.
 enum Slot {
     Idle(ForkGuard<Items>),
-    /// A task is reading it.
-    Reading,
+    /// A task is reading it, and is woken if it is closed.
+    Reading(Option<Waker>),
     Closed,
 }
 
@@ -37,9 +37,10 @@ impl Source {
     /// Returns the next item, or `None` after the last one.
     fn next(&self, py: Python<'_>) -> PyResult<Awaitable> {
         let mut slot = lock(&self.slot);
-        let items = match mem::replace(&mut *slot, Slot::Reading) {
+        let items = match mem::replace(&mut *slot, Slot::Reading(None)) {
             Slot::Idle(items) => Some(items),
-            Slot::Reading => {
+            reading @ Slot::Reading(_) => {
+                *slot = reading;
                 return Err(PyRuntimeError::new_err(
                     "another task already waits for the next item: read it in one task, or open one for each task",
                 ));
@@ -56,8 +57,10 @@ impl Source {
 
     /// Ends the stream.
     fn close(&self) {
-        let items = mem::replace(&mut *lock(&self.slot), Slot::Closed);
-        drop(items);
+        let before = mem::replace(&mut *lock(&self.slot), Slot::Closed);
+        if let Slot::Reading(Some(reader)) = before {
+            reader.wake();
+        }
     }
 }
 
@@ -88,6 +91,10 @@ struct Reader {
 
 impl Reader {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<PyResult<Py<PyAny>>>> {
+        match &mut *lock(&self.slot) {
+            Slot::Reading(waker) => *waker = Some(cx.waker().clone()),
+            _ => return Poll::Ready(None),
+        }
         match self.items.as_mut().map(ForkGuard::get_mut) {
             Some(Ok(items)) => items.as_mut().poll_next(cx),
             Some(Err(error)) => Poll::Ready(Some(Err(error))),
@@ -100,7 +107,7 @@ impl Drop for Reader {
     fn drop(&mut self) {
         let Some(items) = self.items.take() else { return };
         let mut slot = lock(&self.slot);
-        if let Slot::Reading = *slot {
+        if let Slot::Reading(_) = *slot {
             *slot = Slot::Idle(items);
         }
     }

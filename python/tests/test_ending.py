@@ -249,3 +249,57 @@ async def test_a_member_in_a_forked_worker_leaves(run_python, program):
             assert event.kind != "failed"
             if event.kind == "left":
                 break
+
+
+ENDINGS = {
+    "while it computes": """
+    async with start("a"):
+        terminate()
+""",
+    "in a task that has ended": """
+    await asyncio.create_task(start("a").__aenter__())
+    terminate()
+    await asyncio.sleep(100)
+""",
+    "in a task group": """
+    async def run(name):
+        async with start(name):
+            await asyncio.sleep(100)
+    async with start("a"), asyncio.TaskGroup() as group:
+        group.create_task(run("b"))
+        group.create_task(run("c"))
+        await asyncio.sleep(0.01)
+        terminate()
+""",
+    "in a task beside the main one": """
+    async def run():
+        async with start("a"):
+            terminate()
+            await asyncio.sleep(100)
+    task = asyncio.create_task(run())
+    await asyncio.sleep(100)
+""",
+}
+
+
+@pytest.mark.parametrize("body", ENDINGS.values(), ids=ENDINGS)
+def test_at_sigterm_a_program_exits_silently_wherever_its_member_is(run_python, body):
+    program = f"""
+import asyncio, signal, swim
+def start(name):
+    return swim.member("tests", name, key=bytes(32), bind="127.0.0.1:0", preset="local")
+def terminate():
+    signal.raise_signal(signal.SIGTERM)
+async def main():{body}
+asyncio.run(main())
+"""
+    assert run_python(program, status=143) == ""
+
+
+async def test_closing_a_stream_ends_it_for_its_reader(member):
+    async with member("alice") as alice:
+        stream = alice.subscribe("news")
+        reading = asyncio.ensure_future(anext(stream, "ended"))
+        await asyncio.sleep(0.01)
+        stream.close()
+        assert await reading == "ended"

@@ -90,3 +90,24 @@ async def test_a_member_that_is_killed_has_failed(member, python_member):
         await until(alice.watch(), lambda members: len(members) == 2)
         bob.process.kill()
         await until(alice.events(), lambda event: (event.kind, event.member) == ("failed", "bob"))
+
+
+async def test_the_key_changes_without_a_stop():
+    old, new = bytes(32), bytes([1]) * 32
+
+    def start(name, key):
+        return swim.member("tests", name, key=key, bind="127.0.0.1:0", preset="local")
+
+    async with start("alice", old) as alice, start("bob", [old, new]) as bob, start("carol", new) as carol:
+        alice.serve("abs", abs)
+        bob.join(alice.address)
+        await bob.serving("abs", timeout=100)
+        for keys in ([old, new], [new, old], [new]):
+            for each in (alice, bob):
+                each.set_keys(keys)
+                assert await bob.ask("abs", -1, timeout=100) == 1
+        carol.join(alice.address)
+        await carol.joined(3, timeout=100)
+        assert "swim_messaging_total" in carol.metrics()
+        with pytest.raises(ValueError, match="at least one"):
+            alice.set_keys([])

@@ -197,12 +197,13 @@ async def test_a_service_begins_in_any_thread_and_needs_a_function(member):
 
 async def test_a_caller_of_an_older_release_is_told_what_it_cannot_read(member):
     async with member("alice") as alice:
-        alice.serve("length", len)
-        alice.serve("bytes", lambda _: b"abc")
-        with pytest.raises(swim.Refused, match="differ in format"):
-            await alice._messages.ask("length", False, b"abc", None, None, 100, False)
-        with pytest.raises(swim.Refused, match="differ in format"):
-            await alice._messages.ask("bytes", True, b"1", None, None, 100, False)
+        with pytest.raises(swim.Refused, match="differ in format") as whole:
+            alice._bulk.answer(True, b"3", None, is_part=False)
+        with pytest.raises(swim.Refused, match="differ in format") as part:
+            alice._bulk.answer(False, b"abc", b"1", is_part=True)
+        # With a reference, it would take this response for the only one.
+        assert not part.value.context
+        assert await alice._bulk.fetch(b"\xffswim\x02" + whole.value.context["swim/kept"].encode()) == (True, b"3")
 
 
 def count(until):
@@ -392,3 +393,38 @@ async def test_a_member_that_leaves_answers_the_requests_that_it_has(member):
         goes_on.set()
         assert await call == "done"
         await leaving
+
+
+async def test_at_once_counts_the_requests_of_both_formats(member):
+    running = []
+
+    async def work(_):
+        running.append(1)
+        await asyncio.sleep(0.01)
+        return len(running), running.pop()
+
+    async with member("alice") as alice:
+        alice.serve("work", work, at_once=1)
+        assert await asyncio.gather(alice.ask("work", 1), alice.ask("work", b"1")) == [[1, 1]] * 2
+
+
+async def test_only_the_methods_for_callers_are_served(member):
+    class Shop:
+        @property
+        def stock(self):
+            raise AssertionError
+
+        def price(self): ...
+
+        def close(self): ...
+
+    async with member("alice") as alice:
+        assert len(alice.serve_methods("shop", Shop())) == 1
+        assert len(alice.serve_methods("all", Shop(), names=["price", "close"])) == 2
+
+
+async def test_a_timeout_names_member_topic_and_time(member):
+    async with member("alice") as alice:
+        alice.serve("rest", asyncio.sleep)
+        with pytest.raises(swim.TimedOut, match=r"""no response of "alice" on "rest" within 0.05 s"""):
+            await alice.ask("rest", 100, timeout=0.05)

@@ -29,3 +29,15 @@ async def test_a_network_splits_and_heals():
         for member in (alice, bob, carol):
             await member.joined(3, timeout=100)
         assert await alice.ask("who", to="carol", timeout=100) == "carol"
+
+
+async def test_members_start_after_others_have_left_or_crashed():
+    async with swim.testing.Network() as network:
+        alice, bob, _ = await network.start("alice", "bob", "carol")
+        await bob.leave()
+        await network.crash("carol")
+        await network.start("dave", "bob")
+        while alice.failed() != ["carol"]:
+            await asyncio.sleep(0.05)
+        with pytest.raises(ValueError, match="no member 'erin'"):
+            network.split("erin")

@@ -56,7 +56,7 @@ def topic_of_release(commit, names):
 
 def sent(topic, value):
     is_json, body = topic.encode(value)
-    return is_json, body.join() if hasattr(body, "parts") else body
+    return is_json, body.join() if hasattr(body, "parts") else body  # as in 0.4.0
 
 
 class Colour(enum.Enum):

@@ -34,12 +34,10 @@ LONG = 17 << 20
 @pytest.mark.parametrize(
     "value", [b"\1" * LONG, "x" * LONG, {"head": 1, "body": b"\1" * LONG}, [b"\1" * (5 << 20)] * 4]
 )
-async def test_a_value_that_is_longer_than_a_message_travels_in_pieces(member, value):
+async def test_a_value_that_is_longer_than_16_mib_arrives(member, value):
     async with member("alice") as alice, member("bob", alice) as bob:
         alice.serve("echo", lambda asked: asked)
         assert await bob.ask("echo", value, timeout=100) == value
-        assert not bob._bulk._values
-        assert not alice._bulk._values  # nothing stays behind
         inbox = alice.subscribe("long")
         await bob.reading("long", timeout=100)
         await bob.publish("long", value)
@@ -48,7 +46,7 @@ async def test_a_value_that_is_longer_than_a_message_travels_in_pieces(member, v
         assert (await anext(inbox)).value == value
 
 
-async def test_several_callers_fetch_long_answers_at_once(member):
+async def test_several_callers_receive_long_answers_at_once(member):
     async with member("alice") as alice, member("bob", alice) as bob:
         alice.serve("long", lambda number: bytes([number]) * (6 << 20))
         answers = await asyncio.gather(*(bob.ask("long", number, timeout=100) for number in range(8)))

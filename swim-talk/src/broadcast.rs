@@ -25,6 +25,7 @@ use crate::header::{
 use crate::inbox::{Audience, Incoming, Series};
 use crate::links::Lane;
 use crate::message::{Run, Stamp};
+use crate::names;
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
@@ -76,6 +77,7 @@ impl Broadcasts {
         &mut self,
         cx: &mut Context,
         topic: &TopicId,
+        name: &str,
         body: Bytes,
     ) -> Result<Stamp, SendError> {
         cx.check_length(&body)?;
@@ -90,7 +92,7 @@ impl Broadcasts {
         self.last = if self.last.0 == epoch { (epoch, self.last.1 + 1) } else { (epoch, 1) };
         self.clock = self.clock.saturating_add(1);
         let origin = Origin::new(cx.id, epoch);
-        let (ids, parents) = encode_topics(topic.parents());
+        let (ids, parents) = encode_topics(&names::with_parents(topic, name).collect::<Vec<_>>());
         let header = BroadcastHeader {
             origin,
             number: self.last.1,

@@ -9,7 +9,7 @@ use swim_core::RegisterError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TalkConfig {
-    /// Maximum length of a message that is sent or accepted, in bytes: 1 KiB to 256 MiB (16 MiB).
+    /// Maximum length of a message that is sent or accepted, in bytes: 1 KiB to 2 GiB (16 MiB).
     pub max_message: usize,
     /// Maximum number of links: 8 to 4096 (256). Unknown members on one host can open half of them.
     pub max_links: usize,
@@ -21,6 +21,9 @@ pub struct TalkConfig {
     /// Maximum time for open requests when this member leaves: up to 1 h (1 s).
     /// [`Talk::leave_within`](crate::Talk::leave_within) overrides it.
     pub leave_time: Duration,
+    /// Gives messages of more than 1 MiB their own queue of 128 MiB to each member, for which
+    /// [publishers wait](crate::SendError::Full) up to 10 s. Also publishes `max_message` in a register (off).
+    pub long_messages: bool,
 }
 
 impl Default for TalkConfig {
@@ -31,6 +34,7 @@ impl Default for TalkConfig {
             link_idle: Duration::from_secs(60),
             max_direct: 64,
             leave_time: Duration::from_secs(1),
+            long_messages: false,
         }
     }
 }
@@ -40,7 +44,7 @@ impl TalkConfig {
         let check = |field, is_valid: bool, range| {
             if is_valid { Ok(()) } else { Err(TalkConfigError::OutOfRange { field, range }) }
         };
-        check("max_message", (1 << 10..=256 << 20).contains(&self.max_message), "1 KiB to 256 MiB")?;
+        check("max_message", (1 << 10..=2 << 30).contains(&self.max_message), "1 KiB to 2 GiB")?;
         check("max_links", (8..=4096).contains(&self.max_links), "8 to 4096")?;
         check("max_direct", (2..=1024).contains(&self.max_direct), "2 to 1024")?;
         let hour = Duration::from_secs(3_600);

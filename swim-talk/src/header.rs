@@ -17,6 +17,7 @@ use swim_core::{Epoch, MemberId};
 use crate::fault::Fault;
 use crate::form::Mark;
 use crate::message::{Run, TraceContext};
+use crate::names;
 use crate::owners::mix;
 use crate::parts::PartNumber;
 use crate::topic::{TopicId, TopicKey};
@@ -284,11 +285,16 @@ impl Payload {
     }
 
     /// Creates a message to one member.
-    pub(crate) fn to_member(topic: &TopicId, Number { epoch, count }: Number, body: Bytes) -> Self {
+    pub(crate) fn to_member(
+        topic: &TopicId,
+        name: &str,
+        Number { epoch, count }: Number,
+        body: Bytes,
+    ) -> Self {
         // Earlier releases read `number` as that of a message to all subscribers. So the count is one more id, which
         // they take for a parent topic without subscribers, and `number` only says that it is there.
         let marker = Number { epoch: epoch.wrapping_add(1), count: 0 };
-        let ids: Vec<TopicKey> = topic.parents().iter().copied().chain([!count]).collect();
+        let ids: Vec<TopicKey> = names::with_parents(topic, name).chain([!count]).collect();
         Self::to_subscribers(topic.raw(), &ids, marker, body)
     }
 
@@ -345,7 +351,16 @@ impl Payload {
     /// Converts a message from this member to itself.
     pub(crate) fn into_received(self, local: MemberId) -> Received {
         let Content { header, ids, body, .. } = Arc::unwrap_or_clone(self.0);
-        Received { peer: local, from: local, is_proven: true, header, ids, body, run: Run::default() }
+        Received {
+            peer: local,
+            from: local,
+            is_proven: true,
+            header,
+            ids,
+            body,
+            run: Run::default(),
+            is_too_long: false,
+        }
     }
 
     /// Returns the number of the call if this is a request, also if it is a forwarded one.
@@ -430,6 +445,8 @@ pub(crate) struct Received {
     pub(crate) body: Bytes,
     /// Bodies of the messages with the next numbers, which followed in the same frame.
     pub(crate) run: Run,
+    /// Set if the body was discarded, because it exceeds [`max_message`](crate::TalkConfig::max_message).
+    pub(crate) is_too_long: bool,
 }
 
 impl Received {
@@ -453,6 +470,7 @@ impl Received {
             ids: if body == ids { Bytes::new() } else { slice(ids, body) },
             body: if body == bytes.len() { Bytes::new() } else { slice(body, bytes.len()) },
             run: Run::default(),
+            is_too_long: false,
         })
     }
 
@@ -525,7 +543,8 @@ mod tests {
     fn the_number_of_a_message_to_one_member_follows_the_parent_topics() {
         let topic = TopicId::new("a/b", "raw");
         for epoch in [0, 7, u32::MAX - 1] {
-            let payload = Payload::to_member(&topic, Number { epoch, count: 3 }, Bytes::from_static(b"x"));
+            let payload =
+                Payload::to_member(&topic, "", Number { epoch, count: 3 }, Bytes::from_static(b"x"));
             let Header::Tell { number, ids, .. } = payload.header else { panic!("{payload:?}") };
             assert_eq!((number.count, ids.parents), (0, 2));
             let received = payload.into_received(MemberId::from_bytes([1; 8]));
@@ -539,7 +558,7 @@ mod tests {
         let (topic, epoch) = (TopicId::new("a/b", "raw"), |epoch| Epoch::new(epoch).unwrap());
         let number = Number { epoch: 5, count: 9 };
         let published = Payload::to_subscribers(topic.raw(), topic.parents(), number, Bytes::new());
-        for payload in [published, Payload::to_member(&topic, number, Bytes::new())] {
+        for payload in [published, Payload::to_member(&topic, "", number, Bytes::new())] {
             let after = payload.after(7, epoch(3));
             assert_eq!(after.after(7, epoch(3)).ids, after.ids);
             let [before, after] =

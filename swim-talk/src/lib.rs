@@ -40,6 +40,7 @@ mod header;
 mod inbox;
 mod links;
 mod message;
+mod names;
 mod owners;
 mod parts;
 mod publish;

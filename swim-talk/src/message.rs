@@ -1,6 +1,7 @@
 //! Received messages and requests, as an inbox delivers them.
 
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
@@ -46,6 +47,7 @@ pub struct Message {
     pub(crate) from: MemberId,
     pub(crate) is_proven: bool,
     pub(crate) topic: TopicId,
+    pub(crate) topic_name: Option<Arc<str>>,
     pub(crate) body: Bytes,
     /// Sent along with the message if its topic has a form.
     pub(crate) form: Option<Mark>,
@@ -75,6 +77,13 @@ impl Message {
     #[must_use]
     pub fn topic(&self) -> TopicId {
         self.topic
+    }
+
+    /// Returns the name of the topic as its sender [states](crate::Talk::tell_named) it, which it does if a parent topic
+    /// has subscribers. `None` for requests, names of more than 255 bytes, and senders before version 0.5.
+    #[must_use]
+    pub fn topic_name(&self) -> Option<&Arc<str>> {
+        self.topic_name.as_ref()
     }
 
     /// Returns the encoded value.
@@ -118,7 +127,11 @@ impl Iterator for Deliveries {
             && let Some(next) = run.pop_front()
         {
             let body = core::mem::replace(&mut message.body, next);
-            return Some(Delivery::Message(Message { body, ..*message }));
+            return Some(Delivery::Message(Message {
+                body,
+                topic_name: message.topic_name.clone(),
+                ..*message
+            }));
         }
         self.items.pop_front().map(|(delivery, _)| delivery)
     }
@@ -210,6 +223,7 @@ pub struct Request {
     pub(crate) is_proven: bool,
     pub(crate) deadline: Instant,
     pub(crate) trace: Option<TraceContext>,
+    pub(crate) accepts_any_format: bool,
 }
 
 impl Request {
@@ -241,6 +255,12 @@ impl Request {
     #[must_use]
     pub fn trace(&self) -> Option<TraceContext> {
         self.trace
+    }
+
+    /// Returns whether the caller has [said](TopicId::with_any_format) that it reads a response in another format.
+    #[must_use]
+    pub fn accepts_any_format(&self) -> bool {
+        self.accepts_any_format
     }
 
     /// Returns the time until the [`deadline`](Self::deadline), or zero after it.

@@ -77,9 +77,19 @@ impl Requests {
         let open = self.get_mut(id)?;
         open.is_active = true;
         let &mut OpenRequest { from, is_proven, topic, form, deadline, trace, .. } = open;
-        let request = Request { id: RequestId(id), from, is_proven, deadline, trace };
+        let accepts_any_format = topic.has_any_format();
+        let request = Request { id: RequestId(id), from, is_proven, deadline, trace, accepts_any_format };
         let body = core::mem::take(&mut open.body);
-        Some(Message { from, is_proven, topic, body, form, stamp: None, request: Some(request) })
+        Some(Message {
+            from,
+            is_proven,
+            topic,
+            topic_name: None,
+            body,
+            form,
+            stamp: None,
+            request: Some(request),
+        })
     }
 
     pub(crate) fn contains(&self, id: u64) -> bool {

@@ -18,7 +18,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::{Instant, Member, MemberId, Node, RegisterError};
+use swim_core::{Instant, Member, MemberId, Node, RegisterError, State};
 
 use crate::topic::{TopicId, TopicKey};
 
@@ -63,6 +63,8 @@ pub(crate) struct Receivers {
     pub(crate) members: Vec<Receiver>,
     /// Parent topics with at least one subscriber.
     pub(crate) parents: Vec<TopicKey>,
+    /// Subscribers that were declared dead. They may only be cut off, and then count what they have missed.
+    pub(crate) failed: Vec<MemberId>,
 }
 
 #[derive(Default)]
@@ -233,7 +235,8 @@ impl Receivers {
     fn collect(node: &Node, topic: &TopicId) -> Self {
         let mut receivers = Self::default();
         let local_zone = node.local().zone();
-        for member in node.members().filter(can_talk) {
+        let failed = node.departed().filter(|member| member.state() == State::Dead);
+        for member in node.members().chain(failed).filter(can_talk) {
             let mut usage = usage_of(&member, topic.raw());
             for &parent in topic.parents() {
                 let Some(Usage { backpressure, serves }) = usage_of(&member, parent) else { continue };
@@ -247,6 +250,10 @@ impl Receivers {
                 }
             }
             let Some(Usage { backpressure, serves }) = usage else { continue };
+            if member.state() == State::Dead {
+                receivers.failed.push(member.name().id());
+                continue;
+            }
             let in_other_zone =
                 local_zone.is_some_and(|local| member.zone().is_some_and(|zone| zone != local));
             receivers.members.push(Receiver { id: member.name().id(), backpressure, serves, in_other_zone });

@@ -14,6 +14,10 @@ use crate::sha256::first_bits;
 
 /// Maximum number of levels of a name that have their own id: `a/b/c` has three.
 const LEVELS_MAX: usize = 8;
+/// Maximum length of a name that travels with its messages, in bytes.
+pub(crate) const NAME_MAX: usize = 255;
+/// The id with which a caller accepts a response in another format. It is no hash, so no member subscribes to it.
+const ANY_FORMAT: TopicKey = u64::from_be_bytes(*b"any form");
 
 /// Identifies a topic on the wire: a hash of its name and of the format of its values. So topics with the same name and
 /// different formats never match.
@@ -79,6 +83,22 @@ impl TopicId {
             (id.levels, id.form) = (id.levels + 1, Some(form));
         }
         id
+    }
+
+    /// Marks requests whose caller [accepts](crate::Request::accepts_any_format) a response in another format. Has no
+    /// effect on a topic with eight levels and a form.
+    #[must_use]
+    pub fn with_any_format(self) -> Self {
+        let mut id = self;
+        if let Some(place) = id.parents.get_mut(usize::from(id.levels)) {
+            *place = ANY_FORMAT;
+            id.levels += 1;
+        }
+        id
+    }
+
+    pub(crate) fn has_any_format(&self) -> bool {
+        self.parents.contains(&ANY_FORMAT)
     }
 
     /// Returns the form that was [added](Self::with_form).
@@ -152,6 +172,8 @@ impl fmt::Debug for TopicId {
 pub struct Topic<Q, A = (), F = DefaultFormat> {
     name: &'static str,
     id: TopicId,
+    /// Length and bytes of a name that is known only at run time. Inline, because topics are `Copy`.
+    given: (u8, [u8; NAME_MAX]),
     types: PhantomData<fn(Q, F) -> A>,
 }
 
@@ -164,26 +186,47 @@ impl<Q, A, F: FormatName> Topic<Q, A, F> {
     /// Creates a topic. If the name ends in `/`, it is the parent of all topics whose names start with it.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, id: TopicId::new(name, F::NAME), types: PhantomData }
+        Self { name, id: TopicId::new(name, F::NAME), given: (0, [0; NAME_MAX]), types: PhantomData }
     }
 
     /// Creates a topic from a name that is only known at run time, such as a setting. It is equal to the one from
     /// [`new`](Self::new), but [`name`](Self::name) is empty.
     #[must_use]
     pub fn named(name: impl AsRef<str>) -> Self {
-        Self::from_id(TopicId::new(name.as_ref(), F::NAME))
+        let name = name.as_ref();
+        let mut topic = Self::from_id(TopicId::new(name, F::NAME));
+        if let Ok(len) = u8::try_from(name.len()) {
+            topic.given.0 = len;
+            topic.given.1[..name.len()].copy_from_slice(name.as_bytes());
+        }
+        topic
     }
 
     /// Creates a topic from an id. Its [`name`](Self::name) is empty.
     #[must_use]
     pub const fn from_id(id: TopicId) -> Self {
-        Self { name: "", id, types: PhantomData }
+        Self { name: "", id, given: (0, [0; NAME_MAX]), types: PhantomData }
     }
 
     /// Returns the name; empty if the topic was created at run time.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
+    }
+
+    /// Returns the name, also that of a [`named`](Self::named) topic if it has at most 255 bytes.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        match &self.given {
+            (0, _) => self.name,
+            (len, bytes) => core::str::from_utf8(&bytes[..usize::from(*len)]).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the same topic with other types and another codec, for a program that encodes the values itself.
+    #[must_use]
+    pub const fn cast<R, B, G>(&self) -> Topic<R, B, G> {
+        Topic { name: self.name, id: self.id, given: self.given, types: PhantomData }
     }
 
     /// Returns the id.

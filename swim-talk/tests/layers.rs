@@ -11,7 +11,7 @@ const LAYERS: &[&[&str]] = &[
     &["fault"],
     &["form"],
     &["topic"],
-    &["message", "subscriptions"],
+    &["message", "names", "subscriptions"],
     &["header", "requests"],
     &["links", "inbox"],
     &["context"],

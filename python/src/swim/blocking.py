@@ -24,7 +24,7 @@ from weakref import WeakSet
 import swim
 from swim import _swim, signals, streams
 from swim.cluster import Start, running_loop
-from swim.running import Running
+from swim.running import Names, Running
 from swim.serving import Handler
 
 P = ParamSpec("P")
@@ -91,6 +91,7 @@ class Cluster(Running):
         super().__init__(cluster.name, cluster._member)
         self._cluster = cluster
         self._bulk = cluster._bulk
+        self._max_value = cluster._max_value
 
     ask = _calls(swim.Cluster.ask)
     publish = _calls(swim.Cluster.publish)
@@ -117,14 +118,14 @@ class Cluster(Running):
 
         return asyncio.run_coroutine_threadsafe(serve(), self._cluster._loop)
 
-    def serve_methods(self, prefix: str, handlers: object, *, at_once: int = 16) -> None:
+    def serve_methods(self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None) -> None:
         """Serve each public method of an object; see `swim.Cluster.serve_methods`."""
-        self._cluster.serve_methods(prefix, handlers, at_once=at_once)
+        self._cluster.serve_methods(prefix, handlers, at_once=at_once, names=names)
 
     def leave(self, within: float | None = None) -> None:
         """Leave the cluster, so that other members do not report a failure. Called at the end of `with` and at exit.
 
-        Requests in progress are completed for up to 1 second, or for most of the `within` seconds.
+        Requests in progress are completed for most of `within` seconds, by default `leave_within` of `member`.
         """
         self._cluster._is_ending = True  # for a SIGTERM in the meantime
         self._wait(self._cluster.leave(within))
@@ -193,6 +194,11 @@ class Stream(Generic[T]):
             return self._cluster._run(stream.__anext__(), timeout)
         except StopAsyncIteration:
             raise StopIteration from None
+
+    @property
+    def missed(self) -> int:
+        """Number of messages that a subscription has lost so far."""
+        return self._stream.missed
 
     def close(self) -> None:
         """End it."""

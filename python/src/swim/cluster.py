@@ -5,23 +5,23 @@ import logging
 import os
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import nullcontext, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams
-from swim.bulk import KEPT, MESSAGE_MAX, READS_ALL, Bulk
+from swim.bulk import KEPT, READS_ALL, Bulk
 from swim.faults import Fault, Refused, Unanswered
-from swim.running import Names, Running, key_of, names_of, some_of
-from swim.serving import Handler, serve, spread
+from swim.running import Key, Names, Running, key_of, keys_of, names_of, some_of
+from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Stream
 from swim.topics import Topic, topic_of
-from swim.values import REFERENCE, Packed
+from swim.values import REFERENCE
 
-_Delivery = tuple[str | None, bool, bool, bytes | Packed | None, int | str, int]
+_Delivery = tuple[str | None, bool, bool, bytes | None, int | str, int]
 """Sender, whether it was authenticated, whether the value is JSON, the value, the topic or its id, lost messages."""
 
 JOIN_ADVICE = (
@@ -45,7 +45,7 @@ def member(
     cluster: str,
     name: str,
     *,
-    key: str | os.PathLike[str] | bytes | None,
+    key: Key | Sequence[Key] | None,
     identity: str | os.PathLike[str] | None = None,
     require_identities: bool = False,
     bind: str | int | None = None,
@@ -53,6 +53,8 @@ def member(
     join: Names = (),
     zone: str | None = None,
     preset: Literal["local", "lan", "wan"] = "lan",
+    max_value: int = 1 << 30,
+    leave_within: float | None = None,
 ) -> "Start":
     """Start a member of `cluster`. Its `name` must be unique.
 
@@ -60,8 +62,9 @@ def member(
 
         cluster = await swim.member("shop", "alice", key="cluster.key")
 
-    `key`: the file with the key that all members share, or its 32 bytes. `None` disables encryption and authentication,
-    which is only for experiments on one host.
+    `key`: the file with the key that all members share, or its 32 bytes. It authenticates messages, and encrypts them
+    only if it was created with `swim keygen --suite chacha20-poly1305` or `aes-256-gcm`. For a list of keys, see
+    `Cluster.set_keys`. `None` disables authentication, which is only for experiments on one host.
 
     `bind`: the address to listen on, or a port for all addresses. The default is port 7946. `advertise`: the address
     that the other members use, if it differs.
@@ -71,6 +74,10 @@ def member(
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
     `preset`: the network for which timeouts are configured. All members of a cluster should use the same one.
+
+    `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
+
+    `leave_within`: the seconds for requests in progress when the member leaves, also at SIGTERM. The default is 1.
 
     `identity`: the file with the identity of this member, so that no other member can use its name. Create it with
     `swim keygen --member NAME --signed-by OPERATOR-KEY FILE`. Once all members have one, set `require_identities` to
@@ -93,12 +100,16 @@ def member(
     """
 
     def start() -> Cluster:
+        if not 1 << 20 <= max_value <= 2000 << 20:
+            raise ValueError(f"max_value is {max_value}: use a number of bytes from 1 MiB to 2 000 MiB")
+        if leave_within is not None and not 0 <= leave_within < float("inf"):
+            raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
         try:
             started = _swim.Member(
                 _notifier(),
                 cluster,
                 name,
-                key=key,
+                keys=[] if key is None else keys_of(key),
                 identity=identity,
                 require_identities=require_identities,
                 bind=None if bind is None else str(bind),
@@ -106,6 +117,7 @@ def member(
                 join=[place for place in names_of(join) if place],  # a setting may be empty for the first member
                 zone=zone,
                 preset=preset,
+                max_message=max_value + 64,  # with the marks of its format
             )
         except OSError as error:
             for running in signals.running():
@@ -115,7 +127,7 @@ def member(
                         "cell of a notebook was run twice: stop it with `await cluster.leave()`, or continue to use it"
                     ) from error
             raise
-        return Cluster(name, started)
+        return Cluster(name, started, max_value, leave_within)
 
     return Start(start)
 
@@ -146,9 +158,14 @@ class Start:
     async def __aexit__(self, *_: object) -> None:
         """Leave."""
         if self._running is not None and self._running._process == os.getpid():  # a forked process has no member
-            await _finish(self._running.leave())
-            if self._running._is_terminated:
-                signals.exit_program()
+            try:
+                await _finish(self._running._leave_block())
+            finally:
+                if self._running._is_terminated:
+                    # Not `SystemExit`, which a task group or another task would report as an error.
+                    if task := asyncio.current_task():
+                        task.add_done_callback(self._running._exit)
+                    raise asyncio.CancelledError
 
 
 class Cluster(Running):
@@ -158,9 +175,13 @@ class Cluster(Running):
     members can read, are available as items, as in `cluster["role"]`.
     """
 
-    def __init__(self, name: str, started: _swim.Member) -> None:
+    def __init__(
+        self, name: str, started: _swim.Member, max_value: int = 1 << 30, leave_within: float | None = None
+    ) -> None:
         """Wrap a running member. Use `swim.member` instead."""
         super().__init__(name, started)
+        self._max_value = max_value
+        self._leave_within = leave_within
         self._process = os.getpid()
         self._loop = asyncio.get_running_loop()
         self._block: asyncio.Task[Any] | None = None
@@ -170,7 +191,6 @@ class Cluster(Running):
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
         self._bulk = Bulk(self)
-        # By topic and called members.
         self._tasks = set[asyncio.Task[None]]()
         events = streams.Events(started.events)
         self._begin(events.follow())
@@ -234,7 +254,7 @@ class Cluster(Running):
     async def leave(self, within: float | None = None) -> None:
         """Leave the cluster, so that the other members do not report a failure. Called at the end of `async with`.
 
-        Requests in progress are completed for up to 1 second, or for most of the `within` seconds.
+        Requests in progress are completed for most of `within` seconds, by default `leave_within` of `member`.
         """
         if self._process == os.getpid():  # a forked process has no member
             if self._leaving is None:
@@ -242,7 +262,7 @@ class Cluster(Running):
             await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
 
     async def _leave(self, within: float | None) -> None:
-        await self._member.leave(within)
+        await self._member.leave(self._leave_within if within is None else within)
         self._has_left = True
         await asyncio.gather(*self._tasks, return_exceptions=True)
         signals.forget(self)
@@ -256,16 +276,34 @@ class Cluster(Running):
         if running_loop() is not self._loop or self._loop.is_closed():
             if self._is_ending and self._loop.is_running():
                 with suppress(Exception):
-                    asyncio.run_coroutine_threadsafe(self.leave(), self._loop).result(LEAVING_MAX)
+                    asyncio.run_coroutine_threadsafe(self.leave(), self._loop).result(
+                        LEAVING_MAX + (self._leave_within or 0)
+                    )
             signals.exit_program()
         self._loop.call_soon_threadsafe(self._end)
 
     def _end(self) -> None:
-        if self._block is None:
-            self._block = self._loop.create_task(self.leave())
-            self._block.add_done_callback(signals.exit_program)
+        if self._block is None or self._block.done():
+            self._exit()
         else:
+            self._block.add_done_callback(self._exit)  # it may have passed the member on
             self._block.cancel()
+
+    async def _leave_block(self) -> None:
+        await self.leave()
+        if self._is_terminated:
+            # The event loop may end with this block. Members of enclosing blocks leave at the end of those.
+            await asyncio.gather(*(other.leave() for other in self._siblings() if other._block is not self._block))
+
+    def _exit(self, _: object = None) -> None:
+        """Exit when all members of this event loop have left."""
+        if staying := self._siblings():
+            asyncio.gather(*(other.leave() for other in staying)).add_done_callback(signals.exit_once)
+        else:
+            signals.exit_once()
+
+    def _siblings(self) -> list["Cluster"]:
+        return [other for other in signals.running() if isinstance(other, Cluster) and other._loop is self._loop]
 
     @overload
     async def ask(
@@ -322,65 +360,22 @@ class Cluster(Running):
         """
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
-        topic = topic_of(topic)
-        is_json, body = topic.encode(value)
-        key = None if owner is None else key_of(owner)
-        kept = None
-        if not isinstance(body, bytes) or len(body) > MESSAGE_MAX:
-            is_json, body, kept = self._bulk.message(is_json, body)
+        topic, names = topic_of(topic), some_of(to)
+        is_json, body = self._encode(topic, value, names, is_shared=may_repeat)
         if is_json:
             body += READS_ALL
+        if self._has_left:
+            raise self._gone()
+        key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
-            is_json, answer = await self._answer(topic.name, is_json, body, some_of(to), key, timeout, may_repeat)
-        finally:
-            if kept is not None:
-                self._bulk.drop_reference(kept)
-        return topic.decode_answer(is_json, answer)
-
-    async def _answer(
-        self,
-        topic: str,
-        is_json: bool,
-        body: bytes,
-        to: list[str] | None,
-        owner: bytes | None,
-        timeout: float,
-        may_repeat: bool,
-    ) -> tuple[bool, bytes | Packed]:
-        """Call, and fetch the response if it is too long for a message."""
-        ends = time.monotonic() + timeout
-        try:
-            answer = await self._call(topic, is_json, body, to, owner, timeout, may_repeat)
+            is_json, answer = await self._messages.ask(topic.name, is_json, body, names, key, timeout, may_repeat)
         except Refused as refused:
             if KEPT not in refused.context:
                 raise
-            answer = REFERENCE + refused.context[KEPT].encode()
-            is_json = True
+            is_json, answer = True, REFERENCE + refused.context[KEPT].encode()
         if is_json and answer.startswith(REFERENCE):
-            return await self._bulk.fetch(answer, ends)
-        return is_json, answer
-
-    async def _call(
-        self,
-        topic: str,
-        is_json: bool,
-        body: bytes,
-        to: list[str] | None,
-        owner: bytes | None,
-        timeout: float,
-        may_repeat: bool,
-    ) -> bytes:
-        """Call. While the members are busy, the call waits for its turn."""
-        if self._has_left:
-            raise self._gone()
-        return await self._messages.ask(topic, is_json, body, to, owner, timeout, may_repeat)
-
-    async def _sleep(self, seconds: float) -> None:
-        """Sleep in the event loop, or in a thread without one, for `swim.blocking`."""
-        if running_loop() is self._loop:
-            await asyncio.sleep(seconds)
-        else:
-            time.sleep(max(seconds, 0))  # noqa: ASYNC251
+            is_json, answer = await self._bulk.fetch(answer, ends)
+        return topic.decode_answer(is_json, answer)
 
     @overload
     def ask_many(
@@ -396,13 +391,13 @@ class Cluster(Running):
         self, topic: str | Topic[Any, Any], value: Any = None, *, to: Names | None = None, timeout: float = 5
     ) -> Stream[Answer]:
         """Call all members that serve a topic, or those in `to`. Returns a stream of their responses."""
-        typed = topic_of(topic)
-        is_json, body, _ = self._bulk.message(*typed.encode(value))
+        typed, names = topic_of(topic), some_of(to)
+        is_json, body = self._encode(typed, value, names)
         if is_json:
             body += READS_ALL
 
         async def fetch(replies: list[tuple[str | None, Any, Exception | None]]) -> list[tuple[str | None, Any, Any]]:
-            return [await self._fetched(is_json, *reply) for reply in replies]
+            return [await self._fetched(*reply) for reply in replies]
 
         def answers(replies: list[tuple[str | None, Any, Exception | None]]) -> Iterable[Answer]:
             for name, answer, error in replies:
@@ -411,29 +406,26 @@ class Cluster(Running):
                 except Exception as unfit:
                     yield Answer(name, None, unfit)
 
-        return Stream(self._messages.ask_many(typed.name, is_json, body, some_of(to), timeout), answers, fetch)
+        return Stream(self._messages.ask_many(typed.name, is_json, body, names, timeout), answers, fetch)
 
     async def _fetched(
-        self, is_json: bool, name: str | None, answer: bytes | None, error: Exception | None
-    ) -> tuple[str | None, tuple[bool, bytes | Packed] | None, Exception | None]:
-        """Fetch one of several responses if it is too long for a message."""
+        self, name: str | None, answer: tuple[bool, bytes] | None, error: Exception | None
+    ) -> tuple[str | None, tuple[bool, bytes] | None, Exception | None]:
+        """Fetch one of several responses if a member of version 0.4 only refers to it."""
         if isinstance(error, Refused) and KEPT in error.context:
-            is_json, answer, error = True, REFERENCE + error.context[KEPT].encode(), None
-        if answer is None or not is_json or not answer.startswith(REFERENCE):
-            return name, None if answer is None else (is_json, answer), error
+            answer, error = (True, REFERENCE + error.context[KEPT].encode()), None
+        if answer is None or not answer[0] or not answer[1].startswith(REFERENCE):
+            return name, answer, error
         try:
-            return name, await self._bulk.fetch(answer), None
-        except Fault as lost:
+            return name, await self._bulk.fetch(answer[1]), None
+        except (Fault, ValueError) as lost:
             return name, None, lost
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
         """Send a message to all subscribers, and return their number. Waits for slow ones that use `wait`."""
         topic = topic_of(topic)
-        is_json, body = topic.encode(value)
-        if not isinstance(body, bytes) or len(body) > MESSAGE_MAX:
-            is_json, body, _ = self._bulk.message(is_json, body)
         self._bulk.remember(topic.name)
-        return await self._messages.publish(topic.name, is_json, body)
+        return await self._messages.publish(topic.name, *self._encode(topic, value, None))
 
     @overload
     def subscribe(
@@ -458,10 +450,12 @@ class Cluster(Running):
 
         async def complete(delivery: _Delivery) -> _Delivery:
             sender, is_proven, is_json, body, key, lost = delivery
-            name = typed.name
+            name = key if isinstance(key, str) else typed.name
+            if lost:
+                unfit.note_lost(sender, typed.name, lost)
             if isinstance(key, int) and name.endswith("/") and body is not None:
                 name = await self._bulk.name_of(key, sender) or name
-            if is_json and isinstance(body, bytes) and body.startswith(REFERENCE):
+            if is_json and body is not None and body.startswith(REFERENCE):
                 try:
                     is_json, body = await self._bulk.fetch(body, is_last=False)
                 except Exception as error:  # the sender has left, or has sent an invalid reference
@@ -483,7 +477,9 @@ class Cluster(Running):
                 yield Message(value, sender, missed, is_proven=is_proven, topic=str(name))
                 missed = 0
 
-        return Stream(self._messages.subscribe(typed.name, wait, coalesce, replay), messages, complete)
+        stream = Stream(self._messages.subscribe(typed.name, wait, coalesce, replay), messages, complete)
+        stream._unfit = unfit
+        return stream
 
     @overload
     def serve(
@@ -519,15 +515,19 @@ class Cluster(Running):
         if not callable(handler):
             raise TypeError(f"{handler!r} is not a function")
         topic = topic_of(topic)
-        service = serve(topic, self._messages.requests(topic.name, at_once), handler, at_once, self._bulk)
+        service = serve(topic, self._messages.requests(topic.name, at_once), handler, at_once, self)
         if running_loop() is self._loop:
             return self._begin(service)
         begun = Future[asyncio.Task[None]]()
         self._loop.call_soon_threadsafe(lambda: begun.set_result(self._begin(service)))
         return begun.result()
 
-    def serve_methods(self, prefix: str, handlers: object, *, at_once: int = 16) -> list[asyncio.Task[None]]:
+    def serve_methods(
+        self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None
+    ) -> list[asyncio.Task[None]]:
         """Serve each public method of an object on the topic `prefix/method`. See `serve`.
+
+        `names` selects the methods. By default, a `close()` or `aclose()` without parameters is not served.
 
         A list is passed as positional arguments, and a `dict` as keyword arguments.
 
@@ -542,7 +542,7 @@ class Cluster(Running):
         >>> asyncio.run(main())
         (3, 7)
         """
-        names = [name for name in dir(handlers) if not name.startswith("_") and callable(getattr(handlers, name))]
+        names = methods_of(handlers) if names is None else names_of(names)
         if not names:
             raise TypeError(f"{handlers!r} has no public methods")
         return [self.serve(f"{prefix}/{name}", spread(getattr(handlers, name)), at_once=at_once) for name in names]

@@ -1,17 +1,18 @@
 """Functions of a running member that do not wait, for any thread."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from swim import _swim, streams
-from swim.bulk import Bulk
+from swim.bulk import MESSAGE_MAX, Bulk
 from swim.stores import Store
 from swim.streams import Member
 from swim.topics import Topic, topic_of
-from swim.values import decode_register, encode_register, whole
+from swim.values import decode_register, encode_register
 
 Names = str | Iterable[str]
+Key = str | os.PathLike[str] | bytes
 Q = TypeVar("Q")
 
 
@@ -19,6 +20,7 @@ class Running:
     """A running member. Its own registers, small values that all members can read, are available as items."""
 
     _bulk: Bulk
+    _max_value: int
 
     def __init__(self, name: str, started: _swim.Member) -> None:
         """Wrap a running member. Use `swim.member` instead."""
@@ -60,6 +62,26 @@ class Running:
         """Return the live members with their registers, including this one."""
         return streams.members(self._member.members())
 
+    def failed(self) -> list[str]:
+        """Return the names of the members that were declared dead, until they return or are forgotten."""
+        return sorted(self._member.failed())
+
+    def metrics(self) -> str:
+        """Return the counters of this member, in the text format of Prometheus."""
+        return self._member.metrics()
+
+    def join(self, members: Names) -> None:
+        """Begin to join members, each by its address or host name with the port."""
+        self._member.join(names_of(members))
+
+    def set_keys(self, keys: Sequence[Key]) -> None:
+        """Seal messages with the first of these keys, and accept only these.
+
+        To change the key without a stop, complete each step on all members before the next one: `[old, new]`,
+        `[new, old]`, `[new]`. Restarts with these lists as `key` work, too.
+        """
+        self._member.set_keys(keys_of(keys))
+
     def store(self) -> Store:
         """Return the key-values of this member, for more and larger values than registers."""
         return Store(self._member.store(), self.name)
@@ -91,22 +113,46 @@ class Running:
 
     def tell(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
         """Send a message to members by name. Returns how many of them are known to subscribe to its topic."""
-        topic = topic_of(topic)
-        is_json, body, _ = self._bulk.message(*topic.encode(value))
+        topic, names = topic_of(topic), names_of(to)
         self._bulk.remember(topic.name)
-        return self._messages.tell(topic.name, is_json, body, names_of(to))
+        return self._messages.tell(topic.name, *self._encode(topic, value, names), names)
 
     def broadcast(self, topic: str | Topic[Q, Any], value: Q | None = None) -> None:
         """Send at most 64 KiB to all subscribers, also to partitioned ones that return within ten minutes."""
         topic = topic_of(topic)
         is_json, body = topic.encode(value)
         self._bulk.remember(topic.name)
-        self._messages.broadcast(topic.name, is_json, whole(body))
+        self._messages.broadcast(topic.name, is_json, body)
+
+    def _encode(
+        self, topic: Topic[Any, Any], value: Any, to: list[str] | None, *, is_shared: bool = True
+    ) -> tuple[bool, bytes]:
+        """Return whether a message or a request is JSON, and its body."""
+        is_json, body = topic.encode(value)
+        self._check_length(len(body))
+        if len(body) > MESSAGE_MAX and self._messages.has_earlier_receiver(topic.name, to):
+            return True, self._bulk.keep(is_json, body, is_shared=is_shared)
+        return is_json, body
+
+    def _check_length(self, length: int) -> None:
+        if length > self._max_value:
+            raise ValueError(
+                f"the value has {length} bytes, and the limit is {self._max_value}: send less at a time, or start the "
+                "members with a larger max_value"
+            )
 
 
 def names_of(names: Names) -> list[str]:
     """Return a list of names."""
     return [names] if isinstance(names, str) else list(names)
+
+
+def keys_of(keys: Key | Sequence[Key]) -> list[Key]:
+    """Return a list of keys."""
+    found = [keys] if isinstance(keys, str | bytes | os.PathLike) else list(keys)
+    if not found:
+        raise ValueError("the list of keys is empty: pass at least one")
+    return found
 
 
 def some_of(names: Names | None) -> list[str] | None:

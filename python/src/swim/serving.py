@@ -5,21 +5,21 @@ import inspect
 import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine
-from concurrent.futures import Future
 from contextlib import aclosing, closing, suppress
 from contextvars import ContextVar, copy_context
-from functools import partial
-from threading import Thread
+from functools import cached_property, partial
+from queue import Empty, SimpleQueue
+from threading import Semaphore, Thread
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from swim._swim import Request, Source
+from swim._swim import OTHER_FORMAT, Request, Source
 from swim.faults import Refused
 from swim.streams import Unfit
 from swim.topics import Topic
-from swim.values import REFERENCE, clean
+from swim.values import REFERENCE, clean, pack_bytes
 
 if TYPE_CHECKING:
-    from swim.bulk import Bulk
+    from swim.cluster import Cluster
 
 Handler = Callable[[Any], Any]
 
@@ -50,23 +50,38 @@ def caller() -> Caller:
         raise RuntimeError("call this function only in a handler") from None
 
 
-async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_once: int, bulk: "Bulk") -> None:
+async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_once: int, cluster: "Cluster") -> None:
     """Call a handler for each request, until the member ends."""
     is_async = _is_async(handler) or _is_async(getattr(handler, "__call__", None))  # noqa: B004
-    call = _in_event_loop(handler) if is_async else _in_threads(handler, at_once)
+    call = _in_event_loop(handler, at_once) if is_async else _in_threads(handler, at_once)
     unfit = Unfit()
     working = set[asyncio.Task[None]]()  # an event loop has only weak references to its tasks
     try:
         while (asked := await requests.next()) is not None:
             name, is_proven, is_json, body, request = asked
             task = asyncio.create_task(
-                _answer(topic, call, Caller(name, is_proven), is_json, body, request, bulk, unfit)
+                _answer(topic, call, Caller(name, is_proven), is_json, body, request, cluster, unfit)
             )
             working.add(task)
             task.add_done_callback(working.discard)
             request.cancels(task)
     finally:
         requests.close()
+
+
+def methods_of(handlers: object) -> list[str]:
+    """Return the names of the methods that are served by default. Evaluates no property."""
+    names = []
+    for name in dir(handlers):
+        if name.startswith("_") or isinstance(inspect.getattr_static(handlers, name, None), property | cached_property):
+            continue
+        method = getattr(handlers, name)
+        with suppress(TypeError, ValueError):  # it has no signature
+            if name in ("close", "aclose") and not inspect.signature(method).parameters:
+                continue
+        if callable(method):
+            names.append(name)
+    return names
 
 
 def spread(method: Callable[..., Any]) -> Handler:
@@ -108,24 +123,54 @@ _Send = Callable[[Any], Coroutine[Any, Any, None]]
 # Calls the handler, and returns its response, or `_SENT` if it has sent them itself.
 _Call = Callable[[Any, _Send], Awaitable[Any]]
 _SENT = object()
+_Result = tuple[Any, BaseException | None]
 
 
-def _in_event_loop(handler: Handler) -> _Call:
+def _in_event_loop(handler: Handler, at_once: int) -> _Call:
+    free = asyncio.Semaphore(at_once)  # the member admits as many requests for each of the two formats
+
     async def call(value: Any, send: _Send) -> Any:
-        answer = handler(value)
-        if not inspect.isasyncgen(answer):
-            return await answer
-        async with aclosing(answer) as answers:
-            async for each in answers:
-                await send(each)
-        return _SENT
+        async with free:
+            answer = handler(value)
+            if not inspect.isasyncgen(answer):
+                return await answer
+            async with aclosing(answer) as answers:
+                async for each in answers:
+                    await send(each)
+            return _SENT
 
     return call
+
+
+class _Threads:
+    """Threads that are reused. Unlike those of a `ThreadPoolExecutor`, they do not keep the program from exiting."""
+
+    IDLE_MAX = 10
+    """Seconds after which an idle thread ends."""
+
+    def __init__(self) -> None:
+        self._jobs = SimpleQueue[Callable[[], None]]()
+        self._idle = Semaphore(0)
+
+    def run(self, job: Callable[[], None]) -> None:
+        if not self._idle.acquire(blocking=False):
+            Thread(target=self._work, name="swim-handler", daemon=True).start()
+        self._jobs.put(job)
+
+    def _work(self) -> None:
+        while True:
+            try:
+                self._jobs.get(timeout=self.IDLE_MAX)()
+                self._idle.release()
+            except Empty:
+                if self._idle.acquire(blocking=False):  # otherwise a job is about to be queued
+                    return
 
 
 def _in_threads(handler: Handler, at_once: int) -> _Call:
     """Call a function that is not `async` in a daemon thread. It may block, and the program can exit meanwhile."""
     loop, free = asyncio.get_running_loop(), asyncio.Semaphore(at_once)
+    threads = _Threads()
 
     def answer(value: Any, send: _Send) -> Any:
         answer = handler(value)
@@ -136,26 +181,30 @@ def _in_threads(handler: Handler, at_once: int) -> _Call:
                 asyncio.run_coroutine_threadsafe(send(each), loop).result()
         return _SENT
 
-    def run(value: Any, send: _Send, returned: Future[tuple[Any, BaseException | None]]) -> None:
+    def run(value: Any, send: _Send, returned: asyncio.Future[_Result]) -> None:
         # Futures do not accept `StopIteration`, so errors are passed as values.
+        result: _Result
         try:
-            returned.set_result((answer(value, send), None))
+            result = answer(value, send), None
         except BaseException as error:
-            returned.set_result((None, error))
+            result = None, error
         with suppress(RuntimeError):  # the event loop was closed
-            loop.call_soon_threadsafe(free.release)
+            loop.call_soon_threadsafe(finish, returned, result)
+
+    def finish(returned: asyncio.Future[_Result], result: _Result) -> None:
+        free.release()
+        if not returned.cancelled():
+            returned.set_result(result)
 
     async def call(value: Any, send: _Send) -> Any:
         await free.acquire()
-        returned = Future[tuple[Any, BaseException | None]]()
-        returned.set_running_or_notify_cancel()  # so that it is not cancelled with the task
-        args = (run, value, send, returned)
+        returned: asyncio.Future[_Result] = loop.create_future()
         try:
-            Thread(target=copy_context().run, args=args, name="swim-handler", daemon=True).start()
+            threads.run(partial(copy_context().run, run, value, send, returned))
         except RuntimeError as limit:  # the system cannot start another thread
             free.release()
             raise NoThread from limit
-        answer, error = await asyncio.wrap_future(returned)
+        answer, error = await returned
         if error is not None:
             raise error
         return await answer if inspect.isawaitable(answer) else answer
@@ -174,20 +223,28 @@ async def _answer(
     is_json: bool,
     body: bytes,
     request: Request,
-    bulk: "Bulk",
+    cluster: "Cluster",
     unfit: Unfit,
 ) -> None:
     _caller.set(asks)
-    json_body = body if is_json else None
+
+    def encode(answer: Any, *, is_part: bool) -> bytes:
+        is_text, encoded = topic.encode_answer(answer)
+        cluster._check_length(len(encoded))
+        if not request.accepts_any_format:
+            return cluster._bulk.answer(is_text, encoded, body if is_json else None, is_part=is_part)
+        if encoded.startswith(OTHER_FORMAT):
+            is_text, encoded = True, pack_bytes(encoded)
+        return encoded if is_text == is_json else OTHER_FORMAT + encoded
 
     async def send(answer: Any) -> None:
-        if not await request.send(bulk.answer(*topic.encode_answer(answer), json_body)):
+        if not await request.send(encode(answer, is_part=True)):
             raise asyncio.CancelledError
 
     try:
         try:
             is_kept = is_json and body.startswith(REFERENCE)
-            value = topic.decode_question(*(await bulk.fetch(body) if is_kept else (is_json, body)))
+            value = topic.decode_question(*(await cluster._bulk.fetch(body) if is_kept else (is_json, body)))
         except Exception as error:  # of any kind, because programs can have their own `read`
             unfit.note(asks.name, topic.name, topic, error)
             raise Refused(f"{type(error).__name__}: {error}") from error
@@ -195,7 +252,7 @@ async def _answer(
         if answer is _SENT:
             await request.end()
         else:
-            request.answer(bulk.answer(*topic.encode_answer(answer), json_body))
+            request.answer(encode(answer, is_part=False))
     except Refused as refused:
         context = [(clean(key), clean(value)) for key, value in refused.context.items()]
         request.refuse(clean(str(refused)), context)

@@ -52,7 +52,16 @@ def exit_program(_: object = None) -> None:
     raise SystemExit(STATUS)
 
 
+def exit_once(_: object = None) -> None:
+    """Exit from an event loop, unless that has begun: a second exception would interrupt the cleanup of its tasks."""
+    global _is_exiting
+    if not _is_exiting:
+        _is_exiting = True
+        exit_program()
+
+
 _is_terminated = False
+_is_exiting = False
 
 
 def _terminate(_number: int, _frame: FrameType | None) -> None:
@@ -76,8 +85,8 @@ def _stop() -> None:
 
 
 def _reset_after_fork() -> None:
-    global _is_terminated
-    _is_terminated = False
+    global _is_terminated, _is_exiting
+    _is_terminated = _is_exiting = False
     _running.clear()
     _stop()
 

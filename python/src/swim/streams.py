@@ -53,6 +53,12 @@ class Stream(Generic[T]):
         self._next: Any = None
         self._is_completing = False
         self._ready: deque[T] = deque()
+        self._unfit: Unfit | None = None
+
+    @property
+    def missed(self) -> int:
+        """Number of messages that a subscription has lost so far, also those that no message has followed yet."""
+        return 0 if self._unfit is None else self._unfit.missed
 
     def __aiter__(self) -> Self:
         """Continue after the last item that was read."""
@@ -86,17 +92,26 @@ class Stream(Generic[T]):
 
 
 class Unfit:
-    """Logs values that do not have the type of their topic, once for each sender."""
+    """Logs lost messages, and values that do not have the type of their topic, once for each sender."""
 
     MAX = 1000
     """Maximum number of senders and topics."""
 
     def __init__(self) -> None:
         """Start without any sender."""
-        self._known = set[tuple[str | None, str]]()
+        self._known = set[tuple[str | None, str | None]]()
+        self.missed = 0
+
+    def note_lost(self, sender: str | None, topic: str, count: int) -> None:
+        """Count lost messages, and log the first loss of each sender."""
+        self.missed += count
+        if (sender, None) not in self._known and len(self._known) < self.MAX:
+            self._known.add((sender, None))
+            _log.warning("Messages of %r to %r were lost: %d. `missed` counts further ones.", sender, topic, count)
 
     def note(self, sender: str | None, name: str, topic: Any, error: Exception) -> None:
         """Log a value, unless one of the same sender was logged for this topic."""
+        self.missed += 1
         if (sender, name) not in self._known and len(self._known) < self.MAX:
             self._known.add((sender, name))
             _log.warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
@@ -208,7 +223,7 @@ class Message(_Message[T]):
     topic: str = ""
     """Topic of the message, such as `room/12` for a subscriber of `room/`.
 
-    Members in Rust, and those before version 0.4, do not send it. It is then the subscribed topic, such as `room/`.
+    Members before version 0.4, in Rust before 0.5, do not send it. It is then the subscribed topic, such as `room/`.
     """
 
     def __new__(cls, value: T, sender: str | None, missed: int, *, is_proven: bool = False, topic: str = "") -> Self:

@@ -39,17 +39,30 @@ class Network:
         await self._running.aclose()
 
     async def start(self, *names: str) -> list[swim.Cluster]:
-        """Start members, and wait until all have joined."""
+        """Start members, and wait until all have joined. One that has left or crashed can start again."""
         for name in names:
-            join = [member.address for member in self._members.values()]
+            if name in self._live():
+                raise ValueError(f"{name!r} already runs: use another name")
+            join = [member.address for member in self._live().values()]
             start = swim.member("test", name, key=self._key, bind="127.0.0.1:0", join=join, preset="local")
             self._members[name] = await self._running.enter_async_context(start)
-        for member in self._members.values():
-            await member.joined(len(self._members))
+        addresses = {member.address for member in self._live().values()}
+        for member in self._live().values():
+            async for known in member.watch():
+                if addresses <= {each.address for each in known}:
+                    break
         return [self._members[name] for name in names]
+
+    async def crash(self, *names: str) -> None:
+        """End members without notice. After about five seconds, the others declare them dead."""
+        self._check(names)
+        for name in names:
+            self._members[name]._member.crash()
+            await self._members[name].leave()  # which only ends its tasks now
 
     def split(self, *names: str) -> None:
         """Separate these members from all others. After about five seconds, each side declares the other dead."""
+        self._check(names)
         for name, member in self._members.items():
             others = [other.address for there, other in self._members.items() if (there in names) != (name in names)]
             member._member.cut_off(others)
@@ -57,3 +70,10 @@ class Network:
     def heal(self) -> None:
         """End the partition. The cluster is complete again after up to half a minute."""
         self.split()
+
+    def _live(self) -> dict[str, swim.Cluster]:
+        return {name: member for name, member in self._members.items() if member._leaving is None}
+
+    def _check(self, names: tuple[str, ...]) -> None:
+        if unknown := [name for name in names if name not in self._members]:
+            raise ValueError(f"no member {unknown[0]!r} was started: use one of {list(self._members)}")

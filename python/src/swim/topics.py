@@ -1,11 +1,10 @@
 """Topics with types."""
 
-from functools import lru_cache
 from types import UnionType
 from typing import Any, Generic, TypeVar, overload
 
 from swim.typed import Read, Write, codec, name_of, read, write
-from swim.values import Body, Packed, decode, encode
+from swim.values import decode, encode
 
 __all__ = ["Topic", "read", "topic_of", "write"]
 
@@ -113,23 +112,23 @@ class Topic(Generic[Question, Answer]):
         question, answer = map(name_of, self._types)
         return f"swim.Topic({self.name!r}, {question}, {answer})"
 
-    def encode(self, value: Any) -> tuple[bool, Body]:
+    def encode(self, value: Any) -> tuple[bool, bytes]:
         """Encode a message or a request."""
         return self._encode(value, 0)
 
-    def encode_answer(self, value: Any) -> tuple[bool, Body]:
+    def encode_answer(self, value: Any) -> tuple[bool, bytes]:
         """Encode a response."""
         return self._encode(value, 1)
 
-    def _encode(self, value: Any, which: int) -> tuple[bool, Body]:
+    def _encode(self, value: Any, which: int) -> tuple[bool, bytes]:
         return encode(value if isinstance(value, bytes | bytearray | memoryview) else self._writes[which](value))
 
-    def decode_question(self, is_json: bool, body: bytes | Packed) -> Question:
+    def decode_question(self, is_json: bool, body: bytes) -> Question:
         """Decode a message or a request."""
         question: Question = self._reads[0](decode(is_json, body), self._types[0])
         return question
 
-    def decode_answer(self, is_json: bool, body: bytes | Packed) -> Answer:
+    def decode_answer(self, is_json: bool, body: bytes) -> Answer:
         """Decode a response."""
         answer: Answer = self._reads[1](decode(is_json, body), self._types[1])
         return answer
@@ -138,17 +137,16 @@ class Topic(Generic[Question, Answer]):
 class _Untyped(Topic[Any, Any]):
     """A topic for JSON types and bytes."""
 
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self._types = object, object
+
     encode = staticmethod(encode)
     encode_answer = staticmethod(encode)
     decode_question = staticmethod(decode)
     decode_answer = staticmethod(decode)
 
 
-@lru_cache(maxsize=1024)
-def _untyped(name: str) -> Topic[Any, Any]:
-    return _Untyped(name, object, object)
-
-
 def topic_of(topic: str | Topic[Question, Answer]) -> Topic[Any, Any]:
     """Return a topic, without types if only its name is given."""
-    return topic if isinstance(topic, Topic) else _untyped(topic)
+    return topic if isinstance(topic, Topic) else _Untyped(topic)

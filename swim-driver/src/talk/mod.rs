@@ -10,6 +10,7 @@ mod store;
 mod subscription;
 
 use std::any::type_name;
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -75,7 +76,8 @@ impl Handle<Talk> {
         let id = message_topic(topic);
         let body = encode_for::<Q, F>(id.form(), value).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
-        let sent = self.shared().send(|state, now| state.machine.tell(now, to, id, body));
+        let sent =
+            self.shared().send(|state, now| state.machine.tell_named(now, to, id, topic.as_str(), body));
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
     }
 
@@ -91,12 +93,16 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> impl Future<Output = Result<usize, TellError>> + Send + use<Q, A, F> {
+        let full_name = match topic.name() {
+            "" => Cow::Owned(topic.as_str().into()),
+            name => Cow::Borrowed(name),
+        };
         let (shared, name, topic) = (Arc::clone(self.shared()), topic.name(), message_topic(topic));
         let body = encode_for::<Q, F>(topic.form(), value);
         async move {
             let body = body.map_err(TellError::Codec)?;
             trace_message(name, &body);
-            let sent = poll_fn(|cx| shared.poll_publish(cx, topic, &body)).await;
+            let sent = poll_fn(|cx| shared.poll_publish(cx, topic, &full_name, &body)).await;
             sent.map_err(|error| shared.tell_error(error))
         }
     }
@@ -116,7 +122,8 @@ impl Handle<Talk> {
         let id = message_topic(topic);
         let body = encode_for::<Q, F>(id.form(), value).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
-        let sent = self.shared().send(|state, now| state.machine.broadcast(now, id, body));
+        let sent =
+            self.shared().send(|state, now| state.machine.broadcast_named(now, id, topic.as_str(), body));
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
     }
 
@@ -382,6 +389,7 @@ impl Shared<Talk> {
         &self,
         cx: &mut Context<'_>,
         topic: TopicId,
+        name: &str,
         body: &Bytes,
     ) -> Poll<Result<usize, SendError>> {
         let sent = self.send(|state, now| {
@@ -390,7 +398,7 @@ impl Shared<Talk> {
                 state.deferred.wake([cx.waker().clone()]);
                 return Poll::Pending;
             }
-            match state.machine.tell(now, Dest::All, topic, body.clone()) {
+            match state.machine.tell_named(now, Dest::All, topic, name, body.clone()) {
                 Err(SendError::Full) => {
                     let room = state.machine.wait_for_room(now, topic);
                     state.wait_until_ready(room, cx.waker());

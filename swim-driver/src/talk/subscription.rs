@@ -88,6 +88,8 @@ pub struct Received<Q> {
     pub is_proven: bool,
     /// A subscribed topic, or one [below](TopicId::is_under) it.
     pub topic: TopicId,
+    /// The name of a topic below the subscribed one: see [`Message::topic_name`](swim_talk::Message::topic_name).
+    pub topic_name: Option<Arc<str>>,
     /// The time of a broadcast. All members that sort broadcasts by stamp and sender get the same order.
     pub stamp: Option<Stamp>,
     /// The message, or why it was lost.
@@ -148,14 +150,21 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
 
     #[inline]
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Option<Received<Q>>> {
-        let lost =
-            |from, topic, loss| Received { from, is_proven: false, topic, stamp: None, value: Err(loss) };
+        let lost = |from, topic, loss| Received {
+            from,
+            is_proven: false,
+            topic,
+            topic_name: None,
+            stamp: None,
+            value: Err(loss),
+        };
         self.poll_delivery(cx).map(|delivery| {
             Some(match delivery? {
                 Delivery::Message(message) => Received {
                     from: message.from(),
                     is_proven: message.is_proven(),
                     topic: message.topic(),
+                    topic_name: message.topic_name().cloned(),
                     stamp: message.stamp(),
                     value: decode::<Q, F>(message.into_body()).map_err(Loss::Unreadable),
                 },

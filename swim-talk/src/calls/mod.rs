@@ -235,6 +235,13 @@ impl Calls {
         for &member in &sent.to {
             self.balance.on_request(cx.now, topic, member);
         }
+        let len = call.body.len();
+        // The member would discard it, and reply that it is busy.
+        let max = if is_direct && lane == Lane::Bulk { cx.max_message_of(sent.peer) } else { None };
+        if let Some(max) = max.filter(|&max| len > max) {
+            let why = alloc::format!("it has {len} bytes, and the member accepts {max}");
+            return self.on_unsent(cx, number, sent.peer, &Fault::new(FaultKind::TooLong, &why));
+        }
         let queued = if cx.node.member_by_id(sent.peer).is_some() {
             if let Some(trace) = trace {
                 let trace = Payload::new(Header::Trace { call: number, trace }, Bytes::new());

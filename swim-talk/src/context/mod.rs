@@ -28,6 +28,9 @@ pub(crate) use self::forms::Compatibility;
 /// Assumed round trip to a member of the same zone that has not been pinged yet.
 const SAME_ZONE_ROUND_TRIP: Duration = Duration::from_millis(1);
 
+/// The register with [`TalkConfig::max_message`]. A number, because all releases hide those from programs.
+pub(crate) const MAX_MESSAGE: &str = "talk/100";
+
 pub(crate) struct Context {
     pub(crate) node: Node,
     /// Id of this member, cached because it is a hash.
@@ -134,6 +137,11 @@ impl Context {
 
     pub(crate) fn owner(&mut self, topic: &TopicId, key: ShardKey) -> Option<MemberId> {
         key.owner(self.subscriptions.serving(&self.node, self.now, topic))
+    }
+
+    pub(crate) fn max_message_of(&self, member: MemberId) -> Option<usize> {
+        let max = self.node.member_by_id(member)?.register(MAX_MESSAGE)?.first_chunk().copied()?;
+        Some(usize::try_from(u64::from_be_bytes(max)).unwrap_or(usize::MAX))
     }
 
     pub(crate) fn epoch_of(&self, member: MemberId) -> Option<Epoch> {

@@ -89,8 +89,9 @@ impl Context {
     pub(crate) fn reserve_copies(&mut self, copies: usize, size: usize) {
         // One relay may take the copies of all members that cannot be reached.
         let relayed = self.relays.values().filter(|relay| self.now < relay.until).count();
-        self.links.lanes.extra_total = copies * size;
-        self.links.lanes.extra_per_lane = if relayed > 0 { (relayed + 1) * size } else { 0 };
+        self.links.lanes.extra_total = copies.saturating_mul(size).min(usize::MAX / 2);
+        self.links.lanes.extra_per_lane =
+            if relayed > 0 { (relayed + 1).saturating_mul(size).min(usize::MAX / 2) } else { 0 };
     }
 }
 

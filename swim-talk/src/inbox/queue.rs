@@ -9,6 +9,7 @@ use swim_core::{Instant, MemberId};
 use super::{Audience, Inbox, Incoming, Series, WhenFull};
 use crate::header::{Number, decode_topics};
 use crate::message::{Delivery, Message, Run};
+use crate::names;
 use crate::requests::Requests;
 use crate::stats::{TalkStats, count};
 use crate::topic::{TopicId, TopicKey};
@@ -338,7 +339,9 @@ impl InboxQueue {
         let Incoming { is_proven, parents, form, stamp, body, run, .. } = self.pop_message(with_run)?;
         let topic = TopicId::received(series.topic, decode_topics(&parents));
         let from = series.from;
-        Some((Delivery::Message(Message { from, is_proven, topic, body, form, stamp, request: None }), run))
+        let topic_name = names::find(series.topic, &parents);
+        let message = Message { from, is_proven, topic, topic_name, body, form, stamp, request: None };
+        Some((Delivery::Message(message), run))
     }
 
     fn pop_message(&mut self, with_run: bool) -> Option<Incoming> {

@@ -63,8 +63,6 @@ pub(crate) enum LinkEvent {
     MaybeLost(MemberId),
     /// A link to the member broke. Messages may be lost, and no response follows to requests that were sent.
     Broken(MemberId),
-    /// The member has sent a message that exceeds [`max_message`](TalkConfig::max_message). This is its header.
-    TooLong(Received),
 }
 
 enum Command {
@@ -419,14 +417,14 @@ impl Links {
         opening: Option<&[u8]>,
         mut bytes: &mut [u8],
     ) {
-        let Self { links, received, buffers, incomplete, events, .. } = self;
+        let Self { links, received, buffers, incomplete, .. } = self;
         let Some(link) = links.get_mut(&stream) else { return };
         let LinkContext { node, config, stats, now } = cx;
         let (from, is_proven) = (link.wire.peer(), link.wire.is_proven());
         link.used = *now;
         let reassembly = &mut link.reassembly;
         let mut reader =
-            FrameReader { from, is_proven, reassembly, buffers, received, incomplete, events, config, stats };
+            FrameReader { from, is_proven, reassembly, buffers, received, incomplete, config, stats };
         let mut is_accepted = false;
         let mut is_valid = opening.is_none_or(|opening| reader.read(LinkMessages::new(opening)));
         while is_valid {

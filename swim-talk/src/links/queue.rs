@@ -8,13 +8,18 @@ use swim_codec::{FrameWriter, PAYLOAD_OVERHEAD};
 use swim_core::{Instant, MemberId, StreamId};
 
 use super::opening::DialState;
-use crate::header::{Payload, Received};
+use crate::header::{HEADER_MAX, Payload, Received};
 use crate::message::Run;
 
 /// Maximum number of bytes queued on one lane.
 const LANE_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of bytes queued on all lanes together.
 const TOTAL_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of bytes of long messages on one lane, unless there is only one. They do not count for the other
+/// limits, so that they neither wait for short messages nor displace them.
+const LONG_BYTES_MAX: usize = 128 << 20;
+/// Length above which a message is long, with [`long_messages`](crate::TalkConfig::long_messages).
+const LONG: usize = 1 << 20;
 /// Messages shorter than this, in bytes, are not fragmented: they wait for the next frame.
 const FRAGMENTED_MIN: usize = 4 * 1024;
 
@@ -51,6 +56,8 @@ pub(crate) struct Lanes {
     pub(crate) extra_total: usize,
     /// Bytes allowed beyond [`LANE_BYTES_MAX`], for the same reason.
     pub(crate) extra_per_lane: usize,
+    /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
+    pub(crate) has_long_messages: bool,
 }
 
 #[derive(Default)]
@@ -71,12 +78,26 @@ impl LaneState {
     fn has_room(&self, size: usize, extra: usize) -> bool {
         self.is_empty() || self.queue.bytes + size <= LANE_BYTES_MAX + extra
     }
+
+    fn has_room_for_long(&self, size: usize) -> bool {
+        let long = |queued: &Queued| if let Queued::Long(payload) = queued { payload.size() } else { 0 };
+        let queued: usize = self.queue.messages.iter().map(long).sum();
+        queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
+    }
 }
 
 impl Lanes {
+    /// Returns whether a message of this size, in bytes, is queued as a long one. One that could never fit otherwise is.
+    pub(crate) fn is_long(&self, size: usize) -> bool {
+        size > if self.has_long_messages { LONG } else { TOTAL_BYTES_MAX }
+    }
+
     /// Returns whether a message of this size, in bytes, would be queued without
     /// [`extra_per_lane`](Self::extra_per_lane).
     pub(crate) fn has_room(&self, key: LaneKey, size: usize) -> bool {
+        if self.is_long(size) {
+            return self.get(key).is_none_or(|lane| lane.has_room_for_long(size));
+        }
         size <= self.room() && self.get(key).is_none_or(|lane| lane.has_room(size, 0))
     }
 
@@ -98,15 +119,21 @@ impl Lanes {
         payload: Payload,
     ) -> Result<&LaneState, QueueError> {
         let (size, room) = (payload.size(), self.room());
+        let is_long = self.is_long(size);
         let lane = self.all.entry(key).or_default();
-        if size > room || !lane.has_room(size, self.extra_per_lane) {
+        let fits = match is_long {
+            true => lane.has_room_for_long(size),
+            false => size <= room && lane.has_room(size, self.extra_per_lane),
+        };
+        if !fits {
             return Err(QueueError::Full);
         }
         if matches!(lane.dial, DialState::CoolingDown(until, _) if now < until) {
             return Err(QueueError::Unreachable(payload));
         }
-        lane.queue.push(Queued::One(payload));
-        self.queued += size;
+        let queued = if is_long { Queued::Long(payload) } else { Queued::One(payload) };
+        self.queued += queued.size();
+        lane.queue.push(queued);
         Ok(lane)
     }
 
@@ -207,21 +234,23 @@ struct Queue {
 
 enum Queued {
     One(Payload),
+    Long(Payload),
     /// Encoded messages that are written in one frame.
     Run(Run),
 }
 
 impl Queued {
-    /// Returns at least the length on the wire, in bytes.
+    /// Returns at least the length on the wire, in bytes. A long message has its own limit, and counts only its header.
     fn size(&self) -> usize {
         match self {
             Self::One(payload) => payload.size(),
+            Self::Long(_) => HEADER_MAX,
             Self::Run(run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
         }
     }
 
     fn request(&self) -> Option<u32> {
-        if let Self::One(payload) = self { payload.request() } else { None }
+        if let Self::One(payload) | Self::Long(payload) = self { payload.request() } else { None }
     }
 }
 
@@ -240,7 +269,7 @@ impl Queue {
         let mut payloads = Vec::new();
         for queued in self.messages {
             match queued {
-                Queued::One(payload) => payloads.push(payload),
+                Queued::One(payload) | Queued::Long(payload) => payloads.push(payload),
                 Queued::Run(run) => payloads.extend(run.iter().filter_map(decode)),
             }
         }
@@ -282,18 +311,20 @@ impl Queue {
         let mut requests = Vec::new();
         for queued in self.messages.split_off(self.partial().min(self.messages.len())) {
             match queued {
-                Queued::One(payload) if payload.request().is_some() => requests.push(payload),
+                Queued::One(payload) | Queued::Long(payload) if payload.request().is_some() => {
+                    requests.push(payload);
+                }
                 other => self.messages.push_back(other),
             }
         }
-        self.bytes -= requests.iter().map(Payload::size).sum::<usize>();
+        self.bytes = self.messages.iter().map(Queued::size).sum();
         requests
     }
 
     fn fill(&mut self, frame: &mut FrameWriter<'_>) {
         while let Some(first) = self.messages.front() {
             let parts = match first {
-                Queued::One(payload) => payload.encoded_parts(),
+                Queued::One(payload) | Queued::Long(payload) => payload.encoded_parts(),
                 Queued::Run(_) if first.size() > frame.remaining() => return,
                 Queued::Run(run) => {
                     for message in run.iter() {

@@ -8,13 +8,12 @@ use bytes::{Bytes, BytesMut};
 use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::MemberId;
 
-use super::LinkEvent;
 use crate::config::TalkConfig;
 use crate::header::{Prefix, Received};
 use crate::message::RunBuilder;
 use crate::stats::{TalkStats, count};
 
-/// Maximum number of bytes of incomplete messages, over all links.
+/// Maximum number of bytes of incomplete messages, over all links, unless four messages may be longer.
 const INCOMPLETE_MAX: usize = 64 << 20;
 /// Maximum number of bytes of a message besides its body: the header, and the ids of receivers.
 const OVERHEAD_MAX: usize = 64 * 1024;
@@ -58,7 +57,6 @@ pub(super) struct FrameReader<'a> {
     pub(super) received: &'a mut VecDeque<Received>,
     /// Number of bytes of incomplete messages, over all links.
     pub(super) incomplete: &'a mut usize,
-    pub(super) events: &'a mut VecDeque<LinkEvent>,
     pub(super) config: &'a TalkConfig,
     pub(super) stats: &'a mut TalkStats,
 }
@@ -79,7 +77,8 @@ impl FrameReader<'_> {
                 }
                 Ok(LinkMessage::Fragment { left, bytes }) => {
                     let before = self.reassembly.len();
-                    let room = (INCOMPLETE_MAX + before).saturating_sub(*self.incomplete);
+                    let max = INCOMPLETE_MAX.max(self.config.max_message.saturating_mul(4));
+                    let room = max.saturating_add(before).saturating_sub(*self.incomplete);
                     let limit = room.min(self.config.max_message + OVERHEAD_MAX);
                     let reassembled = self.reassembly.add(bytes, left, limit);
                     *self.incomplete = *self.incomplete + self.reassembly.len() - before;
@@ -92,9 +91,11 @@ impl FrameReader<'_> {
                         }
                         Reassembled::TooLong => {
                             count(&mut self.stats.messages_too_long);
-                            // The first fragment contains the header, which is enough to reject a request.
-                            let start = Received::decode(self.from, bytes, |_, _| Bytes::new());
-                            self.events.extend(start.map(LinkEvent::TooLong));
+                            // The first fragment contains the header, which is enough to report the loss in its place.
+                            let start = Received::decode(self.from, bytes, |from, to| {
+                                Bytes::copy_from_slice(&bytes[from..to])
+                            });
+                            self.received.extend(start.map(|start| Received { is_too_long: true, ..start }));
                         }
                         Reassembled::Invalid => return false,
                     }

@@ -23,6 +23,7 @@ use crate::form::Form;
 use crate::header::{HEADER_MAX, Header, Number, Payload, Prefix, decode_topics};
 use crate::links::Lane;
 use crate::message::RunBuilder;
+use crate::names;
 use crate::publish::windows::Windows;
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
@@ -33,6 +34,8 @@ mod windows;
 const SERIES_MAX: usize = 65_536;
 /// Delay before a message that did not fit a queue is tried again.
 const RETRY: Duration = Duration::from_millis(100);
+/// Maximum time for which long messages on a topic wait for room: as long as for a subscriber that does not read.
+const LONG_WAIT: Duration = Duration::from_secs(10);
 /// Maximum number of members that get their messages directly because they may have missed some.
 const RETURNING_MAX: usize = 64;
 /// Upper bound of the number of bytes that a message needs in a queue besides its body.
@@ -63,6 +66,8 @@ pub(crate) struct Publisher {
     /// Topics and numbers for `poll_ready`, of programs that wait for room.
     waiting: Vec<(TopicKey, u64)>,
     retry: Option<Instant>,
+    /// Time since which the long messages of a topic do not fit all queues.
+    long_waits: BTreeMap<TopicKey, Instant>,
     burst: Burst,
     /// Prefix of the last message of the burst, and the encoded messages. Their memory is reused.
     prefix: Prefix,
@@ -147,11 +152,12 @@ impl Publisher {
         cx: &mut Context,
         member: MemberId,
         topic: &TopicId,
+        name: &str,
         body: Bytes,
     ) -> Result<(), SendError> {
         let series = SeriesKey { topic: topic.raw(), to: Some(member) };
         let number = self.next_number(series);
-        let payload = Payload::to_member(topic, Number::new(cx.node.local().epoch(), number), body);
+        let payload = Payload::to_member(topic, name, Number::new(cx.node.local().epoch(), number), body);
         let parents = payload.ids.clone();
         cx.send(member, Lane::Bulk, self.counted_if_unconfirmed(cx, member, payload))?;
         self.record_sent(cx, series, number, parents, None);
@@ -165,14 +171,16 @@ impl Publisher {
         cx: &mut Context,
         receivers: Vec<MemberId>,
         topic: &TopicId,
+        name: &str,
         body: &Bytes,
     ) -> usize {
         if receivers.len() <= cx.config.max_direct {
-            let mut send = |&member: &MemberId| self.send_to(cx, member, topic, body.clone()).is_ok();
+            let mut send = |&member: &MemberId| self.send_to(cx, member, topic, name, body.clone()).is_ok();
             return receivers.iter().filter(|member| send(member)).count();
         }
         // Forwarders send the same message to all, so it cannot have the next number of each member.
-        let payload = Payload::to_subscribers(topic.raw(), topic.parents(), Number::default(), body.clone());
+        let ids: Vec<TopicKey> = names::with_parents(topic, name).collect();
+        let payload = Payload::to_subscribers(topic.raw(), &ids, Number::default(), body.clone());
         let count = receivers.len();
         count - cx.fan_out((cx.id, 0), 0, receivers, &payload).len()
     }
@@ -183,24 +191,35 @@ impl Publisher {
         &mut self,
         cx: &mut Context,
         topic: &TopicId,
+        name: &str,
         body: Bytes,
     ) -> Result<(usize, Payload), SendError> {
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
         let series = SeriesKey { topic: topic.raw(), to: None };
         let number = self.next_number(series);
-        let size = body.len() + OVERHEAD;
+        let name = if receivers.parents.is_empty() { "" } else { name };
+        let size = body.len() + OVERHEAD + name.len();
         let has_room = |member| cx.has_room(member, Lane::Bulk, size);
+        let is_long = cx.links.lanes.is_long(size);
+        // A program produces long messages faster than any network carries them, however fast its subscribers read.
+        if is_long && receivers.members.iter().all(|receiver| has_room(receiver.id)) {
+            self.long_waits.remove(&topic.raw());
+        } else if is_long && cx.now.since(*self.long_waits.entry(topic.raw()).or_insert(cx.now)) < LONG_WAIT {
+            return Err(SendError::Full);
+        }
         let skipped =
             self.windows.admit(cx.now, topic.raw(), number, body.len(), &receivers.members, has_room);
         let skipped = skipped.ok_or(SendError::Full)?;
 
         let form = topic.form().map(|form| form.mark().beside(topic.raw()));
-        let parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(form).collect();
+        let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(form).collect();
+        parents.extend(names::ids(topic.raw(), name));
         let epoch = cx.node.local().epoch();
         let payload = Payload::to_subscribers(topic.raw(), &parents, Number::new(epoch, number), body);
         self.record_sent(cx, series, number, payload.ids.clone(), Some(&receivers));
 
-        let is_direct = receivers.members.len() <= cx.config.max_direct;
+        // A forwarder may not accept a long message.
+        let is_direct = receivers.members.len() <= cx.config.max_direct || is_long;
         let (mut unsent, mut forwarded) = (Vec::new(), Vec::new());
         cx.reserve_copies(receivers.members.len(), size);
         for &Receiver { id, backpressure, .. } in &receivers.members {
@@ -324,6 +343,7 @@ impl Publisher {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
             self.first = self.series.values().map(|series| series.last).fold(self.first, u64::max);
             self.series.clear();
+            self.long_waits.clear();
         }
         self.series.get(&series).map_or(self.first, |series| series.last) + 1
     }
@@ -351,10 +371,15 @@ impl Publisher {
         // Not only the current receivers: a member that is cut off may return in the same epoch.
         series.firsts.retain(|&member, first| cx.epoch_of(member) == Some(first.epoch));
         let subscribers = receivers.into_iter().flat_map(|to| &to.members).map(|receiver| receiver.id);
-        for member in key.to.into_iter().chain(subscribers) {
+        let failed = receivers.into_iter().flat_map(|to| &to.failed).copied();
+        for member in key.to.into_iter().chain(subscribers).chain(failed.clone()) {
             if let Some(epoch) = cx.epoch_of(member) {
                 series.firsts.entry(member).or_insert(FirstMessage { epoch, number });
             }
+        }
+        // They may have failed before the first message of all series.
+        for member in failed {
+            self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);
         }
     }
 

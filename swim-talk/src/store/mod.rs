@@ -495,7 +495,7 @@ impl Store {
                 own.update_of(core::mem::take(&mut self.unpublished.keys), self.unpublished.sent, max);
             let body = Part::encode(cx.id, update.from, update.to, true, &update.changes);
             // Members that it does not reach learn of the changes from the register.
-            let _sent = publisher.publish(cx, &TOPIC, body);
+            let _sent = publisher.publish(cx, &TOPIC, "", body);
             self.unpublished.sent = own.version.number;
             self.unpublished.next = cx.now + BATCH;
         }

@@ -10,10 +10,10 @@ use swim_core::{
 
 use super::Talk;
 use crate::context::Lifecycle;
-use crate::fault::{Fault, FaultKind};
-use crate::header::{HOPS_MAX, Header, Id, Number, Payload, Received};
+use crate::fault::FaultKind;
+use crate::header::{HOPS_MAX, Header, Id, Number, Received};
 use crate::inbox::{Audience, Series};
-use crate::links::{Lane, LinkEvent};
+use crate::links::LinkEvent;
 use crate::stats::count;
 use crate::store::Services;
 
@@ -127,16 +127,13 @@ impl Talk {
                     cx.report_read(member, topic);
                 }
             }
-            LinkEvent::TooLong(received) => {
-                if let Header::Ask { call, .. } = received.header {
-                    let fault = Fault::new(FaultKind::Busy, "it is longer than this member accepts");
-                    let _sent = cx.send(received.peer, Lane::Quick, Payload::fault(call, &fault));
-                }
-            }
         }
     }
 
     pub(super) fn on_received(&mut self, received: Received) {
+        if received.is_too_long {
+            return self.on_too_long(&received);
+        }
         let Self { cx, publisher, calls, answers, broadcasts, .. } = self;
         let Received { peer, from, .. } = received;
         match received.header {

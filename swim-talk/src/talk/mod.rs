@@ -15,7 +15,7 @@ use crate::answers::{Answer, AnswerError, Answers};
 use crate::broadcast::Broadcasts;
 use crate::calls::{Ask, Calls, Reply};
 use crate::config::{TalkConfig, TalkConfigError};
-use crate::context::{Context, Lifecycle};
+use crate::context::{Context, Lifecycle, MAX_MESSAGE};
 use crate::dest::{Dest, SendError};
 use crate::inbox::Inbox;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
@@ -26,6 +26,7 @@ use crate::store::{Store, StoreChange, StoreConfig, StoreError, StoreView, Store
 use crate::subscriptions::Subscriptions;
 use crate::topic::{CodecError, TopicId};
 
+mod long;
 mod machine;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
@@ -59,6 +60,11 @@ impl Talk {
         config.validate()?;
         let mut talk = Self::without_messages(node);
         talk.cx.config = config;
+        if config.long_messages {
+            talk.cx.links.lanes.has_long_messages = true;
+            let max = (config.max_message as u64).to_be_bytes();
+            talk.cx.node.set(talk.cx.now, MAX_MESSAGE, &max).map_err(TalkConfigError::Register)?;
+        }
         talk.enable_messages(talk.cx.now).map_err(TalkConfigError::Register)?;
         Ok(talk)
     }
@@ -201,6 +207,22 @@ impl Talk {
         topic: TopicId,
         body: Bytes,
     ) -> Result<usize, SendError> {
+        self.tell_named(now, to, topic, "", body)
+    }
+
+    /// Like [`tell`](Self::tell), with the [name of the topic](crate::Message::topic_name) for subscribers of its parents.
+    ///
+    /// # Errors
+    ///
+    /// See [`tell`](Self::tell).
+    pub fn tell_named(
+        &mut self,
+        now: Instant,
+        to: Dest<'_>,
+        topic: TopicId,
+        name: &str,
+        body: Bytes,
+    ) -> Result<usize, SendError> {
         self.cx.advance(now);
         self.cx.check_length(&body)?;
         if let Dest::All = to
@@ -213,14 +235,14 @@ impl Talk {
         cx.forms.add_local(&topic);
         let member = match to {
             Dest::All => {
-                let (receivers, payload) = publisher.publish(cx, &topic, body)?;
+                let (receivers, payload) = publisher.publish(cx, &topic, name, body)?;
                 self.process(now);
                 self.publisher.start_burst(topic, payload);
                 return Ok(receivers);
             }
             Dest::Where(_) | Dest::Nearest(_) => {
                 let receivers = cx.receivers_among(to, &topic).unwrap_or_default();
-                let receivers = publisher.send_to_many(cx, receivers, &topic, &body);
+                let receivers = publisher.send_to_many(cx, receivers, &topic, name, &body);
                 self.process(now);
                 return Ok(receivers);
             }
@@ -231,7 +253,7 @@ impl Talk {
             Dest::OwnerOf(key) => cx.owner(&topic, key),
         };
         let Some(member) = member else { return Ok(0) };
-        publisher.send_to(cx, member, &topic, body)?;
+        publisher.send_to(cx, member, &topic, name, body)?;
         self.process(now);
         Ok(1)
     }
@@ -253,9 +275,24 @@ impl Talk {
     ///
     /// [`SendError::TooLong`] for more than 64 KiB, and [`SendError::Leaving`].
     pub fn broadcast(&mut self, now: Instant, topic: TopicId, body: Bytes) -> Result<Stamp, SendError> {
+        self.broadcast_named(now, topic, "", body)
+    }
+
+    /// Like [`broadcast`](Self::broadcast), with the [name of the topic](crate::Message::topic_name).
+    ///
+    /// # Errors
+    ///
+    /// See [`broadcast`](Self::broadcast).
+    pub fn broadcast_named(
+        &mut self,
+        now: Instant,
+        topic: TopicId,
+        name: &str,
+        body: Bytes,
+    ) -> Result<Stamp, SendError> {
         self.begin(now);
         self.cx.forms.add_local(&topic);
-        let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, body)?;
+        let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
         self.process(now);
         Ok(stamp)
     }

@@ -9,6 +9,7 @@ mod flow;
 mod forms;
 mod idle;
 mod links;
+mod long;
 mod many;
 mod messages;
 mod owners;

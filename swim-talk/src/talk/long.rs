@@ -1,0 +1,45 @@
+//! Long messages: the limits of other members, and messages that exceed that of this one.
+
+use bytes::Bytes;
+use swim_core::MemberId;
+
+use super::Talk;
+use crate::fault::{Fault, FaultKind};
+use crate::header::{Header, Payload, Received};
+use crate::inbox::{Audience, Series};
+use crate::links::Lane;
+
+impl Talk {
+    /// Returns the [`max_message`](crate::TalkConfig::max_message) of a member that uses
+    /// [`long_messages`](crate::TalkConfig::long_messages). Others do not publish it.
+    #[must_use]
+    pub fn max_message_of(&self, member: MemberId) -> Option<usize> {
+        self.cx.max_message_of(member)
+    }
+
+    /// Reports a message whose body was discarded: to its caller, or to its readers.
+    pub(super) fn on_too_long(&mut self, received: &Received) {
+        let Self { cx, calls, .. } = self;
+        match received.header {
+            Header::Ask { call, .. } => {
+                let fault = Fault::new(FaultKind::Busy, "it is longer than this member accepts");
+                let _sent = cx.send(received.peer, Lane::Quick, Payload::fault(call, &fault));
+            }
+            Header::Answer { call, .. } | Header::Part { call, .. } => {
+                let fault = Fault::refused("the response is longer than the caller accepts");
+                let _sent =
+                    cx.send(received.peer, Lane::Quick, Payload::new(Header::Cancel { call }, Bytes::new()));
+                calls.on_fault(cx, &Payload::fault(call, &fault).into_received(received.peer), call);
+            }
+            Header::Tell { topic, number, .. } => {
+                let alone = received.member_number().map(|number| (Audience::One, number));
+                let (to, number) = alone.unwrap_or((Audience::Subscribers, number));
+                let series = Series { from: received.from, topic, to };
+                cx.on_first_number(received, series, number);
+                cx.on_last_number(series, number);
+            }
+            // The next message of its series shows the loss of a forwarded one.
+            _ => {}
+        }
+    }
+}
