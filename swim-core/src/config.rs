@@ -396,8 +396,8 @@ mod readable {
     use core::fmt;
     use core::time::Duration;
 
-    use serde::de::value::MapAccessDeserializer;
-    use serde::de::{Deserialize, Deserializer, Error, MapAccess, Unexpected, Visitor};
+    use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+    use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor};
 
     /// For `#[serde(deserialize_with)]`. Binary formats have only the form that serde writes.
     pub(super) fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
@@ -423,6 +423,11 @@ mod readable {
 
         fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Duration, A::Error> {
             Duration::deserialize(MapAccessDeserializer::new(map))
+        }
+
+        /// Seconds and nanoseconds.
+        fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<Duration, A::Error> {
+            Duration::deserialize(SeqAccessDeserializer::new(seq))
         }
     }
 

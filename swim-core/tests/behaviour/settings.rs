@@ -137,3 +137,14 @@ fn a_stored_config_is_read_by_field_name_with_defaults_for_missing_fields() {
     let config = Config::deserialize(MapDeserializer::<_, Error>::new(stored));
     assert_eq!(config, Ok(Config::lan().with(|config| config.probe_interval = Duration::from_secs(2))));
 }
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_stored_duration_may_be_a_pair_of_seconds_and_nanoseconds() {
+    use serde::Deserialize as _;
+    use serde::de::value::{Error, MapDeserializer};
+
+    let stored = [("probe_interval", vec![3_u32, 500])].into_iter();
+    let config = Config::deserialize(MapDeserializer::<_, Error>::new(stored));
+    assert_eq!(config, Ok(Config::lan().with(|config| config.probe_interval = Duration::new(3, 500))));
+}
