@@ -18,7 +18,7 @@ pub struct Marks(Rc<RefCell<[bool; Self::ALL.len()]>>);
 impl Marks {
     /// All marks. A search that rarely reaches one of them does not test that situation.
     pub const ALL: [&'static str; EVENTS.len() + DROPS.len() + OTHERS.len()] = {
-        let mut all = [""; _];
+        let mut all = [""; EVENTS.len() + DROPS.len() + OTHERS.len()];
         let (events, others) = all.split_at_mut(EVENTS.len());
         let (drops, others) = others.split_at_mut(DROPS.len());
         events.copy_from_slice(&EVENTS);
@@ -67,7 +67,7 @@ impl Default for Marks {
 macro_rules! marks {
     ($subject:literal, $all:expr, |$item:ident| $word:expr) => {{
         const MARKS: [[u8; MARK_LEN]; $all.len()] = {
-            let mut marks = [[b' '; MARK_LEN]; _];
+            let mut marks = [[b' '; MARK_LEN]; $all.len()];
             let mut at = 0;
             while at < marks.len() {
                 let $item = $all[at];
@@ -76,7 +76,7 @@ macro_rules! marks {
             }
             marks
         };
-        let mut texts = [""; _];
+        let mut texts = [""; $all.len()];
         let mut at = 0;
         while at < texts.len() {
             texts[at] = match str::from_utf8(MARKS[at].trim_ascii_end()) {
