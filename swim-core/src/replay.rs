@@ -19,8 +19,8 @@ use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use swim_codec::{
-    Addr, Challenge, Challenger, Fingerprint, Frame, Freshness, Header, MemberId, Message, Nonce, Ping,
-    Windows,
+    Addr, Challenge, Challenger, Epoch, Fingerprint, Frame, Freshness, Header, MemberId, Message, Nonce,
+    Ping, Sequence, Windows,
 };
 
 use crate::buggify::Site;
@@ -33,6 +33,8 @@ use crate::transport::{Outgoing, Piggyback, Query, Recipient};
 
 /// Maximum number of pending requests. A node usually has a few.
 const PENDING_MAX: usize = 64;
+/// Maximum number of responses that are remembered. A helper may respond to a request twice: with a nack, then an ack.
+const RESPONSES_MAX: usize = 2 * PENDING_MAX;
 /// Lifetime of a request, and approximately that of a cookie. No useful round trip takes longer.
 const PENDING_TIME: Duration = Duration::from_secs(10);
 
@@ -41,6 +43,9 @@ pub(crate) struct ReplayProtection {
     challenger: Challenger,
     /// The latest requests, the oldest first.
     pending: VecDeque<PendingQuery>,
+    /// The latest accepted responses, the oldest first. A request stays pending after its response, and the window that
+    /// would detect a recording of that is gone once its sender has restarted.
+    responses: VecDeque<(MemberId, Epoch, Sequence)>,
     /// Limits corrections to senders with an earlier epoch.
     corrections: RateLimit<1>,
 }
@@ -66,6 +71,7 @@ impl ReplayProtection {
             windows: Windows::new(window_count(max_members)),
             challenger: Challenger::new(rng.secret()),
             pending: VecDeque::new(),
+            responses: VecDeque::new(),
             corrections: RateLimit::default(),
         }
     }
@@ -97,6 +103,7 @@ impl ReplayProtection {
         }
         // The first ping reserves all room, so that no later one allocates.
         self.pending.reserve_exact(PENDING_MAX - self.pending.len());
+        self.responses.reserve_exact(RESPONSES_MAX - self.responses.len());
         self.pending.push_back(PendingQuery { nonce, to: to.clone(), sent: cx.now, query });
     }
 
@@ -166,13 +173,28 @@ impl ReplayProtection {
     /// Decides whether to accept a frame of `len` bytes. If not, it is counted, and its sender may be challenged.
     #[inline]
     pub(crate) fn check(&mut self, cx: &mut Context, from: &Addr, frame: &Frame<'_>, len: usize) -> Verdict {
-        if frame.key.is_none() { Verdict::Accept } else { self.check_sealed(cx, from, frame, len) }
+        if frame.key.is_none() {
+            return Verdict::Accept;
+        }
+        let verdict = self.check_sealed(cx, from, frame, len);
+        if matches!(verdict, Verdict::Accept)
+            && let Some(Ok(Message::Ack(_) | Message::Nack(_) | Message::Challenge(_))) =
+                frame.messages().next()
+        {
+            if self.responses.len() == RESPONSES_MAX {
+                self.responses.pop_front();
+            }
+            self.responses.push_back((frame.header.sender, frame.header.epoch, frame.header.sequence));
+        }
+        verdict
     }
 
     fn check_sealed(&mut self, cx: &mut Context, from: &Addr, frame: &Frame<'_>, len: usize) -> Verdict {
+        let Header { sender, epoch, sequence, .. } = frame.header;
         let reason = match self.windows.record(&frame.header) {
             Freshness::Fresh if !cx.switches.fires(Site::ChallengesAgain) => return Verdict::Accept,
             Freshness::Replayed => DropReason::Replayed,
+            _ if self.responses.contains(&(sender, epoch, sequence)) => DropReason::Replayed,
             freshness if self.is_current(cx, from, frame) => {
                 // An echo contains the position of the window, so only an echo moves the window back. An attacker with
                 // the key can move a member's window to the end, and the member's next echo moves it back.
