@@ -3,15 +3,18 @@
 #![allow(deprecated, missing_docs)]
 
 pub(crate) mod messages;
+mod shrinker;
 pub(crate) mod swarm;
+pub mod thieves;
 
 use std::fmt;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use crate::play::scenario::{Scenario, nodes};
-use crate::{NodeId, Violation};
+use crate::Violation;
+use crate::play::scenario::{Scenario, Time};
 
 /// Last format of replay files. Later releases save failing runs as scenarios.
 const FORMAT: u32 = 6;
@@ -81,10 +84,7 @@ macro_rules! replay_file {
             ///
             /// Describes where the text is wrong.
             pub fn parse(text: &str) -> Result<Self, String> {
-                let replay: Self = toml::from_str(text).map_err(|error| {
-                    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-                    format!("line {}: {}", before.lines().count().max(1), error.message().replace('\n', ", "))
-                })?;
+                let replay: Self = $crate::deprecated::read(text)?;
                 replay.$plan.validate()?;
                 Ok(replay)
             }
@@ -113,6 +113,7 @@ macro_rules! replay_file {
             ///
             /// A description for the author of the file.
             pub fn validate(&self) -> Result<(), String> {
+                self.check()?;
                 self.scenario().map(drop)
             }
         }
@@ -133,86 +134,46 @@ impl Replay {
     pub const READABLE: usize = 10 * 1_024;
 }
 
-/// Returns the command that a fault means: the form of its kind, with its fields in place of `$name`.
-fn command(fault: &impl Serialize, tag: &str, forms: &[(&str, &str)]) -> String {
-    let fields = serde_json::to_value(fault).unwrap_or_default();
-    let kind = fields[tag].as_str().unwrap_or_default();
-    let form = forms.iter().find(|(name, _)| *name == kind).map(|(_, form)| *form);
-    let form = form.map_or_else(|| format!("{kind} $node"), str::to_owned);
-    let word = |word: &str| word.strip_prefix('$').map_or(word.into(), |name| field(name, &fields[name]));
-    form.split(' ').map(word).collect::<Vec<_>>().join(" ")
-}
-
-/// Returns a field as a scenario writes it.
-fn field(name: &str, value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Null => "everyone".into(),
-        Value::Array(groups) if groups.iter().all(Value::is_array) => {
-            let groups = groups.iter().map(numbers).filter(|group| !group.is_empty());
-            groups.map(|group| list(&group)).collect::<Vec<_>>().join(" | ")
+/// Reads a file of either kind, and refuses keys that it would ignore.
+fn read<R: DeserializeOwned + Serialize>(text: &str) -> Result<R, String> {
+    // Not a table of TOML, whose integers end below the largest seeds.
+    let keys = |text: &str| toml::from_str::<Map<String, Value>>(text).unwrap_or_default();
+    let given = keys(text);
+    let replay: R = toml::from_str(text).map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        let error =
+            format!("line {}: {}", before.matches('\n').count() + 1, error.message().replace('\n', ", "));
+        match given.get("by").and_then(|by| Build::deserialize(by).ok()) {
+            Some(by) if by.is_elsewhere() => {
+                format!("written by {by}, and this is {}: {error}", Build::here())
+            }
+            _ => error,
         }
-        Value::Array(_) => list(&numbers(value)),
-        value if ["node", "member", "from", "to"].contains(&name) => format!("n{value}"),
-        value if name == "ms" || name.ends_with("_ms") => format!("{value} ms"),
-        value => value.to_string(),
+    })?;
+    let understood = keys(&toml::to_string(&replay).map_err(|error| error.to_string())?);
+    match unknown_key(&given.into(), &understood.into()) {
+        Some(key) => Err(format!("unknown key {key}")),
+        None => Ok(replay),
     }
 }
 
-fn list(some: &[u32]) -> String {
-    nodes(&some.iter().copied().map(NodeId).collect::<Vec<_>>()).to_string()
+/// Returns the first key that was given and not understood. Serde cannot refuse those of a strike, whose fault is flattened.
+fn unknown_key(given: &Value, understood: &Value) -> Option<String> {
+    match (given, understood) {
+        (Value::Object(given), Value::Object(understood)) => {
+            given.iter().find_map(|(key, value)| match understood.get(key) {
+                Some(understood) => unknown_key(value, understood).map(|inner| format!("{inner} in {key}")),
+                None => Some(key.clone()),
+            })
+        }
+        (Value::Array(given), Value::Array(understood)) => {
+            given.iter().zip(understood).find_map(|(given, understood)| unknown_key(given, understood))
+        }
+        _ => None,
+    }
 }
 
-fn numbers(value: &Value) -> Vec<u32> {
-    match value {
-        Value::Array(values) => values.iter().flat_map(numbers).collect(),
-        value => value.as_u64().and_then(|number| u32::try_from(number).ok()).into_iter().collect(),
-    }
-}
-
-/// The former plan of a theft.
-pub mod thieves {
-    use std::fmt;
-
-    use crate::Checker;
-    pub use crate::play::scenario::Outcome;
-    use crate::search::thefts;
-    pub use crate::world::program::Program as Actor;
-
-    /// A theft, and what else happens.
-    #[derive(Clone, Debug, PartialEq, Eq)]
-    #[non_exhaustive]
-    #[deprecated(note = "use `thefts::draw`")]
-    pub struct Plan {
-        pub seed: u64,
-    }
-
-    impl Plan {
-        /// Returns the plan of this seed.
-        #[must_use]
-        pub fn draw(seed: u64) -> Self {
-            Self { seed }
-        }
-
-        /// Returns the number of faults beside the theft.
-        #[must_use]
-        pub fn faults(&self) -> u64 {
-            let faults = ["renew", "readdress", "save", "partition"];
-            let is_fault = |line: &&str| faults.iter().any(|fault| line.starts_with(fault));
-            thefts::text(self.seed).lines().filter(is_fault).count() as u64
-        }
-    }
-
-    impl fmt::Display for Plan {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str(thefts::text(self.seed).trim_end())
-        }
-    }
-
-    /// Runs a plan, with `watchers` beside the laws.
-    #[must_use]
-    #[deprecated(note = "use `Scenario::run`")]
-    pub fn run(plan: &Plan, watchers: Vec<Box<dyn Checker<Actor>>>) -> Outcome {
-        thefts::draw(plan.seed).run(plan.seed, Vec::new(), watchers, &mut |_| {})
-    }
+/// Formats a time where a command does not take 0, or means something else by it.
+fn period(ms: u64) -> String {
+    if ms == 0 { "0.001 ms".into() } else { Time(ms).to_string() }
 }

@@ -1,14 +1,22 @@
 //! Plans for members that exchange messages, as replay files of format 6 hold them.
 
+mod draw;
+mod scenario;
+mod shrink;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Build, command, replay_file};
+use super::{Build, replay_file};
 use crate::play::scenario::{Outcome, SHRINK_RUNS_MAX as RUNS_MAX, Scenario};
 use crate::world::program::Program;
 pub use crate::world::program::{Reader, To};
 use crate::{Checker, Violation};
+pub use shrink::shrink;
+
+/// Number of topics on which members publish.
+const TOPICS: u64 = 8;
 
 /// Maximum number of runs that [`shrink`] tries.
 #[deprecated(note = "see `scenario::SHRINK_RUNS_MAX`")]
@@ -31,6 +39,7 @@ pub struct Plan {
     #[serde(default)]
     pub on_one_host: u32,
     pub inboxes: Vec<Reader>,
+    /// A scenario that runs in place of all other fields but the seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
     #[serde(default, rename = "step")]
@@ -78,39 +87,15 @@ pub struct Replay {
 #[must_use]
 #[deprecated(note = "use `Scenario::run`")]
 pub fn run(plan: &Plan, watchers: Vec<Box<dyn Checker<Program>>>) -> Outcome {
-    plan.scenario().expect("a valid plan").run(plan.seed, Vec::new(), watchers, &mut |_| {})
-}
-
-/// Returns a smaller plan that `fails` as well, or this one.
-#[must_use]
-#[deprecated(note = "use `Scenario::shrink`")]
-pub fn shrink(plan: &Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
-    let Ok(scenario) = plan.scenario() else { return plan.clone() };
-    Plan::of(&scenario.shrink(|smaller| fails(&Plan::of(smaller))))
+    let mut outcome =
+        plan.scenario().expect("a valid plan").run(plan.seed, Vec::new(), watchers, &mut |_| {});
+    if plan.text.is_none() {
+        outcome.faults = plan.faults();
+    }
+    outcome
 }
 
 impl Plan {
-    /// Returns the plan of this seed.
-    #[must_use]
-    pub fn draw(seed: u64) -> Self {
-        Self::of(&crate::search::messages::draw(seed))
-    }
-
-    fn of(scenario: &Scenario) -> Self {
-        Self {
-            seed: scenario.seed().unwrap_or(1),
-            members: scenario.nodes(),
-            max_direct: 64,
-            sealed: false,
-            loss_percent: 0,
-            latency_ms: 0,
-            on_one_host: 0,
-            inboxes: vec![Reader::DropsOldest],
-            text: Some(scenario.to_string()),
-            steps: Vec::new(),
-        }
-    }
-
     /// Returns the number of steps that are faults.
     #[must_use]
     pub fn faults(&self) -> u64 {
@@ -119,67 +104,59 @@ impl Plan {
         };
         self.steps.iter().filter(is_fault).count() as u64
     }
-}
 
-impl fmt::Display for Plan {
-    /// Writes the plan as a scenario.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(text) = &self.text {
-            return f.write_str(text);
+    /// Checks what the scenario would not refuse, or not by the name of the field.
+    fn check(&self) -> Result<(), String> {
+        if self.text.is_some() {
+            return Ok(());
         }
-        let Self { seed, members, max_direct, loss_percent, latency_ms, on_one_host, .. } = self;
-        let sealed = if self.sealed { " sealed" } else { "" };
-        let latency = if *latency_ms > 0 { format!("{latency_ms} ms") } else { "1 ms to 2 ms".into() };
-        write!(
-            f,
-            "# seed {seed}: {members} members that exchange messages\n\ncluster {members}{sealed} with seed {seed}, "
-        )?;
-        write!(
-            f,
-            "max_direct {max_direct}, on_one_host {on_one_host}, links {latency} loss {loss_percent} %"
-        )?;
-        self.inboxes.iter().try_for_each(|inbox| write!(f, ", inbox {}", inbox.name()))?;
-        f.write_str("\nrun 10 s")?;
-        self.steps.iter().try_for_each(|step| write!(f, "\n{step}"))?;
-        f.write_str("\nexpect recovery")
+        for (name, number, range) in [
+            ("members", self.members.into(), 2..=256),
+            ("max_direct", self.max_direct.into(), 2..=1_024),
+            ("loss_percent", self.loss_percent, 0..=50),
+        ] {
+            if !range.contains(&number) {
+                return Err(format!("{name} must be {} to {}, not {number}", range.start(), range.end()));
+            }
+        }
+        if self.inboxes.is_empty() {
+            return Err("inboxes must name one at least".into());
+        }
+        for mut step in self.steps.iter().copied() {
+            if let Some(&mut member) = step.members_mut().into_iter().find(|member| **member >= self.members)
+            {
+                return Err(format!("{step}: there is no n{member}"));
+            }
+        }
+        Ok(())
     }
 }
 
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let line = command(self, "do", FORMS);
-        match *self {
-            Self::Cut { member, from: None, for_ms } => write!(f, "isolate n{member} for {for_ms} ms"),
-            Self::Ask { parts, within_ms, may_repeat, .. } => {
-                let parts = if parts > 0 { format!(" in {parts} parts") } else { String::new() };
-                let repeated = if may_repeat { " repeated" } else { "" };
-                write!(f, "{line}{parts} within {within_ms} ms{repeated}")
+impl Step {
+    /// Returns the members that it names.
+    fn members_mut(&mut self) -> Vec<&mut u32> {
+        fn of(to: &mut To) -> Option<&mut u32> {
+            match to {
+                To::One(member) | To::AllBut(member) => Some(member),
+                To::Any | To::All => None,
             }
-            Self::Crowd { to, count, bytes, calls } => {
-                let lines = [("tell", count), ("ask", calls)].into_iter().filter(|(_, count)| *count > 0);
-                let lines = lines
-                    .map(|(verb, count)| format!("{verb} everyone but n{to} -> n{to} {count} of {bytes} B"));
-                f.write_str(&lines.collect::<Vec<_>>().join("\n"))
+        }
+        match self {
+            Self::Run { .. } | Self::Streams { .. } => Vec::new(),
+            Self::Publish { from, .. } | Self::Broadcast { from, .. } => vec![from],
+            Self::Tell { from, to, .. } => from.iter_mut().chain(of(to)).collect(),
+            Self::Ask { from, to, .. } => [from].into_iter().chain(of(to)).collect(),
+            Self::Crowd { to, .. } => vec![to],
+            Self::ReadSlowly { member, .. }
+            | Self::Slow { member, .. }
+            | Self::Bounce { member, .. }
+            | Self::Leave { member, .. } => {
+                vec![member]
             }
-            _ => f.write_str(&line),
+            Self::Cut { member, from, .. } => [member].into_iter().chain(from).collect(),
         }
     }
 }
-
-/// The commands of the other steps.
-const FORMS: &[(&str, &str)] = &[
-    ("run", "run $ms"),
-    ("publish", "publish $from $count of $bytes B on $topics topics"),
-    ("tell", "tell $from -> $to $count of $bytes B every $every_ms"),
-    ("broadcast", "broadcast $from $count of $bytes B every $every_ms"),
-    ("ask", "ask $from -> $to $count of $bytes B with jobs of $job_ms"),
-    ("read-slowly", "read slowly $member every $every_ms for $for_ms"),
-    ("bounce", "bounce $member down $down_ms"),
-    ("leave", "leave $member with a job of $job_ms down $down_ms"),
-    ("cut", "partition $member | $from for $for_ms"),
-    ("streams", "streams reset $reset_percent % stalled $stalled_percent % by $stall_ms for $for_ms"),
-    ("slow", "slow $member by $by_ms"),
-];
 
 replay_file!(messages: Plan);
 
@@ -188,35 +165,5 @@ impl Replay {
     #[must_use]
     pub fn recognise(text: &str) -> bool {
         text.lines().any(|line| line.trim() == "[messages]")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_replay_file_of_an_earlier_release_is_a_scenario() {
-        let steps = [
-            ("publish", "from = 0\ncount = 3\nbytes = 100\ntopics = 2"),
-            ("tell", "to = \"everyone but n1\"\ncount = 3\nbytes = 100\nevery_ms = 5"),
-            ("leave", "member = 1\njob_ms = 500\ndown_ms = 900"),
-            ("crowd", "to = 1\ncount = 2\nbytes = 50\ncalls = 1"),
-        ];
-        let steps = steps.map(|(step, fields)| format!("[[messages.step]]\ndo = \"{step}\"\n{fields}\n"));
-        let text = format!(
-            "rule = \"count\"\n[by]\nversion = \"0.4.0\"\nformat = 6\ncommit = \"e95c3cb80000\"\n[messages]\nseed = 7\n\
-             members = 3\nmax_direct = 64\nsealed = true\ninboxes = [\"waits\"]\n{}",
-            steps.concat()
-        );
-        assert!(Replay::recognise(&text));
-        let plan = Replay::parse(&text).expect("a replay file").messages;
-        assert_eq!((plan.steps.len(), run(&plan, Vec::new()).explanation), (4, None), "{plan}");
-    }
-
-    #[test]
-    fn a_drawn_plan_is_written_and_read_again() {
-        let replay = Replay::new(Plan::draw(1), "count");
-        assert_eq!(Replay::parse(&replay.to_string()), Ok(replay));
     }
 }

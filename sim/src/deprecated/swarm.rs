@@ -1,20 +1,26 @@
 //! Plans of membership under random faults, as replay files of format 6 hold them.
 
+mod draw;
+mod scenario;
+mod shrink;
+mod strikes;
+
 use std::collections::BTreeSet;
-use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swim_core::{Config, Node};
+use serde_json::Value;
+use swim_core::{Config, Instant, Node};
 
-use super::{command, list, numbers};
-use crate::play::scenario::Time;
-use crate::search::swarm::Class;
+use crate::play::scenario::Told;
 pub use crate::world::MessageKind;
 pub use crate::world::attack::AttackerKind;
-use crate::world::attack::{Lie, Trick};
 pub use crate::world::population::Addresses;
-use crate::{Checker, Link, NodeId, Rng, Seed, TraceHash, Violation};
+use crate::{Checker, Link, TraceHash, Violation};
+pub use shrink::shrink;
+
+/// Maximum number of nodes of each cluster.
+const NODES_MAX: u32 = 4_000;
 
 /// The former name of [`AttackerKind`].
 #[deprecated(note = "it is called AttackerKind")]
@@ -180,84 +186,47 @@ pub struct Failure {
 #[deprecated(note = "use `Scenario::run`")]
 pub fn run(plan: &Plan, watchers: Vec<Box<dyn Checker<Node>>>) -> Outcome {
     let scenario = plan.scenario().expect("a valid plan");
-    let outcome = scenario.run(plan.seed, watchers, Vec::new(), &mut |_| {});
+    let mut begin = None;
+    let outcome = scenario.run(plan.seed, watchers, Vec::new(), &mut |told| {
+        if let Told::Command { at, text, .. } = told
+            && (text.starts_with("at ") || text.starts_with("run "))
+        {
+            begin.get_or_insert(at);
+        }
+    });
+    // A strike can be any number of commands, so the scenario does not count them.
+    let end = Instant::ZERO + outcome.simulated;
+    let has_happened =
+        |strike: &&Strike| begin.is_some_and(|begin| begin + Duration::from_millis(strike.at_ms) <= end);
+    let faults = plan.strikes.iter().filter(has_happened).count() as u64;
     let failure = outcome.violation.zip(outcome.explanation);
     Outcome {
         plan: plan.clone(),
         failure: failure.map(|(violation, explanation)| Failure { violation, explanation }),
         calls: outcome.calls,
         datagrams: outcome.datagrams,
-        faults: outcome.faults,
+        faults,
         simulated: outcome.simulated,
         hash: outcome.hash,
         marks: outcome.marks,
     }
 }
 
-/// Returns a plan with fewer faults that `fails` as well, or this one.
-#[must_use]
-#[deprecated(note = "use `Scenario::shrink`")]
-pub fn shrink(plan: &Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
-    let mut best = plan.clone();
-    for place in (0..plan.strikes.len()).rev() {
-        let mut smaller = best.clone();
-        smaller.strikes.remove(place);
-        if fails(&smaller) {
-            best = smaller;
-        }
-    }
-    best
-}
-
 impl Plan {
-    /// Returns a plan with some faults for this seed. [`draw`](crate::swarm::draw) has all of them.
-    #[must_use]
-    pub fn draw(seed: u64, class: Option<Class>) -> Self {
-        let rng = &mut Rng::new(Seed::from(seed));
-        let nodes = u32::try_from(rng.number(class.unwrap_or(Class::S).nodes())).unwrap_or(2);
-        let mut strikes = Vec::new();
-        for at_ms in (1_000..60_000).step_by(5_000) {
-            let node = u32::try_from(rng.below(nodes.into())).unwrap_or(0);
-            let fault = match rng.below(5) {
-                0 => Fault::Crash { node },
-                1 => Fault::Isolate { node },
-                2 => Fault::Repair,
-                3 => Fault::Set { node, key: "load".into(), bytes: 100 },
-                _ => Fault::Restart { node },
-            };
-            strikes.push(Strike { at_ms, fault });
-        }
-        Self {
-            seed,
-            nodes,
-            foreigners: 0,
-            sealed: rng.chance(0.5),
-            preset: Preset::Lan,
-            addresses: Addresses::default(),
-            name_bytes: 0,
-            max_events: 4_096,
-            tombstone_s: 24 * 3_600,
-            loss: u32::try_from(rng.below(20)).unwrap_or(0),
-            latency_ms: [1, 20],
-            chaos_ms: 60_000,
-            latecomers: Vec::new(),
-            core: (0..nodes).collect(),
-            cut_off: Vec::new(),
-            core_s: 30,
-            tweaks: Vec::new(),
-            switches: Vec::new(),
-            strikes,
-        }
-    }
-
     /// Returns the settings of the nodes.
-    ///
-    /// # Panics
-    ///
-    /// If the plan is not valid.
     #[must_use]
     pub fn config(&self) -> Config {
-        self.scenario().expect("a valid plan").config().clone()
+        let mut config = match self.preset {
+            Preset::Local => Config::local(),
+            Preset::Lan => Config::lan(),
+            Preset::Wan => Config::wan(),
+        };
+        config.max_events = self.max_events;
+        config.tombstone = Duration::from_secs(self.tombstone_s);
+        for tweak in &self.tweaks {
+            tweak.apply(&mut config);
+        }
+        config
     }
 
     /// Returns the behavior of the links during the faults.
@@ -273,58 +242,93 @@ impl Plan {
         let insider = |strike: &Strike| matches!(&strike.fault, Fault::Attack { by, .. } if by.is_insider());
         self.loss == 0 && !self.strikes.is_empty() && self.strikes.iter().all(insider)
     }
+
+    /// Checks what the scenario would not refuse, or not by the name of the field.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let Self { nodes, foreigners, .. } = *self;
+        let exists = |node: &u32| *node < nodes;
+        if !(2..=NODES_MAX).contains(&nodes) || foreigners > NODES_MAX {
+            return Err(format!(
+                "nodes must be 2 to {NODES_MAX}, and foreigners no more: not {nodes} and {foreigners}"
+            ));
+        }
+        let core: BTreeSet<_> = self.core.iter().collect();
+        if core.len() < 2 || !self.core.iter().chain(&self.cut_off).all(exists) {
+            return Err(format!(
+                "core and cut_off must name nodes below {nodes}, core two different ones at least"
+            ));
+        }
+        check_ranges("plan", &serde_json::to_value(self).map_err(|error| error.to_string())?)?;
+        if !self.latecomers.iter().all(|node| *node > 0 && exists(node)) {
+            return Err(format!("latecomers must be nodes from 1 to {}", nodes - 1));
+        }
+        if self.latency_ms[0] > self.latency_ms[1] {
+            return Err("latency_ms must not fall".into());
+        }
+        if !self.strikes.is_sorted_by_key(|strike| strike.at_ms) {
+            return Err("the strikes must be in the order of their times".into());
+        }
+        for strike in &self.strikes {
+            if !strike.fault.nodes().iter().all(exists) {
+                return Err(format!("{strike:?} names a node that does not exist"));
+            }
+            if let Fault::Attack { by, .. } = &strike.fault
+                && !self.sealed
+                && !matches!(by, AttackerKind::OnPath { .. })
+            {
+                return Err(
+                    "sealed must be true where an attacker forges frames: plain ones are believed".into()
+                );
+            }
+        }
+        self.config().validate().map_err(|error| error.to_string())
+    }
 }
 
-impl fmt::Display for Plan {
-    /// Writes the plan as a scenario.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes: count, max_events, tombstone_s, loss, .. } = self;
-        let preset = format!("{:?}", self.preset).to_lowercase();
-        let sealed = if self.sealed { " sealed" } else { "" };
-        let [shortest, longest] = self.latency_ms.map(Time);
-        let mut text = format!(
-            "# seed {seed}: {count} nodes\n\ncluster {count} {preset}{sealed} with seed {seed}, max_events {max_events}, \
-             tombstone {tombstone_s} s, addresses {}, name_bytes {}, links {shortest} to {longest} loss {} %",
-            self.addresses.name(),
-            self.name_bytes,
-            loss.min(&30)
-        );
-        text.extend(self.tweaks.iter().map(|tweak| format!(", {}", tweak.text())));
-        if self.foreigners > 0 {
-            text += &format!("\nforeigners {}", self.foreigners);
+/// Checks the numbers in a field of a plan against the maximum for its name.
+fn check_ranges(name: &str, value: &Value) -> Result<(), String> {
+    const DAY_S: u64 = 86_400;
+    let most = match (name, value) {
+        (_, Value::Object(fields)) => {
+            return fields.iter().try_for_each(|(name, value)| check_ranges(name, value));
         }
-        if !self.latecomers.is_empty() {
-            text += &format!("\ncrash {}", list(&self.latecomers));
-        }
-        text += &format!("\nexpect meeting\nlinks {shortest} to {longest} loss {loss} %");
-        if !self.switches.is_empty() {
-            text += &format!("\nswitches {}", self.switches.join(" "));
-        }
-        if self.strikes.iter().any(|strike| matches!(strike.fault, Fault::Replay { .. })) {
-            text += "\nat 0 s eavesdrop";
-        }
-        for Strike { at_ms, fault } in &self.strikes {
-            text.extend(fault.lines().map(|line| format!("\nat {} {line}", Time(*at_ms))));
-        }
-        let last = self.strikes.last().map_or(0, |strike| strike.at_ms);
-        text += &format!(
-            "\nrun {}\nexpect recovery of {}",
-            Time(self.chaos_ms.saturating_sub(last)),
-            list(&self.core)
-        );
-        if !self.cut_off.is_empty() {
-            text += &format!(" beside {}", list(&self.cut_off));
-        }
-        write!(f, "{text} for {} s\nexpect shutdown", self.core_s)
+        (_, Value::Array(values)) => return values.iter().try_for_each(|value| check_ranges(name, value)),
+        ("percent" | "loss" | "reset" | "stalled" | "boastful", _) => 100,
+        ("core_s", _) => DAY_S,
+        ("count" | "times", _) => 100_000,
+        // A clock may be set by years.
+        _ if name.ends_with("_ms") && name != "by_ms" => DAY_S * 1_000,
+        _ => return Ok(()),
+    };
+    match value.as_u64() {
+        Some(number) if number > most => Err(format!("{name} must be at most {most}, not {number}")),
+        _ => Ok(()),
     }
 }
 
 impl Tweak {
-    fn text(self) -> String {
-        let value = serde_json::to_value(self).unwrap_or_default();
-        let name = value["setting"].as_str().unwrap_or_default().replace('-', "_");
-        let is_time = ["interval", "timeout", "dead", "tombstone"].iter().any(|end| name.ends_with(end));
-        format!("{name} {}{}", value["is"], if is_time { " ms" } else { "" })
+    fn apply(self, config: &mut Config) {
+        let millis = Duration::from_millis;
+        match self {
+            Self::IndirectProbes(count) => config.indirect_probes = count,
+            Self::SuspicionMultiplier(times) => config.suspicion_multiplier = times,
+            Self::SuspicionMaxMultiplier(times) => config.suspicion_max_multiplier = times,
+            Self::HealthMax(most) => config.health_max = most,
+            Self::GossipInterval(time) => config.gossip_interval = millis(time),
+            Self::GossipFanout(count) => config.gossip_fanout = count,
+            Self::RetransmitMultiplier(times) => config.retransmit_multiplier = times,
+            Self::GossipToDead(time) => config.gossip_to_dead = millis(time),
+            Self::DatagramLimit(bytes) => config.datagram_limit = bytes,
+            Self::HealInterval(time) => config.heal_interval = millis(time),
+            Self::StreamTimeout(time) => config.stream_timeout = millis(time),
+            Self::StreamsPerSource(count) => config.streams_per_source = count,
+            Self::NewcomersPerMinute(count) => config.newcomers_per_minute = count,
+            Self::MaxEvents(count) => config.max_events = count,
+            Self::ProbeTimeout(time) => config.probe_timeout = millis(time),
+            Self::Tombstone(time) => config.tombstone = millis(time),
+            Self::LeaveTimeout(time) => config.leave_timeout = millis(time),
+            Self::MaxMembers(count) => config.max_members = count,
+        }
     }
 }
 
@@ -333,109 +337,20 @@ impl Fault {
     #[must_use]
     pub fn nodes(&self) -> Vec<u32> {
         let fields = serde_json::to_value(self).unwrap_or_default();
-        let lists = ["nodes", "from", "to", "through", "groups"].iter().map(|name| &fields[name]);
-        // The nodes of a rotation are a number.
-        let lists = lists.filter(|list| list.is_array());
-        [&fields["node"]].into_iter().chain(lists).flat_map(numbers).collect()
+        let node = fields["node"].as_u64().and_then(|node| u32::try_from(node).ok());
+        node.into_iter().chain(self.clone().lists().into_iter().flat_map(std::mem::take)).collect()
     }
 
-    /// Returns the commands that cause it.
-    fn lines(&self) -> impl Iterator<Item = String> {
-        let line = match self {
-            Self::Reconfigure { node, tweak } => {
-                format!("reconfigure {} with {}", NodeId(*node), tweak.text())
-            }
-            Self::ClockRate { node, thousandths } => {
-                format!("clock {} rate {}.{} %", NodeId(*node), thousandths / 10, thousandths % 10)
-            }
-            Self::ClockStep { node, by_ms } => {
-                let direction = if *by_ms < 0 { "back" } else { "forward" };
-                format!("clock {} {direction} {}", NodeId(*node), Time(by_ms.unsigned_abs()))
-            }
-            Self::Batch { node, within_ms, at_most } => {
-                let at_most = at_most.map_or_else(String::new, |most| format!(" at most {most}"));
-                format!("batch {} within {}{at_most}", NodeId(*node), Time(*within_ms))
-            }
-            Self::Attack { by, every_ms, for_ms } => {
-                format!("attack {} every {} for {}", attacker_text(by), Time(*every_ms), Time(*for_ms))
-            }
-            other => command(other, "what", FORMS),
-        };
-        // One partition takes the place of another.
-        let replaces = ["partition", "oneway", "isolate", "ring"].iter().any(|verb| line.starts_with(verb));
-        replaces.then(|| "reconnect".to_owned()).into_iter().chain([line])
-    }
-}
-
-/// Returns an attacker as a scenario names it.
-fn attacker_text(by: &AttackerKind) -> String {
-    fn names<T: Copy>(some: &[T], name: fn(T) -> &'static str) -> String {
-        some.iter().copied().map(name).collect::<Vec<_>>().join(" and ")
-    }
-    match by {
-        AttackerKind::Stranger => "stranger".into(),
-        AttackerKind::OnPath { percent } => format!("on-path {percent} %"),
-        AttackerKind::ExMember => "ex-member".into(),
-        AttackerKind::Neighbour => "neighbour".into(),
-        AttackerKind::Impostor => "impostor".into(),
-        AttackerKind::Liar { lies } => names(lies, Lie::name),
-        AttackerKind::Caller { lies, tricks } => {
-            format!("{} on streams with {}", names(lies, Lie::name), names(tricks, Trick::name))
+    /// Returns its lists of nodes.
+    fn lists(&mut self) -> Vec<&mut Vec<u32>> {
+        match self {
+            Self::Partition { groups } | Self::Flap { groups, .. } => groups.iter_mut().collect(),
+            Self::Oneway { from, to } | Self::Hold { from, to } => vec![from, to],
+            Self::Ring { nodes }
+            | Self::Clog { nodes, .. }
+            | Self::Nat { nodes, .. }
+            | Self::Join { through: nodes, .. } => vec![nodes],
+            _ => Vec::new(),
         }
-    }
-}
-
-/// The commands of the other faults. For one that is not listed, the command is its name and its node.
-const FORMS: &[(&str, &str)] = &[
-    ("torn", "recover $node torn"),
-    ("set", "set $node $key = $bytes B"),
-    ("remove", "remove $node $key"),
-    ("chatter", "set $node chatter = 12 B $times times"),
-    ("join", "join $node through $through"),
-    ("rotate", "keys everyone install 2"),
-    ("partition", "partition $groups"),
-    ("oneway", "oneway $from -> $to"),
-    ("ring", "ring 1"),
-    ("flap", "partition $groups for $period_ms"),
-    ("clog", "clog $nodes within $within_ms"),
-    ("nat", "nat $nodes for $memory_ms"),
-    ("repair", "reconnect"),
-    ("hold", "hold $from -> $to"),
-    ("release", "release"),
-    ("corrupt", "corrupt $percent %"),
-    ("bursts", "bursts good $good_ms bad $bad_ms loss $percent %"),
-    ("duplicate", "duplicate $percent % within $within_ms"),
-    ("mute", "mute $kind $percent %"),
-    ("delay", "delay $percent % within $within_ms"),
-    ("replay", "replay $count astray"),
-    ("late", "late $node by $within_ms"),
-    ("slow", "slow $node by $by_ms"),
-    ("streams", "streams reset $reset % pieces $piece stalled $stalled % by $stall_ms boastful $boastful %"),
-];
-
-#[cfg(test)]
-mod tests {
-    use super::super::Replay;
-    use super::*;
-
-    /// A file that an earlier release wrote.
-    const FILE: &str = include_str!("replay.toml");
-
-    #[test]
-    fn a_replay_file_of_an_earlier_release_is_a_scenario() {
-        let replay = Replay::parse(FILE).expect("a replay file");
-        assert_eq!(
-            replay.plan.scenario().map(|scenario| scenario.nodes()),
-            Ok(replay.plan.nodes + replay.plan.foreigners)
-        );
-        assert_eq!(Replay::parse(&replay.to_string()), Ok(replay));
-    }
-
-    #[test]
-    fn a_plan_is_drawn_run_and_made_smaller() {
-        let plan = Plan::draw(1, Some(Class::S));
-        assert_eq!(run(&plan, Vec::new()).failure.map(|failure| failure.explanation), None);
-        let small = shrink(&plan, |plan| plan.strikes.len() > 2);
-        assert_eq!(small.strikes.len(), 3);
     }
 }

@@ -126,6 +126,12 @@ impl Judge {
         Self { keyring, ..self }
     }
 
+    /// Announces that a node may leave in its next call, whatever the input is, because it was told to earlier.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn allow_leave(&mut self, node: &Node) {
+        self.truth.set_left(node.local().name(), node.local().epoch());
+    }
+
     /// Returns the handle that announces constant conditions.
     #[must_use]
     pub fn steady(&self) -> Steady {

@@ -37,7 +37,7 @@ const ZONED_MIN: u32 = 24;
 const SWITCHED: f64 = 0.75;
 const SWITCHES_ON: f64 = 0.25;
 /// Switches that lose a request or its response.
-const LOSING: [&str; 2] = ["HasNoRoomToSend", "ChallengesAgain"];
+pub(crate) const LOSING: [&str; 2] = ["HasNoRoomToSend", "ChallengesAgain"];
 
 /// Size of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::play::scenario::{Scenario, Time, nodes};
 use crate::{NodeId, Rng, Seed};
 
 /// The child of a run's seed that decides its scenario.
-const CHILD: u64 = 45;
+pub(crate) const CHILD: u64 = 45;
 
 /// The scenario of this seed.
 #[must_use]
@@ -29,67 +29,111 @@ pub fn text(seed: u64) -> String {
     let mut order: Vec<_> = (0..members).map(NodeId).collect();
     rng.shuffle(&mut order);
     let [stolen, told, away, renewed] = [order[0], order[1], order[2], order[3]];
-    let suite = ["hmac", "chacha", "aes"][rng.index(3)];
-    let loss = if rng.chance(0.5) { 0 } else { rng.number(1..=20) };
-    let max_direct = if rng.chance(0.5) { 2 } else { 64 };
-
-    let mut text = format!(
-        "# seed {seed}: a thief among {members} members\n\n\
-         cluster {members} sealed {suite} with identities, seed {seed}, max_direct {max_direct}, \
-         links 1 ms to 5 ms loss {loss} %\nexpect agreement within 30 s\n"
-    );
-    let mut line = |line: &str| _ = writeln!(text, "{line}");
+    let mut theft = Theft {
+        members,
+        stolen,
+        told,
+        suite: ["hmac", "chacha", "aes"][rng.index(3)],
+        loss_percent: if rng.chance(0.5) { 0 } else { rng.number(1..=20) },
+        max_direct: if rng.chance(0.5) { 2 } else { 64 },
+        renewed: rng.chance(0.3).then_some(renewed),
+        host_runs: !rng.chance(0.7),
+        every_ms: rng.number(5..=200),
+        moved: rng.chance(0.3).then_some(renewed),
+        until_ban_ms: rng.number(500..=10_000),
+        away: rng.chance(0.3).then_some(away),
+        cut: Vec::new(),
+        cut_ms: 0,
+    };
     if rng.chance(0.3) {
-        // The thief knows its former certificate.
-        line(&format!("renew {renewed}\nexpect agreement within 30 s"));
+        theft.cut = order[2..].iter().copied().take(rng.index(members as usize / 2) + 1).collect();
+        theft.cut_ms = rng.number(1_000..=30_000);
     }
-    let talk = "tell everyone -> everyone 600 of 8 B every 1 s\nbroadcast everyone 75 of 8 B every 8 s";
-    line(talk);
-    if rng.chance(0.7) {
-        line(&format!("crash {stolen}"));
-    }
-    line(&format!("steal {stolen} every {} for 20 min", Time(rng.number(5..=200))));
-    let has_moved = rng.chance(0.3);
-    if has_moved {
-        // It notices that within this time.
-        line(&format!("readdress {renewed}\nrun 5 s"));
-    }
-    line(&format!("run {}", Time(rng.number(500..=10_000))));
+    theft.text(seed)
+}
 
-    let is_away = rng.chance(0.3);
-    if is_away {
-        line(&format!("save {away}\ncrash {away}"));
-    }
-    let cut = if rng.chance(0.3) { rng.index(members as usize / 2) + 1 } else { 0 };
-    let cut: Vec<_> = order[2..].iter().copied().take(cut).collect();
-    let apart = nodes(&[&[stolen][..], &cut].concat()).to_string();
-    if !cut.is_empty() {
-        line(&format!("partition {} | rest", nodes(&cut)));
-    }
-    line(&format!("ban {stolen} at {told}"));
-    // Where datagrams are lost, or a member has just moved, a thief can keep two members apart for a while: it claims that
-    // they are elsewhere, and their known addresses do not respond.
-    let within = if cut.is_empty() && loss == 0 && !has_moved { "10 s" } else { "2 min" };
-    line(&format!("expect everyone but {apart} believes {stolen} banned within {within}"));
-    if !cut.is_empty() {
-        line(&format!("run {}\nreconnect", Time(rng.number(1_000..=30_000))));
-    }
-    if is_away {
-        line(&format!("recover {away}"));
-    }
-    line(&format!("expect everyone but {stolen} believes {stolen} banned within 2 min"));
-    if is_away {
-        line(&format!("save {told}\nrecover {told}\nexpect {told} believes {stolen} banned"));
-    }
-    line("run 10 s");
+/// A theft, and what else happens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Theft {
+    pub(crate) members: u32,
+    pub(crate) suite: &'static str,
+    pub(crate) loss_percent: u64,
+    pub(crate) max_direct: u32,
+    /// Gets a new identity before the theft, so that the thief knows an outdated certificate.
+    pub(crate) renewed: Option<NodeId>,
+    pub(crate) stolen: NodeId,
+    /// Whether the stolen host runs beside the thief.
+    pub(crate) host_runs: bool,
+    /// Interval at which the thief acts.
+    pub(crate) every_ms: u64,
+    /// Gets a new address during the theft.
+    pub(crate) moved: Option<NodeId>,
+    pub(crate) until_ban_ms: u64,
+    /// Is given the ban.
+    pub(crate) told: NodeId,
+    /// Is down while the ban spreads, and restarts from an earlier snapshot.
+    pub(crate) away: Option<NodeId>,
+    /// Members that are cut off while the ban spreads, and for how much longer.
+    pub(crate) cut: Vec<NodeId>,
+    pub(crate) cut_ms: u64,
+}
 
-    line(&format!("renew {stolen}\nexpect agreement within 3 min\nadd 1\nexpect agreement within 3 min"));
-    if !cut.is_empty() {
-        // A connection may resume as long after a partition as that lasted.
-        line("run 40 s");
+impl Theft {
+    /// Returns the text of its scenario.
+    pub(crate) fn text(&self, seed: u64) -> String {
+        let Self { members, suite, loss_percent: loss, max_direct, stolen, told, ref cut, .. } = *self;
+        let mut text = format!(
+            "# seed {seed}: a thief among {members} members\n\n\
+             cluster {members} sealed {suite} with identities, seed {seed}, max_direct {max_direct}, \
+             links 1 ms to 5 ms loss {loss} %\nexpect agreement within 30 s\n"
+        );
+        let mut line = |line: &str| _ = writeln!(text, "{line}");
+        if let Some(renewed) = self.renewed {
+            line(&format!("renew {renewed}\nexpect agreement within 30 s"));
+        }
+        line("tell everyone -> everyone 600 of 8 B every 1 s\nbroadcast everyone 75 of 8 B every 8 s");
+        if !self.host_runs {
+            line(&format!("crash {stolen}"));
+        }
+        line(&format!("steal {stolen} every {} for 20 min", Time(self.every_ms)));
+        if let Some(moved) = self.moved {
+            // It notices that within this time.
+            line(&format!("readdress {moved}\nrun 5 s"));
+        }
+        line(&format!("run {}", Time(self.until_ban_ms)));
+
+        if let Some(away) = self.away {
+            line(&format!("save {away}\ncrash {away}"));
+        }
+        let apart = nodes(&[&[stolen][..], cut].concat()).to_string();
+        if !cut.is_empty() {
+            line(&format!("partition {} | rest", nodes(cut)));
+        }
+        line(&format!("ban {stolen} at {told}"));
+        // Where datagrams are lost, or a member has just moved, a thief can keep two members apart for a while: it claims
+        // that they are elsewhere, and their known addresses do not respond.
+        let within = if cut.is_empty() && loss == 0 && self.moved.is_none() { "10 s" } else { "2 min" };
+        line(&format!("expect everyone but {apart} believes {stolen} banned within {within}"));
+        if !cut.is_empty() {
+            line(&format!("run {}\nreconnect", Time(self.cut_ms)));
+        }
+        if let Some(away) = self.away {
+            line(&format!("recover {away}"));
+        }
+        line(&format!("expect everyone but {stolen} believes {stolen} banned within 2 min"));
+        if self.away.is_some() {
+            line(&format!("save {told}\nrecover {told}\nexpect {told} believes {stolen} banned"));
+        }
+        line("run 10 s");
+
+        line(&format!("renew {stolen}\nexpect agreement within 3 min\nadd 1\nexpect agreement within 3 min"));
+        if !cut.is_empty() {
+            // A connection may resume as long after a partition as that lasted.
+            line("run 40 s");
+        }
+        line("ask everyone -> everyone within 30 s\nexpect answer within 40 s");
+        text
     }
-    line("ask everyone -> everyone within 30 s\nexpect answer within 40 s");
-    text
 }
 
 #[cfg(test)]

@@ -63,6 +63,10 @@ pub(crate) struct World<M: Participant = Node> {
     pub(crate) files: BTreeMap<NodeId, Keyring>,
     /// Snapshots of nodes.
     pub(crate) saved: BTreeMap<NodeId, Vec<u8>>,
+    /// Nodes whose hosts have vanished.
+    pub(crate) unplugged: BTreeSet<NodeId>,
+    /// Number of steps that single nodes have taken in rotations of keys.
+    rotated: usize,
     /// Number of addresses that nodes have received since their first ones.
     new_addrs: usize,
     /// Addresses that no node has any longer.
@@ -121,6 +125,8 @@ impl<M: Participant> World<M> {
             keyring,
             files: BTreeMap::new(),
             saved: BTreeMap::new(),
+            unplugged: BTreeSet::new(),
+            rotated: 0,
             new_addrs: 0,
             lost_addrs: Vec::new(),
             special: BTreeSet::new(),
@@ -145,6 +151,17 @@ impl<M: Participant> World<M> {
     /// Whether a node runs.
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         self.cluster.machines().get(node).is_some()
+    }
+
+    /// Returns the nodes of the cluster that run and do not leave, without copies.
+    pub(crate) fn running(&self) -> Vec<NodeId> {
+        let is_member = |node: &Node| {
+            node.cluster() == self.population.cluster
+                && node.local().state() == State::Alive
+                && !node.has_left()
+        };
+        let members = self.cluster.machines().iter().filter(|(_, machine)| is_member(machine.node()));
+        members.map(|(node, _)| node).filter(|node| !self.copies.contains(node)).collect()
     }
 
     /// Returns the settings of a node, with its own keys.
@@ -307,6 +324,23 @@ impl<M: Participant> World<M> {
         }
         population.start(&mut self.cluster, node, addr, &seeds, saved.as_deref());
         Ok(())
+    }
+
+    /// Lets the next of these nodes take its step of a rotation from one of the keys to the other, and then back.
+    pub(crate) fn rotate(&mut self, nodes: &[NodeId], keys: &[Key; 2]) {
+        let (round, turn) = (self.rotated / nodes.len(), self.rotated % nodes.len());
+        self.rotated += 1;
+        let step = [KeyStep::Install, KeyStep::Use, KeyStep::Remove][round % 3];
+        let old = round / 3 % 2;
+        let key = &keys[if step == KeyStep::Remove { old } else { 1 - old }];
+        // A keyring refuses a step that it has taken already: its node has started since the round began.
+        if turn == 0 {
+            for file in self.files.values_mut().chain([&mut self.population.keyring]) {
+                let _refused = step.take(file, key);
+            }
+        }
+        self.cluster
+            .with(nodes[turn], |machine, _| machine.change_keys(|keyring| step.take(keyring, key)).is_ok());
     }
 
     /// Issues a new identity to a node, which uses it from its next start on.

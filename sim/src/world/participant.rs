@@ -202,12 +202,15 @@ impl Checker<Program> for MembershipJudge {
             }
         }
         let own: Vec<Sent> = step.sent.iter().filter(|sent| !self.is_link(node, sent)).cloned().collect();
-        // A member leaves some time after the command, once its jobs are done.
+        // A member leaves some time after the command, once its jobs are done, and any input can end a job.
         let leaves = step.machine.node().local().state() != State::Alive && self.leaving.insert(node);
-        let mut call = if leaves { Call::Command } else { *step.call };
+        if leaves {
+            self.judge.allow_leave(step.machine.node());
+        }
+        let mut call = *step.call;
         if let Call::Stream { stream, .. } = call {
             if self.links.contains(&(node, stream)) {
-                if own.is_empty() && step.events.is_empty() {
+                if own.is_empty() && step.events.is_empty() && !leaves {
                     return Ok(());
                 }
                 call = Call::Command;

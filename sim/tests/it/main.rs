@@ -11,6 +11,7 @@ mod members;
 mod network;
 mod page;
 mod recovery;
+mod releases;
 mod replays;
 mod scenarios;
 mod streams;

@@ -26,6 +26,11 @@ fn a_run_that_fails_is_saved_as_a_small_scenario_and_fails_alike_in_another_proc
     );
     let first_line = text.lines().next().unwrap().trim_start_matches("# ");
     assert!(told.contains(&format!("FAILED: {first_line}")), "{told}");
+    let replayed = sim(&format!("replay {}", saved.display())).printed(1);
+    assert!(replayed.contains(&format!("\n{first_line}")), "{replayed}");
+
+    let mended = self::file("mended.txt", text.replace("links 1 min", "links 1 ms"));
+    assert!(sim(&format!("replay {mended}")).printed(0).ends_with("good: L3 is no longer violated\n"));
 }
 
 #[test]
@@ -44,6 +49,7 @@ fn a_file_that_is_wrong_is_refused_in_words() {
     let wrong = hopeless().replace("seed = 4711", "seed = 4711 colour");
     sim(&format!("replay {}", file("wrong.toml", wrong))).refused(2, "wrong.toml: line ");
     let large = hopeless().replace("nodes = 3", "nodes = 5000");
-    sim(&format!("replay {}", file("large.toml", large))).refused(2, "at most 4000 are possible");
-    sim(&format!("replay {}", file("story.txt", "cluster 3"))).refused(2, "`sim run` plays a scenario");
+    sim(&format!("replay {}", file("large.toml", large))).refused(2, "nodes must be 2 to 4000");
+    sim(&format!("replay {}", file("story.txt", "cluster 3\ncrash n3"))).refused(2, "story.txt: line 2: ");
+    sim(&format!("replay {}", file("prose.txt", "A page"))).refused(2, "neither a run of a sweep nor");
 }

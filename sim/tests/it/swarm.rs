@@ -64,3 +64,12 @@ pub(crate) fn panic_at_ten_seconds(step: &Step<'_, Node>) -> Result<(), Broken> 
     assert!(step.node != NodeId(1) || step.now.as_nanos() < 10_000_000_000, "it is late");
     Ok(())
 }
+
+#[test]
+fn a_node_keeps_its_role_in_all_lines_of_a_smaller_scenario() {
+    let text = "cluster 6 sealed with identities\nsteal n3 every 9 ms for 1 min\nrun 5 s\nban n3 at n5\npause n2..n4";
+    let has = |smaller: &Scenario, verb| smaller.commands().any(|line| line.starts_with(verb));
+    let small = parse(text).shrink(|smaller| has(smaller, "steal") && has(smaller, "ban"));
+    let lines: Vec<_> = small.commands().collect();
+    assert_eq!(lines, ["cluster 2", "steal n0 every 1 ms for 0 min", "ban n0 at n1"]);
+}

@@ -1,5 +1,5 @@
-//! `sim replay`: repeats the recording of a real node, or a failing run from the file of an earlier release. Also writes the
-//! files of failing runs.
+//! `sim replay`: repeats the recording of a real node, or a failing run that a sweep has saved. Also writes the files of
+//! failing runs.
 
 #![allow(deprecated, reason = "for the files of earlier releases")]
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::Parser;
 use serde_json::json;
 use sim::scenario::{self, BYTES_PER_PAIR, SHRINK_RUNS_MAX, Scenario};
-use sim::{Build, Replay, messages};
+use sim::{Build, Replay, Violation, messages};
 use swim_core::{Identity, Key};
 use swim_trace::{Comparison, Difference, Differences, Ending, ReplayError, Seen, Trace};
 
@@ -24,14 +24,15 @@ use crate::{Misuse, Verdict, file_error, sweep};
 #[derive(Debug, Parser)]
 #[command(after_help = "\
 Examples:
-  sim replay L4-1418.toml --events                        a run that an earlier release saved
+  sim replay L4-1418.txt --events                         a run that `sim sweep --save` wrote
+  sim replay L4-1418.toml                                 the same from an earlier release
   sim replay L4-1418.toml --save target/replays           the same as a small scenario, if it still fails
   sim replay n1.trace --key-file cluster.key --events     the events of a node that ran with --record n1.trace
 
 A recording is repeated on a new node, up to the first output that differs. If the program has the same version and the
 file is undamaged, a difference is a bug.")]
 pub(crate) struct Options {
-    /// File of `swim run --record`, or of `sim sweep --save` of an earlier release
+    /// File of `swim run --record`, or of `sim sweep --save`
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) show: Show,
@@ -65,45 +66,54 @@ pub(crate) fn replay(options: &Options) -> Result<Verdict, Misuse> {
         ));
     }
     let (rule, by, scenario) = read(&text).map_err(|error| invalid(&error))?;
-    if by.is_elsewhere() {
+    if let Some(by) = by.filter(Build::is_elsewhere) {
         let path = options.file.display();
         eprintln!("{path} was written by {by}, and this is {}: the run may differ", Build::here());
     }
     system::check_memory(scenario.nodes(), BYTES_PER_PAIR).map_err(|Misuse(text)| invalid(&text))?;
-    let verdict = replay_run(options, &scenario, &rule)?;
+    let verdict = replay_run(options, &scenario, rule.as_deref())?;
     if let Some(folder) = options.save.as_ref().filter(|_| verdict == Verdict::Bad) {
         save(&scenario, folder, &Interrupt::watch()?)?;
     }
     Ok(verdict)
 }
 
-/// Reads a file of an earlier release. Returns the violated law, the program that wrote the file, and the run.
-fn read(text: &str) -> Result<(String, Build, Scenario), String> {
+/// Reads a saved run. Returns the violated law and the program that wrote the file, if it names them, and the run.
+fn read(text: &str) -> Result<(Option<String>, Option<Build>, Scenario), String> {
     if messages::Replay::recognise(text) {
         let messages::Replay { rule, by, messages, .. } = messages::Replay::parse(text)?;
-        return Ok((rule, by, messages.scenario()?));
+        return Ok((Some(rule), Some(by), messages.scenario()?));
     }
-    if !text.contains("[plan]") {
-        return Err("neither a run of a sweep nor a recording of a node; `sim run` plays a scenario".into());
+    if text.lines().any(|line| line.trim_start().starts_with("[plan]")) {
+        let Replay { rule, by, plan } = Replay::parse(text)?;
+        return Ok((Some(rule), Some(by), plan.scenario()?));
     }
-    let Replay { rule, by, plan } = Replay::parse(text)?;
-    Ok((rule, by, plan.scenario()?))
+    if !text.lines().any(|line| line.trim_start_matches('\u{feff}').starts_with("cluster ")) {
+        return Err("neither a run of a sweep nor a recording of a node".into());
+    }
+    let scenario = Scenario::parse("run", text, None)
+        .map_err(|error| format!("line {}: {}", error.line, error.problem))?;
+    let rule = scenario.title().split_once(" broken by ").map(|(rule, _)| rule.to_owned());
+    Ok((rule, None, scenario))
 }
 
-fn replay_run(options: &Options, scenario: &Scenario, rule: &str) -> Result<Verdict, Misuse> {
+fn replay_run(options: &Options, scenario: &Scenario, rule: Option<&str>) -> Result<Verdict, Misuse> {
     let text = scenario.to_string();
     if !options.json {
         output::styled(output::COMMAND, text.trim_end());
     }
     let command = format!("sim replay {}", shell_word(options.file.display()));
-    let title = format!("A run that violated {rule}");
+    let title = rule.map_or_else(|| scenario.title(), |rule| format!("A run that violated {rule}"));
     let outcome = run_recorded(scenario, options.show, &options.record, title, &command)?;
     match outcome.explanation.as_deref().map(str::trim_end) {
         failure if options.json => {
             output::line(json!({ "plan": text.trim_end(), "rule": rule, "failure": failure }));
         }
         Some(failure) => output::styled(output::BAD, failure),
-        None => output::line(format_args!("good: {rule} is no longer violated")),
+        None => match rule {
+            Some(rule) => output::line(format_args!("good: {rule} is no longer violated")),
+            None => output::line("good: no law is violated"),
+        },
     }
     Ok(Verdict::of_run(outcome.violation.as_ref()))
 }
@@ -115,8 +125,8 @@ pub(crate) fn save(scenario: &Scenario, folder: &Path, interrupt: &Interrupt) ->
     let size = |scenario: &Scenario| scenario.commands().count();
     let (mut left, progress) = (size(scenario), Progress::new(SHRINK_RUNS_MAX.into(), "smaller runs tried"));
     let smallest = scenario.shrink(|smaller| {
-        let still_fails =
-            !interrupt.is_pressed() && run(smaller).is_some_and(|violation| violation.rule == first.rule);
+        let still_fails = !interrupt.is_pressed()
+            && run(smaller).is_some_and(|violation| cause(&violation) == cause(&first));
         if still_fails {
             left = size(smaller);
         }
@@ -131,6 +141,13 @@ pub(crate) fn save(scenario: &Scenario, folder: &Path, interrupt: &Interrupt) ->
     written.map_err(|error| file_error(&path, &error))?;
     eprintln!("smaller: sim run {}", shell_word(path.display()));
     Ok(())
+}
+
+/// Returns the law, and the description without nodes, times and other numbers. One law can be violated in many ways.
+fn cause(violation: &Violation) -> (&str, Vec<&str>) {
+    let words = violation.text.split(|char: char| !char.is_alphanumeric());
+    let is_word = |word: &&str| !word.is_empty() && !word.contains(|char: char| char.is_ascii_digit());
+    (violation.rule, words.filter(is_word).collect())
 }
 
 /// Maximum length of a file with a key or an identity, in bytes; a longer one is another file.
@@ -247,4 +264,30 @@ fn members(replayed: &Comparison) -> Vec<&str> {
 /// Formats the time since the start of the node.
 fn format_time(after: Duration) -> String {
     format!("+{}.{:06} s", after.as_secs(), after.subsec_micros())
+}
+
+#[cfg(test)]
+mod tests {
+    use sim::{NodeId, Seed};
+    use swim_core::Instant;
+
+    use super::*;
+
+    #[test]
+    fn violations_have_the_same_cause_if_they_differ_only_in_numbers() {
+        let [first, smaller, other] = [
+            "after 105.25s: n7 does not know n12",
+            "after 90s: n0 does not know n1",
+            "after 105.25s: n7 believes that n12 is dead",
+        ]
+        .map(|text| Violation {
+            rule: "L4",
+            node: NodeId(0),
+            time: Instant::ZERO,
+            seed: Seed::from(1),
+            text: text.into(),
+        });
+        assert_eq!(cause(&first), cause(&smaller));
+        assert_ne!(cause(&first), cause(&other));
+    }
 }

@@ -53,6 +53,7 @@ pub use play::{Ending, Outcome, Told};
 pub use report::fact;
 pub(crate) use settings::{draw as draw_setting, draw_bound};
 pub use shrink::SHRINK_RUNS_MAX;
+pub(crate) use shrink::round;
 pub(crate) use verbs::draw_insider;
 #[cfg(test)]
 pub(crate) use verbs::drawn_faults;

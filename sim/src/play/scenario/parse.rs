@@ -117,11 +117,6 @@ impl Scenario {
         self.settings.setup.seed
     }
 
-    /// Returns the settings with which its members start.
-    pub(crate) fn config(&self) -> &Config {
-        &self.settings.config
-    }
-
     /// Returns the number of nodes at the end.
     #[must_use]
     pub fn nodes(&self) -> u32 {
@@ -225,6 +220,14 @@ impl Parser {
             Command::Cluster(nodes) => {
                 *nodes = self.size.unwrap_or(*nodes);
                 self.number(*nodes, true)?;
+                if let Some(node) =
+                    self.known.settings.setup.named_latecomers.iter().find(|node| node.0 >= *nodes)
+                {
+                    return Err(Problem::NoSuchNode {
+                        node: node.to_string(),
+                        nodes: self.known.nodes.to_string(),
+                    });
+                }
                 self.earliest += START;
             }
             Command::Wait(Wait::For(time)) | Command::Expect { timing: Timing::For(time), .. } => {

@@ -350,6 +350,7 @@ const SEEDS: usize = 3;
 pub(super) struct Stage<M: Participant> {
     pub(super) world: World<M>,
     latecomers: u32,
+    named_latecomers: NodeSet,
     /// Nodes of another cluster.
     foreigners: Population,
     /// Nodes of the cluster, up or down.
@@ -387,8 +388,17 @@ impl<M: Participant> Stage<M> {
         trouble: Trouble,
         watchers: Vec<Box<dyn Checker<M>>>,
     ) -> Self {
-        let Setup { addresses, on_one_host, name_bytes, zones, latecomers, links, identities, .. } =
-            settings.setup.clone();
+        let Setup {
+            addresses,
+            on_one_host,
+            name_bytes,
+            zones,
+            latecomers,
+            named_latecomers,
+            links,
+            identities,
+            ..
+        } = settings.setup.clone();
         let population = |name| Population {
             keyring: settings.keyring(),
             programs: Rc::clone(programs),
@@ -407,6 +417,7 @@ impl<M: Participant> Stage<M> {
         Self {
             world,
             latecomers,
+            named_latecomers,
             foreigners: population("foreign-"),
             ours: NodeSet::default(),
             starts: Rng::new(Seed::from(seed).child(STARTS)),
@@ -441,7 +452,9 @@ impl<M: Participant> Stage<M> {
         self.start(count, |stage| {
             let node = population.reserve(&mut stage.world.cluster);
             let how = if unreachable { Startup::Moved(NewAddress::Unreachable) } else { Startup::New };
-            stage.world.start(node, how, None).expect("it needs no saved state");
+            if !stage.named_latecomers.has(node) {
+                stage.world.start(node, how, None).expect("it needs no saved state");
+            }
             stage.ours.0.insert(node);
         });
     }

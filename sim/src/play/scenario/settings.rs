@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use swim_core::{Config, Key, Keyring, Suite};
 
+use super::format::NodeSet;
 use super::parse::Problem;
+use super::play::node_of;
 use super::words::Words;
 use crate::world::KeyStep;
 use crate::world::population::Addresses;
@@ -41,6 +43,8 @@ pub(super) struct Setup {
     pub(super) zones: u8,
     /// Number of nodes, up to the last one, that start only with `restart` and the like.
     pub(super) latecomers: u32,
+    /// More such nodes, by name.
+    pub(super) named_latecomers: NodeSet,
     /// Whether members need identities.
     pub(super) identities: bool,
     /// How links behave until a fault changes them.
@@ -167,6 +171,13 @@ impl Settings {
                 Setting::OnOneHost => setup.on_one_host = words.whole()?,
                 Setting::NameBytes => setup.name_bytes = words.whole()?,
                 Setting::Zones => setup.zones = words.whole()?,
+                // Without commas, which separate the settings.
+                Setting::Latecomers if node_of(words.peek()).is_some() => {
+                    while let Some(node) = node_of(words.peek()) {
+                        words.text("a node")?;
+                        setup.named_latecomers.0.insert(node);
+                    }
+                }
                 Setting::Latecomers => setup.latecomers = words.whole()?,
                 Setting::Identities if self.keys.is_empty() => {
                     return Err(Problem::Setting { text: "only a sealed cluster has identities".into() });
@@ -201,6 +212,13 @@ impl Settings {
             }
             None => wrong("no node has that key"),
         }
+    }
+
+    /// Returns the two keys that take turns in `rotate`. The second one has the next suite, so that the suite changes, too.
+    pub(super) fn rotating_keys(&mut self) -> Result<[Key; 2], Problem> {
+        let first = self.key(KeyStep::Use, None, FIRST)?;
+        let next = Suite::ALL.into_iter().cycle().skip_while(|suite| *suite != first.suite()).nth(1);
+        Ok([first, self.key(KeyStep::Install, next, FIRST + 1)?])
     }
 
     /// Returns the keyring with which nodes start.

@@ -3,9 +3,13 @@
 //! The smaller one must not fail because it demands more. So no fault lasts longer than before, and the lines before an
 //! expectation stay as they are, because it can follow from any of them. `expect recovery` and the like follow from none: they
 //! end all faults first.
+//!
+//! Nor must it tell another story. So a node gets another number only in all lines at once.
 
 use super::Scenario;
 use super::command::{Command, Condition};
+use super::play::node_of;
+use crate::NodeId;
 
 /// Maximum number of runs that [`Scenario::shrink`] tries.
 pub const SHRINK_RUNS_MAX: u32 = 1_000;
@@ -21,8 +25,14 @@ impl Scenario {
         let mut shrinker = Shrinker { best: self.clone(), lines, fails, runs: SHRINK_RUNS_MAX };
         // Each pass is cheaper if the ones before it have helped.
         while shrinker.runs > 0
-            && [shrinker.drop_lines(), shrinker.drop_nodes(), shrinker.drop_words(), shrinker.lessen()]
-                .contains(&true)
+            && [
+                shrinker.drop_lines(),
+                shrinker.drop_nodes(),
+                shrinker.drop_unnamed_nodes(),
+                shrinker.drop_words(),
+                shrinker.lessen(),
+            ]
+            .contains(&true)
         {}
         shrinker.best
     }
@@ -119,6 +129,26 @@ impl<F: FnMut(&Scenario) -> bool> Shrinker<F> {
         nodes < before
     }
 
+    /// Leaves out each node that no line names. The nodes after it get the next lower number.
+    fn drop_unnamed_nodes(&mut self) -> bool {
+        let Some(before) = self.lines[0].get(1).and_then(|nodes| nodes.parse::<u32>().ok()) else {
+            return false;
+        };
+        let mut nodes = before;
+        // `drop_nodes` has tried those after the last named one, in fewer runs.
+        let named =
+            self.lines.iter().flatten().flat_map(|word| word.split([',', '.', '|'])).filter_map(node_of);
+        for node in (0..named.max().map_or(0, |last| last.0.min(before))).rev() {
+            let without = |words: &Vec<String>| words.iter().map(|word| without_node(word, node)).collect();
+            let Some(mut lines) = self.lines.iter().map(without).collect::<Option<Vec<Vec<_>>>>() else {
+                continue;
+            };
+            lines[0][1] = (nodes - 1).to_string();
+            nodes -= u32::from(self.attempt(lines, None));
+        }
+        nodes < before
+    }
+
     /// Leaves out words that a line can do without.
     fn drop_words(&mut self) -> bool {
         let mut helped = false;
@@ -145,16 +175,15 @@ impl<F: FnMut(&Scenario) -> bool> Shrinker<F> {
         helped
     }
 
-    /// Makes each number 0 or 1, or halves it as often as possible, and rounds it; those of nodes, too. Settings keep their
-    /// numbers, because with smaller ones a cluster can fail without a fault.
+    /// Makes each number 0 or 1, or halves it as often as possible, and rounds it. Settings keep their numbers,
+    /// because with smaller ones a cluster can fail without a fault.
     fn lessen(&mut self) -> bool {
         let mut helped = false;
         for line in self.premises().max(1)..self.lines.len() {
             for place in 1..self.lines[line].len() {
                 let mut change = |less: fn(u64) -> u64| {
                     let word = &self.lines[line][place];
-                    let name = word.trim_end_matches(',');
-                    let digits = name.strip_prefix('n').unwrap_or(name);
+                    let digits = word.trim_end_matches(',');
                     let Some(number) =
                         digits.parse::<f64>().ok().filter(|number| (0.0..1e15).contains(number))
                     else {
@@ -166,8 +195,7 @@ impl<F: FnMut(&Scenario) -> bool> Shrinker<F> {
                         reason = "from 0 to 10¹⁵"
                     )]
                     let less = less(number as u64);
-                    let before = name.len() - digits.len();
-                    let smaller = format!("{}{less}{}", &word[..before], &word[name.len()..]);
+                    let smaller = format!("{less}{}", &word[digits.len()..]);
                     let mut lines = self.lines.clone();
                     lines[line][place] = smaller;
                     self.attempt(lines, Some(line))
@@ -186,12 +214,28 @@ impl<F: FnMut(&Scenario) -> bool> Shrinker<F> {
     }
 }
 
+/// Renumbers the nodes in a word such as `n2..n5,` for a cluster without this node. Returns `None` if the word names it.
+fn without_node(word: &str, dropped: u32) -> Option<String> {
+    let mut renumbered = String::new();
+    for piece in word.split_inclusive([',', '.', '|']) {
+        let name = piece.trim_end_matches([',', '.', '|']);
+        match node_of(name) {
+            Some(NodeId(node)) if node == dropped => return None,
+            Some(NodeId(node)) if node > dropped => {
+                renumbered += &format!("n{}{}", node - 1, &piece[name.len()..])
+            }
+            _ => renumbered += piece,
+        }
+    }
+    Some(renumbered)
+}
+
 fn text(lines: &[Vec<String>]) -> String {
     lines.iter().map(|words| words.join(" ")).collect::<Vec<_>>().join("\n")
 }
 
 /// Replaces all digits but the first one with 0.
-fn round(number: u64) -> u64 {
+pub(crate) fn round(number: u64) -> u64 {
     let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0));
     number / unit * unit
 }
@@ -216,7 +260,8 @@ mod tests {
             crash.zip(partition).is_some_and(|(crash, partition)| crash < partition)
         };
         let small = shrunk(text, fails);
-        assert_eq!(small, "cluster 2\nat 0 s crash n1\nat 0 s partition n0 | n1");
+        // This failure depends on the names n1 and n2, so n0 has to stay.
+        assert_eq!(small, "cluster 4\nat 0 s crash n2\nat 0 s partition n3 | n1");
         assert_eq!(shrunk(&small, fails), small, "it gets no smaller");
     }
 

@@ -246,6 +246,19 @@ impl Words<'_> {
         Ok(nodes)
     }
 
+    /// Reads nodes, and keeps the order in which they are written.
+    pub(super) fn sequence(&mut self) -> Result<Vec<NodeId>, Problem> {
+        let first = self.next;
+        let mut written = self.item()?.to_vec();
+        while self.eat(",") {
+            written.extend(self.item()?.iter());
+        }
+        self.next = first;
+        let mut nodes = self.nodes()?;
+        written.retain(|node| nodes.0.remove(node));
+        Ok(written)
+    }
+
     pub(super) fn nodes_or_everyone(&mut self, word: &str) -> Result<NodeSet, Problem> {
         if self.eat(word) { self.nodes() } else { Ok(self.known.nodes.clone()) }
     }

@@ -138,8 +138,11 @@ fn liar(words: &mut Words<'_>) -> Result<AttackerKind, Problem> {
     Ok(AttackerKind::Caller { lies, tricks })
 }
 
-/// Reads one or more of these words, with `and` between them.
+/// Reads one or more of these words, with `and` between them, or `nothing`.
 fn some_of<T: Clone>(words: &mut Words<'_>, choices: &[(&str, T)]) -> Result<Vec<T>, Problem> {
+    if words.eat("nothing") {
+        return Ok(Vec::new());
+    }
     let mut some = vec![words.one_of(choices)?];
     while words.eat("and") {
         some.push(words.one_of(choices)?);

@@ -28,6 +28,17 @@ pub(in super::super) enum MemberFault {
         how: Startup,
         through: Option<Vec<NodeId>>,
     },
+    /// Starts the node if it is down, on a host that is plugged in. It joins through `seed` and nodes that run.
+    StartIfDown {
+        node: NodeId,
+        how: Startup,
+        seed: NodeId,
+    },
+    /// Stops the node in this way, if it runs beside another one.
+    StopUnlessLast {
+        node: NodeId,
+        stop: fn(NodeId) -> Self,
+    },
     /// Changes the address of the host while the node runs.
     Readdress {
         node: NodeId,
@@ -82,6 +93,12 @@ pub(in super::super) enum MemberFault {
         step: KeyStep,
         key: Key,
     },
+    /// The next `count` of these nodes take their step of a rotation between two keys.
+    Rotate {
+        count: u32,
+        nodes: Vec<NodeId>,
+        keys: Box<[Key; 2]>,
+    },
     /// The application receives no events.
     Deafen(NodeId),
     /// The application receives events again.
@@ -101,9 +118,14 @@ pub(in super::super) enum Value {
 }
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb::new("crash NODES [every TIME]", "cuts their power, one after the other", |words| {
-        each(words, MemberFault::Crash)
-    }),
+    Verb::new(
+        "crash NODES [unless last] [every TIME]",
+        "cuts their power, one after the other; `unless last` spares the last node that runs",
+        |words| {
+            let nodes = words.nodes()?;
+            stop(words, &nodes, MemberFault::Crash)
+        },
+    ),
     Verb::new(
         "restart NODES [through NODES] [every TIME]",
         "starts them again without any saved state, crashing those that run",
@@ -113,7 +135,24 @@ pub(super) const VERBS: &[Verb] = &[
         },
     ),
     Verb::new(
-        "leave NODES [every TIME] | leave NODES with a job of TIME [down TIME]",
+        "start NODES [saved|torn|moved] through NODE",
+        "plugs in and starts those that are down: with their snapshots if they have any, with torn ones, or at other \
+         addresses. They join through this node and the next four that run",
+        |words| {
+            let nodes = words.nodes()?;
+            let ways = [
+                ("saved", Startup::Saved),
+                ("torn", Startup::Torn),
+                ("moved", Startup::Moved(NewAddress::Replaced)),
+            ];
+            let how = ways.into_iter().find(|(word, _)| words.eat(word)).map_or(Startup::New, |(_, how)| how);
+            words.need("through")?;
+            let seed = words.nodes()?.to_vec()[0];
+            Ok(Command::all(&nodes, |node| MemberFault::StartIfDown { node, how, seed }))
+        },
+    ),
+    Verb::new(
+        "leave NODES [unless last] [every TIME] | leave NODES with a job of TIME [down TIME]",
         "lets them leave; their processes end four seconds later. With a job: another member sends each of them a \
          request that takes this long, and it leaves meanwhile; `down` after the job it starts again",
         leave,
@@ -148,9 +187,12 @@ pub(super) const VERBS: &[Verb] = &[
         },
     ),
     Verb::new(
-        "vanish NODES [every TIME]",
+        "vanish NODES [unless last] [every TIME]",
         "unplugs their computers: streams to them hang instead of failing, and they are isolated until `repair`",
-        |words| each(words, MemberFault::Vanish),
+        |words| {
+            let nodes = words.nodes()?;
+            stop(words, &nodes, MemberFault::Vanish)
+        },
     ),
     Verb::new(
         "move NODES [beside|reusing|unreachable|loopback] [through NODES] [every TIME]",
@@ -239,6 +281,16 @@ pub(super) const VERBS: &[Verb] = &[
         keys,
     ),
     Verb::new(
+        "rotate N",
+        "the next N nodes take their step of a rotation between keys 1 and 2: all install the new key, then all use it, \
+         then all remove the old one. A node that starts has the keys of the present step",
+        |words| {
+            let count = words.some(TIMES_MAX)?;
+            let keys = Box::new(words.known().settings.rotating_keys()?);
+            Ok(Command::fault(MemberFault::Rotate { count, nodes: words.everyone(), keys }))
+        },
+    ),
+    Verb::new(
         "reconfigure NODES with SETTING VALUE, …",
         "gives them other settings while they run, until they start again",
         |words| {
@@ -277,6 +329,16 @@ pub(super) const VERBS: &[Verb] = &[
 const NUMBERS: u32 = 8;
 /// Maximum number of values that one command sets.
 const TIMES_MAX: u32 = 100_000;
+/// Number of nodes through which `start` joins.
+const SEEDS: usize = 5;
+
+/// Reads `[unless last] [every TIME]`.
+fn stop(words: &mut Words<'_>, nodes: &NodeSet, stop: fn(NodeId) -> MemberFault) -> Result<Command, Problem> {
+    if words.after("unless", |words| words.need("last"))?.is_some() {
+        return one_by_one(words, nodes, |node| MemberFault::StopUnlessLast { node, stop });
+    }
+    one_by_one(words, nodes, stop)
+}
 
 fn keys(words: &mut Words<'_>) -> Result<Command, Problem> {
     let nodes = words.nodes()?;
@@ -291,7 +353,7 @@ fn keys(words: &mut Words<'_>) -> Result<Command, Problem> {
 fn leave(words: &mut Words<'_>) -> Result<Command, Problem> {
     let nodes = words.nodes()?;
     if !words.eat("with") {
-        return one_by_one(words, &nodes, MemberFault::Leave);
+        return stop(words, &nodes, MemberFault::Leave);
     }
     words.need("a")?;
     words.need("job")?;
@@ -338,7 +400,29 @@ impl MemberFault {
     pub(in super::super) fn apply<M: Participant>(&self, world: &mut World<M>) -> Result<(), String> {
         match self {
             Self::Crash(node) => world.stop(*node, Cluster::crash)?,
-            Self::Vanish(node) => world.stop(*node, Cluster::vanish)?,
+            Self::Vanish(node) => {
+                world.unplugged.insert(*node);
+                world.stop(*node, Cluster::vanish)?;
+            }
+            Self::StopUnlessLast { node, stop } => {
+                let running = world.running();
+                if running.len() > 1 && running.contains(node) {
+                    stop(*node).apply(world)?;
+                }
+            }
+            Self::StartIfDown { node, .. } if world.is_up(*node) => {}
+            Self::StartIfDown { node, how, seed } => {
+                if world.unplugged.remove(node) {
+                    world.cluster.network.rejoin(*node);
+                }
+                let lacks_snapshot =
+                    matches!(how, Startup::Saved | Startup::Torn) && !world.saved.contains_key(node);
+                // Two nodes without saved state could never meet through unused addresses.
+                let (before, after): (Vec<_>, Vec<_>) =
+                    world.running().into_iter().partition(|other| other < node);
+                let seeds: Vec<_> = [*seed].into_iter().chain(after).chain(before).take(SEEDS).collect();
+                world.start(*node, if lacks_snapshot { Startup::New } else { *how }, Some(&seeds))?;
+            }
             Self::Start { node, how, through } => world.start(*node, *how, through.as_deref())?,
             Self::Readdress { node, to } => world.readdress(*node, *to)?,
             Self::Reassign => {
@@ -403,6 +487,11 @@ impl MemberFault {
                 });
                 taken.map_err(|error| format!("{node} refuses: {error}"))?;
             }
+            Self::Rotate { count, nodes, keys } => {
+                for _ in 0..*count {
+                    world.rotate(nodes, keys);
+                }
+            }
             Self::Deafen(node) => world.set_listening(*node, false),
             Self::Listen(node) => world.set_listening(*node, true),
             Self::Switches(names) => world.turn_on(names),
@@ -414,12 +503,14 @@ impl MemberFault {
     pub(in super::super) fn lasts(&self) -> Duration {
         match self {
             Self::Bounce { down, .. } => *down,
+            Self::StopUnlessLast { node, stop } => stop(*node).lasts(),
             // Connections to the old address break during this time.
             Self::Readdress { to: NewAddress::Replaced | NewAddress::Added, .. } => {
                 NOTICE + Duration::from_secs(1)
             }
             Self::Crash(_)
             | Self::Start { .. }
+            | Self::StartIfDown { .. }
             | Self::Leave(_)
             | Self::Renew(_)
             | Self::Save(_)
@@ -445,7 +536,8 @@ impl Value {
 }
 
 #[cfg(test)]
-pub(super) const UNDRAWN: &[&str] = &["bounce", "loopback", "unreachable", "renew", "ban", "switches"];
+pub(super) const UNDRAWN: &[&str] =
+    &["start", "rotate", "bounce", "loopback", "unreachable", "renew", "ban", "switches"];
 
 /// Minimum time between the stop and the next start of a node, in milliseconds, so that its next epoch is later.
 const DOWN_MIN_MS: u64 = 100;

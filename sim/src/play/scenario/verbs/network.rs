@@ -109,11 +109,13 @@ pub(super) const VERBS: &[Verb] = &[
         |words| Ok(Command::all(&words.nodes()?, NetworkFault::Rejoin)),
     ),
     Verb::new(
-        "ring N|majority",
+        "ring N|majority [of NODES]",
         "every node reaches only the next N nodes on either side, or as many as make a majority with itself; the last is \
-         next to n0",
+         next to the first. With `of`, only these are in the ring, in this order",
         |words| {
-            Ok(Command::fault(NetworkFault::Ring { reach: words.reach()? as usize, nodes: words.everyone() }))
+            let reach = words.reach()? as usize;
+            let nodes = words.after("of", Words::sequence)?.unwrap_or_else(|| words.everyone());
+            Ok(Command::fault(NetworkFault::Ring { reach, nodes }))
         },
     ),
     Verb::new(
@@ -207,7 +209,7 @@ pub(super) const VERBS: &[Verb] = &[
         "clog NODES within TIME",
         "isolates them one after the other, and ends that in another order, all within this time",
         |words| {
-            let nodes = words.nodes()?.to_vec();
+            let nodes = words.sequence()?;
             words.need("within")?;
             Ok(Command::fault(NetworkFault::Clog { nodes, within: words.period()? }))
         },
@@ -220,9 +222,12 @@ pub(super) const VERBS: &[Verb] = &[
         Ok(Command::fault(NetworkFault::Release))
     }),
     Verb::new(
-        "nat NODES for TIME",
-        "only responses to what they sent less than this time ago reach these, until `repair`",
+        "nat NODES for TIME | nat nothing",
+        "only responses to what they sent less than this time ago reach these, until `repair` or the next `nat`",
         |words| {
+            if words.eat("nothing") {
+                return Ok(Command::fault(NetworkFault::Nat { nodes: Vec::new(), memory: Duration::ZERO }));
+            }
             let nodes = words.nodes()?.to_vec();
             Ok(Command::fault(NetworkFault::Nat { nodes, memory: words.duration_after("for")? }))
         },

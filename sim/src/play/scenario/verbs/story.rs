@@ -12,7 +12,7 @@ pub(super) const VERBS: &[Verb] = &[
     Verb::new(
         "cluster N [local|lan|wan] [sealed [hmac|chacha|aes]] [with SETTING VALUE, …]",
         "N nodes, n0 and so on, start within a second and join through n0 to n2; `with identities`, each has one from \
-         its operator",
+         its operator; `with latecomers 2` the last two stay down at first, `with latecomers n1 n4` these",
         cluster,
     ),
     Verb::new(
