@@ -1,10 +1,11 @@
-//! Replay files and plans do what they did in 0.3.0, the last release that ran them itself. The script `record` has recorded
-//! what it draws from its first seeds, and what the faults do.
+//! Files and functions of earlier releases do what they did. The script `record` has recorded what each release draws from
+//! its first seeds, and what the faults do.
 
 #![allow(deprecated, reason = "released programs use them")]
 
 mod observe;
 mod observe_messages;
+mod observe_scenario;
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -14,7 +15,10 @@ use sim::scenario::Scenario;
 use sim::swarm::{self, Class, Fault, Plan, Strike};
 use sim::{Replay, messages, thieves};
 
+const V0_1: &[u8] = include_bytes!("81cf4bb.txt.gz");
+const V0_2: &[u8] = include_bytes!("4af54013.txt.gz");
 const V0_3: &[u8] = include_bytes!("e95c3cb8.txt.gz");
+const V0_4: &[u8] = include_bytes!("9a035194.txt.gz");
 
 /// A file that a release has written, and the observation of its run, which is empty if it was not run.
 struct Entry {
@@ -114,36 +118,58 @@ fn four_hundred_replay_files_of_0_3_0_keep_their_faults() {
 }
 
 #[test]
-fn replay_files_with_an_insider_keep_their_attacker() {
-    let entries = entries(V0_3, "insider");
-    // Attackers cause many calls, so only some are run.
-    compare(&entries[..3], 0, run_plan);
-    for entry in &entries {
-        assert!(entry.plan().to_string().contains("\nexpect meeting\nat 0 ms attack "), "{}", entry.file);
+fn replay_files_of_earlier_releases_keep_their_faults() {
+    for record in [V0_1, V0_2] {
+        compare(&entries(record, "small"), 0, run_plan);
     }
 }
 
 #[test]
-fn replay_files_of_members_that_exchange_messages_keep_their_steps() {
-    let entries = entries(V0_3, "messages");
-    // Members that leave at the same moment do so 20 ms after each other.
-    compare(&entries[..12], 60, |entry| observe_messages::plan(&entry.messages()));
+fn replay_files_with_an_insider_keep_their_attacker() {
+    compare(&entries(V0_3, "insider"), 0, run_plan);
 }
 
 #[test]
-fn the_scenarios_of_its_library_are_valid_and_keep_their_names() {
-    for Entry { name, file, .. } in entries(V0_3, "library") {
+fn replay_files_of_members_that_exchange_messages_keep_their_steps() {
+    for record in [V0_2, V0_3] {
+        // Members that leave at the same moment do so 20 ms after each other.
+        compare(&entries(record, "messages"), 60, |entry| observe_messages::plan(&entry.messages()));
+    }
+}
+
+#[test]
+fn scenarios_that_0_4_0_draws_keep_their_faults() {
+    compare(&entries(V0_4, "scenario"), 0, |entry| observe_scenario::scenario(&entry.file));
+}
+
+#[test]
+fn every_file_of_every_release_is_read() {
+    for record in [V0_1, V0_2, V0_3, V0_4] {
+        for entry in entries(record, "any") {
+            assert_eq!(entry.plan().seed, entry.seed());
+        }
+        for Entry { name, file, .. } in entries(record, "library") {
+            assert_eq!(Scenario::parse(&name, &file, None).err(), None);
+            assert!(sim::scenario::text_of(&name).is_some(), "{name}");
+        }
+    }
+    for Entry { name, file, .. } in entries(V0_4, "scenario") {
         assert_eq!(Scenario::parse(&name, &file, None).err(), None);
-        assert!(sim::scenario::text_of(&name).is_some(), "{name}");
+    }
+    for entry in entries(V0_4, "messages") {
+        let plan = entry.messages();
+        assert_eq!(plan.scenario().map(|scenario| scenario.to_string()).ok(), plan.text);
     }
 }
 
 #[test]
 fn a_seed_is_the_plan_that_it_was() {
-    for (kind, class) in [("small", Some(Class::S)), ("insider", Some(Class::Insider)), ("any", None)] {
-        for entry in entries(V0_3, kind) {
-            // Only a build with `--cfg buggify` draws switches.
-            assert_eq!(Plan { switches: Vec::new(), ..Plan::draw(entry.seed(), class) }, entry.plan());
+    for record in [V0_1, V0_2, V0_3] {
+        for (kind, class) in [("small", Some(Class::S)), ("insider", Some(Class::Insider)), ("any", None)] {
+            for entry in entries(record, kind) {
+                // Only a build with `--cfg buggify` draws switches.
+                assert_eq!(Plan { switches: Vec::new(), ..Plan::draw(entry.seed(), class) }, entry.plan());
+            }
         }
     }
     for entry in entries(V0_3, "messages") {

@@ -7,6 +7,8 @@
 mod observe;
 #[cfg(feature = "messages")]
 mod observe_messages;
+#[cfg(feature = "saves-scenarios")]
+mod observe_scenario;
 
 use sim::Replay;
 use sim::swarm::{Class, Plan};
@@ -17,9 +19,12 @@ fn main() {
         let commands: Vec<_> = text.lines().filter(|line| !line.starts_with([' ', '#'])).collect();
         entry("library", name, &commands.join("\n"), None);
     }
+    #[cfg(not(feature = "saves-scenarios"))]
     plans(seeds);
-    #[cfg(feature = "messages")]
+    #[cfg(all(feature = "messages", not(feature = "saves-scenarios")))]
     messages(seeds);
+    #[cfg(feature = "saves-scenarios")]
+    scenarios(seeds);
 }
 
 fn entry(kind: &str, name: impl std::fmt::Display, file: &str, run: Option<(String, Option<String>)>) {
@@ -64,5 +69,23 @@ fn messages(seeds: u64) {
     for seed in 0..seeds / 4 {
         let plan = sim::thieves::Plan::draw(seed);
         entry("theft", seed, &format!("{plan}\n{} faults", plan.faults()), None);
+    }
+}
+
+#[cfg(feature = "saves-scenarios")]
+fn scenarios(seeds: u64) {
+    for seed in 0..seeds {
+        let text = sim::swarm::text(seed, Some(Class::S));
+        entry("scenario", seed, &text, Some(observe_scenario::scenario(&text)));
+        let text = sim::messages::text(seed);
+        let is_cheap = seed < seeds / 4 && sim::messages::draw(seed).nodes() <= 8;
+        entry("scenario", format!("t{seed}"), &text, is_cheap.then(|| observe_scenario::scenario(&text)));
+        entry("scenario", format!("any{seed}"), &sim::swarm::text(seed, None), None);
+        entry("scenario", format!("b{seed}"), &sim::thefts::text(seed), None);
+        entry("scenario", format!("n{seed}"), &sim::networks::text(seed), None);
+        // Its plans of messages have the text of a scenario in place of steps.
+        let replay = sim::messages::Replay::new(sim::messages::Plan::draw(seed), "count");
+        entry("messages", seed, &replay.to_string(), None);
+        entry("any", seed, &Replay::new(Plan::draw(seed, None), "L4").to_string(), None);
     }
 }
