@@ -90,14 +90,35 @@ tests:
       - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="failed",member="db-3"}', values: "1x10" }
       - { series: 'swim_trouble{job="swim",instance="b",cluster="shop",kind="failed",member="db-3"}', values: "1x10" }
       - { series: 'swim_trouble{job="swim",instance="c",cluster="shop",kind="cut-off",member="db-3"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="c",cluster="shop",kind="failed",member="db-1",symptom="true"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="c",cluster="shop",kind="failed",member="db-2",symptom="true"}', values: "1x10" }
     alert_rule_test:
       - eval_time: 9m
         alertname: SwimCutOff
         exp_alerts:
           - exp_labels: { cluster: shop, member: db-3, severity: warning }
-            exp_annotations: { summary: Most members of shop do not answer db-3 }
+            exp_annotations:
+              summary: db-3 reaches at most half of shop
+              description: "It is isolated, or the other hosts are down: `swim check` on it names them"
+      - { eval_time: 9m, alertname: SwimPartition, exp_alerts: [] }
       - { eval_time: 9m, alertname: SwimMemberFailed, exp_alerts: [] }
       - { eval_time: 9m, alertname: SwimSplit, exp_alerts: [] }
+  - name: both halves of a split say so
+    interval: 1m
+    input_series:
+      - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="cut-off",member="db-1"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="b",cluster="shop",kind="cut-off",member="db-2"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="c",cluster="shop",kind="cut-off",member="db-3"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="d",cluster="shop",kind="cut-off",member="db-4"}', values: "1x10" }
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: SwimPartition
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: critical }
+            exp_annotations:
+              summary: 4 nodes reach at most half of shop
+              description: "The network is split, or the other hosts are down: `swim check` names them"
+      - { eval_time: 9m, alertname: SwimCutOff, exp_alerts: [] }
   - name: two healthy clusters in one job, of which one suspects a member
     interval: 1m
     input_series:
@@ -200,7 +221,7 @@ tests:
         alertname: SwimSlow
         exp_alerts:
           - exp_labels: { job: swim, instance: a, cluster: shop, name: db-1, severity: warning }
-            exp_annotations: { summary: db-1 of shop gets too little processor time }
+            exp_annotations: { summary: db-1 of shop is starved of CPU }
       - { eval_time: 25m, alertname: SwimSlow, exp_alerts: [] }
   - name: a command for events fails once
     interval: 1m

@@ -21,6 +21,7 @@ mod config;
 mod control;
 mod credentials;
 mod demo;
+mod departures;
 mod discovery;
 mod dns;
 mod endpoint;
@@ -40,6 +41,8 @@ mod run;
 mod serf_events;
 mod services;
 mod signals;
+#[cfg(test)]
+mod simulation;
 mod sync;
 #[cfg_attr(windows, path = "system_windows.rs")]
 mod system;

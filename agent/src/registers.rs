@@ -123,7 +123,8 @@ pub(crate) fn is_maintenance(key: &str) -> bool {
 pub(crate) fn in_maintenance(node: &Node) -> BTreeSet<String> {
     let all = node.members().chain(node.departed()).filter(|member| Maintenance::of(member).is_some());
     let mut names: BTreeSet<_> = all.map(|member| member.name().to_string()).collect();
-    let has_failed = |name: &str| node.member(name).is_some_and(|member| member.state() == State::Dead);
+    // A member that failed before this node started is not in its table.
+    let has_failed = |name: &str| node.member(name).is_none_or(|member| member.state() == State::Dead);
     for member in node.members() {
         let others = member.registers().filter_map(|(key, value)| {
             let name = maintained_member(key).filter(|name| has_failed(name))?;
@@ -170,6 +171,15 @@ impl fmt::Display for ServiceStatus {
         let cause: String = cause.char_indices().take_while(fits).map(|(_, c)| c).collect();
         if cause.is_empty() { Ok(()) } else { write!(f, ": {}", cause.trim_end()) }
     }
+}
+
+/// Returns the unhealthy services of a member with their causes.
+pub(crate) fn failing_services(member: &Member<'_>) -> Vec<(String, String)> {
+    let services = member.registers().filter_map(|(key, value)| {
+        let name = key.strip_prefix(SERVICE_PREFIX)?;
+        Some((name.to_owned(), ServiceStatus::parse(value)?.failing?))
+    });
+    services.collect()
 }
 
 /// Rejects an invalid zone name. Any value is valid for other registers.

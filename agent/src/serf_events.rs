@@ -30,7 +30,17 @@ pub(crate) enum SerfEvent {
     Trouble {
         trouble: Trouble,
         begins: bool,
+        audience: Audience,
     },
+}
+
+/// Handlers that an event about a trouble is for. A symptom may become a trouble and back, so each has its own events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Handlers for `trouble`, which get no symptoms.
+    AllKinds,
+    /// Handlers for `trouble:KIND`.
+    OneKind,
 }
 
 /// A user event replaces an older one with the same name if both can be coalesced, and a trouble replaces an older
@@ -41,7 +51,10 @@ impl Item for SerfEvent {
             (Self::User(event), Self::User(older)) => {
                 event.coalesce && older.coalesce && event.name == older.name && event.time > older.time
             }
-            (Self::Trouble { trouble, .. }, Self::Trouble { trouble: older, .. }) => trouble == older,
+            (
+                Self::Trouble { trouble, audience, .. },
+                Self::Trouble { trouble: older, audience: of_older, .. },
+            ) => trouble == older && audience == of_older,
             _ => false,
         }
     }

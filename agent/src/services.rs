@@ -12,7 +12,7 @@ use httparse::{EMPTY_HEADER, Status};
 use smol::future::{FutureExt, block_on};
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::TcpStream;
-use swim_core::{Member, RegisterError};
+use swim_core::RegisterError;
 
 use crate::adapter::Handle;
 use crate::clock::Clock;
@@ -47,15 +47,6 @@ struct Publisher {
     clock: Clock,
     /// Whether the lack of room for registers has been reported.
     is_full: Arc<AtomicBool>,
-}
-
-/// Returns the failing services of a member, with their causes.
-pub(crate) fn failing(member: &Member<'_>) -> Vec<(String, String)> {
-    let services = member.registers().filter_map(|(key, value)| {
-        let name = key.strip_prefix(SERVICE_PREFIX)?;
-        Some((name.to_owned(), ServiceStatus::parse(value)?.failing?))
-    });
-    services.collect()
 }
 
 impl Services {

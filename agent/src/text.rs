@@ -208,6 +208,19 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
+/// Maximum number of members to name in a line.
+const NAMED_MAX: usize = 3;
+
+/// Lists the first names: `db-1, db-2, db-3 and 4 more`.
+pub(crate) fn abbreviate<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: Vec<_> = names.collect();
+    let named = names.iter().take(NAMED_MAX).map(|name| printable(name)).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
 /// Formats a duration for people: `250 ms`, `1.73 s`, `1 min 23 s`.
 pub(crate) fn readable(time: Duration) -> String {
     match time.as_secs() {

@@ -8,7 +8,7 @@ const LAYERS: &[&[&str]] = &[
     &["clock", "sync", "system"],
     &["adapter", "endpoint", "text"],
     &["registers"],
-    &["json"],
+    &["departures", "json"],
     &["problem", "trouble"],
     &["files", "tasks"],
     &["credentials", "rpc"],
@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["commands", "dns", "http"],
     &["run"],
     &["bridge"],
-    &["cli"],
+    &["cli", "simulation"],
 ];
 
 #[test]

@@ -1,26 +1,40 @@
-# Alert rules for Prometheus. `swim check` has the cause and the cure of each but the last two.
+# Alert rules for Prometheus. `swim check` explains each alert about a trouble.
+#
+# A node that is cut off reports the members that it misses with symptom="true", because they may be healthy.
 groups:
   - name: swim
     rules:
-      # A member that still runs knows more of the cause, and has an alert of its own below.
+      # A member that still runs knows more of the cause, and has its own alert below.
       - alert: SwimMemberFailed
         expr: >-
-          max by (cluster, member) (swim_trouble{kind="failed"})
+          max by (cluster, member) (swim_trouble{kind="failed",symptom=""})
           unless on (cluster, member) swim_trouble{kind=~"cut-off|alone|unreachable"}
         for: 15s
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.cluster }} has failed"
           description: "If it is gone for good, `swim force-leave {{ $labels.member }}` ends this alert"
+      - record: swim:nodes_cut_off
+        expr: >-
+          count by (cluster) (swim_trouble{kind="cut-off"})
+          unless on (cluster) swim_trouble{kind="zone",symptom=""}
       - alert: SwimCutOff
-        expr: max by (cluster, member) (swim_trouble{kind="cut-off"}) unless on (cluster) swim_trouble{kind="zone"}
+        expr: max by (cluster, member) (swim_trouble{kind="cut-off"}) and on (cluster) swim:nodes_cut_off == 1
         for: 15s
         labels: { severity: warning }
         annotations:
-          summary: "Most members of {{ $labels.cluster }} do not answer {{ $labels.member }}"
+          summary: "{{ $labels.member }} reaches at most half of {{ $labels.cluster }}"
+          description: "It is isolated, or the other hosts are down: `swim check` on it names them"
+      - alert: SwimPartition
+        expr: swim:nodes_cut_off > 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} nodes reach at most half of {{ $labels.cluster }}"
+          description: "The network is split, or the other hosts are down: `swim check` names them"
       # Stands for the failed members of that zone.
       - alert: SwimZoneUnreachable
-        expr: max by (cluster, member) (swim_trouble{kind="zone"})
+        expr: max by (cluster, member) (swim_trouble{kind="zone",symptom=""})
         for: 15s
         labels: { severity: critical }
         annotations:
@@ -92,7 +106,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.name }} of {{ $labels.cluster }} gets too little processor time"
+          summary: "{{ $labels.name }} of {{ $labels.cluster }} is starved of CPU"
       - alert: SwimHandlerFailed
         expr: >-
           sum by (job, instance) (increase(swim_handler_runs_total{outcome!="succeeded"}[15m]))

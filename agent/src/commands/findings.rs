@@ -10,11 +10,9 @@ use super::maintenance::in_maintenance;
 use crate::clock::skew;
 use crate::control::{RemoteTrouble, View, members};
 use crate::registers::MAINTENANCE;
-use crate::text::printable;
+use crate::text::{abbreviate, printable};
 use crate::trouble::{Trouble, TroubleKind};
 
-/// Maximum number of members to name in a line.
-const NAMED_MAX: usize = 3;
 /// Number of digits that identify a key.
 const KEY_DIGITS: usize = 4;
 
@@ -250,6 +248,14 @@ impl ClusterView {
         reported.retain(|(kind, member, _), _| {
             *kind != TroubleKind::Clock.as_str() && (*kind != FAILED || !self.members.contains_key(*member))
         });
+        // The members that respond are on one side of a split, and each of them reports itself.
+        let mut cut_off = reported.keys().filter(|(kind, ..)| *kind == TroubleKind::CutOff.as_str()).copied();
+        if let Some(first) = cut_off.next() {
+            for other in cut_off.collect::<Vec<_>>() {
+                let by = reported.remove(&other).map(|(_, by)| by).unwrap_or_default();
+                reported.entry(first).and_modify(|(_, all)| all.extend(by));
+            }
+        }
         let finding = |(trouble, by): (&RemoteTrouble, Vec<&str>)| {
             let RemoteTrouble { kind, member, what, cause } = trouble;
             // A member with a later release may report an unknown kind.
@@ -272,16 +278,6 @@ fn most_frequent<T: Copy + Ord>(values: impl Iterator<Item = T>) -> Option<T> {
 fn key(fingerprint: Option<&str>) -> String {
     let digits = |text: &str| printable(&text.chars().take(KEY_DIGITS).collect::<String>());
     fingerprint.map_or_else(|| "no key".into(), |text| format!("key {}", digits(text)))
-}
-
-/// Lists the first names: `db-1, db-2, db-3 and 4 more`.
-fn abbreviate<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let names: Vec<_> = names.collect();
-    let named = names.iter().take(NAMED_MAX).map(|name| printable(name)).collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(NAMED_MAX) {
-        0 => named,
-        more => format!("{named} and {more} more"),
-    }
 }
 
 #[cfg(test)]
@@ -458,6 +454,17 @@ pub(super) mod tests {
         ["db-2", "db-3", "db-4"].into_iter().for_each(|name| cluster.fail(name));
         cluster.view("db-1").troubles = vec![Trouble::new(TroubleKind::CutOff, "db-1").into()];
         assert_eq!(cluster.kinds(), [kind("db-1", TroubleKind::CutOff.as_str())]);
+    }
+
+    #[test]
+    fn one_side_of_a_split_is_one_finding() {
+        let mut cluster = healthy(&["db-1", "db-2", "db-3", "db-4"]);
+        ["db-3", "db-4"].into_iter().for_each(|name| cluster.fail(name));
+        for name in ["db-1", "db-2"] {
+            cluster.view(name).troubles = vec![Trouble::new(TroubleKind::CutOff, name).into()];
+        }
+        assert_eq!(cluster.kinds(), [kind("db-1", TroubleKind::CutOff.as_str())]);
+        assert!(cluster.texts()[0].ends_with("(reported by db-1, db-2)"));
     }
 
     #[test]

@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::{Addr, IDENTITY, Instant, Node, State, ZONE, read_zone};
 
-use crate::registers::{VERSION, is_reserved};
+use crate::departures::Departures;
+use crate::registers::{MAINTENANCE, VERSION, is_reserved};
 use crate::text::printable;
-use crate::trouble::RemovedMembers;
 
 /// Maximum size of a compiled regular expression, in bytes.
 const REGEX_SIZE_MAX: usize = 1 << 18;
 
 /// Returns all members, with this node first and dead and left ones last.
-pub(crate) fn all(node: &Node, removed: &RemovedMembers, now: Instant) -> Vec<Member> {
+pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Member> {
     let is_leaving = node.local().state() == State::Left;
     let departed = node.departed().filter(|member| !is_leaving || member.name() != node.local().name());
     let local = is_leaving.then(|| node.local());
@@ -24,7 +24,7 @@ pub(crate) fn all(node: &Node, removed: &RemovedMembers, now: Instant) -> Vec<Me
     let listed = members.filter_map(|member| {
         let status = match status(member.state()) {
             Status::Left if is_leaving && member.name() == node.local().name() => Status::Leaving,
-            Status::Failed | Status::Left => removed.status_of(&member.to_peer())?,
+            Status::Failed | Status::Left => departures.status_of(&member.to_peer())?,
             status => status,
         };
         let mut listed = to_member(member.name().as_str(), &member.addr(), status, member.registers());
@@ -40,7 +40,17 @@ pub(crate) fn all(node: &Node, removed: &RemovedMembers, now: Instant) -> Vec<Me
         };
         Some(listed)
     });
-    listed.collect()
+    let inherited = departures.inherited(node, now).into_iter().map(|failure| {
+        let zone = failure.zone.map(|zone| (ZONE.into(), zone));
+        let maintenance =
+            failure.maintenance.map(|maintenance| (MAINTENANCE.into(), maintenance.to_string()));
+        let (addr, tags) =
+            (failure.addr.unwrap_or(UNIX_SOCKET), zone.into_iter().chain(maintenance).collect());
+        let mut listed = Member::new(failure.name.as_str(), addr, Status::Failed, tags);
+        listed.since = Some(failure.age.as_secs());
+        listed
+    });
+    listed.chain(inherited).collect()
 }
 
 /// Address of members on a Unix socket, which Serf does not support.

@@ -110,6 +110,7 @@ impl Control {
         });
         tasks::spawn(keys::handle_internal_messages(Arc::clone(&agent))).detach();
         tasks::spawn(view::compare_with_others(Arc::clone(&agent))).detach();
+        tasks::spawn(view::inherit_failures(Arc::clone(&agent))).detach();
         tasks::spawn(requests::watch_removed_members(Arc::clone(&agent))).detach();
         agent.end_maintenance_in_time();
         let port = CommandPort::new(Arc::clone(&agent));

@@ -105,7 +105,7 @@ impl Agent {
 
     fn members(&self) -> Vec<serf_rpc::Member> {
         let now = self.handle.now();
-        self.handle.look(|node| members::all(node, self.troubles.removed(), now))
+        self.handle.look(|node| members::all(node, self.troubles.departures(), now))
     }
 
     /// Removes tags, and then sets others.
@@ -352,7 +352,7 @@ impl Agent {
     /// Handles the event that `swim force-leave` sends to all members: to subscribers, the member leaves.
     pub(super) fn force_leave(&self, name: &str, prune: bool) {
         let membership = self.handle.look(|node| {
-            let fact = self.troubles.removed().remove(node, name, prune)?;
+            let fact = self.troubles.departures().remove(node, name, prune)?;
             Some(Membership { fact, member: entry(node, name) })
         });
         if let Some(membership) = membership {
@@ -370,7 +370,7 @@ pub(super) async fn watch_removed_members(agent: Arc<Agent>) {
         else {
             continue;
         };
-        if let Some(fact) = agent.troubles.removed().on_failed(failed) {
+        if let Some(fact) = agent.troubles.departures().on_failed(failed) {
             agent.feed.publish(Report::Membership(Membership { fact, member: member.clone() }));
         }
     }

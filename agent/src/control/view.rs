@@ -13,6 +13,7 @@ use super::Agent;
 use super::keys::response_text;
 use crate::adapter::own_name;
 use crate::clock::{self, Skew, skew};
+use crate::departures::{Failure, INHERITED_MAX};
 use crate::registers::VERSION;
 use crate::reports::messages::QueryReply;
 use crate::trouble::{Trouble, TroubleKind};
@@ -21,6 +22,10 @@ use crate::trouble::{Trouble, TroubleKind};
 /// considers alive.
 pub(crate) const VIEW: &str = "_serf_view";
 pub(crate) const NAMES: &str = "names";
+/// Payload of [`VIEW`] that asks for the failed members.
+const FAILURES: &str = "failures";
+/// Interval for checking whether a new node has a peer that it can ask for failed members.
+const INHERIT_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum size of the troubles in a response in bytes, so that it fits a datagram.
 const TROUBLES_MAX: usize = 800;
 /// Digits of the operator's public key in a response.
@@ -59,7 +64,7 @@ pub(crate) struct RemoteTrouble {
 }
 
 impl From<Trouble> for RemoteTrouble {
-    fn from(Trouble { kind, member, what, cause }: Trouble) -> Self {
+    fn from(Trouble { kind, member, what, cause, .. }: Trouble) -> Self {
         Self { kind: kind.as_str().into(), member, what, cause }
     }
 }
@@ -116,6 +121,11 @@ impl Agent {
             let names = |node: &Node| node.members().map(|member| member.name().as_str()).collect::<Value>();
             return self.handle.look(names).to_string();
         }
+        if payload == FAILURES {
+            let now = self.handle.now();
+            let failures = self.handle.look(|node| self.troubles.departures().failures(node, now));
+            return failures.iter().take(INHERITED_MAX).map(Failure::to_json).collect::<Value>().to_string();
+        }
         let mut troubles = self.troubles.now();
         // The space is limited, and the member that asks usually knows the failed members.
         troubles.sort_by_key(|trouble| trouble.kind == TroubleKind::Failed);
@@ -135,6 +145,31 @@ impl Agent {
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
         };
         view.to_json()
+    }
+}
+
+/// Asks a few members which others have failed before this node started, until one of them responds.
+pub(super) async fn inherit_failures(agent: Arc<Agent>) {
+    let (mut has_response, mut pause) = (false, INHERIT_INTERVAL);
+    while !has_response {
+        Timer::after(pause).await;
+        let queried = agent.handle.look(members_to_compare);
+        if queried.is_empty() {
+            continue;
+        }
+        pause = COMPARE_INTERVAL.min(pause * 2);
+        let is_recipient = |member: &Member<'_>| queried.contains(member.name());
+        let answers = agent.messages.ask(VIEW, FAILURES.as_bytes(), COMPARE_TIMEOUT, &is_recipient);
+        let Ok(answers) = answers else { continue };
+        while let Some((_, reply)) = answers.next().await {
+            let QueryReply::Answer(response) = reply else { continue };
+            has_response = true;
+            // Releases up to 0.4.0 respond with their view, which is not a list.
+            if let Some(Ok(Value::Array(failures))) = response_text(&response).map(serde_json::from_str) {
+                let failures = failures.iter().filter_map(Failure::from_json);
+                agent.troubles.departures().inherit(failures, agent.handle.now());
+            }
+        }
     }
 }
 

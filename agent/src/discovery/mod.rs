@@ -25,7 +25,7 @@ use crate::problem::Problem;
 use crate::reports::output::Output;
 use crate::tasks::spawn_thread;
 use crate::text::{self, Label, Line, printable, readable};
-use crate::trouble::Troubles;
+use crate::trouble::{TroubleKind, Troubles};
 
 pub(crate) use lookup::{LookupError, Lookups, Target, read_hosts_file};
 
@@ -179,7 +179,7 @@ impl DiscoveryTask {
             let pause = if is_alone {
                 let pause = backoff.pause();
                 if let Some(failure) = failures.first().filter(|_| self.expected.exist()) {
-                    self.troubles.join_failed(&format!("{}: {}", failure.target, failure.why));
+                    self.troubles.record(TroubleKind::Alone, &format!("{}: {}", failure.target, failure.why));
                 }
                 print_lookup_failures(&self.output, &failures, pause);
                 pause

@@ -35,7 +35,7 @@ impl MemberIndex {
 
     pub(crate) fn current(&self) -> Arc<Index> {
         let mut cached = self.cached.lock();
-        let version = (self.handle.look(Node::version), self.troubles.removed().changes());
+        let version = (self.handle.look(Node::version), self.troubles.departures().changes());
         match &*cached {
             Some((known, index)) if *known == version => Arc::clone(index),
             _ => {
@@ -58,7 +58,7 @@ impl MemberIndex {
         let is_banned = node.keyring().is_banned(member.name().id());
         // A failed member keeps its address, so that operators can find its host. The address of a banned one may be an
         // attacker's.
-        let has_address = is_alive || self.troubles.removed().has_failed(member) && !is_banned;
+        let has_address = is_alive || self.troubles.departures().has_failed(member) && !is_banned;
         let is_available = is_alive && Maintenance::of(member).is_none();
         let services = member.registers().filter_map(|(key, value)| {
             let name = key.strip_prefix(SERVICE_PREFIX)?;

@@ -44,7 +44,7 @@ impl CommandInput {
                     [("SERF_QUERY_NAME", query.name.clone()), ("SERF_QUERY_LTIME", query.time.to_string())];
                 ("query", variables.into(), payload(&query.payload))
             }
-            SerfEvent::Trouble { trouble, begins } => {
+            SerfEvent::Trouble { trouble, begins, .. } => {
                 (TROUBLE, vec![], format!("{}\n", trouble_object(trouble, *begins)).into_bytes())
             }
         };
@@ -114,7 +114,7 @@ fn line<'a>(name: &Name, addr: &Addr, registers: impl Iterator<Item = (&'a str, 
 
 /// Formats a trouble for web hooks. Many of them show the field `text`.
 fn trouble_object(trouble: &Trouble, begins: bool) -> Value {
-    let Trouble { kind, member, what, cause } = trouble;
+    let Trouble { kind, member, what, cause, .. } = trouble;
     let name = printable(member);
     let text = match begins {
         true => format!("{name}: {}", printable(&trouble.text())),

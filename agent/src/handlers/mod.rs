@@ -26,7 +26,7 @@ use crate::config::Rule;
 use crate::handlers::command::CommandInput;
 use crate::problem::Problem;
 use crate::reports::messages::Query;
-use crate::serf_events::SerfEvent;
+use crate::serf_events::{Audience, SerfEvent};
 use crate::sync::{Hub, Mutex, Queue, Received};
 use crate::tasks::spawn_thread;
 use crate::text::{printable, readable};
@@ -183,7 +183,7 @@ impl Handlers {
         let is_reported = Cell::new(false);
         let report_if_slow = || {
             if self.0.clock.now() - started > SLOW_AFTER && !is_reported.replace(true) {
-                let cause = format!("running since the event {}", input.event);
+                let cause = format!("it handles the event {}", input.event);
                 self.0.troubles.report(TroubleKind::Handler, "", Some(cause));
             }
             false
@@ -269,7 +269,13 @@ impl Rule {
             SerfEvent::Members { change, .. } => (change.as_str(), None),
             SerfEvent::User(event) => ("user", Some(&*event.name)),
             SerfEvent::Query(query) => ("query", Some(&*query.name)),
-            SerfEvent::Trouble { trouble, .. } => (TROUBLE, Some(trouble.kind.as_str())),
+            SerfEvent::Trouble { trouble, audience, .. } => {
+                let is_for_all = self.events.iter().any(|wanted| wanted == TROUBLE);
+                if is_for_all != (*audience == Audience::AllKinds) {
+                    return false;
+                }
+                (TROUBLE, Some(trouble.kind.as_str()))
+            }
         };
         self.events.iter().any(|wanted| match wanted.split_once(':') {
             None => wanted == kind || wanted == "*" && ![TROUBLE, Change::Banned.as_str()].contains(&kind),
@@ -305,13 +311,19 @@ mod tests {
     }
 
     #[test]
-    fn a_star_does_not_match_troubles() {
-        let trouble = Trouble::new(TroubleKind::Blocked, "a");
-        let event = SerfEvent::Trouble { trouble, begins: true };
-        let matches = |rule: &str| rule.parse::<Rule>().expect(rule).matches(&event);
-        assert_eq!(
-            ["*=x", "trouble=x", "trouble:blocked=x", "trouble:alone=x"].map(matches),
-            [false, true, true, false]
-        );
+    fn a_rule_gets_each_trouble_once_and_a_star_gets_none() {
+        let matches = |rule: &str| {
+            [Audience::AllKinds, Audience::OneKind].map(|audience| {
+                let trouble = Trouble::new(TroubleKind::Blocked, "a");
+                rule.parse::<Rule>().expect(rule).matches(&SerfEvent::Trouble {
+                    trouble,
+                    begins: true,
+                    audience,
+                })
+            })
+        };
+        assert_eq!(["*=x", "trouble:alone=x"].map(matches), [[false, false]; 2]);
+        assert_eq!(["trouble=x", "trouble,trouble:blocked=x"].map(matches), [[true, false]; 2]);
+        assert_eq!(matches("trouble:blocked=x"), [false, true]);
     }
 }

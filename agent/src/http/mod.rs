@@ -222,7 +222,7 @@ async fn wait_for_members(site: &Arc<Site>, request: &Request) {
     let changed = async {
         let mut seen = None;
         loop {
-            let current = (site.handle.look(Node::version), site.troubles.removed().changes());
+            let current = (site.handle.look(Node::version), site.troubles.departures().changes());
             let (site, query) = (Arc::clone(site), Arc::clone(&query));
             if seen.replace(current) != Some(current)
                 && smol::unblock(move || query.version != Some(hash(&query.list(&site)))).await
@@ -270,7 +270,7 @@ impl MembersQuery {
     /// Returns the matching members by name, so that the order is the same on all nodes.
     fn list(&self, site: &Site) -> Vec<Member> {
         let now = site.handle.now();
-        let mut members = site.handle.look(|node| members::all(node, site.troubles.removed(), now));
+        let mut members = site.handle.look(|node| members::all(node, site.troubles.departures(), now));
         members.retain(|member| self.filter.accepts(member));
         members.sort_by(|a, b| a.name.cmp(&b.name));
         members

@@ -25,7 +25,7 @@ const DEPARTED_MAX: usize = 100;
 /// version.
 pub(crate) fn state(site: &Site, known: Option<u64>, after: u64) -> Value {
     let (events, last) = site.journal.read().after(after);
-    let removals = site.troubles.removed().changes();
+    let removals = site.troubles.departures().changes();
     let mut state = site.handle.look(|node| {
         let stats = node.stats();
         json!({
@@ -88,7 +88,7 @@ fn snapshot(site: &Site, node: &Node, member: &Member<'_>, now: Instant) -> Opti
     let state = match peer.state {
         State::Alive => "alive",
         State::Suspect => "suspect",
-        State::Dead | State::Left => site.troubles.removed().status_of(&peer)?.as_str(),
+        State::Dead | State::Left => site.troubles.departures().status_of(&peer)?.as_str(),
     };
     let zone = member.zone();
     let registers =

@@ -131,12 +131,13 @@ pub(crate) fn node_metrics(handle: &Handle, cluster: &str, troubles: &Troubles) 
     metrics.all(
         "swim_trouble",
         MetricKind::Gauge,
-        "Current troubles from the view of this node, with the affected member; always 1",
-        troubles.now().into_iter().map(|Trouble { kind, member, what, .. }| {
+        "Current troubles from the view of this node, with the affected member; always 1. Another trouble may explain a symptom",
+        troubles.with_symptoms().into_iter().map(|Trouble { kind, member, what, is_symptom, .. }| {
             let labels =
                 [("cluster", cluster.to_owned()), ("kind", kind.as_str().into()), ("member", member)];
             let what = (!what.is_empty()).then_some(("what", what));
-            (labels.into_iter().chain(what), 1)
+            let symptom = is_symptom.then(|| ("symptom", "true".into()));
+            (labels.into_iter().chain(what).chain(symptom), 1)
         }),
     );
     metrics

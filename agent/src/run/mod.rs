@@ -30,7 +30,7 @@ use crate::run::session::Session;
 use crate::run::start::{PreparedNode, StartError, apply_bans, targets};
 use crate::run::state_file::StateFile;
 use crate::serf_events;
-use crate::services::{self, Services};
+use crate::services::Services;
 use crate::signals::Signals;
 use crate::system;
 use crate::tasks::{self, Worker};
@@ -119,7 +119,7 @@ pub(crate) fn run_with<B>(
         control: None,
         state_writer: None,
     };
-    let troubles = Troubles::new(handle.clone(), services::failing);
+    let troubles = Troubles::new(handle.clone());
     let was_last_member = state.as_ref().is_some_and(StateFile::was_last_member);
     if let Some(state) = state {
         running.state_writer = Some(state.keep(troubles.clone(), settings.state_interval)?);

@@ -160,14 +160,14 @@ impl<'a> Session<'a> {
         }
         let mismatch = self.find_mismatch(fact);
         if matches!(mismatch, Some(Mismatch::Key | Mismatch::OtherIsPlain | Mismatch::ThisIsPlain)) {
-            self.troubles.join_refused(TroubleKind::WrongKey);
+            self.troubles.record(TroubleKind::WrongKey, "");
         }
         if let Fact::JoinFailed { seed, reason, .. } = fact {
             if *reason == JoinFailure::NoIdentity {
-                self.troubles.join_refused(TroubleKind::Identity);
+                self.troubles.record(TroubleKind::Identity, "");
             }
             let why = mismatch.as_ref().map_or_else(|| reason.to_string().into(), Mismatch::in_words);
-            self.troubles.join_failed(&format!("{seed}: {why}"));
+            self.troubles.record(TroubleKind::Alone, &format!("{seed}: {why}"));
         }
         let confirmations = self.handle.look(Node::leave_confirmations);
         let object = || {

@@ -16,7 +16,7 @@ use crate::overrides::KeyOverrides;
 use crate::registers::is_reserved;
 use crate::reports::Feed;
 use crate::reports::output::Output;
-use crate::serf_events::SerfEvent;
+use crate::serf_events::{Audience, SerfEvent};
 use crate::sync::Hub;
 use crate::tasks;
 use crate::text::{self, Label, Line, printable};
@@ -86,7 +86,8 @@ pub(super) fn watch_troubles(
     output: Output,
 ) {
     tasks::spawn(async move {
-        let (handle, mut debounce) = (troubles.handle().clone(), Debounce::default());
+        let handle = troubles.handle().clone();
+        let (mut shown, mut with_symptoms) = (Debounce::default(), Debounce::default());
         let mut key_file_matched = handle.now();
         loop {
             if keys.is_active_key_configured() {
@@ -94,17 +95,29 @@ pub(super) fn watch_troubles(
             }
             let is_outdated = handle.now().since(key_file_matched) > KEY_FILE_GRACE;
             troubles.report(TroubleKind::KeyFile, "", is_outdated.then(String::new));
-            let current = troubles.now();
+            let current = troubles.with_symptoms();
             // A node that has left does not see any troubles, but they have not ended.
             if handle.look(Node::has_left) {
                 return;
             }
-            for (trouble, begins) in debounce.update(handle.now(), current) {
+            let without_symptoms = current.iter().filter(|trouble| !trouble.is_symptom).cloned().collect();
+            for (trouble, begins) in shown.update(handle.now(), without_symptoms) {
                 // The session prints a line for the events behind other troubles.
                 if trouble.kind.info().is_printed {
                     print_trouble(&trouble, begins, &feed, &output);
                 }
-                events.publish(&Arc::new(SerfEvent::Trouble { trouble, begins }));
+                events.publish(&Arc::new(SerfEvent::Trouble {
+                    trouble,
+                    begins,
+                    audience: Audience::AllKinds,
+                }));
+            }
+            for (trouble, begins) in with_symptoms.update(handle.now(), current) {
+                events.publish(&Arc::new(SerfEvent::Trouble {
+                    trouble,
+                    begins,
+                    audience: Audience::OneKind,
+                }));
             }
             Timer::after(INTERVAL).await;
         }
@@ -116,7 +129,7 @@ fn print_trouble(trouble: &Trouble, begins: bool, feed: &Feed, output: &Output) 
     let line = || {
         let (label, text) = match begins {
             true => (Label::bad(TROUBLE), trouble.text()),
-            false => (Label::good("ended"), trouble.title()),
+            false => (Label::good("resolved"), trouble.title()),
         };
         Line::new(label, printable(&trouble.member), printable(&text))
     };

@@ -1,16 +1,17 @@
 //! Evidence from the counters and events of a node: its connectivity, outages of zones, and messages that it drops
-//! persistently. A node that is isolated cannot tell which members have failed, so it reports itself. An outage of a
-//! zone is one trouble, not hundreds.
+//! persistently.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use swim_core::{Addr, DropReason, Fact, Instant, Member, Name, Node, State, Stats};
 
-use crate::trouble::{Trouble, TroubleKind, is_alive};
+use crate::departures::Failure;
+use crate::trouble::{Observation, TROUBLES_MAX, Trouble, TroubleKind};
 
+/// Time after the last event until a trouble is over. The node repeats most such events once a minute.
+pub(super) const EVENT_EXPIRY: Duration = Duration::from_secs(180);
 /// Probe intervals without any contact after which a node counts as isolated. A connected node has about two contacts
 /// in each.
 const ISOLATED_AFTER: u32 = 6;
@@ -24,17 +25,85 @@ const SAME_OUTAGE: Duration = Duration::from_secs(60);
 const RETURN_TIME: Duration = Duration::from_secs(60);
 /// After a longer pause between two observations the process was suspended, and nothing is known about that time.
 const SUSPENDED: Duration = Duration::from_secs(5);
+/// If one in this many members is suspected, a failure may be the first of a partition.
+const SUSPECTS_ONE_IN: usize = 20;
+/// Refutations, while all probes of this node succeed at once, after which it counts as unreachable.
+const ONE_WAY_REFUTATIONS: u64 = 3;
+/// Probe intervals without a refutation that end such a series. A member whose probes fail slows down ninefold.
+const ONE_WAY_PAUSE: u32 = 60;
+/// A node that was paused for this long between two observations may have been suspected for that reason.
+const PAUSED: Duration = Duration::from_secs(2);
+
+/// Evidence that the node's own table does not have.
+#[derive(Default)]
+pub(crate) struct Evidence {
+    /// Troubles known from events, with the time at which they expire.
+    pub(super) events: BTreeMap<Trouble, Instant>,
+    /// Tasks that parts of the program cannot perform, with their causes.
+    pub(super) reports: BTreeMap<(TroubleKind, String), String>,
+    /// Result of the last comparison with other members.
+    pub(super) comparison: Vec<Trouble>,
+    pub(super) drops: Drops,
+    pub(super) connectivity: Connectivity,
+    pub(super) outages: Outages,
+}
+
+impl Evidence {
+    pub(crate) fn handle_fact(&mut self, now: Instant, node: &Node, fact: &Fact) {
+        let mut missing = BTreeSet::new();
+        match fact {
+            Fact::ZoneReachable { zone } => {
+                let suspected = node.members().filter(|member| member.state() != State::Alive);
+                let of_zone = suspected.chain(node.departed()).filter(|member| member.zone() == Some(zone));
+                missing.extend(of_zone.map(|member| member.name().clone()));
+            }
+            Fact::KeyMismatch { member, .. } => {
+                self.record(now, Trouble::new(TroubleKind::WrongKey, member.as_str()), EVENT_EXPIRY);
+            }
+            Fact::NameClaimed { addr } | Fact::NameConflict { addr } => {
+                let conflict = Trouble::new(TroubleKind::Conflict, node.local().name().as_str());
+                // The node reports it once in each heal interval, and one report may be missed.
+                let expiry = node.config().heal_interval * 3;
+                self.record(now, conflict.because(format!("the other node is at {addr}")), expiry);
+            }
+            _ => {}
+        }
+        self.outages.handle_fact(now, fact, missing);
+    }
+
+    pub(super) fn record(&mut self, now: Instant, trouble: Trouble, expiry: Duration) {
+        // Removed first, because inserting an equal trouble would keep its old cause.
+        self.events.retain(|known, until| now < *until && *known != trouble);
+        if self.events.len() < TROUBLES_MAX {
+            self.events.insert(trouble, now + expiry);
+        }
+    }
+
+    /// Reads the counters of the node. Call this about once a second.
+    pub(crate) fn observe(&mut self, seen: &Observation<'_>) {
+        self.drops.observe(seen.now, seen.node.stats());
+        self.connectivity.observe(seen, &self.outages.unreachable_zones(seen));
+    }
+}
 
 /// Contacts of this node with other members, derived from its counters.
 #[derive(Default)]
 pub(super) struct Connectivity {
+    pub(super) reach: Reach,
     /// Acknowledgements of pings by datagram.
-    acks: Contact,
+    acks: Counter,
     /// Successful probes, by datagram, relay or stream.
-    probes: Contact,
+    probes: Counter,
     /// Accepted frames.
-    frames: Contact,
+    frames: Counter,
+    /// Probes that needed helpers.
+    detours: Counter,
+    refutations: Counter,
+    /// Number of refutations before the current series.
+    earlier_refutations: u64,
     observed: Instant,
+    /// Last time at which hardly any member was suspected.
+    settled: Instant,
     /// Last time at which this node was isolated.
     isolated: Option<Instant>,
     /// Last time at which its datagrams were lost.
@@ -43,110 +112,116 @@ pub(super) struct Connectivity {
 
 /// A counter, and the time of its last increase.
 #[derive(Clone, Copy, Default)]
-struct Contact {
+struct Counter {
     count: u64,
     last: Instant,
 }
 
 /// Share of the other members that this node reaches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Reach {
+    #[default]
     Most,
     /// Most members respond, but only over streams.
     MostByStream,
-    /// Fewer than half respond, so this node may be isolated.
-    Few {
-        reached: usize,
-        others: usize,
-    },
+    /// With this node, they are at most half of the cluster.
+    Few { reached: usize },
 }
 
-impl Contact {
-    fn observe(&mut self, now: Instant, count: u64) {
-        if count > self.count {
+impl Counter {
+    /// Returns whether it has increased.
+    fn observe(&mut self, now: Instant, count: u64) -> bool {
+        let has_increased = count > self.count;
+        if has_increased {
             *self = Self { count, last: now };
         }
+        has_increased
     }
 }
 
 impl Connectivity {
-    /// Updates the contacts. Call this about once a second.
-    pub(super) fn observe(&mut self, now: Instant, stats: &Stats) {
+    fn observe(&mut self, seen: &Observation<'_>, lost_zones: &[&str]) {
+        let (now, stats) = (seen.now, seen.node.stats());
         let dropped = stats.drops().map(|(_, count)| count).sum();
-        // The current probe counts as successful until it fails. `Contact` ignores that decrease.
-        let succeeded = stats.probes.saturating_sub(stats.probes_failed);
+        // The current probe counts as successful until it fails. `Counter` ignores that decrease.
+        self.probes.observe(now, stats.probes.saturating_sub(stats.probes_failed));
         self.acks.observe(now, stats.round_trips.count());
-        self.probes.observe(now, succeeded);
         self.frames.observe(now, stats.datagrams_received.saturating_sub(dropped));
-        if now.since(self.observed) > SUSPENDED {
+        let pause = now.since(std::mem::replace(&mut self.observed, now));
+        if pause > SUSPENDED {
             for contact in [&mut self.acks, &mut self.probes, &mut self.frames] {
                 contact.last = now;
             }
         }
-        self.observed = now;
-    }
-
-    /// Returns the time of the last contact with any member.
-    fn last_contact(&self) -> Instant {
-        self.acks.last.max(self.probes.last).max(self.frames.last)
-    }
-
-    /// `failed` are the failed members that should be running, and `is_lost` returns true for members of unreachable
-    /// zones.
-    pub(super) fn reach(
-        &mut self,
-        now: Instant,
-        node: &Node,
-        failed: &[Member<'_>],
-        is_lost: impl Fn(&Member<'_>) -> bool,
-    ) -> Reach {
-        let reach = self.reach_at(now, node, failed, is_lost);
-        match reach {
+        self.refutations.observe(now, stats.refutations);
+        let is_quiet = now.since(self.refutations.last) > seen.node.config().probe_interval * ONE_WAY_PAUSE;
+        if self.detours.observe(now, stats.probes_indirect) || pause > PAUSED || is_quiet {
+            self.earlier_refutations = stats.refutations;
+        }
+        let suspects = seen.node.members().filter(|member| member.state() == State::Suspect).count();
+        if suspects * SUSPECTS_ONE_IN < seen.node.members().len() {
+            self.settled = now;
+        }
+        self.reach = self.measure_reach(seen, lost_zones);
+        match self.reach {
             Reach::Most => {}
             Reach::MostByStream => self.datagrams_lost = Some(now),
             Reach::Few { .. } => self.isolated = Some(now),
         }
-        reach
     }
 
-    fn reach_at(
-        &self,
-        now: Instant,
-        node: &Node,
-        failed: &[Member<'_>],
-        is_lost: impl Fn(&Member<'_>) -> bool,
-    ) -> Reach {
+    /// Returns the time since the last contact with any member.
+    fn silence(&self, now: Instant) -> Duration {
+        now.since(self.acks.last.max(self.probes.last).max(self.frames.last))
+    }
+
+    fn measure_reach(&self, seen: &Observation<'_>, lost_zones: &[&str]) -> Reach {
+        let Observation { now, node, ref failures, .. } = *seen;
         let timeout = ISOLATED_AFTER_MIN.max(node.config().probe_interval * ISOLATED_AFTER);
-        let others = node.members().len().saturating_sub(1);
-        let silent = others + failed.iter().filter(|member| member.since() > self.last_contact()).count();
-        if silent > 1 && now.since(self.last_contact()) > timeout {
-            return Reach::Few { reached: 0, others: silent };
+        let (others, silence) = (node.members().len().saturating_sub(1), self.silence(now));
+        if silence > timeout && others + failures.iter().filter(|failure| failure.age < silence).count() > 1 {
+            return Reach::Few { reached: 0 };
         }
-        let responds = |member: &Member<'_>| member.state() == State::Alive && !is_lost(member);
+        let is_lost = |zone: Option<&str>| zone.is_some_and(|zone| lost_zones.contains(&zone));
+        let responds = |member: &Member<'_>| member.state() == State::Alive && !is_lost(member.zone());
         let reached = node.members().filter(responds).count().saturating_sub(1);
-        let outage = last_outage(failed, &is_lost);
-        let is_ongoing = outage.is_some_and(|(_, last)| now.since(last) < SAME_OUTAGE);
-        let mut lost = outage.map_or(0, |(count, _)| count);
+        // Failures that are far apart in time are not a partition, however many they are.
+        let (of_zones, single): (Vec<_>, Vec<_>) =
+            failures.iter().partition(|failure| is_lost(failure.zone.as_deref()));
+        let outages = single.chunk_by(|later, earlier| earlier.age - later.age < SAME_OUTAGE);
+        let mut lost = of_zones.len() + outages.map(<[_]>::len).max().unwrap_or(0);
         // Suspicions count only during an outage, because otherwise most of them are refuted.
-        if is_ongoing || node.members().any(|member| is_lost(&member)) {
+        if failures.first().is_some_and(|last| last.age < SAME_OUTAGE) || !lost_zones.is_empty() {
             lost += others - reached;
         }
-        if lost > reached + 1 {
-            return Reach::Few { reached, others: reached + lost };
-        }
-        match others > 1 && now.since(self.acks.last) > timeout {
-            true => Reach::MostByStream,
-            false => Reach::Most,
+        // One missing member, or an unreachable zone, describes the other half better.
+        let is_even_split = lost == reached + 1 && lost > 1 && lost_zones.is_empty();
+        if lost > reached + 1 || is_even_split {
+            Reach::Few { reached }
+        } else if others > 1 && now.since(self.acks.last) > timeout {
+            Reach::MostByStream
+        } else {
+            Reach::Most
         }
     }
 
-    /// Whether a member has failed, rather than the network of this node: other members were reached at that time or
-    /// later.
-    pub(super) fn confirms_failure(&self, now: Instant, node: &Node, member: &Member<'_>) -> bool {
-        let is_connected = now.since(self.last_contact()) <= node.config().probe_interval * CONNECTED_FOR;
-        let is_decided = is_connected || node.members().len() == 1 || member.since() <= self.last_contact();
-        let may_return = |until: Instant| member.since() <= until && now.since(until) < RETURN_TIME;
-        is_decided && !self.isolated.is_some_and(may_return)
+    /// Whether a member has failed, rather than the network of this node: at that time or later, other members were
+    /// reached, and hardly any was suspected.
+    pub(super) fn confirms(
+        &self,
+        failure: &Failure,
+        &Observation { now, node, .. }: &Observation<'_>,
+    ) -> bool {
+        let is_connected = self.silence(now) <= failure.age.max(node.config().probe_interval * CONNECTED_FOR);
+        let may_return = |until: Instant| now.since(until) <= failure.age && now.since(until) < RETURN_TIME;
+        let is_settled = now.since(self.settled) <= failure.age || failure.age >= SAME_OUTAGE;
+        (is_connected || node.members().len() == 1) && is_settled && !self.isolated.is_some_and(may_return)
+    }
+
+    /// Whether members keep suspecting this node, although they respond to each of its probes. They respond to the source
+    /// of a datagram, but send their own probes to the advertised address.
+    pub(super) fn is_reached_one_way(&self) -> bool {
+        self.refutations.count - self.earlier_refutations >= ONE_WAY_REFUTATIONS
     }
 
     /// Whether the node has probed all members since its own datagrams were lost. Until then, its results from that
@@ -156,18 +231,6 @@ impl Connectivity {
         let time = RETURN_TIME.max(node.config().probe_interval.saturating_mul(rounds));
         self.isolated.max(self.datagrams_lost).is_none_or(|until| now.since(until) >= time)
     }
-}
-
-/// Returns the number of members that failed in the last outage, and when the last of them did. Members of unreachable
-/// zones always count.
-fn last_outage(failed: &[Member<'_>], is_lost: impl Fn(&Member<'_>) -> bool) -> Option<(usize, Instant)> {
-    let (of_zones, mut others): (Vec<&Member<'_>>, Vec<&Member<'_>>) =
-        failed.iter().partition(|member| is_lost(member));
-    others.sort_unstable_by_key(|member| Reverse(member.since()));
-    let last = failed.iter().map(Member::since).max()?;
-    let pauses = others.windows(2).map(|pair| pair[0].since().since(pair[1].since()));
-    let linked = pauses.take_while(|pause| *pause < SAME_OUTAGE).count() + usize::from(!others.is_empty());
-    Some((of_zones.len() + linked, last))
 }
 
 /// Zones that are unreachable, or were until recently.
@@ -210,12 +273,10 @@ impl Outages {
         self.0.retain(|_, outage| outage.is_recent(now));
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(super) fn unreachable_zones(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|(_, outage)| matches!(outage, Outage::Ongoing)).map(|(zone, _)| &**zone)
+    /// Returns the unreachable zones that have a member which should be running.
+    pub(super) fn unreachable_zones(&self, seen: &Observation<'_>) -> Vec<&str> {
+        let ongoing = self.0.iter().filter(|(_, outage)| matches!(outage, Outage::Ongoing));
+        ongoing.map(|(zone, _)| &**zone).filter(|zone| seen.expects_zone(zone)).collect()
     }
 
     /// Whether the failure or return of a member is part of an outage of its zone.
@@ -243,8 +304,6 @@ const PERSISTENT: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(45);
 /// Maximum number of sources that are recorded for each reason.
 const SOURCES_MAX: usize = 8;
-/// If this node drops the messages of more members than this, it is misconfigured itself.
-const MEMBERS_MAX: usize = 3;
 
 /// Series of drops for each reason.
 pub(super) struct Drops([Series; DropReason::ALL.len()]);
@@ -282,67 +341,13 @@ impl Drops {
     }
 
     /// Returns the persistent reasons with their sources.
-    fn persistent(&self) -> impl Iterator<Item = (DropReason, impl Iterator<Item = &Addr>)> {
+    pub(super) fn persistent(&self) -> impl Iterator<Item = (DropReason, impl Iterator<Item = &Addr>)> {
         let is_persistent =
             |series: &Series| series.times.is_some_and(|(first, last)| last.since(first) >= PERSISTENT);
         let persistent =
             DropReason::ALL.into_iter().zip(&self.0).filter(move |(_, series)| is_persistent(series));
         persistent.map(|(reason, series)| (reason, series.sources.iter().map(|(source, _)| source)))
     }
-
-    /// Returns the troubles of the members and hosts whose messages this node drops persistently.
-    pub(super) fn troubles(&self, node: &Node) -> Vec<Trouble> {
-        let mut troubles = Vec::new();
-        for (reason, sources) in self.persistent() {
-            let Some(kind) = TroubleKind::of_drop(reason) else { continue };
-            if reason == DropReason::LoopedBack {
-                troubles.extend(sources.flat_map(|source| looped_back(node, source)));
-                continue;
-            }
-            let cause = match TroubleKind::advice_for(reason) {
-                Some(advice) => format!("{reason}; {advice}"),
-                None => reason.to_string(),
-            };
-            let sources: BTreeMap<_, _> = sources.map(|source| (name_at(node, source), source)).collect();
-            let from_members = sources.keys().filter(|name| is_alive(node, name)).count();
-            if sources.is_empty() || from_members > MEMBERS_MAX {
-                troubles.push(Trouble::new(kind, node.local().name().as_str()).because(cause));
-                continue;
-            }
-            troubles.extend(sources.into_iter().take(MEMBERS_MAX).map(|(name, source)| {
-                let former = node.departed().find(|member| member.addr() == *source);
-                let cause = match former.filter(|_| !is_alive(node, &name)) {
-                    Some(member) => format!("{cause}, from the last address of {}", member.name()),
-                    None => cause.clone(),
-                };
-                Trouble::new(kind, name).because(cause)
-            }));
-        }
-        troubles
-    }
-}
-
-/// Returns a trouble for each member that advertises an address at which this node reaches itself.
-fn looped_back(node: &Node, addr: &Addr) -> Vec<Trouble> {
-    let others = node.members().chain(node.departed()).filter(|member| member.name() != node.local().name());
-    let cause = format!(
-        "each member that sends to {addr} reaches itself; set `advertise` to an address that only this member has"
-    );
-    others
-        .filter(|member| member.addr() == *addr)
-        .map(|member| Trouble::new(TroubleKind::Unreachable, member.name().as_str()).because(&*cause))
-        .collect()
-}
-
-/// Returns the name of the live member at an address, or else the IP address. The name of a dead member would be
-/// misleading, because another host may have its address now.
-fn name_at(node: &Node, addr: &Addr) -> String {
-    let Some(ip) = addr.as_ip() else { return addr.to_string() };
-    let exact = node.members().find(|member| member.addr() == *addr);
-    let mut on_host =
-        node.members().filter(|member| member.addr().as_ip().is_some_and(|addr| addr.ip() == ip.ip()));
-    let only = on_host.next().filter(|_| on_host.next().is_none());
-    exact.or(only).map_or_else(|| ip.ip().to_canonical().to_string(), |member| member.name().to_string())
 }
 
 #[cfg(test)]
@@ -358,9 +363,9 @@ mod tests {
         outages.handle_fact(now, &Fact::ZoneUnreachable { zone: "eu-1".into() }, BTreeSet::new());
         let explain = |outages: &Outages, now, zone, name| outages.explains(now, Some(zone), name);
         assert!([&slow, &quick].iter().all(|name| explain(&outages, now + 100 * RETURN_TIME, "eu-1", name)));
-        assert!(!explain(&outages, now, "us-1", &slow) && outages.unreachable_zones().eq(["eu-1"]));
+        assert!(!explain(&outages, now, "us-1", &slow));
         outages.handle_fact(now, &Fact::ZoneReachable { zone: "eu-1".into() }, [slow.clone()].into());
-        assert!(explain(&outages, now, "eu-1", &slow) && outages.unreachable_zones().next().is_none());
+        assert!(explain(&outages, now, "eu-1", &slow));
         assert!(!explain(&outages, now, "eu-1", &quick), "it had returned, so this is another failure");
         assert!(!explain(&outages, now + RETURN_TIME, "eu-1", &slow));
     }

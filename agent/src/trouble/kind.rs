@@ -67,26 +67,21 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
         "no connection between this zone and the others",
         "check the network between them, and the hosts of this zone",
     ),
-    info(
-        TroubleKind::Failed,
-        "failed",
-        "does not respond",
-        "check its host and network, and restart it if it has ended",
-    ),
+    info(TroubleKind::Failed, "failed", "does not respond", "check its process, host and network"),
     with_drops(
         &[DropReason::LoopedBack],
         info(
             TroubleKind::Unreachable,
             "unreachable",
             "other members cannot reach its advertised address",
-            "open its port in the firewall, or set `advertise` to an address that they can reach",
+            "check its firewall, and its setting `advertise`",
         ),
     ),
     info(
         TroubleKind::CutOff,
         "cut-off",
-        "most other members do not respond to it",
-        "check its network, and if that works, the hosts of the others",
+        "reaches at most half of the cluster",
+        "check the network, and the missing hosts",
     ),
     info(
         TroubleKind::Alone,
@@ -98,18 +93,18 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
         TroubleKind::Blocked,
         "blocked",
         "UDP datagrams to or from it are lost",
-        "open its port for UDP, not only for TCP",
+        "check that firewalls pass UDP to its port",
     )),
     printed(info(
         TroubleKind::TcpBlocked,
         "tcp-blocked",
         "TCP connections to it fail",
-        "open its port for TCP, not only for UDP, in every firewall on the way",
+        "check that firewalls pass TCP to its port",
     )),
     printed(info(
         TroubleKind::Apart,
         "apart",
-        "has no direct connection to another member",
+        "cannot reach another member directly",
         "check the network between the two",
     )),
     printed(with_drops(
@@ -188,7 +183,7 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
             TroubleKind::Busy,
             "busy",
             "has reached a limit, and rejects other members",
-            "raise max_members, newcomers_per_minute or streams_per_source, or give it more CPU time",
+            "check its CPU load, and who connects to it",
         ),
     )),
     printed(with_drops(
@@ -206,15 +201,15 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
         info(
             TroubleKind::Foreign,
             "foreign",
-            "sends messages that members cannot read",
-            "run the same release on all members, and other programs on another port",
+            "sends data that members cannot parse",
+            "check which program there connects to the port of the cluster",
         ),
     )),
     info(TroubleKind::Service, "service", "a service is unhealthy", "check it on that host"),
     printed(info(
         TroubleKind::Handler,
         "handler",
-        "a command of `on` has run for over a minute, and later events wait for it",
+        "a handler has been running for over 60 s, and later events wait for it",
         "check what it is waiting for, and set on_timeout if it may hang",
     )),
 ];
@@ -244,9 +239,6 @@ impl TroubleKind {
             DropReason::TableFull => "raise max_members",
             DropReason::TooManyNewcomers => "raise newcomers_per_minute",
             DropReason::TooManyStreamsFromAddress => "raise streams_per_source",
-            DropReason::TooManyStreams | DropReason::OutboxFull => "give it more CPU time",
-            DropReason::TooShort | DropReason::BadMagic => "another program sends this: give it another port",
-            DropReason::UnknownVersion => "run the same release on all members",
             _ => return None,
         })
     }

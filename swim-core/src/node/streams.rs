@@ -266,6 +266,7 @@ impl Node {
                 Err(error) => {
                     if error.announced != SERF_PROBE {
                         self.cx.stats.drop(DropReason::FrameTooLong);
+                        self.record_stream_source(DropReason::FrameTooLong, inbound.as_ref());
                     }
                     return Err(JoinFailure::BadAnswer);
                 }

@@ -1,15 +1,18 @@
 //! Reports for operators, from programs on separate hosts: the troubles of each node, `swim check`, and the alerts of
 //! packaging/monitoring.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::thread::gettid;
 use serde_json::{Value, json};
 
@@ -31,6 +34,11 @@ type Trial = fn() -> Result<(), String>;
 pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("an_isolated_host_is_one_alert", an_isolated_host_is_one_alert),
     ("both_sides_of_a_split_name_the_smaller_one", both_sides_of_a_split_name_the_smaller_one),
+    ("an_even_split_is_one_alert", an_even_split_is_one_alert),
+    ("alarms_of_0_1_0_are_still_raised", || alarms_are_still_raised("7fba5368", &[])),
+    ("alarms_of_0_2_0_are_still_raised", || alarms_are_still_raised("4af54013", &["failed"])),
+    ("alarms_of_0_3_0_are_still_raised", || alarms_are_still_raised("e95c3cb8", &["failed"])),
+    ("alarms_of_0_4_0_are_still_raised", || alarms_are_still_raised("9a035194", &["failed", "cut-off"])),
     ("a_host_whose_ports_were_closed_reports_no_other", a_host_whose_ports_were_closed_reports_no_other),
     ("a_cut_between_two_hosts_is_one_finding", a_cut_between_two_hosts_is_one_finding),
     ("a_node_that_listens_on_ipv4_only_is_named", a_node_that_listens_on_ipv4_only_is_named),
@@ -48,6 +56,7 @@ struct Hosts {
     hosts: Vec<Namespace>,
     switch: Namespace,
     folder: PathBuf,
+    program: String,
 }
 
 fn address(host: usize) -> Ipv4Addr {
@@ -70,7 +79,7 @@ impl Hosts {
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
             .join(format!("operators-{}-{number}", std::process::id()));
         fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        let mut all = Self { nodes: Vec::new(), hosts: Vec::new(), switch, folder };
+        let mut all = Self { nodes: Vec::new(), hosts: Vec::new(), switch, folder, program: PROGRAM.into() };
         for host in 1..=count {
             let namespace = Namespace::new()?;
             let thread = namespace.run(gettid).as_raw_nonzero();
@@ -113,10 +122,11 @@ impl Hosts {
         );
         let options: Vec<String> =
             fixed.split(' ').chain(options.split_whitespace()).map(Into::into).collect();
+        let (program, folder) = (self.program.clone(), self.folder.clone());
         let node = self.hosts[host - 1].run(move || {
             // The node ends with the thread of its host, even if this process is killed.
             let mut command = Command::new("setpriv");
-            command.args(["--pdeathsig", "KILL", PROGRAM]).args(options);
+            command.args(["--pdeathsig", "KILL", &program]).args(options).current_dir(folder);
             command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
         });
         self.nodes[host - 1] = Some(node.expect("setpriv starts a program"));
@@ -184,10 +194,11 @@ impl Hosts {
         })
     }
 
-    /// The troubles that a node reports: kind, member and subject.
+    /// The troubles that a node reports, without symptoms: kind, member and subject.
     fn troubles(&self, host: usize) -> Vec<String> {
         let metrics = self.metrics(host).unwrap_or_default();
         let labels = metrics.lines().filter_map(|line| line.strip_prefix("swim_trouble{cluster="));
+        let labels = labels.filter(|labels| !labels.contains("symptom="));
         labels.map(|labels| labels.split('"').skip(3).step_by(2).collect::<Vec<_>>().join(" ")).collect()
     }
 
@@ -220,9 +231,9 @@ struct Scrapes {
 }
 
 impl Scrapes {
-    /// Scrapes all nodes, and stores the series that the rules use.
+    /// Scrapes all running nodes, and stores the series that the rules use.
     fn add(&mut self, hosts: &Hosts, rules: &str) {
-        for host in 1..=hosts.hosts.len() {
+        for host in (1..=hosts.hosts.len()).filter(|host| hosts.nodes[host - 1].is_some()) {
             for line in hosts.metrics(host).expect("all nodes serve").lines() {
                 let Some((series, value)) = line.rsplit_once(' ') else { continue };
                 let (metric, labels) = series.split_once('{').unwrap_or((series, "}"));
@@ -239,30 +250,54 @@ impl Scrapes {
         self.count += 1;
     }
 
-    /// Evaluates the rules over all scrapes and then over the last one for some minutes. Fails unless exactly these
-    /// alerts fire at any time, each with the member that it names.
-    fn expect_alerts(self, hosts: &Hosts, alerts: &[(&str, usize)]) {
+    /// Fails unless exactly these of today's alerts fire at any time, each with the host that it names.
+    fn expect_alerts(&self, hosts: &Hosts, alerts: &[(&str, Option<usize>)]) {
+        let expected = alerts.iter().map(|(alert, host)| {
+            let member = host.map_or_else(String::new, |host| format!(", member=\"{}\"", name(host)));
+            format!("{{alertname=\"{alert}\"{member}}}")
+        });
+        let fired = r#"count by (alertname, member) (last_over_time(ALERTS{alertstate="firing"}[1h]))"#;
+        if let Err(text) = self.evaluate(hosts, Path::new(ALERTS), fired, expected.collect()) {
+            panic!("{text}");
+        }
+    }
+
+    /// Whether an alert of these rules fires at any time.
+    fn raise_alarm(&self, hosts: &Hosts, rules: &Path) -> bool {
+        let fired = r#"group(last_over_time(ALERTS{alertstate="firing"}[1h]))"#;
+        let [yes, no] =
+            [vec!["{}".into()], Vec::new()].map(|expected| self.evaluate(hosts, rules, fired, expected));
+        assert_ne!(yes.is_ok(), no.is_ok(), "{yes:?}");
+        yes.is_ok()
+    }
+
+    /// Evaluates rules over all scrapes and then over the last one for some minutes. Fails unless the query then returns
+    /// exactly the expected series.
+    fn evaluate(
+        &self,
+        hosts: &Hosts,
+        rules: &Path,
+        query: &str,
+        expected: Vec<String>,
+    ) -> Result<(), String> {
         let seconds =
             |scrapes: usize| format!("{}s", scrapes * usize::try_from(SCRAPE.as_secs()).expect("few"));
-        let series = self.series.into_iter().map(|(series, mut values)| {
+        let series = self.series.clone().into_iter().map(|(series, mut values)| {
             values.resize(self.count, None);
             let last = values.last().cloned().flatten().unwrap_or_else(|| "_".into());
             let values = values.into_iter().map(|value| value.unwrap_or_else(|| "_".into()));
             let values = values.chain([format!("{last}x{REPEATED}")]).collect::<Vec<_>>().join(" ");
             json!({"series": series, "values": values})
         });
-        let expected = alerts.iter().map(|(alert, host)| {
-            json!({"labels": format!("{{alertname=\"{alert}\", member=\"{}\"}}", name(*host)), "value": 1})
-        });
-        let fired = r#"count by (alertname, member) (last_over_time(ALERTS{alertstate="firing"}[1h]))"#;
+        let expected = expected.into_iter().map(|labels| json!({"labels": labels, "value": 1}));
         let test = json!({
-            "rule_files": [ALERTS],
+            "rule_files": [rules],
             "evaluation_interval": seconds(1),
             "tests": [{
                 "interval": seconds(1),
                 "input_series": series.collect::<Value>(),
                 "promql_expr_test": [{
-                    "expr": fired,
+                    "expr": query,
                     "eval_time": seconds(self.count + REPEATED - 1),
                     "exp_samples": expected.collect::<Value>(),
                 }],
@@ -274,7 +309,7 @@ impl Scrapes {
         let output = Command::new("promtool").args(["test", "rules"]).arg(file).output();
         let output = output.expect("promtool, of the package prometheus");
         let text = [output.stdout, output.stderr].concat();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&text));
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&text).into()) }
     }
 }
 
@@ -298,7 +333,7 @@ fn an_isolated_host_is_one_alert() -> Result<(), String> {
     let scrapes = scrape(&hosts, || hosts.connect(7, "other"));
     hosts.connect(7, "switch");
     hosts.wait_for_check(1, "--expect 30", Duration::from_secs(20));
-    scrapes.expect_alerts(&hosts, &[("SwimCutOff", 7)]);
+    scrapes.expect_alerts(&hosts, &[("SwimCutOff", Some(7))]);
     Ok(())
 }
 
@@ -310,9 +345,117 @@ fn both_sides_of_a_split_name_the_smaller_one() -> Result<(), String> {
     hosts.wait_for_troubles(1, &["failed n5", "failed n6"]);
     hosts.wait_for_troubles(5, &["cut-off n5"]);
     let named = |host| hosts.check(host).into_iter().map(|(member, _)| member).collect::<Vec<_>>();
-    assert_eq!((named(1), named(5)), (vec![name(5), name(6)], vec![name(5), name(6)]));
-    scrapes.expect_alerts(&hosts, &[("SwimCutOff", 5), ("SwimCutOff", 6)]);
+    assert_eq!((named(1), named(5)), (vec![name(5), name(6)], vec![name(5)]));
+    scrapes.expect_alerts(&hosts, &[("SwimPartition", None)]);
     Ok(())
+}
+
+fn an_even_split_is_one_alert() -> Result<(), String> {
+    let hosts = Hosts::with_cluster(6, |_| String::new())?;
+    let scrapes = scrape(&hosts, || (4..=6).for_each(|host| hosts.connect(host, "other")));
+    for host in [1, 4] {
+        let found = hosts.check(host);
+        assert!(found.len() == 1 && found[0].1.contains("2 of 5 other members respond"), "{found:?}");
+    }
+    scrapes.expect_alerts(&hosts, &[("SwimPartition", None)]);
+    Ok(())
+}
+
+/// Hosts that crash, or are cut off from the others.
+#[derive(Debug)]
+struct Situation {
+    hosts: usize,
+    hit: Vec<usize>,
+    is_cut: bool,
+}
+
+/// Alarms of a cluster: whether an alert fires, and the hosts with the kinds of troubles whose handlers have run.
+type Alarms = (bool, BTreeSet<String>);
+
+/// Runs a release and this program through the same drawn situations, with the alert rules and handlers of that release.
+/// `SWIM_RELEASED` names a folder with the program of each release, as `e95c3cb8/swim`.
+fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
+    let folder = std::env::var("SWIM_RELEASED").map_err(|_| "SWIM_RELEASED names no folder")?;
+    let released = format!("{folder}/{commit}/swim");
+    let file = format!("{commit}:packaging/monitoring/alerts.yaml");
+    let rules = Command::new("git").args(["show", &file]).output().map_err(|error| error.to_string())?;
+    assert!(rules.status.success(), "{}", String::from_utf8_lossy(&rules.stderr));
+    let rules = String::from_utf8_lossy(&rules.stdout);
+
+    let seed = crate::seed();
+    let mut rng = SmallRng::seed_from_u64(seed);
+    // Most hosts crash, and then any number of them crash or are cut off.
+    let situations = [(true, false), (false, false), (false, true)].map(|(is_most, is_cut)| {
+        let hosts = rng.random_range(3..=5);
+        let mut hit: Vec<_> = (1..=hosts).collect();
+        hit.shuffle(&mut rng);
+        hit.truncate(rng.random_range(if is_most { hosts / 2 + 1 } else { 1 }..hosts));
+        Situation { hosts, hit, is_cut }
+    });
+    std::thread::scope(|scope| {
+        let runs = situations.each_ref().map(|situation| {
+            let rules = &*rules;
+            [&*released, PROGRAM].map(|program| scope.spawn(move || alarms(program, rules, kinds, situation)))
+        });
+        for (situation, runs) in situations.iter().zip(runs) {
+            let [old, new] = runs.map(|run| run.join().expect("the cluster runs"));
+            let (old, new) = (old?, new?);
+            let story = format!("seed {seed}, {situation:?}: {commit} raises {old:?}, this program {new:?}");
+            println!("{story}");
+            assert!(old.0 || !old.1.is_empty(), "nothing to compare: {story}");
+            assert!(old.0 <= new.0 && old.1.is_subset(&new.1), "{story}");
+        }
+        Ok(())
+    })
+}
+
+fn alarms(program: &str, rules: &str, kinds: &[&str], situation: &Situation) -> Result<Alarms, String> {
+    let mut hosts = Hosts::new(situation.hosts)?;
+    hosts.program = program.into();
+    for host in 1..=situation.hosts {
+        let handlers = kinds.iter().map(|kind| format!(" --on trouble:{kind}=cat>>n{host}.{kind}.ran"));
+        hosts.start(host, &format!("--plain --bind {}:7946{}", address(host), handlers.collect::<String>()));
+    }
+    let (complete, end) = (format!("swim_members{{state=\"alive\"}} {}\n", situation.hosts), now() + TIMEOUT);
+    while !(1..=situation.hosts).all(|host| hosts.metrics(host).is_ok_and(|text| text.contains(&complete))) {
+        assert!(now() < end, "{program} forms no cluster");
+        pause(Duration::from_millis(500));
+    }
+
+    let mut scrapes = Scrapes::default();
+    scrapes.add(&hosts, rules);
+    for &host in &situation.hit {
+        if situation.is_cut { hosts.connect(host, "other") } else { hosts.kill(host) }
+    }
+    let side = |host: usize| match situation.hit.contains(&host) {
+        true => situation.hit.len(),
+        false => situation.hosts - situation.hit.len(),
+    };
+    let has_noticed = |host: usize| {
+        let lines = [
+            format!("swim_members{{state=\"alive\"}} {}\n", side(host)),
+            "swim_members{state=\"suspect\"} 0\n".into(),
+        ];
+        hosts.nodes[host - 1].is_none()
+            || hosts.metrics(host).is_ok_and(|text| lines.iter().all(|line| text.contains(line)))
+    };
+    let end = now() + TIMEOUT;
+    while !(1..=situation.hosts).all(has_noticed) {
+        assert!(now() < end, "{program} does not notice {situation:?}");
+        pause(SCRAPE);
+        scrapes.add(&hosts, rules);
+    }
+    // Troubles and their handlers follow within a few seconds.
+    for _ in 0..4 {
+        pause(SCRAPE);
+        scrapes.add(&hosts, rules);
+    }
+
+    let file = hosts.folder.join("rules.yaml");
+    fs::write(&file, rules).map_err(|error| error.to_string())?;
+    let files = fs::read_dir(&hosts.folder).map_err(|error| error.to_string())?.flatten();
+    let ran = files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".ran")?.to_owned()));
+    Ok((scrapes.raise_alarm(&hosts, &file), ran.collect()))
 }
 
 /// Its own connections still reach others, so it reports lost datagrams.

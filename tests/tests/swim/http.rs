@@ -40,10 +40,11 @@ pub(crate) fn object(addr: SocketAddr, path: &str) -> Value {
     serde_json::from_str(&body).expect("JSON")
 }
 
-/// Reported troubles in the metrics: kind, member and subject.
+/// Reported troubles in the metrics, without symptoms: kind, member and subject.
 pub(crate) fn troubles(addr: SocketAddr) -> Vec<String> {
     let metrics = get(addr, "/metrics").1;
     let labels = metrics.lines().filter_map(|line| line.strip_prefix("swim_trouble{cluster="));
+    let labels = labels.filter(|labels| !labels.contains("symptom="));
     labels.map(|labels| labels.split('"').skip(3).step_by(2).collect::<Vec<_>>().join(" ")).collect()
 }
 

@@ -217,7 +217,7 @@ fn a_failing_service_is_reported_whoever_set_its_register() {
     let checked = alice.command("check");
     assert_eq!(checked.code(), Some(1));
     assert!(
-        checked.lines.concat().contains("alice\ta service is unhealthy (web): disk full; "),
+        checked.lines.concat().contains("alice\tservice web is unhealthy: disk full; "),
         "{:?}",
         checked.lines
     );

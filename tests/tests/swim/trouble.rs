@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::thread;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 
@@ -223,4 +223,61 @@ fn a_check_succeeds_until_a_member_fails() {
         "{:?}",
         failed.lines
     );
+}
+
+#[test]
+fn two_crashes_of_three_run_the_handler_for_failed_members() {
+    let scratch = Scratch::new();
+    let [failed, all] = ["failed", "all"].map(|name| scratch.file(name, ""));
+    let rules = ["--on", &format!("trouble:failed=cat >>{failed}"), "--on", &format!("trouble=cat >>{all}")];
+    let mut alice = Swim::node_with("alice", "--plain --http 0", &rules);
+    let join = format!("--plain --join {}", alice.addr());
+    let others = ["bob", "carol"].map(|name| Swim::node(name, &join));
+    alice.output("check --expect 3 --wait 2m");
+    others.into_iter().for_each(Swim::crash);
+    let read = |file: &str| fs::read_to_string(file).expect("a file");
+    assert!(eventually(|| ["bob", "carol"].iter().all(|name| read(&failed).contains(name))));
+    assert!(eventually(|| read(&all).contains(r#""trouble":"cut-off""#)));
+    let (addr, series) = (site(&mut alice), r#"kind="failed",member="bob",symptom="true"} 1"#);
+    assert!(get(addr, "/metrics").1.contains(series));
+    let shown = object(addr, "/state")["troubles"].take();
+    assert_eq!(shown.as_array().map(Vec::len), Some(1), "{shown}");
+    assert_eq!(shown[0]["cause"], "0 of 2 other members respond (missing: bob, carol)");
+}
+
+#[test]
+fn a_failed_member_survives_the_restart_of_all_others() {
+    let [mut alice, mut bob, carol] =
+        Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain")]);
+    carol.crash();
+    alice.wait_for_member("failed", "carol");
+    bob.wait_for_member("failed", "carol");
+    let restart = |node: Swim, name: &str, peer: SocketAddr| {
+        node.leave();
+        let mut node = Swim::node(name, &format!("--plain --http 0 --join {peer}"));
+        let addr = site(&mut node);
+        assert!(eventually(|| troubles(addr) == ["failed carol"]), "{name}: {:?}", troubles(addr));
+        node
+    };
+    let mut alice = restart(alice, "alice", bob.addr());
+    let mut bob = restart(bob, "bob", alice.addr());
+    assert!(bob.output("members --status failed").starts_with("carol\t"));
+    assert!(bob.command("check").lines.iter().any(|line| line.starts_with("carol\tfailed ")));
+    bob.output("force-leave carol");
+    for addr in [site(&mut alice), site(&mut bob)] {
+        assert!(eventually(|| troubles(addr).is_empty()));
+    }
+}
+
+#[test]
+fn a_monitor_that_sends_http_to_the_cluster_port_is_named_by_its_address() {
+    let [mut alice, _bob] = Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain")]);
+    let (port, addr) = (alice.addr(), site(&mut alice));
+    assert!(eventually(|| {
+        let mut monitor = TcpStream::connect(port).expect("it listens");
+        monitor.write_all(b"GET /health HTTP/1.1\r\n\r\n").expect("it reads");
+        let _reset = monitor.read_to_end(&mut Vec::new());
+        !troubles(addr).is_empty()
+    }));
+    assert_eq!(troubles(addr), ["foreign 127.0.0.1"]);
 }
