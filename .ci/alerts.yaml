@@ -235,6 +235,21 @@ tests:
         exp_alerts:
           - exp_labels: { job: swim, instance: a, cluster: shop, name: db-1, severity: warning }
             exp_annotations:
-              summary: A command for events failed on db-1 of shop
-              description: "It ended with an error, took longer than on_timeout, or had more than 4096 events waiting: the log says which"
+              summary: A handler failed on db-1 of shop
+              description: "It ended with an error, or took longer than on_timeout: the log says which"
       - { eval_time: 35m, alertname: SwimHandlerFailed, exp_alerts: [] }
+  - name: a paused node misses events
+    interval: 1m
+    input_series:
+      - { series: 'swim_info{job="swim",instance="a",name="db-1",cluster="shop"}', values: "1x40" }
+      - { series: 'swim_events_lost_total{job="swim",instance="a",place="delivery"}', values: "0x9 2450x30" }
+      - { series: 'swim_events_lost_total{job="swim",instance="a",place="handler"}', values: "0x40" }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: SwimEventsLost
+        exp_alerts:
+          - exp_labels: { job: swim, instance: a, cluster: shop, name: db-1, place: delivery, severity: warning }
+            exp_annotations:
+              summary: "db-1 of shop has lost events: delivery"
+              description: "Handlers and clients have not seen them: the log says how many, and why"
+      - { eval_time: 35m, alertname: SwimEventsLost, exp_alerts: [] }

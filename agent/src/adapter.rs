@@ -10,7 +10,7 @@ use adapter_std::{Limits, Membership, Options, Sockets};
 use clap::ValueEnum;
 use smol::Timer;
 use smol::future::{FutureExt, block_on};
-use swim_core::{Addr, Member, Name, Node};
+use swim_core::{Addr, Instant, Machine as _, Member, Name, Node};
 use swim_talk::Talk;
 use tokio::runtime;
 
@@ -18,6 +18,8 @@ use crate::sync::Mutex;
 
 /// Number of members that are read while the node is locked.
 const CHUNK: usize = 256;
+/// Lateness of a driver that counts as a hang. Other members are about to declare the node dead by then.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// Discard protocol. Any port would do, because nothing is sent.
 const DISCARD: u16 = 9;
 /// Addresses reserved for documentation, which no network uses: the route to them is the default route.
@@ -77,6 +79,17 @@ pub(crate) fn leave<M: Membership>(handle: &Handle<M>, timeout: Duration) {
     };
     block_on(handle.leave_within(timeout).or(late));
     block_on(handle.shutdown());
+}
+
+/// Whether the driver of a node hangs. The node then neither probes nor responds, although commands still read its state.
+pub(crate) fn is_stalled(handle: &Handle) -> bool {
+    let now = handle.now();
+    handle.look(|node| is_overdue(node, now))
+}
+
+/// A running node always has a deadline, which each turn of its driver moves on.
+fn is_overdue(node: &Node, now: Instant) -> bool {
+    node.poll_timeout().is_some_and(|deadline| now.since(deadline) > STALLED_AFTER)
 }
 
 /// Returns the name of a node.
@@ -188,6 +201,17 @@ fn source_address_from(from: IpAddr, to: IpAddr) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_is_overdue_from_when_its_driver_hangs_until_its_next_turn() {
+        let mut node = crate::registers::idle_node().expect("a node");
+        assert!(!is_overdue(&node, Instant::ZERO + STALLED_AFTER));
+        let later = Instant::ZERO + 4 * STALLED_AFTER;
+        node.set(later, "role", b"web").expect("there is room");
+        assert!(is_overdue(&node, later), "a command is not a turn");
+        node.handle_timeout(later);
+        assert!(!is_overdue(&node, later));
+    }
 
     #[test]
     fn addresses_of_this_host_are_distinguished_from_others() {

@@ -53,7 +53,7 @@ Examples:
   swim run --name alice --bind 127.0.0.1:7001 --key-file cluster.key
   swim run --name bob --bind 127.0.0.1:7002 --key-file cluster.key \\
       --join 127.0.0.1:7001
-  # Publish a value to all members
+  # Publish a tag to all members
   swim run --name web-1 --bind 127.0.0.1:7003 --key-file cluster.key \\
       --join 127.0.0.1:7001 --set role=web
   # Print JSON, one object per line

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use swim_core::{Entry, Fact, JoinFailure, Name, Peer, Roster, State, Stats};
 
 use crate::registers::is_reserved;
-use crate::text::hexadecimal;
+use crate::text::{escape_controls, hexadecimal};
 
 /// Fields in the order of the output.
 pub(crate) type Object = Map<String, Value>;
@@ -18,6 +18,11 @@ pub(crate) fn object(value: Value) -> Object {
         Value::Object(fields) => fields,
         other => Object::from_iter([("value".into(), other)]),
     }
+}
+
+/// Serializes a value in one line that is safe to show on a terminal.
+pub(crate) fn text(value: &Value) -> String {
+    escape_controls(&value.to_string(), |code| format!("\\u{code:04x}"))
 }
 
 /// Returns the fields `t`, in seconds since the program started, and `time`, in UTC.

@@ -30,6 +30,7 @@ mod handlers;
 mod http;
 mod json;
 mod log;
+mod losses;
 mod mismatch;
 mod overrides;
 mod ports;

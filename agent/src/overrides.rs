@@ -295,9 +295,7 @@ impl TagOverrides {
         let written = serde_json::to_vec(&record.changes).map_err(io::Error::other);
         if let Err(error) = written.and_then(|text| replace(file, &text)) {
             let (file, why) = (file.display(), files::write_error(&error));
-            warn(&format!(
-                "a restart will undo the changes of registers by commands: cannot write {file}: {why}"
-            ));
+            warn(&format!("a restart will undo the changes of tags by commands: cannot write {file}: {why}"));
         }
     }
 }
@@ -311,7 +309,7 @@ fn read_tags(file: &Path) -> BTreeMap<String, TagChange> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return BTreeMap::new(),
         Err(error) => files::cannot_read("", file, &error),
     };
-    warn(&format!("the registers that commands have set are lost: {why}"));
+    warn(&format!("the tags that commands have set are lost: {why}"));
     BTreeMap::new()
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn print(priority: Priority, kind: &str, text: &str, line: impl FnOnc
         Some(clock) => {
             let mut object = json::stamp(today(), clock.now());
             object.extend(json::object(json!({"event": kind, "text": text})));
-            Value::Object(object).to_string()
+            json::text(&Value::Object(object))
         }
     };
     // A single write, because standard output may go to the same file.
@@ -114,6 +114,6 @@ impl StandardOutput {
 
     /// Writes an object in one line.
     pub(crate) fn json(&mut self, object: &Value) -> Result<(), Problem> {
-        self.line(&object.to_string())
+        self.line(&json::text(object))
     }
 }

@@ -211,8 +211,10 @@ where
     };
     let outdated =
         local.registers().filter(|(key, value)| !wanted.contains_key(*key) && !is_kept(key, value));
-    let outdated = outdated.map(|(key, _)| key.to_owned()).collect();
-    replace(node, now, outdated, wanted.iter().collect())
+    let outdated: Vec<_> = outdated.map(|(key, _)| key.to_owned()).collect();
+    write(node, now, &outdated, wanted.iter().collect())?;
+    publish_version(node, now);
+    Ok(())
 }
 
 /// Applies the differences between old and new settings. Keeps registers that commands have set.
@@ -220,23 +222,44 @@ pub(crate) fn change<M>(node: &mut M, now: Instant, old: &Registers, new: &Regis
 where
     M: Membership + SetRegisters,
 {
-    let outdated = old.keys().filter(|key| !new.contains_key(*key)).cloned();
+    let outdated: Vec<_> = old.keys().filter(|key| !new.contains_key(*key)).cloned().collect();
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
-    replace(node, now, outdated.collect(), changed.collect())
+    write(node, now, &outdated, changed.collect())?;
+    publish_version(node, now);
+    Ok(())
+}
+
+/// Removes and sets registers: all of them, or none if one does not fit.
+pub(crate) fn update<M>(
+    node: &mut M,
+    now: Instant,
+    removed: &[String],
+    wanted: &Registers,
+) -> Result<(), String>
+where
+    M: Membership + SetRegisters,
+{
+    // Members receive each write, so it cannot be undone. The changes are tried on a copy first.
+    let mut copy = idle_node()?;
+    for (key, value) in node.node().local().registers() {
+        copy.set(now, key, value).map_err(|error| refused(key, &error))?;
+    }
+    write(&mut copy, now, removed, wanted.iter().collect())?;
+    write(node, now, removed, wanted.iter().collect())
 }
 
 /// Removes and sets registers. Values that grow are set last, so that the limit is never exceeded in between.
-fn replace<M>(
+fn write<M>(
     node: &mut M,
     now: Instant,
-    outdated: Vec<String>,
+    outdated: &[String],
     wanted: Vec<(&String, &String)>,
 ) -> Result<(), String>
 where
     M: Membership + SetRegisters,
 {
     for key in outdated {
-        node.remove(now, &key).map_err(|error| refused(&key, &error))?;
+        node.remove(now, key).map_err(|error| refused(key, &error))?;
     }
     let grows = |(key, value): &(&String, &String)| {
         node.node().local().register(key).is_none_or(|known| known.len() < value.len())
@@ -247,7 +270,6 @@ where
             set(node, now, key, value).map_err(|error| refused(key, &error))?;
         }
     }
-    publish_version(node, now);
     Ok(())
 }
 
@@ -292,10 +314,12 @@ where
 }
 
 fn refused(key: &str, error: &RegisterError) -> String {
-    format!("{}=...: {error}", printable(key))
+    // Operators know registers as tags.
+    format!("{}=...: {}", printable(key), error.to_string().replace("register", "tag"))
 }
 
-fn idle_node() -> Result<Node, String> {
+/// Returns a node that never runs.
+pub(crate) fn idle_node() -> Result<Node, String> {
     let local = Local {
         cluster: ClusterId::from_name(""),
         name: Name::new("idle").map_err(|error| error.to_string())?,

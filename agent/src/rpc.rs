@@ -99,7 +99,9 @@ fn read_lines<T>(file: &Path, convert: impl FnOnce(&[TokenLine<'_>]) -> T) -> Re
 /// `# ` are comments.
 fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
     let alone = |token| TokenLine { name: None, right: Right::All, token };
-    let texts = (1..).zip(text.lines().map(unquoted)).filter(|(_, line)| !line.is_empty());
+    // Some editors end lines with a carriage return alone.
+    let all = text.lines().flat_map(|line| line.split('\r'));
+    let texts = (1..).zip(all.map(unquoted)).filter(|(_, line)| !line.is_empty());
     let (comments, mut texts): (Vec<_>, Vec<_>) = texts.partition(|(_, line)| line.starts_with("# "));
     if texts.is_empty() {
         texts = comments;

@@ -6,6 +6,8 @@ use std::sync::{self, Arc, MutexGuard, PoisonError, Weak};
 use smol::channel::{self, Receiver, Sender};
 use smol::stream::{self, Stream};
 
+use crate::losses::Loss;
+
 /// A mutex that ignores poisoning: no thread panics while the data is inconsistent.
 #[derive(Debug, Default)]
 pub(crate) struct Mutex<T>(sync::Mutex<T>);
@@ -34,6 +36,7 @@ pub(crate) trait Item {
 /// Queue of one subscriber.
 pub(crate) struct Queue<T> {
     is_wanted: Box<dyn Fn(&T) -> bool + Send + Sync>,
+    loss: Option<Loss>,
     state: Mutex<QueueState<T>>,
     /// Wakes the subscriber after a change.
     wake: (Sender<()>, Receiver<()>),
@@ -60,15 +63,16 @@ pub(crate) enum Received<T> {
 
 impl<T: Item> Hub<T> {
     /// Subscribes to future items for which `is_wanted` returns true. If more than `waiting_max` are queued, the oldest
-    /// is dropped.
+    /// is dropped, and counted as `loss` at once: the subscriber may never read again.
     pub(crate) fn subscribe(
         &self,
         waiting_max: usize,
+        loss: Option<Loss>,
         is_wanted: impl Fn(&T) -> bool + Send + Sync + 'static,
     ) -> Arc<Queue<T>> {
         let state = QueueState { items: Latest::new(waiting_max), missed: 0, is_closed: false };
         let (is_wanted, state) = (Box::new(is_wanted), Mutex::new(state));
-        let queue = Arc::new(Queue { is_wanted, state, wake: channel::bounded(1) });
+        let queue = Arc::new(Queue { is_wanted, loss, state, wake: channel::bounded(1) });
         self.0.lock().push(Arc::downgrade(&queue));
         queue
     }
@@ -141,7 +145,11 @@ impl<T: Item> Queue<T> {
         if (self.is_wanted)(item) {
             self.change(|state| {
                 state.items.all.retain(|older| !item.replaces(older));
-                state.missed += u64::from(state.items.push(Arc::clone(item)));
+                let dropped = u64::from(state.items.push(Arc::clone(item)));
+                state.missed += dropped;
+                if let Some(loss) = self.loss {
+                    loss.add(dropped);
+                }
             });
         }
     }
@@ -196,7 +204,7 @@ mod tests {
     #[test]
     fn a_slow_subscriber_loses_its_oldest_items_and_learns_how_many() {
         let hub = Hub::default();
-        let (slow, quick) = (hub.subscribe(3, |_| true), hub.subscribe(3, |_| true));
+        let (slow, quick) = (hub.subscribe(3, None, |_| true), hub.subscribe(3, None, |_| true));
         for number in 1..=5 {
             hub.publish(&Arc::new(Version("", number)));
             assert_eq!(block_on(quick.next()), Some(item("", number)));
@@ -209,7 +217,7 @@ mod tests {
     #[test]
     fn a_replaced_item_leaves_room_for_others() {
         let hub = Hub::default();
-        let queue = hub.subscribe(2, |version: &Version| version.1 != 4);
+        let queue = hub.subscribe(2, None, |version: &Version| version.1 != 4);
         for (name, number) in [("restart", 1), ("deploy", 2), ("deploy", 3), ("deploy", 4), ("deploy", 5)] {
             hub.publish(&Arc::new(Version(name, number)));
         }

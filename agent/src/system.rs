@@ -326,13 +326,15 @@ pub(crate) fn is_journal(output: impl AsFd) -> bool {
         && fstat(output).is_ok_and(|found| journal == format!("{}:{}", found.st_dev, found.st_ino))
 }
 
-/// Reports that the node runs, as often as the unit requires (`WatchdogSec=`). `check` blocks while the node does.
-pub(crate) async fn notify_watchdog(check: impl Fn()) {
+/// Reports that the node runs, as often as the unit requires (`WatchdogSec=`). A node that hangs stops these reports.
+pub(crate) async fn notify_watchdog(is_healthy: impl Fn() -> bool) {
     let Some(timeout) = sd_notify::watchdog_enabled().filter(|timeout| !timeout.is_zero()) else { return };
     loop {
-        check();
-        notify(&[NotifyState::Watchdog]);
-        Timer::after(timeout / 2).await;
+        if is_healthy() {
+            notify(&[NotifyState::Watchdog]);
+        }
+        // One missed notification, as right after a pause of the process, must not end it.
+        Timer::after(timeout / 4).await;
     }
 }
 

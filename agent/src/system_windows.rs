@@ -216,7 +216,7 @@ pub(crate) fn notify_reloading() {}
 
 pub(crate) fn notify_stopping() {}
 
-pub(crate) fn notify_watchdog(_check: impl Fn()) -> Ready<()> {
+pub(crate) fn notify_watchdog(_is_healthy: impl Fn() -> bool) -> Ready<()> {
     future::ready(())
 }
 

@@ -83,7 +83,7 @@ impl Line {
             Fact::JoinFailed { seed, reason, retry_in } => {
                 Self::new(Label::bad("join failed"), "", join_failed(seed, *reason, *retry_in))
             }
-            Fact::SelfRefuted { .. } => Self::new(Label::warning("accused"), "", fact.to_string()),
+            Fact::SelfRefuted { .. } => Self::new(Label::warning("suspected"), "", fact.to_string()),
             Fact::NameConflict { .. } | Fact::NameClaimed { .. } => {
                 Self::new(Label::bad("conflict"), "", fact.to_string())
             }
@@ -96,7 +96,7 @@ impl Line {
                 Self::new(Label::bad("no key"), show(member), fact.to_string())
             }
             Fact::DatagramsBlocked { member } => {
-                about(Label::warning("blocked"), member, "it responds over streams, but datagrams are lost")
+                about(Label::warning("blocked"), member, "it responds over TCP, but UDP datagrams are lost")
             }
             Fact::SelfUnreachable { .. } => Self::new(Label::bad("unreachable"), "", fact.to_string()),
             Fact::ZoneUnreachable { zone } => {
@@ -237,6 +237,19 @@ pub(crate) fn printable(text: &str) -> String {
         _ => c.escape_debug().to_string(),
     };
     text.chars().map(escape).collect()
+}
+
+/// Replaces characters that control a terminal or the direction of text, except line feeds. `escape` gets their number.
+pub(crate) fn escape_controls(text: &str, escape: impl Fn(u32) -> String) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        let is_layout = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match is_layout || c.is_control() && c != '\n' {
+            true => escaped.push_str(&escape(c.into())),
+            false => escaped.push(c),
+        }
+    }
+    escaped
 }
 
 /// Escapes a line that [`printable`] may have escaped before. Backslashes stay single.

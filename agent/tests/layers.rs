@@ -5,8 +5,10 @@ mod layers;
 
 /// A module may use those in the lines above its own, but not those in the same line.
 const LAYERS: &[&[&str]] = &[
+    &["text"],
+    &["losses"],
     &["clock", "sync", "system"],
-    &["adapter", "endpoint", "text"],
+    &["adapter", "endpoint"],
     &["registers"],
     &["departures", "json"],
     &["problem", "trouble"],

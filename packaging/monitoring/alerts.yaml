@@ -109,9 +109,16 @@ groups:
           summary: "{{ $labels.name }} of {{ $labels.cluster }} is starved of CPU"
       - alert: SwimHandlerFailed
         expr: >-
-          sum by (job, instance) (increase(swim_handler_runs_total{outcome!="succeeded"}[15m]))
+          sum by (job, instance) (increase(swim_handler_runs_total{outcome!~"succeeded|dropped"}[15m]))
           * on (job, instance) group_left (cluster, name) swim_info > 0
         labels: { severity: warning }
         annotations:
-          summary: "A command for events failed on {{ $labels.name }} of {{ $labels.cluster }}"
-          description: "It ended with an error, took longer than on_timeout, or had more than 4096 events waiting: the log says which"
+          summary: "A handler failed on {{ $labels.name }} of {{ $labels.cluster }}"
+          description: "It ended with an error, or took longer than on_timeout: the log says which"
+      - alert: SwimEventsLost
+        expr: >-
+          increase(swim_events_lost_total[15m]) * on (job, instance) group_left (cluster, name) swim_info > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} of {{ $labels.cluster }} has lost events: {{ $labels.place }}"
+          description: "Handlers and clients have not seen them: the log says how many, and why"

@@ -17,6 +17,7 @@ use swim_talk::{
 
 use crate::adapter::Handle;
 use crate::clock::Clock;
+use crate::losses::Loss;
 use crate::problem::Problem;
 use crate::run::{self, RunArgs};
 
@@ -147,9 +148,7 @@ impl Subscription {
         loop {
             match self.ours.read(self.inbox.number(), next).await? {
                 Delivery::Message(message) => return Some(message),
-                Delivery::Missed { count, .. } => {
-                    tracing::warn!(count, "messages for the other system were lost");
-                }
+                Delivery::Missed { count, .. } => Loss::Delivery.add(count),
                 _ => {}
             }
         }

@@ -18,7 +18,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   # Report no failures of this host for two hours
   swim maintenance 2h new disk
-  # StopSignal the maintenance early
+  # End the maintenance early
   swim maintenance off
   # For a host that has failed, on any other host
   swim maintenance 2h new disk --member db-3

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use serf_rpc::{Coordinate, Member, MembersFiltered, Status};
-use swim_core::ZONE;
+use swim_core::{REGISTER_BYTES_MAX, ZONE};
 
 use super::{ClientArgs, Connection, exit_on_output_closed, failed, own_name, table, unknown_member};
 use crate::control::members::{check_status, object, status_word, zone};
@@ -45,7 +45,7 @@ pub(crate) struct Args {
     /// are also alive
     #[arg(long, value_name = "STATUS")]
     status: Option<String>,
-    /// Only members with this value, a regular expression, or in this zone: zone=eu-1; can be repeated
+    /// Only members with this tag, whose value is a regular expression, or in this zone: zone=eu-1; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     tag: Vec<(String, String)>,
     /// Only members whose name matches this regular expression
@@ -208,14 +208,14 @@ pub(super) const SET_EXAMPLES: &str = "\
 Examples:
   # Publish that this node is a web server
   swim set role=web
-  # Several values at once
+  # Several tags at once
   swim set weight=10 version=1.2.3";
 
 pub(super) const UNSET_EXAMPLES: &str = "\
 Examples:
   # Remove the role of the node
   swim unset role
-  # Several values at once
+  # Several tags at once
   swim unset weight version";
 
 #[derive(Debug, clap::Args)]
@@ -240,7 +240,7 @@ pub(crate) struct ForceLeaveArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
-    /// The values
+    /// The tags; all are set, or none
     #[arg(value_name = "KEY=VALUE", value_parser = pair, required = true)]
     values: Vec<(String, String)>,
     #[command(flatten)]
@@ -249,7 +249,7 @@ pub(crate) struct SetArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct UnsetArgs {
-    /// Keys of the values
+    /// Keys of the tags
     #[arg(value_name = "KEY", required = true)]
     keys: Vec<String>,
     #[command(flatten)]
@@ -279,7 +279,8 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
     node.force_leave(&args.member, args.prune).map_err(failed)?;
     let name = printable(&args.member);
     let warning = match members.iter().find(|member| member.name == args.member) {
-        None => Some(unknown_member(&args.member)),
+        // Other members may know it, so the request is sent in any case.
+        None => return Err(Problem::failed(unknown_member(&args.member))),
         Some(member) if member.status == Status::Alive => Some(format!(
             "{name} is alive, and remains a member while it runs. If it fails, it counts as left"
         )),
@@ -297,6 +298,13 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
 
 /// `swim set`
 pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
+    // A node closes the connection without a reply if a request is far too large.
+    let bytes: usize = args.values.iter().map(|(key, value)| key.len() + value.len()).sum();
+    if bytes > REGISTER_BYTES_MAX {
+        return Err(Problem::failed(format!(
+            "these tags have {bytes} bytes; all tags of a node can have {REGISTER_BYTES_MAX} in sum"
+        )));
+    }
     args.client.connect()?.tags(&args.values, &[]).map_err(failed)?;
     for (key, value) in &args.values {
         if let Some(why) = explain_unusable(key, value) {
@@ -304,7 +312,7 @@ pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
         }
     }
     let number = args.values.len();
-    args.client.print(|| format!("set {}", count(number, "value")), || json!({"set": number}))
+    args.client.print(|| format!("set {}", count(number, "tag")), || json!({"set": number}))
 }
 
 /// Explains why the value of a well-known register, such as that of a service, will not have its effect.
@@ -326,8 +334,8 @@ pub(super) fn unset(args: &UnsetArgs) -> Result<(), Problem> {
     node.tags(&[], &args.keys).map_err(failed)?;
     let has = |key: &&String| stats.get("tags").is_none_or(|tags| tags.contains_key(*key));
     for key in args.keys.iter().filter(|key| !has(key)) {
-        warn(&format!("the node had no value {}", printable(key)));
+        warn(&format!("the node had no tag {}", printable(key)));
     }
     let number = args.keys.iter().filter(has).count();
-    args.client.print(|| format!("removed {}", count(number, "value")), || json!({"removed": number}))
+    args.client.print(|| format!("removed {}", count(number, "tag")), || json!({"removed": number}))
 }

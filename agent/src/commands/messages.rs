@@ -103,7 +103,7 @@ pub(crate) struct QueryArgs {
     /// Ask only this member; can be repeated
     #[arg(long, value_name = "NAME")]
     node: Vec<String>,
-    /// Ask only members with this value, a regular expression; can be repeated
+    /// Ask only members with this tag, whose value is a regular expression; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     tag: Vec<(String, String)>,
     /// How long to wait for responses
@@ -129,7 +129,7 @@ pub(super) fn query(args: &QueryArgs) -> Result<(), Problem> {
     }
     expected.retain(|name| args.node.is_empty() || args.node.contains(name));
     if expected.is_empty() {
-        warn("no alive member has these values, so the query was not sent");
+        warn("no alive member has these tags, so the query was not sent");
         return Ok(());
     }
     let query = Query {

@@ -56,10 +56,10 @@ pub(crate) enum AgentCommand {
     /// Send a query to members, and print their responses
     #[command(after_help = messages::QUERY_EXAMPLES)]
     Query(messages::QueryArgs),
-    /// Set values of a node that all members can read
+    /// Set tags of a node, which all members can read
     #[command(after_help = members::SET_EXAMPLES)]
     Set(members::SetArgs),
-    /// Remove values of a node
+    /// Remove tags of a node
     #[command(after_help = members::UNSET_EXAMPLES)]
     Unset(members::UnsetArgs),
     /// Show the key-values that programs publish

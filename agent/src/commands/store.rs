@@ -77,7 +77,7 @@ fn list(Selection { prefix, member, client }: &Selection) -> Result<(), Problem>
     }
     if found.is_empty() {
         warn(
-            "no member publishes such keys. Programs publish them with `store`; values of `swim set` are in `swim members`",
+            "no member publishes such keys. Programs publish them with `store`; tags of `swim set` are in `swim members`",
         );
     }
     let text = || {

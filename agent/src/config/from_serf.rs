@@ -45,7 +45,7 @@ pub(super) fn text(words: &[OsString]) -> Result<String, Problem> {
         None => texts("tags"),
     };
     let role = texts("role").into_iter().map(|role| format!("role={role}"));
-    let bind = texts("bind").pop().unwrap_or_else(|| "0.0.0.0".into());
+    let bind = texts("bind").pop().map_or_else(|| "0.0.0.0".into(), with_host);
     let port = parse_host(&bind, PORT).map_err(refused)?.port;
     // The node listens on the port after that of the agent.
     let next_port = |host: &String| {
@@ -66,7 +66,7 @@ pub(super) fn text(words: &[OsString]) -> Result<String, Problem> {
         ("preset", vec![texts("profile").pop().unwrap_or_else(|| "lan".into())]),
     ];
     let when_nodes_run = [("on", texts("event_handlers"))];
-    let commands = texts("rpc_addr").pop().unwrap_or_else(|| "127.0.0.1:7373".into());
+    let commands = texts("rpc_addr").pop().map_or_else(|| "127.0.0.1:7373".into(), with_host);
     let has_token = !texts("rpc_auth").is_empty();
     let needs_token = has_token || open_host(&rpc::parse(&commands).map_err(refused)?).is_some();
     let token = needs_token.then(|| TOKEN.into()).into_iter().collect();
@@ -88,6 +88,11 @@ pub(super) fn text(words: &[OsString]) -> Result<String, Problem> {
         }
     }
     Ok(text.join("\n"))
+}
+
+/// Completes `:PORT`, which means all addresses of the host to Serf.
+fn with_host(addr: String) -> String {
+    if addr.starts_with(':') && !addr.starts_with("::") { format!("0.0.0.0{addr}") } else { addr }
 }
 
 /// Reads options as `serf agent` does: the command line overrides the files, and a later file overrides an earlier one.
@@ -121,7 +126,14 @@ fn read_options(words: &[OsString]) -> Result<Agent, Problem> {
         for file in files_of(&file)? {
             for (key, value) in read(&file)? {
                 // Serf ignores the case.
-                merge(&mut agent, &key.to_lowercase(), value);
+                let key = key.to_lowercase();
+                let is_converted = |option: &SerfOption| {
+                    option.key == key && option.shape != Switch && matches!(option.equivalent, Setting(_))
+                };
+                if OPTIONS.iter().any(is_converted) {
+                    check_texts(&file, &key, &value)?;
+                }
+                merge(&mut agent, &key, value);
             }
         }
     }
@@ -131,11 +143,12 @@ fn read_options(words: &[OsString]) -> Result<Agent, Problem> {
     Ok(agent)
 }
 
-/// Adds an option. Lists and objects are joined, and any other value replaces the earlier one.
+/// Adds an option. Lists and objects are joined, and any other value replaces the earlier one unless it is empty.
 fn merge(agent: &mut Agent, key: &str, value: Value) {
     match (agent.get_mut(key), value) {
         (Some(Value::Array(all)), Value::Array(more)) => all.extend(more),
         (Some(Value::Object(all)), Value::Object(more)) => all.extend(more),
+        (Some(_), value) if value.is_null() || value == "" => {}
         (_, value) => drop(agent.insert(key.into(), value)),
     }
 }
@@ -157,10 +170,27 @@ fn files_of(file: &Path) -> Result<Vec<PathBuf>, Problem> {
 
 fn read(file: &Path) -> Result<Agent, Problem> {
     let text = read_text(file).map_err(|error| Problem::usage(cannot_read("", file, &error)))?;
-    // The error of the parser is dropped, because it may quote a secret.
     match serde_json::from_str(&text) {
         Ok(Value::Object(object)) => Ok(object),
-        _ => Err(Problem::usage(format!("{} is not a JSON object", file.display()))),
+        Ok(_) => Err(Problem::usage(format!("{} is not a JSON object", file.display()))),
+        // Errors of syntax have a line and a column, and quote nothing that could be a secret.
+        Err(error) => Err(Problem::usage(format!("{} is not a JSON object: {error}", file.display()))),
+    }
+}
+
+/// Rejects a number or a boolean in place of a text, as Serf does.
+fn check_texts(file: &Path, key: &str, value: &Value) -> Result<(), Problem> {
+    match value {
+        Value::String(_) | Value::Null => Ok(()),
+        Value::Array(values) => values.iter().try_for_each(|value| check_texts(file, key, value)),
+        Value::Object(fields) => {
+            fields.iter().try_for_each(|(field, value)| check_texts(file, &format!("{key}.{field}"), value))
+        }
+        Value::Bool(_) | Value::Number(_) => Err(Problem::usage(format!(
+            "{}: {} is not a string; put quotes around its value",
+            file.display(),
+            printable(key)
+        ))),
     }
 }
 
@@ -168,7 +198,11 @@ fn read(file: &Path) -> Result<Agent, Problem> {
 fn read_tags(file: &Path) -> Result<Vec<String>, Problem> {
     match file.try_exists() {
         Ok(false) => Ok(Vec::new()),
-        _ => read(file).map(|tags| texts(&Value::Object(tags))),
+        _ => {
+            let tags = Value::Object(read(file)?);
+            check_texts(file, "tags", &tags)?;
+            Ok(texts(&tags))
+        }
     }
 }
 
@@ -404,6 +438,30 @@ mod tests {
             (["-bind"], "the option -bind of Serf needs a value"),
         ] {
             assert_eq!(folder.convert(&words).expect_err("a mistake").to_string(), why);
+        }
+    }
+
+    #[test]
+    fn a_port_alone_and_empty_values_mean_what_they_mean_to_serf() {
+        let files = [
+            ("a.json", r#"{"node_name": "a", "bind": ":7946", "tags": {"x": "1"}}"#),
+            ("b.json", r#"{"node_name": "", "bind": "", "tags": null}"#),
+        ];
+        let all = Folder::new("empty", &files).convert(&["DIR"]).expect("settings");
+        for line in [r#"name = "a""#, r#"bind = "0.0.0.0:7947""#, r#"set = { "x" = "1" }"#] {
+            assert!(has(&all, line), "{line}\n{all}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_serf_refuses_is_refused_with_the_place() {
+        let files = [("comma", "{\n\"role\": \"web\",\n}"), ("number", r#"{"tags": {"weight": 10}}"#)];
+        let folder = Folder::new("refused", &files);
+        for (file, why) in
+            [("DIR/comma", "trailing comma at line 3"), ("DIR/number", "tags.weight is not a string")]
+        {
+            let error = folder.convert(&[file]).expect_err(file).to_string();
+            assert!(error.contains(why), "{error}");
         }
     }
 

@@ -88,7 +88,7 @@ const SETTINGS: &[Setting] = &[
         aliases: &["registers"],
         synonyms: &["tags", "tag", "role", "labels", "label", "meta", "metadata", "values", "register"],
         metavar: "KEY=VALUE",
-        help: "Registers of this node: small values that all members can read",
+        help: "Tags of this node: small values that all members can read",
         sample: "{ role = \"web\" }",
         range: "keys of 1 to 64 bytes, values of at most 512",
         shape: Shape::Pairs,
@@ -469,7 +469,7 @@ const SETTINGS: &[Setting] = &[
         section: Section::Operation,
         metavar: "ADDR",
         help: "Address of the HTTP server, with a page of the cluster, /metrics for Prometheus, /health and /ready: a port on \
-               127.0.0.1, or HOST:PORT. Its clients can read all registers",
+               127.0.0.1, or HOST:PORT. Its clients can read all tags",
         sample: "\"127.0.0.1:7980\"",
         range: "a port, or an address of this host",
         set: |settings, values| {
@@ -538,7 +538,7 @@ const SETTINGS: &[Setting] = &[
         synonyms: &["services", "health_check"],
         section: Section::Operation,
         help: "Services on this host with their health checks: http://HOST:PORT/PATH, tcp://HOST:PORT or a command. All \
-               members can read the results in the registers service/NAME",
+               members can read the results in the tags service/NAME",
         sample: "[{ name = \"web\", port = 8080, check = \"http://localhost:8080/health\" }]",
         range: "at most 32, with names of letters, digits and hyphens",
         shape: Shape::Services,
@@ -656,7 +656,11 @@ const PROTOCOL: &[Setting] = &[
         "How often an update is sent: this times the logarithm of the number of members"
     ),
     protocol!(gossip_to_dead, Duration, "How long a dead member still receives some gossip"),
-    protocol!(datagram_limit, u16, "Maximum size of a datagram in bytes; larger messages are sent over TCP"),
+    protocol!(
+        datagram_limit,
+        u16,
+        "Maximum size of a datagram, and of a TCP segment, in bytes; larger messages use TCP"
+    ),
     protocol!(
         heal_interval,
         Duration,

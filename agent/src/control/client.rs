@@ -21,6 +21,7 @@ use super::{Agent, members, stores};
 use crate::clock::{show_log_date, today};
 use crate::credentials::{read_key, without_keys};
 use crate::json;
+use crate::losses::Loss;
 use crate::ports::ClientSlot;
 use crate::reports::messages::{Answers, INTERNAL, Query, QueryReply};
 use crate::reports::{Feed, LogLine, Report};
@@ -302,17 +303,16 @@ fn event_records(
 ) -> impl Stream<Item = Record> + use<> {
     let reports_losses = filter.accepts(&Record::Missed(0));
     let is_wanted = move |event: &SerfEvent| record(event).is_some_and(|record| filter.accepts(&record));
-    events.subscribe(EVENTS_MAX, is_wanted).into_stream().filter_map(move |received| match received {
-        Received::Item(event) => {
-            let mut record = record(&event)?;
-            if let (Record::Query { id, .. }, SerfEvent::Query(query)) = (&mut record, &*event) {
-                *id = queries.add(query);
+    events.subscribe(EVENTS_MAX, Some(Loss::Client), is_wanted).into_stream().filter_map(move |received| {
+        match received {
+            Received::Item(event) => {
+                let mut record = record(&event)?;
+                if let (Record::Query { id, .. }, SerfEvent::Query(query)) = (&mut record, &*event) {
+                    *id = queries.add(query);
+                }
+                Some(record)
             }
-            Some(record)
-        }
-        Received::Missed(count) => {
-            tracing::warn!("a client for commands reads too slowly: it missed {count} events");
-            reports_losses.then_some(Record::Missed(count))
+            Received::Missed(count) => reports_losses.then_some(Record::Missed(count)),
         }
     })
 }

@@ -118,15 +118,7 @@ impl Agent {
         for (key, value) in &tags.tags {
             check_zone(key, value).map_err(|why| format!("{key}: {why}"))?;
         }
-        self.handle.with(|member, now| {
-            for key in &tags.delete_tags {
-                member.remove(now, key).map_err(|error| format!("{key}: {error}"))?;
-            }
-            for (key, value) in &tags.tags {
-                registers::set(member, now, key, value).map_err(|error| format!("{key}: {error}"))?;
-            }
-            Ok::<_, String>(())
-        })?;
+        self.handle.with(|member, now| registers::update(member, now, &tags.delete_tags, &tags.tags))?;
         let removed = tags.delete_tags.iter().map(|key| (key, None));
         self.overrides.tags.record(removed.chain(tags.tags.iter().map(|(key, value)| (key, Some(value)))));
         Ok(())

@@ -3,11 +3,12 @@
 mod index;
 mod response;
 
-use std::io::{self, ErrorKind};
-use std::net::{IpAddr, UdpSocket};
+use std::io::{self, ErrorKind, IoSliceMut};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use serde_json::json;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::{TcpListener, TcpStream};
@@ -30,7 +31,54 @@ const ATTEMPTS: usize = 16;
 const CLIENTS_MAX: usize = 32;
 
 /// One UDP and one TCP socket for each address.
-pub(crate) type DnsSockets = (Vec<Async<UdpSocket>>, Vec<TcpListener>);
+pub(crate) type DnsSockets = (Vec<DatagramSocket>, Vec<TcpListener>);
+
+/// A UDP socket that replies from the address that a query was sent to. Resolvers drop any other response.
+pub(crate) struct DatagramSocket {
+    socket: Async<UdpSocket>,
+    /// Set for a wildcard address, from which the kernel would choose the source by its routes.
+    packet_info: Option<UdpSocketState>,
+}
+
+impl DatagramSocket {
+    fn bind(addr: SocketAddr) -> io::Result<Self> {
+        let socket = UdpSocket::bind(addr)?;
+        let packet_info =
+            addr.ip().is_unspecified().then(|| UdpSocketState::new((&socket).into())).transpose();
+        let packet_info = packet_info.unwrap_or_else(|error| {
+            tracing::warn!(%error, "DNS responds only at the main address of this host; set serve_dns to one address");
+            None
+        });
+        Ok(Self { socket: Async::new(socket)?, packet_info })
+    }
+
+    async fn receive(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
+        let mut received = [RecvMeta::default()];
+        if let Some(state) = &self.packet_info {
+            let receive =
+                |socket: &UdpSocket| state.recv(socket.into(), &mut [IoSliceMut::new(buffer)], &mut received);
+            self.socket.read_with(receive).await?;
+        } else {
+            (received[0].len, received[0].addr) = self.socket.recv_from(buffer).await?;
+            received[0].stride = received[0].len;
+        }
+        Ok(received[0])
+    }
+
+    async fn reply(&self, query: &RecvMeta, contents: &[u8]) -> io::Result<()> {
+        let Some(state) = &self.packet_info else {
+            return self.socket.send_to(contents, query.addr).await.map(drop);
+        };
+        let transmit = Transmit {
+            destination: query.addr,
+            ecn: None,
+            contents,
+            segment_size: None,
+            src_ip: query.dst_ip,
+        };
+        self.socket.write_with(|socket| state.try_send(socket.into(), &transmit)).await
+    }
+}
 
 pub(crate) fn listen(host: &Host) -> io::Result<DnsSockets> {
     let mut bound = bind(host);
@@ -44,7 +92,7 @@ pub(crate) fn listen(host: &Host) -> io::Result<DnsSockets> {
 
 fn bind(host: &Host) -> io::Result<DnsSockets> {
     let listeners = endpoint::listen(host)?;
-    let udp = |listener: &TcpListener| Async::new(UdpSocket::bind(listener.local_addr()?)?);
+    let udp = |listener: &TcpListener| DatagramSocket::bind(listener.local_addr()?);
     Ok((listeners.iter().map(udp).collect::<Result<_, _>>()?, listeners))
 }
 
@@ -69,15 +117,19 @@ pub(crate) fn serve((sockets, listeners): DnsSockets, index: MemberIndex, output
 /// Time for a query and its response over TCP.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn serve_datagrams(socket: Async<UdpSocket>, index: Arc<MemberIndex>) {
-    let mut message = vec![0; u16::MAX.into()];
+async fn serve_datagrams(socket: DatagramSocket, index: Arc<MemberIndex>) {
+    let mut buffer = vec![0; u16::MAX.into()];
     loop {
-        match socket.recv_from(&mut message).await {
-            Ok((len, from)) => {
-                let transport = if is_private(from.ip()) { Transport::Udp } else { Transport::UntrustedUdp };
-                if let Some(response) = respond(&index, message[..len].into(), transport).await {
-                    // The client retries if the response is lost.
-                    let _ = socket.send_to(&response, from).await;
+        match socket.receive(&mut buffer).await {
+            Ok(received) => {
+                let is_private = is_private(received.addr.ip());
+                let transport = if is_private { Transport::Udp } else { Transport::UntrustedUdp };
+                // The kernel may join several datagrams of one sender.
+                for message in buffer[..received.len].chunks(received.stride.max(1)) {
+                    if let Some(response) = respond(&index, message.into(), transport).await {
+                        // The client retries if the response is lost.
+                        let _ = socket.reply(&received, &response).await;
+                    }
                 }
             }
             // Windows reports here that an earlier response was rejected.

@@ -44,9 +44,11 @@ impl CommandInput {
                     [("SERF_QUERY_NAME", query.name.clone()), ("SERF_QUERY_LTIME", query.time.to_string())];
                 ("query", variables.into(), payload(&query.payload))
             }
-            SerfEvent::Trouble { trouble, begins, .. } => {
-                (TROUBLE, vec![], format!("{}\n", trouble_object(trouble, *begins)).into_bytes())
-            }
+            SerfEvent::Trouble { trouble, begins, .. } => (
+                TROUBLE,
+                vec![],
+                format!("{}\n", crate::json::text(&trouble_object(trouble, *begins))).into_bytes(),
+            ),
         };
         let mut environment = handle.look(|node| {
             let local = node.local();

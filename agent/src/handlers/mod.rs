@@ -24,6 +24,7 @@ use crate::adapter::Handle;
 use crate::clock::Clock;
 use crate::config::Rule;
 use crate::handlers::command::CommandInput;
+use crate::losses::Loss;
 use crate::problem::Problem;
 use crate::reports::messages::Query;
 use crate::serf_events::{Audience, SerfEvent};
@@ -90,16 +91,11 @@ enum Count {
     Succeeded,
     Failed,
     TimedOut,
-    Dropped,
 }
 
 impl Count {
-    const ALL: [(Self, &'static str); 4] = [
-        (Self::Succeeded, "succeeded"),
-        (Self::Failed, "failed"),
-        (Self::TimedOut, "timed_out"),
-        (Self::Dropped, "dropped"),
-    ];
+    const ALL: [(Self, &'static str); 3] =
+        [(Self::Succeeded, "succeeded"), (Self::Failed, "failed"), (Self::TimedOut, "timed_out")];
 }
 
 impl Handlers {
@@ -141,7 +137,8 @@ impl Handlers {
                 is_trouble == (queue == EventQueue::Troubles)
                     && state.rules.lock().all.iter().any(|rule| rule.matches(event))
             };
-            let (handlers, events) = (self.clone(), self.0.events.subscribe(QUEUE_MAX, is_wanted));
+            let (handlers, events) =
+                (self.clone(), self.0.events.subscribe(QUEUE_MAX, Some(Loss::Handler), is_wanted));
             spawn_thread("swim-handler", move || handlers.handle_events(&events))?;
         }
         Ok(())
@@ -152,27 +149,16 @@ impl Handlers {
         Count::ALL
             .into_iter()
             .map(|(count, name)| (name, self.0.counts[count as usize].load(Ordering::Relaxed)))
-    }
-
-    fn count(&self, count: Count, events: u64) {
-        self.0.counts[count as usize].fetch_add(events, Ordering::Relaxed);
+            .chain([("dropped", Loss::Handler.total())])
     }
 
     fn handle_events(&self, events: &Queue<SerfEvent>) {
         while let Some(received) = block_on(events.next()) {
-            match received {
-                Received::Item(event) => {
-                    let Rules { all, timeout, .. } = self.0.rules.lock().clone();
-                    for rule in all.iter().filter(|rule| rule.matches(&event)) {
-                        self.run(&rule.command, timeout, &event);
-                    }
-                }
-                Received::Missed(count) => {
-                    self.count(Count::Dropped, count);
-                    tracing::warn!(
-                        "dropped {count} events without running a command, because more than {QUEUE_MAX} were waiting"
-                    );
-                }
+            // Losses are counted and logged where they occur.
+            let Received::Item(event) = received else { continue };
+            let Rules { all, timeout, .. } = self.0.rules.lock().clone();
+            for rule in all.iter().filter(|rule| rule.matches(&event)) {
+                self.run(&rule.command, timeout, &event);
             }
         }
     }
@@ -228,7 +214,7 @@ impl Handlers {
         };
         let level = if failure.is_some() { LogLevel::Warn } else { LogLevel::Info };
         log(level, command, &format!("{event}: {text}"), &output);
-        self.count(count, 1);
+        self.0.counts[count as usize].fetch_add(1, Ordering::Relaxed);
         failure
     }
 }

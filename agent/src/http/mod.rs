@@ -18,7 +18,7 @@ use smol::io::AsyncWriteExt;
 use smol::net::{TcpListener, TcpStream};
 use swim_core::{MetricKind, Node};
 
-use crate::adapter::{Handle, own_name};
+use crate::adapter::{Handle, is_stalled, own_name};
 use crate::clock::Clock;
 use crate::config::Settings;
 use crate::control::members::{self, Filter};
@@ -31,7 +31,7 @@ use crate::ports::{self, ClientLimit, ClientSlot};
 use crate::reports::output::Output;
 use crate::reports::{Feed, node_metrics};
 use crate::tasks::{self, timeout, within};
-use crate::text::{Label, Line, hexadecimal, printable};
+use crate::text::{Label, Line, escape_controls, hexadecimal, printable};
 use crate::trouble::{Trouble, TroubleKind, Troubles};
 
 const PAGE: &str = include_str!("page.html");
@@ -114,10 +114,14 @@ impl Site {
             "/" => page(),
             "/state" => {
                 let (version, after) = (request.number("version"), request.number("after"));
-                Response::json(state::state(self, version, after.unwrap_or_default()).to_string())
+                Response::json(json::text(&state::state(self, version, after.unwrap_or_default())))
             }
             "/members" => list_members(self, request),
             "/metrics" => Response::metrics(self.metrics()),
+            "/health" | "/ready" if is_stalled(&self.handle) => Response::text(
+                StatusCode::Unavailable,
+                "stalled: the node has missed its deadlines for several seconds",
+            ),
             "/health" => match self.handle.look(Node::has_left) {
                 false => Response::text(StatusCode::Ok, "running"),
                 true => Response::text(StatusCode::Unavailable, "left"),
@@ -175,7 +179,8 @@ impl Site {
             "outcome",
             self.handlers.counts(),
         );
-        metrics.into_string()
+        // The format has no escapes for these characters, so a label contains a backslash and their number.
+        escape_controls(&metrics.into_string(), |code| format!("\\\\u{{{code:x}}}"))
     }
 }
 
@@ -209,7 +214,7 @@ fn list_members(site: &Site, request: &Request) -> Response {
         Ok(query) => {
             let members = query.list(site);
             let objects: Vec<_> = members.iter().map(members::object).collect();
-            Response::json(json!({"version": hash(&members), "members": objects}).to_string())
+            Response::json(json::text(&json!({"version": hash(&members), "members": objects})))
         }
         Err(why) => Response::text(StatusCode::BadRequest, &why),
     }

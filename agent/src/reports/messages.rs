@@ -23,6 +23,7 @@ use swim_talk::{
 
 use crate::adapter::Handle;
 use crate::json;
+use crate::losses::Loss;
 use crate::reports::output::Output;
 use crate::reports::{Feed, Report};
 use crate::sync::{Latest, Mutex};
@@ -46,8 +47,7 @@ const NO_RESPONSE: &str = "no answer";
 /// Prefix of the events and queries that agents send to each other. Users do not see them.
 pub(crate) const INTERNAL: &str = "_serf_";
 /// Describes a node that has no room for its topics.
-pub(crate) const DISABLED: &str =
-    "node cannot handle events and queries; it needs room for one more register";
+pub(crate) const DISABLED: &str = "node cannot handle events and queries; it needs room for one more tag";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UserEvent {
@@ -180,8 +180,10 @@ impl Messages {
             match delivery {
                 Delivery::Message(message) => self.report(&message, true),
                 Delivery::Missed { from, count, .. } => {
+                    Loss::Delivery.add(count);
+                    let events = text::count(usize::try_from(count).unwrap_or(usize::MAX), "event");
                     let from = self.name_of(from).map_or_else(String::new, |name| format!(" from {name}"));
-                    self.feed.log_line(LogLevel::Warn, format!("missed {count} events{from}"));
+                    self.feed.log_line(LogLevel::Warn, format!("missed {events}{from}"));
                 }
                 _ => {}
             }

@@ -11,6 +11,7 @@ use swim_core::{Entry, Fact, Member, Membership as _, MetricKind, Metrics};
 
 use crate::adapter::Handle;
 use crate::clock::today;
+use crate::losses::Loss;
 use crate::reports::messages::{Query, UserEvent};
 use crate::sync::{Hub, Item, Latest, Mutex, Queue};
 use crate::trouble::{Trouble, Troubles};
@@ -70,16 +71,17 @@ impl Default for Feed {
 impl Item for Report {}
 
 impl Feed {
-    /// Returns all reports from now on.
+    /// Returns all reports from now on, except lines of the log.
     pub(crate) fn subscribe(&self) -> Arc<Queue<Report>> {
-        self.hub.subscribe(QUEUE_MAX, |_| true)
+        self.hub.subscribe(QUEUE_MAX, Some(Loss::Internal), |report| !matches!(report, Report::Log(_)))
     }
 
     /// Returns the last lines of the log from this level on, and then new ones.
     pub(crate) fn subscribe_to_log(&self, least: LogLevel) -> Arc<Queue<Report>> {
         let log = self.log.lock();
         let is_wanted = move |report: &Report| matches!(report, Report::Log(line) if line.level >= least);
-        let lines = self.hub.subscribe(LOG_MAX + QUEUE_MAX, is_wanted);
+        // A warning about lost lines would be another line for this reader.
+        let lines = self.hub.subscribe(LOG_MAX + QUEUE_MAX, None, is_wanted);
         log.all.iter().for_each(|line| lines.push(line));
         lines
     }
@@ -128,6 +130,8 @@ pub(crate) fn node_metrics(handle: &Handle, cluster: &str, troubles: &Troubles) 
     metrics.one("swim_members_with_identity", MetricKind::Gauge, help, identified);
     let help = "Members with a ban, including those that have returned with a new identity";
     metrics.one("swim_bans", MetricKind::Gauge, help, bans);
+    let losses = Loss::ALL.map(|loss| (loss.as_str(), loss.total()));
+    metrics.each("swim_events_lost_total", MetricKind::Counter, "Lost events by place", "place", losses);
     metrics.all(
         "swim_trouble",
         MetricKind::Gauge,

@@ -10,6 +10,7 @@ use serf_rpc::LogLevel;
 
 use crate::clock::{Clock, today};
 use crate::json::{self, Object};
+use crate::losses::Loss;
 use crate::problem::{Problem, StandardOutput, warn};
 use crate::reports::Feed;
 use crate::sync::Mutex;
@@ -109,8 +110,8 @@ impl Output {
             true => objects().into_iter().map(|object| self.object(object)).collect(),
             false => lines().iter().map(|line| self.line(line)).collect(),
         };
-        if !printed.is_empty() {
-            let _ = self.queue.try_send(printed.join("\n"));
+        if !printed.is_empty() && self.queue.try_send(printed.join("\n")).is_err() {
+            Loss::Output.add(1);
         }
     }
 
@@ -126,7 +127,7 @@ impl Output {
     fn object(&self, object: Object) -> String {
         let mut fields = json::stamp(today(), self.clock.now());
         fields.extend(object);
-        Value::Object(fields).to_string()
+        json::text(&Value::Object(fields))
     }
 }
 

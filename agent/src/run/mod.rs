@@ -22,6 +22,7 @@ use crate::dns::{self, MemberIndex};
 use crate::handlers::Handlers;
 use crate::http::{self, Site};
 use crate::log;
+use crate::losses::warn_of_losses;
 use crate::problem::{self, Problem};
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
@@ -109,6 +110,7 @@ pub(crate) fn run_with<B>(
     status::watch_recording(recording, output.clone());
     let feed = Feed::default();
     log::copy_to_feed(&feed);
+    tasks::spawn(warn_of_losses()).detach();
     let serf_events = serf_events::start(&feed, clock);
 
     let mut running = Running {
@@ -168,7 +170,7 @@ pub(crate) fn run_with<B>(
     apply_bans(&handle, &bans);
     system::notify_ready();
     let watched = handle.clone();
-    tasks::spawn(system::notify_watchdog(move || watched.look(|_| ()))).detach();
+    tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
     let discovery = Discovery::start(&handle, &output, &targets(&settings), &expected_peers, &troubles)?;
     Reloader {
         source,

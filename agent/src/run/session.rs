@@ -12,6 +12,7 @@ use crate::adapter::{Events, Handle, has_route, own_name};
 use crate::clock::{self, Skew, show_date, skew};
 use crate::config::{Settings, describe, word};
 use crate::json;
+use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
 use crate::registers::is_reserved;
@@ -133,6 +134,7 @@ impl<'a> Session<'a> {
         match fact {
             Fact::NameConflict { addr } => self.eviction = Some(Eviction::NameConflict(addr.clone())),
             Fact::Banned { member } if *member == self.name => self.eviction = Some(Eviction::Banned),
+            Fact::Lagged { missed } => Loss::Internal.add(*missed),
             Fact::HasJoined { .. } => {
                 self.join_failures = JoinFailures::default();
                 self.mismatch = None;

@@ -146,7 +146,7 @@ fn create_node(
     let configured = settings.all_registers();
     if let Err(error) = registers::apply(&mut talk, now, &tags.apply(configured.clone())) {
         registers::apply(&mut talk, now, &configured).map_err(Problem::usage)?;
-        warn(&format!("registers that commands have set were not restored: {error}"));
+        warn(&format!("tags that commands have set were not restored: {error}"));
     }
     // The registers of the user may leave no room for the one that messages need.
     if let Err(error) = registers::with_room(&mut talk, now, |talk| talk.enable_messages(now)) {

@@ -114,7 +114,7 @@ impl Hosts {
         let named =
             if options.contains("--name ") { String::new() } else { format!("--name {} ", name(host)) };
         let fixed = format!(
-            "run --preset local {named}--join {},{} --http {}:7980 --rpc {}",
+            "run --preset local {named}--join {}:7946,{}:7946 --http {}:7980 --rpc {}",
             address(1),
             address(2),
             address(host),
@@ -392,21 +392,19 @@ fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
         hit.truncate(rng.random_range(if is_most { hosts / 2 + 1 } else { 1 }..hosts));
         Situation { hosts, hit, is_cut }
     });
-    std::thread::scope(|scope| {
-        let runs = situations.each_ref().map(|situation| {
-            let rules = &*rules;
-            [&*released, PROGRAM].map(|program| scope.spawn(move || alarms(program, rules, kinds, situation)))
+    for situation in &situations {
+        let (old, new) = std::thread::scope(|scope| {
+            let old = scope.spawn(|| alarms(&released, &rules, kinds, situation));
+            let new = alarms(PROGRAM, &rules, kinds, situation);
+            (old.join().expect("the cluster runs"), new)
         });
-        for (situation, runs) in situations.iter().zip(runs) {
-            let [old, new] = runs.map(|run| run.join().expect("the cluster runs"));
-            let (old, new) = (old?, new?);
-            let story = format!("seed {seed}, {situation:?}: {commit} raises {old:?}, this program {new:?}");
-            println!("{story}");
-            assert!(old.0 || !old.1.is_empty(), "nothing to compare: {story}");
-            assert!(old.0 <= new.0 && old.1.is_subset(&new.1), "{story}");
-        }
-        Ok(())
-    })
+        let (old, new) = (old?, new?);
+        let story = format!("seed {seed}, {situation:?}: {commit} raises {old:?}, this program {new:?}");
+        println!("{story}");
+        assert!(old.0 || !old.1.is_empty(), "nothing to compare: {story}");
+        assert!(old.0 <= new.0 && old.1.is_subset(&new.1), "{story}");
+    }
+    Ok(())
 }
 
 fn alarms(program: &str, rules: &str, kinds: &[&str], situation: &Situation) -> Result<Alarms, String> {

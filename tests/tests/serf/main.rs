@@ -225,7 +225,7 @@ fn commands_of_swim_work_on_an_agent_of_serf() {
     let commands: [(&str, &str); 8] = [
         ("members --status alive", "real"),
         ("members --tag role=d. --json", r#""role":"db""#),
-        ("set zone=b", "set 1 value"),
+        ("set zone=b", "set 1 tag"),
         ("members", "zone=b"),
         ("query uptime --timeout 1s", "real: 5 days"),
         ("reachability", "1 of 1 member responded"),

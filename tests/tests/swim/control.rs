@@ -114,8 +114,8 @@ fn commands_without_an_effect_report_that() {
     let mut alice = Swim::node("alice", &format!("--set role=web {}", scratch.key("cluster.key")));
     let own = alice.addr();
     let warned = |args: &str| alice.command(args).success().stderr;
-    assert!(warned("unset rolle").contains("no value rolle"));
-    assert!(warned("force-leave bob").contains("unknown member bob"));
+    assert!(warned("unset rolle").contains("no tag rolle"));
+    assert!(alice.command("force-leave bob").refused(1).contains("unknown member bob"));
     assert!(warned("force-leave alice").contains("alice is alive"));
     assert!(warned("query up --tag role=we").contains("the query was not sent"));
     for (args, code, why) in [
@@ -209,7 +209,7 @@ fn the_log_of_a_node_can_be_followed_at_any_level() {
 fn a_node_without_room_for_events_runs_and_reports_the_reason() {
     let values: String = (0..REGISTERS_MAX).map(|number| format!(" --set key-{number}=v")).collect();
     let [alice] = Swim::cluster([("alice", &format!("--plain {values}"))]);
-    let why = "this node cannot handle events and queries; it needs room for one more register";
+    let why = "this node cannot handle events and queries; it needs room for one more tag";
     alice.wait_for_warning(&why[5..]);
     for args in ["event deploy", "query up"] {
         assert!(alice.command(args).refused(1).ends_with(why), "{args}");

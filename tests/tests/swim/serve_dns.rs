@@ -143,3 +143,17 @@ fn no_name_resolves_to_a_banned_member() {
     one.wait_for_member("failed", "db-2");
     assert_eq!(ask(server, "db-2.node.swim", TYPE::A), (RCODE::NoError, 0));
 }
+
+/// Linux has all of 127.0.0.0/8, and sends from 127.0.0.1 unless it is told otherwise.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_response_comes_from_the_address_that_was_asked() {
+    let mut alice = Swim::node("alice", "--plain --serve-dns 0.0.0.0:0");
+    let second = SocketAddr::from(([127, 0, 0, 2], name_server(&mut alice).port()));
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    socket.send_to(&question("alice.node.swim", TYPE::A), second).expect("it is sent");
+    let mut answer = [0; 1_500];
+    let (len, from) = socket.recv_from(&mut answer).expect("an answer");
+    assert_eq!((from, read(&answer[..len])), (second, (RCODE::NoError, 1)));
+}

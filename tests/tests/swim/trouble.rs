@@ -2,8 +2,10 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::{fs, thread};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::dns::Dns;
@@ -280,4 +282,78 @@ fn a_monitor_that_sends_http_to_the_cluster_port_is_named_by_its_address() {
         !troubles(addr).is_empty()
     }));
     assert_eq!(troubles(addr), ["foreign 127.0.0.1"]);
+}
+
+#[test]
+fn tags_are_set_all_or_not_at_all() {
+    let [alice] = Swim::cluster([("alice", "--plain --set old=1")]);
+    let too_long = alice.command(&format!("set a=1 old=2 z={}", "x".repeat(600)));
+    assert!(too_long.refused(1).contains("z=...: "), "{}", too_long.stderr);
+    let huge = (0..3).map(|key| format!(" {key}={}", "x".repeat(80_000)));
+    let huge = alice.command(&format!("set{}", huge.collect::<String>()));
+    assert!(huge.refused(1).contains("these tags have 240003 bytes"), "{}", huge.stderr);
+    assert_eq!(alice.command("members --json").json()["members"][0]["tags"], json!({"old": "1"}));
+}
+
+#[test]
+fn json_and_metrics_contain_no_characters_that_control_a_terminal() {
+    let text = "a\u{1b}\u{9b}\u{202e}";
+    let mut alice = Swim::node("alice", "--plain --http 0");
+    let addr = site(&mut alice);
+    alice.start_command(["set", &format!("service/{text}=80 down")]).end().success();
+    let (members, metrics) = (alice.command("members --json"), get(addr, "/metrics").1);
+    assert!(metrics.contains(r#"what="a\\u{1b}\\u{9b}\\u{202e}""#), "{metrics}");
+    for output in [members.lines.concat(), metrics, get(addr, "/members").1, get(addr, "/state").1] {
+        assert!(!output.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{output}");
+    }
+    assert_eq!(members.json()["members"][0]["tags"][format!("service/{text}")], "80 down");
+}
+
+#[test]
+fn a_token_file_may_end_its_lines_with_carriage_returns() {
+    let scratch = Scratch::new();
+    let (tokens, second) =
+        (scratch.file("tokens", "first-token\rsecond-token\r"), scratch.file("token", "second-token\n"));
+    let [alice] = Swim::cluster([("alice", &*format!("--plain --rpc-auth-file {tokens}"))]);
+    alice.output(&format!("members --rpc-auth-file {second}"));
+}
+
+/// Sends events from a node as fast as it takes them.
+fn send_events(node: &Swim, count: usize) {
+    let socket = UnixStream::connect(node.socket()).expect("it listens");
+    let mut client = serf_rpc::Client::over(socket, None).expect("it greets");
+    for _ in 0..count {
+        client.event("tick", &[0; 1_000], false).expect("it is sent");
+    }
+}
+
+fn lost(addr: SocketAddr, place: &str) -> u64 {
+    let (metrics, series) =
+        (get(addr, "/metrics").1, format!("swim_events_lost_total{{place=\"{place}\"}} "));
+    metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok()).expect("a counter")
+}
+
+#[test]
+fn events_that_a_paused_node_misses_are_logged_and_counted() {
+    let [mut alice, bob] = Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain")]);
+    let addr = site(&mut alice);
+    send_events(&bob, 1);
+    alice.wait_for("user", |_| true);
+    assert_eq!(lost(addr, "delivery"), 0);
+    alice.signal(Signal::STOP);
+    send_events(&bob, 3_000);
+    alice.signal(Signal::CONT);
+    alice.wait_for_warning("this node did not receive them in time");
+    assert!(lost(addr, "delivery") > 0);
+}
+
+#[test]
+fn events_are_reported_as_lost_while_their_handler_still_hangs() {
+    // The handler ends with the node, its parent.
+    let rule = "user=while kill -0 $PPID; do sleep 1; done";
+    let mut alice = Swim::node_with("alice", "--plain --http 0", &["--on", rule]);
+    let addr = site(&mut alice);
+    send_events(&alice, 4_200);
+    alice.wait_for_warning("the queue of the handlers is full");
+    assert!(lost(addr, "handler") > 0);
 }

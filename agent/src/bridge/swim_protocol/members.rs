@@ -203,7 +203,7 @@ fn set_registers(node: &NodeHandle, metadata: Option<&Values>, rejected: &mut BT
                 && let Err(error) = node.set(now, key, value)
                 && rejected.insert((node.local().name().clone(), key.clone()))
             {
-                tracing::warn!(member = node.local().name().as_str(), key, %error, "cannot import a value");
+                tracing::warn!(member = node.local().name().as_str(), key, %error, "cannot import a tag");
             }
         }
     });
