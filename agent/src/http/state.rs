@@ -10,9 +10,10 @@ use swim_core::{Coordinate, Fact, Instant, Member, Name, Node, Peer, State, ZONE
 
 use crate::adapter::read_members;
 use crate::clock::{Clock, today};
+use crate::departures::Failure;
 use crate::http::Site;
 use crate::json::{self, Object, seconds};
-use crate::registers::is_reserved;
+use crate::registers::{SERVICE_PREFIX, ServiceStatus, VERSION, in_maintenance, is_reserved};
 use crate::reports::Report;
 use crate::sync::{Latest, Mutex, Queue, Received};
 use crate::tasks;
@@ -62,6 +63,7 @@ struct MemberSnapshot {
     coordinate: Option<Coordinate>,
     zone: Option<String>,
     has_identity: bool,
+    version: Option<String>,
     registers: Vec<(String, Vec<u8>)>,
 }
 
@@ -70,7 +72,36 @@ fn members(site: &Site) -> Value {
     let names = site.handle.look(listed_names);
     let now = site.handle.now();
     let members = read_members(&site.handle, &names, |node, member| snapshot(site, node, member, now));
-    members.iter().map(|member| to_json(member, &suspected_by)).collect()
+    let (inherited, in_maintenance) =
+        site.handle.look(|node| (site.troubles.departures().inherited(node, now), in_maintenance(node)));
+    let known = members.iter().map(|member| to_json(member, &suspected_by));
+    let mut all: Vec<_> = known.chain(inherited.iter().map(inherited_to_json)).collect();
+    for member in &mut all {
+        if member["name"].as_str().is_some_and(|name| in_maintenance.contains(name)) {
+            member["maintenance"] = true.into();
+        }
+    }
+    all.into()
+}
+
+/// Describes a member that failed before this node started, with the fields of [`to_json`].
+fn inherited_to_json(failure: &Failure) -> Value {
+    json!({
+        "name": failure.name.as_str(),
+        "addr": failure.addr.map_or_else(String::new, |addr| addr.to_string()),
+        "state": "failed",
+        "by": null,
+        "since": failure.age.as_secs(),
+        "rtt": null,
+        "at": null,
+        "zone": failure.zone,
+        "identity": false,
+        "banned": false,
+        "version": null,
+        "maintenance": failure.maintenance.as_ref().is_some_and(|maintenance| !maintenance.left().is_zero()),
+        "services": [],
+        "registers": {},
+    })
 }
 
 fn listed_names(node: &Node) -> Vec<Name> {
@@ -106,14 +137,28 @@ fn snapshot(site: &Site, node: &Node, member: &Member<'_>, now: Instant) -> Opti
         },
         zone: zone.map(Into::into),
         has_identity: member.has_identity(),
+        version: member.register(VERSION).map(text),
         registers: registers.map(|(key, value)| (key.into(), value.into())).collect(),
     })
 }
 
 fn to_json(member: &MemberSnapshot, suspected_by: &BTreeMap<String, String>) -> Value {
-    let MemberSnapshot { peer, state, is_banned, since, rtt, coordinate, zone, has_identity, registers } =
-        member;
+    let MemberSnapshot {
+        peer,
+        state,
+        is_banned,
+        since,
+        rtt,
+        coordinate,
+        zone,
+        has_identity,
+        version,
+        registers,
+    } = member;
     let by = suspected_by.get(peer.name.as_str()).filter(|_| peer.state == State::Suspect);
+    let services = registers.iter().filter_map(|(key, value)| {
+        Some(json!({"name": key.strip_prefix(SERVICE_PREFIX)?, "failing": ServiceStatus::parse(value)?.failing}))
+    });
     let registers = registers.iter().map(|(key, value)| (key.clone(), Value::from(text(value))));
     json!({
         "name": peer.name.as_str(),
@@ -126,6 +171,9 @@ fn to_json(member: &MemberSnapshot, suspected_by: &BTreeMap<String, String>) -> 
         "zone": zone,
         "identity": has_identity,
         "banned": is_banned,
+        "version": version,
+        "maintenance": false,
+        "services": services.collect::<Value>(),
         "registers": registers.collect::<Map<_, _>>(),
     })
 }
