@@ -5,10 +5,12 @@ mod layers;
 
 /// A module may use those in the lines above its own, but not those in the same line.
 const LAYERS: &[&[&str]] = &[
+    &["text"],
+    &["losses"],
     &["clock", "sync", "system"],
-    &["adapter", "endpoint", "text"],
+    &["adapter", "endpoint"],
     &["registers"],
-    &["json"],
+    &["departures", "json"],
     &["problem", "trouble"],
     &["files", "tasks"],
     &["credentials", "rpc"],
@@ -23,7 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["commands", "dns", "http"],
     &["run"],
     &["bridge"],
-    &["cli"],
+    &["cli", "simulation"],
 ];
 
 #[test]

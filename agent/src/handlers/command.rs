@@ -44,9 +44,11 @@ impl CommandInput {
                     [("SERF_QUERY_NAME", query.name.clone()), ("SERF_QUERY_LTIME", query.time.to_string())];
                 ("query", variables.into(), payload(&query.payload))
             }
-            SerfEvent::Trouble { trouble, begins } => {
-                (TROUBLE, vec![], format!("{}\n", trouble_object(trouble, *begins)).into_bytes())
-            }
+            SerfEvent::Trouble { trouble, begins, .. } => (
+                TROUBLE,
+                vec![],
+                format!("{}\n", crate::json::text(&trouble_object(trouble, *begins))).into_bytes(),
+            ),
         };
         let mut environment = handle.look(|node| {
             let local = node.local();
@@ -114,7 +116,7 @@ fn line<'a>(name: &Name, addr: &Addr, registers: impl Iterator<Item = (&'a str, 
 
 /// Formats a trouble for web hooks. Many of them show the field `text`.
 fn trouble_object(trouble: &Trouble, begins: bool) -> Value {
-    let Trouble { kind, member, what, cause } = trouble;
+    let Trouble { kind, member, what, cause, .. } = trouble;
     let name = printable(member);
     let text = match begins {
         true => format!("{name}: {}", printable(&trouble.text())),

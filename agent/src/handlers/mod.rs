@@ -24,9 +24,10 @@ use crate::adapter::Handle;
 use crate::clock::Clock;
 use crate::config::Rule;
 use crate::handlers::command::CommandInput;
+use crate::losses::Loss;
 use crate::problem::Problem;
 use crate::reports::messages::Query;
-use crate::serf_events::SerfEvent;
+use crate::serf_events::{Audience, SerfEvent};
 use crate::sync::{Hub, Mutex, Queue, Received};
 use crate::tasks::spawn_thread;
 use crate::text::{printable, readable};
@@ -90,16 +91,11 @@ enum Count {
     Succeeded,
     Failed,
     TimedOut,
-    Dropped,
 }
 
 impl Count {
-    const ALL: [(Self, &'static str); 4] = [
-        (Self::Succeeded, "succeeded"),
-        (Self::Failed, "failed"),
-        (Self::TimedOut, "timed_out"),
-        (Self::Dropped, "dropped"),
-    ];
+    const ALL: [(Self, &'static str); 3] =
+        [(Self::Succeeded, "succeeded"), (Self::Failed, "failed"), (Self::TimedOut, "timed_out")];
 }
 
 impl Handlers {
@@ -141,7 +137,8 @@ impl Handlers {
                 is_trouble == (queue == EventQueue::Troubles)
                     && state.rules.lock().all.iter().any(|rule| rule.matches(event))
             };
-            let (handlers, events) = (self.clone(), self.0.events.subscribe(QUEUE_MAX, is_wanted));
+            let (handlers, events) =
+                (self.clone(), self.0.events.subscribe(QUEUE_MAX, Some(Loss::Handler), is_wanted));
             spawn_thread("swim-handler", move || handlers.handle_events(&events))?;
         }
         Ok(())
@@ -152,27 +149,16 @@ impl Handlers {
         Count::ALL
             .into_iter()
             .map(|(count, name)| (name, self.0.counts[count as usize].load(Ordering::Relaxed)))
-    }
-
-    fn count(&self, count: Count, events: u64) {
-        self.0.counts[count as usize].fetch_add(events, Ordering::Relaxed);
+            .chain([("dropped", Loss::Handler.total())])
     }
 
     fn handle_events(&self, events: &Queue<SerfEvent>) {
         while let Some(received) = block_on(events.next()) {
-            match received {
-                Received::Item(event) => {
-                    let Rules { all, timeout, .. } = self.0.rules.lock().clone();
-                    for rule in all.iter().filter(|rule| rule.matches(&event)) {
-                        self.run(&rule.command, timeout, &event);
-                    }
-                }
-                Received::Missed(count) => {
-                    self.count(Count::Dropped, count);
-                    tracing::warn!(
-                        "dropped {count} events without running a command, because more than {QUEUE_MAX} were waiting"
-                    );
-                }
+            // Losses are counted and logged where they occur.
+            let Received::Item(event) = received else { continue };
+            let Rules { all, timeout, .. } = self.0.rules.lock().clone();
+            for rule in all.iter().filter(|rule| rule.matches(&event)) {
+                self.run(&rule.command, timeout, &event);
             }
         }
     }
@@ -183,7 +169,7 @@ impl Handlers {
         let is_reported = Cell::new(false);
         let report_if_slow = || {
             if self.0.clock.now() - started > SLOW_AFTER && !is_reported.replace(true) {
-                let cause = format!("running since the event {}", input.event);
+                let cause = format!("it handles the event {}", input.event);
                 self.0.troubles.report(TroubleKind::Handler, "", Some(cause));
             }
             false
@@ -228,7 +214,7 @@ impl Handlers {
         };
         let level = if failure.is_some() { LogLevel::Warn } else { LogLevel::Info };
         log(level, command, &format!("{event}: {text}"), &output);
-        self.count(count, 1);
+        self.0.counts[count as usize].fetch_add(1, Ordering::Relaxed);
         failure
     }
 }
@@ -269,7 +255,13 @@ impl Rule {
             SerfEvent::Members { change, .. } => (change.as_str(), None),
             SerfEvent::User(event) => ("user", Some(&*event.name)),
             SerfEvent::Query(query) => ("query", Some(&*query.name)),
-            SerfEvent::Trouble { trouble, .. } => (TROUBLE, Some(trouble.kind.as_str())),
+            SerfEvent::Trouble { trouble, audience, .. } => {
+                let is_for_all = self.events.iter().any(|wanted| wanted == TROUBLE);
+                if is_for_all != (*audience == Audience::AllKinds) {
+                    return false;
+                }
+                (TROUBLE, Some(trouble.kind.as_str()))
+            }
         };
         self.events.iter().any(|wanted| match wanted.split_once(':') {
             None => wanted == kind || wanted == "*" && ![TROUBLE, Change::Banned.as_str()].contains(&kind),
@@ -305,13 +297,19 @@ mod tests {
     }
 
     #[test]
-    fn a_star_does_not_match_troubles() {
-        let trouble = Trouble::new(TroubleKind::Blocked, "a");
-        let event = SerfEvent::Trouble { trouble, begins: true };
-        let matches = |rule: &str| rule.parse::<Rule>().expect(rule).matches(&event);
-        assert_eq!(
-            ["*=x", "trouble=x", "trouble:blocked=x", "trouble:alone=x"].map(matches),
-            [false, true, true, false]
-        );
+    fn a_rule_gets_each_trouble_once_and_a_star_gets_none() {
+        let matches = |rule: &str| {
+            [Audience::AllKinds, Audience::OneKind].map(|audience| {
+                let trouble = Trouble::new(TroubleKind::Blocked, "a");
+                rule.parse::<Rule>().expect(rule).matches(&SerfEvent::Trouble {
+                    trouble,
+                    begins: true,
+                    audience,
+                })
+            })
+        };
+        assert_eq!(["*=x", "trouble:alone=x"].map(matches), [[false, false]; 2]);
+        assert_eq!(["trouble=x", "trouble,trouble:blocked=x"].map(matches), [[true, false]; 2]);
+        assert_eq!(matches("trouble:blocked=x"), [false, true]);
     }
 }

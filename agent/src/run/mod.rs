@@ -22,6 +22,7 @@ use crate::dns::{self, MemberIndex};
 use crate::handlers::Handlers;
 use crate::http::{self, Site};
 use crate::log;
+use crate::losses::warn_of_losses;
 use crate::problem::{self, Problem};
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
@@ -30,7 +31,7 @@ use crate::run::session::Session;
 use crate::run::start::{PreparedNode, StartError, apply_bans, targets};
 use crate::run::state_file::StateFile;
 use crate::serf_events;
-use crate::services::{self, Services};
+use crate::services::Services;
 use crate::signals::Signals;
 use crate::system;
 use crate::tasks::{self, Worker};
@@ -109,6 +110,7 @@ pub(crate) fn run_with<B>(
     status::watch_recording(recording, output.clone());
     let feed = Feed::default();
     log::copy_to_feed(&feed);
+    tasks::spawn(warn_of_losses()).detach();
     let serf_events = serf_events::start(&feed, clock);
 
     let mut running = Running {
@@ -119,7 +121,7 @@ pub(crate) fn run_with<B>(
         control: None,
         state_writer: None,
     };
-    let troubles = Troubles::new(handle.clone(), services::failing);
+    let troubles = Troubles::new(handle.clone());
     let was_last_member = state.as_ref().is_some_and(StateFile::was_last_member);
     if let Some(state) = state {
         running.state_writer = Some(state.keep(troubles.clone(), settings.state_interval)?);
@@ -168,7 +170,7 @@ pub(crate) fn run_with<B>(
     apply_bans(&handle, &bans);
     system::notify_ready();
     let watched = handle.clone();
-    tasks::spawn(system::notify_watchdog(move || watched.look(|_| ()))).detach();
+    tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
     let discovery = Discovery::start(&handle, &output, &targets(&settings), &expected_peers, &troubles)?;
     Reloader {
         source,

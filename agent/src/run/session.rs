@@ -12,6 +12,7 @@ use crate::adapter::{Events, Handle, has_route, own_name};
 use crate::clock::{self, Skew, show_date, skew};
 use crate::config::{Settings, describe, word};
 use crate::json;
+use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
 use crate::registers::is_reserved;
@@ -133,6 +134,7 @@ impl<'a> Session<'a> {
         match fact {
             Fact::NameConflict { addr } => self.eviction = Some(Eviction::NameConflict(addr.clone())),
             Fact::Banned { member } if *member == self.name => self.eviction = Some(Eviction::Banned),
+            Fact::Lagged { missed } => Loss::Internal.add(*missed),
             Fact::HasJoined { .. } => {
                 self.join_failures = JoinFailures::default();
                 self.mismatch = None;
@@ -160,14 +162,14 @@ impl<'a> Session<'a> {
         }
         let mismatch = self.find_mismatch(fact);
         if matches!(mismatch, Some(Mismatch::Key | Mismatch::OtherIsPlain | Mismatch::ThisIsPlain)) {
-            self.troubles.join_refused(TroubleKind::WrongKey);
+            self.troubles.record(TroubleKind::WrongKey, "");
         }
         if let Fact::JoinFailed { seed, reason, .. } = fact {
             if *reason == JoinFailure::NoIdentity {
-                self.troubles.join_refused(TroubleKind::Identity);
+                self.troubles.record(TroubleKind::Identity, "");
             }
             let why = mismatch.as_ref().map_or_else(|| reason.to_string().into(), Mismatch::in_words);
-            self.troubles.join_failed(&format!("{seed}: {why}"));
+            self.troubles.record(TroubleKind::Alone, &format!("{seed}: {why}"));
         }
         let confirmations = self.handle.look(Node::leave_confirmations);
         let object = || {
