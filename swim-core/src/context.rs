@@ -362,7 +362,7 @@ impl Context {
     /// Reports that a member is new or has come back.
     pub(crate) fn announce_arrival(&mut self, index: MemberIndex) {
         self.table.set_announced(index);
-        let Some(row) = self.table.get(index) else { return };
+        let Some(row) = self.table.row(index) else { return };
         self.events.push_with(|| Fact::Joined { member: row.peer() });
         // Most members have neither, and a join brings thousands.
         if !row.registers().places().is_empty() || row.state() == State::Suspect {
@@ -373,7 +373,7 @@ impl Context {
 
     /// Reports the difference between a member's state and the one before.
     pub(crate) fn announce_change(&mut self, index: MemberIndex, before: &Before) {
-        let Some(row) = self.table.get(index) else { return };
+        let Some(row) = self.table.row(index) else { return };
         match (before.was_live, row.is_live()) {
             (false, false) => {}
             (false, true) => self.announce_arrival(index),
@@ -400,7 +400,7 @@ impl Context {
     }
 
     fn announce_registers(&mut self, index: MemberIndex) {
-        let Some(row) = self.table.get(index) else { return };
+        let Some(row) = self.table.row(index) else { return };
         for register in row.registers().places().iter().filter_map(|&place| self.registers.get(place)) {
             if let Some(value) = &register.value {
                 let (key, value) = (register.key.clone(), Some(value.clone()));
@@ -410,7 +410,7 @@ impl Context {
     }
 
     fn announce_suspicion(&mut self, index: MemberIndex) {
-        let Some(row) = self.table.get(index) else { return };
+        let Some(row) = self.table.row(index) else { return };
         if let Status::Suspect { by } = row.status() {
             self.events.push(Fact::Suspected { member: row.peer(), by: self.name_of(by) });
         }
@@ -428,7 +428,7 @@ impl Context {
         let owner = offered.owner;
         let (key, value) = (offered.key.clone(), offered.value.clone());
         self.remove_tombstones_for(&offered);
-        let Some(row) = self.table.get(owner) else { return Ok(()) };
+        let Some(row) = self.table.row(owner) else { return Ok(()) };
         // Other members do not know a member that was never announced, and would reject its registers.
         let is_forwarded = relay == Relay::Forward && row.announced;
         let (id, epoch) = (row.id, row.epoch);
@@ -464,11 +464,14 @@ impl Context {
 
     /// Removes the owner's oldest tombstones, as many as the register needs to fit.
     fn remove_tombstones_for(&mut self, offered: &Register) {
-        let Some(row) = self.table.get(offered.owner) else { return };
+        let Some(row) = self.table.row(offered.owner) else { return };
         let (id, epoch) = (row.id, row.epoch);
         for place in self.registers.tombstones_to_remove(row.registers(), offered) {
             self.gossip.forget_register(place);
-            let Some(tombstone) = self.registers.get(place) else { continue };
+            let Some(tombstone) = self.registers.get(place) else {
+                violated!("an owner lists only stored registers");
+                continue;
+            };
             let hash = self.table.register_hash(id, epoch, tombstone);
             let registers = &mut self.registers;
             self.table.with_registers(offered.owner, |owned| {
@@ -486,7 +489,7 @@ impl Context {
     }
 
     pub(crate) fn stop_gossip_of_registers(&mut self, index: MemberIndex) {
-        let Some(row) = self.table.get(index) else { return };
+        let Some(row) = self.table.row(index) else { return };
         for &place in row.registers().places() {
             self.gossip.forget_register(place);
         }

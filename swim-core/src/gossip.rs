@@ -170,7 +170,7 @@ fn fill_claims(
         if included.is_some_and(|included| included.subject() == subject) {
             return Offer::Taken;
         }
-        let Some(row) = table.get(MemberIndex::new(subject)) else { return Offer::Known };
+        let Some(row) = table.row(MemberIndex::new(subject)) else { return Offer::Known };
         // Equal fingerprints do not cover suspicions. A leave is always sent as often as the limit allows, because a
         // member that misses it detects a failure instead.
         if all_agree && !matches!(row.state(), State::Suspect | State::Left) {

@@ -218,7 +218,7 @@ impl Refutation {
         let Some(owner) = cx.table.find(register.owner) else {
             return cx.stats.drop(DropReason::UnknownOwner);
         };
-        let Some(row) = cx.table.get(owner) else { return };
+        let Some(row) = cx.table.row(owner) else { return };
         if register.epoch < row.epoch {
             return;
         }

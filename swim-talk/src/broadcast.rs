@@ -429,7 +429,7 @@ impl Store {
             progress.count > 1 && (progress.count > COUNT_MAX / SHARES || progress.bytes > BYTES_MAX / SHARES)
         };
         while self.origins.get(&origin).is_some_and(exceeds_share) {
-            let Some(oldest) = self.oldest(origin) else { return };
+            let Some(oldest) = self.oldest(origin) else { return violated!("counted broadcasts are stored") };
             self.remove(origin, oldest);
         }
         while self.all.len() > COUNT_MAX || self.bytes > BYTES_MAX {
@@ -437,13 +437,15 @@ impl Store {
                 StoreDeadline::Expired(origin, number) => Some((origin, number)),
                 StoreDeadline::Missing(_) => None,
             });
-            let Some((origin, number)) = oldest else { return };
+            let Some((origin, number)) = oldest else { return violated!("each stored broadcast expires") };
             self.remove(origin, number);
         }
     }
 
     fn remove(&mut self, origin: Origin, number: u64) {
-        let Some(stored) = self.all.remove(&(origin, number)) else { return };
+        let Some(stored) = self.all.remove(&(origin, number)) else {
+            return violated!("only stored broadcasts are removed");
+        };
         self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
         self.bytes -= stored.size();
         if let Some(progress) = self.origins.get_mut(&origin) {

@@ -27,6 +27,14 @@
 
 extern crate alloc;
 
+/// Marks a branch that neither a peer nor a caller can reach, only a mistake in this crate. It panics with debug
+/// assertions, so that tests, the simulator and the fuzzers find that mistake. Otherwise the member continues.
+macro_rules! violated {
+    ($invariant:literal) => {
+        debug_assert!(false, concat!("violated invariant: ", $invariant))
+    };
+}
+
 mod answers;
 mod broadcast;
 mod calls;

@@ -39,7 +39,7 @@ pub(crate) struct Detector {
 impl Detector {
     /// Changes the status of a member after an observation of this node.
     pub(crate) fn declare(&mut self, cx: &mut Context, index: MemberIndex, status: Status) {
-        let Some(row) = cx.table.get(index) else { return };
+        let Some(row) = cx.table.row(index) else { return };
         let belief = Belief { addr: row.addr(), epoch: row.epoch, incarnation: row.incarnation, status };
         self.update_member(cx, index, belief, Relay::Forward);
     }
@@ -52,7 +52,7 @@ impl Detector {
         belief: Belief,
         relay: Relay,
     ) {
-        let Some(row) = cx.table.get(index) else { return };
+        let Some(row) = cx.table.row(index) else { return };
         let before = Before { was_live: row.is_live(), precedence: row.precedence(), addr: row.addr() };
         let was_announced = row.announced;
         let has_restarted = belief.epoch > row.epoch;
@@ -98,7 +98,7 @@ impl Detector {
     }
 
     pub(crate) fn forget_member(&mut self, cx: &mut Context, index: MemberIndex) {
-        let Some(row) = cx.table.get(index) else { return };
+        let Some(row) = cx.table.row(index) else { return };
         if row.announced {
             cx.events.push(Fact::Forgotten { member: row.name.clone() });
             if row.state() == State::Dead {

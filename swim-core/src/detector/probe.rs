@@ -204,7 +204,7 @@ impl Detector {
     }
 
     fn start_probe(&mut self, cx: &mut Context, target: MemberIndex, stream_only: u8) {
-        let Some(row) = cx.table.get(target) else { return };
+        let Some(row) = cx.table.row(target) else { return };
         let (id, started_at) = (row.id, (row.epoch, row.incarnation));
         let nonce = PingPurpose::Probe.nonce(&mut cx.rng);
         let is_sent = cx.send(Outgoing::Ping { to: target, nonce, piggyback: Piggyback::Allowed });
@@ -234,7 +234,7 @@ impl Detector {
     /// Repeats the ping and asks helpers, first when the direct ack is late, and again after the timeout. Then a stream
     /// is opened, too.
     pub(crate) fn on_probe_timeout(&mut self, cx: &mut Context) {
-        let Some(probe) = &mut self.probe else { return };
+        let Some(probe) = &mut self.probe else { return violated!("the timer of a probe ends with it") };
         let &mut Probe { target, id, nonce, .. } = probe;
         cx.timers.clear(Timer::ProbeTimeout);
         let repeat_nonce = *probe.repeat_nonce.get_or_insert_with(|| PingPurpose::Probe.nonce(&mut cx.rng));
@@ -567,7 +567,9 @@ impl Detector {
 
     /// Sends the nack when the ack is late, and forgets the ping an interval later.
     pub(crate) fn on_relay_timeout(&mut self, cx: &mut Context, slot: u8) {
-        let Some(relayed) = self.relayed.0.get_mut(usize::from(slot)) else { return };
+        let Some(relayed) = self.relayed.0.get_mut(usize::from(slot)) else {
+            return violated!("a relay timer has a slot");
+        };
         let Some(ping) = relayed.as_mut().filter(|ping| !ping.has_nacked) else {
             *relayed = None;
             return;

@@ -124,7 +124,9 @@ impl Detector {
     /// Schedules the final probe so that it ends at the deadline of the suspicion. It starts up to a gossip interval
     /// earlier, at random: one datagram may bring many suspicions, and probing all suspects at once would be a burst.
     fn schedule_final_probe(&mut self, cx: &mut Context, member: MemberIndex) {
-        let Some(deadline) = self.suspicion_deadline(cx, member) else { return };
+        let Some(deadline) = self.suspicion_deadline(cx, member) else {
+            return violated!("a suspect has a suspicion");
+        };
         let jitter = cx.rng.duration_up_to(cx.config.gossip_interval);
         // A member that responds without refuting is not probed again at once, however long a final probe may take.
         let earliest = cx.now + deadline.since(cx.now) / 2;
@@ -154,7 +156,9 @@ impl Detector {
     /// accusers.
     pub(crate) fn confirm_suspicion(&mut self, cx: &mut Context, member: MemberIndex, accuser: MemberId) {
         let wanted = cx.config.confirmations_wanted(cx.table.live());
-        let Some(suspicion) = self.suspicions.by_member.get_mut(&member) else { return };
+        let Some(suspicion) = self.suspicions.by_member.get_mut(&member) else {
+            return violated!("a suspect has a suspicion");
+        };
         if !suspicion.confirm(accuser, wanted) {
             return cx.gossip.on_known_claim(&cx.table, member);
         }
@@ -175,7 +179,7 @@ impl Detector {
         belief: Belief,
         relay: Relay,
     ) {
-        let Some(row) = cx.table.get(index) else { return };
+        let Some(row) = cx.table.row(index) else { return };
         // A suspicion takes half of the shortest one to reach the member, and the refutation as long to return.
         let had_time_to_refute = || {
             let shortest = cx.config.suspicion_time(cx.table.live(), u8::MAX);
@@ -200,7 +204,7 @@ impl Detector {
 
     /// Pings a suspect directly and through helpers at the same time.
     fn start_final_probe(&mut self, cx: &mut Context, member: MemberIndex) {
-        let Some(target) = cx.table.get(member).map(|row| row.id) else { return };
+        let Some(target) = cx.table.row(member).map(|row| row.id) else { return };
         let nonce = PingPurpose::FinalProbe.nonce(&mut cx.rng);
         if !cx.send(Outgoing::Ping { to: member, nonce, piggyback: Piggyback::Allowed }) {
             return retry_final_probe(cx, member);
@@ -277,7 +281,9 @@ impl Detector {
     pub(crate) fn on_member_timeout(&mut self, cx: &mut Context, member: MemberIndex) {
         match cx.table.get(member).map(|row| row.state()) {
             Some(State::Suspect) => {
-                let Some(suspicion) = self.suspicions.by_member.get(&member) else { return };
+                let Some(suspicion) = self.suspicions.by_member.get(&member) else {
+                    return violated!("a suspect has a suspicion");
+                };
                 match suspicion.final_probe.as_ref().map(|final_probe| final_probe.nonce) {
                     None => self.start_final_probe(cx, member),
                     // The member was not silent if the driver has not sent the ping.
@@ -345,7 +351,7 @@ impl FalseAlarms {
 impl Detector {
     /// Compares a member with its state before a change: it may have disproved a suspicion or its death.
     pub(super) fn record_false_alarm(&mut self, cx: &mut Context, member: MemberIndex, before: &Before) {
-        let row = cx.table.get(member).filter(|row| row.epoch == before.precedence.epoch);
+        let row = cx.table.row(member).filter(|row| row.epoch == before.precedence.epoch);
         let Some((state, is_live)) = row.map(|row| (row.state(), row.is_live())) else { return };
         let was_suspected = matches!(before.precedence.state, State::Suspect | State::Dead);
         if was_suspected && state == State::Alive {

@@ -101,6 +101,16 @@ impl Table {
         self.rows.get(index.subject()).map(|row| RowRef::new(row, &self.extras))
     }
 
+    /// Like [`get`](Self::get), for an index that cannot have outlived its member. Asserts that in debug builds.
+    #[track_caller]
+    pub(crate) fn row(&self, index: MemberIndex) -> Option<RowRef<'_>> {
+        let row = self.get(index);
+        if row.is_none() {
+            violated!("an index is not used after its member was forgotten");
+        }
+        row
+    }
+
     pub(crate) fn local(&self) -> RowRef<'_> {
         self.get(MemberIndex::LOCAL).expect("the local row is never removed")
     }
@@ -238,7 +248,7 @@ impl Table {
 
     /// Replaces the claim about a member.
     pub(crate) fn update(&mut self, index: MemberIndex, belief: Belief, now: Instant, rng: &mut Rng) {
-        let Some(before) = self.get(index) else { return };
+        let Some(before) = self.row(index) else { return };
         let (was_live, is_live) = (before.is_live(), is_live(belief.status.state()));
         let changed = was_live != is_live && index != MemberIndex::LOCAL;
         if changed {
@@ -348,7 +358,9 @@ impl Table {
 
     /// Removes a member and its registers.
     pub(crate) fn remove(&mut self, index: MemberIndex, registers: &mut Registers) {
-        let Some(row) = self.get(index).filter(|_| index != MemberIndex::LOCAL) else { return };
+        let Some(row) = self.get(index).filter(|_| index != MemberIndex::LOCAL) else {
+            return violated!("only other known members are removed");
+        };
         let id = row.id;
         self.delist(index);
         self.clear_registers(index, registers);
@@ -391,7 +403,9 @@ impl Table {
     /// Adds a member to the live or to the departed ones.
     fn enlist(&mut self, index: MemberIndex, rng: &mut Rng) {
         let zone = self.zone_of(index);
-        let Some(row) = self.rows.get_mut(index.subject()) else { return };
+        let Some(row) = self.rows.get_mut(index.subject()) else {
+            return violated!("a listed member has a row");
+        };
         if row.is_live() {
             let rows = &mut self.rows;
             self.others.insert(index, zone, rng, |moved| set_place(rows, moved));
@@ -406,7 +420,7 @@ impl Table {
 
     /// Removes a member from its list.
     fn delist(&mut self, index: MemberIndex) {
-        let Some(row) = self.rows.get(index.subject()) else { return };
+        let Some(row) = self.rows.get(index.subject()) else { return violated!("a listed member has a row") };
         let place = row.place as usize;
         if row.is_live() {
             let (zone, rows) = (self.zone_of(index), &mut self.rows);

@@ -169,7 +169,10 @@ impl Registers {
     }
 
     fn replace(&mut self, owned: &mut Owned, place: RegisterIndex, offered: Register) -> Merge {
-        let Some(known) = self.0.get_mut(place.0) else { return Merge::Known };
+        let Some(known) = self.0.get_mut(place.0) else {
+            violated!("an owner lists only stored registers");
+            return Merge::Known;
+        };
         if known.rank() >= offered.rank() {
             return Merge::Known;
         }

@@ -60,7 +60,7 @@ impl Node {
         relay: Relay,
         source: Source,
     ) {
-        let Some(row) = self.cx.table.get(index) else { return };
+        let Some(row) = self.cx.table.row(index) else { return };
         let order = Precedence::of(claim).cmp(&row.precedence());
         let is_own_claim = sender == row.id && !matches!(source, Source::Relayed | Source::AboutThisNode);
         let proves_address =

@@ -58,7 +58,7 @@ impl Node {
                 let ping = self.replay.ping(&mut self.cx, &recipient, nonce, Query::Ping);
                 let key = self.request_key(&recipient);
                 self.write_datagram(key, recipient, Piggyback::Forbidden, buf, |table, frame| {
-                    let (Some(row), true) = (table.get(to), frame.push(&ping)) else { return false };
+                    let (Some(row), true) = (table.row(to), frame.push(&ping)) else { return false };
                     let (mark, before) = (frame.mark(), frame.remaining());
                     let _fits = frame.push(&claim_about(row.name().as_str(), &belief));
                     let claim_len = before - frame.remaining();
@@ -161,7 +161,7 @@ impl Node {
                 let ping = nonce.map(|nonce| self.replay.ping(&mut self.cx, &recipient, nonce, Query::Ping));
                 let key = self.request_key(&recipient);
                 self.write_datagram(key, recipient, Piggyback::Forbidden, buf, |table, frame| {
-                    let Some(row) = table.get(to) else { return false };
+                    let Some(row) = table.row(to) else { return false };
                     let claim = claim_about(row.name().as_str(), &belief);
                     ping.is_none_or(|ping| frame.push(&ping)) && frame.push(&claim)
                 })

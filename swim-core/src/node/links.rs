@@ -324,8 +324,12 @@ impl Node {
     /// Hands a stream that has requested a link over to the machine around this node.
     pub(super) fn hand_over_link(&mut self, exchange: Exchange) {
         let Exchange { stream, phase, handshake, decoder, inbound, .. } = exchange;
-        let Phase::AwaitingRequest(Request::Link { epoch, opening }) = phase else { return };
-        let Some((peer, ours, theirs)) = handshake.cookies() else { return };
+        let Phase::AwaitingRequest(Request::Link { epoch, opening }) = phase else {
+            return violated!("only a requested link is handed over");
+        };
+        let Some((peer, ours, theirs)) = handshake.cookies() else {
+            return violated!("a request follows the handshake");
+        };
         let order = Order {
             peer,
             epoch,

@@ -41,7 +41,9 @@ impl Node {
             incarnation: local.incarnation,
             stamp: self.cx.stamp,
         };
-        let Some(mut writer) = SnapshotWriter::new(&origin, buf) else { return };
+        let Some(mut writer) = SnapshotWriter::new(&origin, buf) else {
+            return violated!("the local name is within its limit");
+        };
         // All state is within the limits of a record. Only a Unix address that a program built by hand may not be, and
         // nothing could be sent to it either.
         let mut write = |record: &Record<'_>| {

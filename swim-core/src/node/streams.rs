@@ -26,24 +26,20 @@ impl Node {
             StreamInput::Accepted { from } => return self.on_accepted(stream, from),
             input => input,
         };
-        let Some(slot) = self.cx.exchanges.find(stream) else { return };
+        // The driver may still report a stream that this node has aborted.
+        let Some((slot, mut exchange)) = self.cx.exchanges.take_by_stream(stream) else { return };
         match input {
-            StreamInput::Accepted { .. } => {}
+            StreamInput::Accepted { .. } => self.cx.exchanges.put_back(slot, exchange),
             StreamInput::Connected => {
-                let Some(mut exchange) = self.cx.exchanges.take(slot) else { return };
                 if let Phase::Connecting(purpose) = exchange.phase {
                     exchange.phase = Phase::Connected(purpose);
                 }
                 self.send_request(slot, exchange);
             }
-            StreamInput::Data(bytes) => {
-                self.extend_stream(slot, bytes.len());
-                self.on_stream_data(slot, bytes);
-            }
-            StreamInput::Written => self.on_written(slot),
-            StreamInput::Finished => self.on_finished(slot),
+            StreamInput::Data(bytes) => self.on_stream_data(slot, exchange, bytes),
+            StreamInput::Written => self.on_written(slot, exchange),
+            StreamInput::Finished => self.on_finished(slot, exchange),
             StreamInput::Failed => {
-                let Some(exchange) = self.cx.exchanges.take(slot) else { return };
                 let reason = match exchange.phase {
                     Phase::Connecting(_) => JoinFailure::Unreachable,
                     _ => JoinFailure::Refused,
@@ -107,7 +103,9 @@ impl Node {
 
     /// Requests the next write, unless one is in progress.
     fn write_next(&mut self, slot: u8) {
-        let Some(exchange) = self.cx.exchanges.get_mut(slot) else { return };
+        let Some(exchange) = self.cx.exchanges.get_mut(slot) else {
+            return violated!("only an open exchange writes");
+        };
         if !core::mem::replace(&mut exchange.is_writing, true) {
             let stream = exchange.stream;
             self.cx.outbox.push(Outgoing::Write { stream });
@@ -131,8 +129,7 @@ impl Node {
     }
 
     /// Continues with the next write after one was written, or finishes this direction.
-    fn on_written(&mut self, slot: u8) {
-        let Some(mut exchange) = self.cx.exchanges.take(slot) else { return };
+    fn on_written(&mut self, slot: u8, mut exchange: Exchange) {
         let stream = exchange.stream;
         exchange.is_writing = false;
         let is_done = exchange.writing().map(|writing| writing.is_done(&self.cx.table));
@@ -157,8 +154,7 @@ impl Node {
     }
 
     /// Handles the end of the peer's direction.
-    fn on_finished(&mut self, slot: u8) {
-        let Some(mut exchange) = self.cx.exchanges.take(slot) else { return };
+    fn on_finished(&mut self, slot: u8, mut exchange: Exchange) {
         let is_complete = exchange.decoder.buffered() == 0;
         let response = match exchange.phase {
             Phase::AwaitingResponse { purpose, responder: Some(member) } if is_complete => {
@@ -194,7 +190,9 @@ impl Node {
     }
 
     pub(crate) fn on_stream_timeout(&mut self, slot: u8) {
-        let Some(exchange) = self.cx.exchanges.take(slot) else { return };
+        let Some(exchange) = self.cx.exchanges.take(slot) else {
+            return violated!("the timer of an exchange ends with it");
+        };
         // An inbound stream that ends earlier than others was too slow.
         let (now, timeout) = (self.cx.now, self.cx.config.stream_timeout);
         if exchange.inbound.as_ref().is_some_and(|inbound| now < inbound.since + timeout) {
@@ -243,8 +241,10 @@ impl Node {
 
 /// Received data.
 impl Node {
-    fn on_stream_data(&mut self, slot: u8, bytes: &[u8]) {
-        let Some(mut exchange) = self.cx.exchanges.take(slot) else { return };
+    fn on_stream_data(&mut self, slot: u8, mut exchange: Exchange, bytes: &[u8]) {
+        if let Some(inbound) = &mut exchange.inbound {
+            self.cx.timers.set(Timer::Stream(slot), inbound.deadline_after(bytes.len(), &self.cx.config));
+        }
         exchange.decoder.push(bytes);
         match self.read_frames(&mut exchange) {
             Ok(()) if matches!(exchange.phase, Phase::AwaitingRequest(Request::Link { .. })) => {

@@ -311,7 +311,7 @@ impl Sync {
         want: Option<Buckets>,
         was_lost: bool,
     ) {
-        let Some(row) = cx.table.get(to) else { return };
+        let Some(row) = cx.table.row(to) else { return };
         let all_fit =
             fit_datagrams(&cx.table, buckets, &cx.config) && !cx.switches.fires(Site::MendsByStream);
         let by_stream = if all_fit { was_lost } else { was_lost == self.comparison.has_stream_failed };

@@ -135,7 +135,7 @@ impl Sync {
 
     /// Pings a member. When it responds, the two compare tables.
     pub(crate) fn reconnect_to(&mut self, cx: &mut Context, to: MemberIndex) {
-        let Some(id) = cx.table.get(to).map(|row| row.id) else { return };
+        let Some(id) = cx.table.row(to).map(|row| row.id) else { return };
         let nonce = PingPurpose::Reconnect.nonce(&mut cx.rng);
         self.reconnects.add(nonce, Target::Member(id));
         cx.send(Outgoing::Ping { to, nonce, piggyback: Piggyback::Allowed });

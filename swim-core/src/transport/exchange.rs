@@ -217,6 +217,12 @@ impl Exchanges {
         self.slots.get_mut(usize::from(slot))?.take()
     }
 
+    /// Takes the exchange of a stream, and returns it with its slot.
+    pub(crate) fn take_by_stream(&mut self, stream: StreamId) -> Option<(u8, Exchange)> {
+        let slot = self.find(stream)?;
+        Some((slot, self.take(slot)?))
+    }
+
     /// Returns an exchange to the slot that it was taken from.
     pub(crate) fn put_back(&mut self, slot: u8, exchange: Exchange) {
         if let Some(free) = self.slots.get_mut(usize::from(slot)) {

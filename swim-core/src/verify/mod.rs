@@ -269,7 +269,9 @@ impl Verify {
     /// Replaces a check by another one of the same member, which starts after a pause.
     pub(crate) fn continue_check(&mut self, cx: &mut Context, slot: u8, kind: CheckKind, pause: Duration) {
         let nonce = PingPurpose::Check.nonce(&mut cx.rng);
-        let Some(check) = self.checks.get_mut(slot) else { return };
+        let Some(check) = self.checks.get_mut(slot) else {
+            return violated!("only a stored check is continued");
+        };
         *check = Check::new(check.member, nonce, kind);
         cx.timers.set(Timer::Conflict(slot), cx.now + pause);
     }
@@ -277,7 +279,7 @@ impl Verify {
     /// Sends the ping of a check again, unless the driver has not sent the previous one.
     pub(crate) fn repeat_check(&mut self, cx: &mut Context, slot: u8) {
         let Some(&Check { member, nonce, stage: Stage::Open(ref kind), .. }) = self.checks.get(slot) else {
-            return;
+            return violated!("only an open check is repeated");
         };
         let is_urgent = matches!(kind, CheckKind::Claim(claim) if claim.belief.status != Status::Left);
         let ping = match kind {
@@ -344,7 +346,7 @@ impl Verify {
         belief: Belief,
         relay: Relay,
     ) {
-        let Some(row) = cx.table.get(member) else { return };
+        let Some(row) = cx.table.row(member) else { return };
         let member = row.id;
         let wanted = cx.config.confirmations_wanted(cx.table.live());
         self.checks.update_claim(member, &belief, wanted);

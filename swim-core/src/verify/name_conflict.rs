@@ -180,7 +180,7 @@ impl Verify {
         let mut chosen = [MemberIndex::LOCAL; POLLED_AT_ONCE];
         let count = cx.pick_members(&mut chosen, |_| true);
         for &to in &chosen[..count] {
-            let Some(member) = cx.table.get(to).map(|row| row.id) else { continue };
+            let Some(member) = cx.table.row(to).map(|row| row.id) else { continue };
             let fresh = PingPurpose::Poll.nonce(&mut cx.rng);
             if let Some(nonce) = self.poll.poll(member, fresh) {
                 cx.send(Outgoing::PingReq { to, target: cx.id(), nonce });

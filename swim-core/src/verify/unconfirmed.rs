@@ -134,7 +134,7 @@ impl Verify {
         if !self.needs_confirmation(cx, detector, member, &belief) {
             return detector.accept_claim(cx, member, belief, relay);
         }
-        let Some(member_id) = cx.table.get(member).map(|row| row.id) else { return };
+        let Some(member_id) = cx.table.row(member).map(|row| row.id) else { return };
         let leaves = is_own_claim && belief.status.state() == State::Left;
         // A leaving node accepts the claim: the members that receive it check it.
         if leaves || cx.is_leaving() {
@@ -166,7 +166,7 @@ impl Verify {
         member: MemberIndex,
         belief: &Belief,
     ) -> bool {
-        let Some(row) = cx.table.get(member) else { return false };
+        let Some(row) = cx.table.row(member) else { return false };
         match belief.status.state() {
             State::Left => row.is_live(),
             State::Suspect | State::Dead => {

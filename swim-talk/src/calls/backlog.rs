@@ -56,9 +56,10 @@ impl Backlog {
 
     /// Adds a request behind those that wait for the member.
     pub(super) fn add_behind(&mut self, member: MemberId, number: u32) {
-        if let Some(waiting) = self.members.get_mut(&member) {
-            waiting.requests.push_back(number);
-        }
+        let Some(waiting) = self.members.get_mut(&member) else {
+            return violated!("requests wait for the member");
+        };
+        waiting.requests.push_back(number);
     }
 
     /// Returns why requests to a member wait, if there are any.

@@ -123,7 +123,7 @@ impl Calls {
 /// Requests.
 impl Calls {
     fn request_any(&mut self, cx: &mut Context, id: u64) {
-        let Some(call) = self.table.get(id) else { return };
+        let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
         // Waiting brings no other member after a rejection, or with a condition, which selects the members when the
         // call starts.
         let may_wait = call.tried.is_empty() && call.among.is_none();
@@ -140,7 +140,7 @@ impl Calls {
     /// Sends a request to the current owner of a key. If that has rejected it in this epoch, waits for another owner: a
     /// member that rejects requests may be leaving.
     fn request_owner(&mut self, cx: &mut Context, id: u64, key: ShardKey) {
-        let Some(call) = self.table.get(id) else { return };
+        let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
         let serving = cx.subscriptions.serving(&cx.node, cx.now, &call.topic);
         let owner = key.owner(serving.filter(|member| !call.tried.contains(member)));
         let rejected = call.rejection.as_ref().map(|rejection| (rejection.member, rejection.epoch));
@@ -163,7 +163,10 @@ impl Calls {
         // asked.
         let mut numbers = Vec::new();
         for group in cx.groups(0, members) {
-            let Some(&first) = group.first() else { continue };
+            let Some(&first) = group.first() else {
+                violated!("no group is empty");
+                continue;
+            };
             let relay = if group.len() == 1 { self.relay_for(cx, id, first) } else { None };
             numbers.push(self.table.add_request(cx.now, id, relay.unwrap_or(first), group, 0));
         }
@@ -212,8 +215,12 @@ impl Calls {
     }
 
     fn send_request(&mut self, cx: &mut Context, number: u32) {
-        let Some(sent) = self.table.request(number) else { return };
-        let Some(call) = self.table.get(sent.call) else { return };
+        let Some(sent) = self.table.request(number) else {
+            return violated!("a request is open until it is sent");
+        };
+        let Some(call) = self.table.get(sent.call) else {
+            return violated!("an open request belongs to an open call");
+        };
         let is_direct = sent.to == [sent.peer];
         let (ids, parents) = encode_topics(call.topic.parents());
         // At least 1 ms, because a timeout of 0 would end a request to this member before it starts.
@@ -258,7 +265,9 @@ impl Calls {
 
     /// Tells some receivers of a request how many bytes of their responses the caller accepts in all.
     fn send_room(&mut self, cx: &mut Context, number: u32, lane: Lane, to: &[MemberId], bytes: u64) {
-        let Some(sent) = self.table.request(number) else { return };
+        let Some(sent) = self.table.request(number) else {
+            return violated!("only an open request gets room");
+        };
         let room = Payload::new(Header::Room { call: number, bytes }, Bytes::new());
         let room = if sent.to == [sent.peer] {
             room

@@ -38,7 +38,9 @@ impl Calls {
     ) {
         let Received { peer, from, ref body, .. } = *received;
         let Some(id) = self.find_call(cx, received, number) else { return };
-        let Some(call) = self.table.get_mut(id) else { return };
+        let Some(call) = self.table.get_mut(id) else {
+            return violated!("an open request belongs to an open call");
+        };
         let mut accepted = part.map_or(Ok(()), |part| call.parts.entry(from).or_default().check_number(part));
         if load.is_none() && accepted.is_ok() {
             let parts = call.parts.entry(from).or_default();
@@ -61,7 +63,9 @@ impl Calls {
     }
 
     fn on_parts_error(&mut self, cx: &mut Context, number: u32, error: PartsError) {
-        let Some(sent) = self.table.request(number) else { return };
+        let Some(sent) = self.table.request(number) else {
+            return violated!("only an open request accepts parts");
+        };
         let why = match error {
             PartsError::Gap => "a part of the answer is missing",
             PartsError::Unread => {
@@ -152,7 +156,9 @@ impl Calls {
     /// Handles a request that has not run: tries another member, a relay, or the next owner, as the call allows.
     fn on_rejected(&mut self, cx: &mut Context, number: u32, peer: MemberId, from: MemberId, fault: Fault) {
         let Some(sent) = self.end_request(cx, number, peer, from, None) else { return };
-        let Some(call) = self.table.get_mut(sent.call) else { return };
+        let Some(call) = self.table.get_mut(sent.call) else {
+            return violated!("an open request belongs to an open call");
+        };
         let has_no_handler = fault.kind() == FaultKind::NoHandler;
         if has_no_handler {
             self.balance.on_no_handler(cx.now, sent.topic, from);
@@ -194,7 +200,9 @@ impl Calls {
                 _ => {}
             }
         }
-        let Some(call) = self.table.get_mut(sent.call) else { return };
+        let Some(call) = self.table.get_mut(sent.call) else {
+            return violated!("an open request belongs to an open call");
+        };
         if let Callee::Owner(key) = call.to {
             if has_no_handler {
                 // All callers get this response, so they agree on the next owner.
@@ -226,7 +234,9 @@ impl Calls {
     /// Repeats a request that may have run, if the call allows that.
     fn on_lost(&mut self, cx: &mut Context, id: u64, member: MemberId) {
         let is_known = cx.node.member_by_id(member).is_some_and(|member| member.state() < State::Dead);
-        let Some(call) = self.table.get_mut(id) else { return };
+        let Some(call) = self.table.get_mut(id) else {
+            return violated!("an open request belongs to an open call");
+        };
         // Not after the first part of the response: the caller would read that part again.
         let may_repeat = call.ask.may_repeat && !call.parts.contains_key(&member);
         if may_repeat {
@@ -254,7 +264,9 @@ impl Calls {
         hops: u8,
         receivers: Vec<MemberId>,
     ) {
-        let Header::Ask { call: number, topic, timeout, acks, .. } = request.header else { return };
+        let Header::Ask { call: number, topic, timeout, acks, .. } = request.header else {
+            return violated!("only a request starts a call");
+        };
         let open = self.table.forwarded_for(request.peer).len();
         let is_duplicate = self.table.find_forwarded(request.peer, number).is_some();
         if open >= FORWARDED_MAX || is_duplicate || !self.table.has_room() {
@@ -299,7 +311,7 @@ impl Calls {
     }
 
     pub(super) fn forward_reply(&mut self, cx: &mut Context, id: u64, caller: Caller, reply: Reply) {
-        let Some(open) = self.table.get(id) else { return };
+        let Some(open) = self.table.get(id) else { return violated!("only an open call has replies") };
         let (call, is_complete) = (caller.number, open.open.is_empty());
         let last_part = |from| open.parts.get(&from).and_then(ReceivedParts::last);
         let (from, response) = match reply {

@@ -220,7 +220,10 @@ impl CallTable {
 
     /// Adds a reply. Returns whether to wake the program.
     pub(crate) fn add_reply(&mut self, id: u64, reply: Reply) -> bool {
-        let Some(call) = self.get_mut(id) else { return false };
+        let Some(call) = self.get_mut(id) else {
+            violated!("only an open call has replies");
+            return false;
+        };
         // A member can repeat an ack without limit, and must not use up memory.
         if matches!(reply, Reply::Ack(_)) && call.replies.contains(&reply) {
             return false;
@@ -280,7 +283,10 @@ impl CallTable {
     pub(crate) fn next_expired(&mut self, now: Instant) -> Option<(u64, FaultKind)> {
         while let Some(&(at, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             self.deadlines.remove(&(at, id));
-            let Some(call) = self.get(id) else { continue };
+            let Some(call) = self.get(id) else {
+                violated!("the deadlines of a call end with it");
+                continue;
+            };
             if self.waiting.contains(&id) {
                 return Some((id, FaultKind::NoHandler));
             }
@@ -309,11 +315,13 @@ impl CallTable {
                 break;
             }
         }
-        if let Some(call) = self.all.get_mut(&id) {
+        if let Some(call) = self.all.get_mut(&id).filter(|call| !call.has_ended) {
             let topic = call.topic.raw();
             let request = SentRequest { call: id, topic, peer, to, sent: now, relays, waits_for: None };
             self.requests.insert(self.last_number, request);
             call.open.push(self.last_number);
+        } else {
+            violated!("only an open call sends requests");
         }
         self.last_number
     }

@@ -203,7 +203,10 @@ impl Context {
         let is_own = author == self.id;
         let (mut encoded, mut unsent) = (None, Vec::new());
         for group in self.groups(salt, receivers) {
-            let Some((&first, others)) = group.split_first() else { continue };
+            let Some((&first, others)) = group.split_first() else {
+                violated!("no group is empty");
+                continue;
+            };
             let to = if others.is_empty() { &[] } else { group.as_slice() };
             let sent = if is_own && to.is_empty() {
                 self.send(first, lane_of(payload), payload.clone())

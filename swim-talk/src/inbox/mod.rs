@@ -301,7 +301,10 @@ impl Inboxes {
 
     /// Returns the senders and topics for which a `Read` message is due, after an inbox was read.
     pub(crate) fn take_due_reads(&mut self, id: u64, now: Instant) -> Vec<(MemberId, TopicKey)> {
-        let Some(inbox) = self.all.get_mut(&id) else { return Vec::new() };
+        let Some(inbox) = self.all.get_mut(&id) else {
+            violated!("only an open inbox has due reads");
+            return Vec::new();
+        };
         let mut due = core::mem::take(&mut inbox.due_reads);
         for (from, topic, number) in inbox.take_periodic_reads(now) {
             // Not if another inbox is behind this one: the sender waits for that one, which may not be read at all.

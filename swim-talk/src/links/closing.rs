@@ -143,9 +143,10 @@ impl Links {
 impl Links {
     /// Drops a link, with everything that is in flight.
     pub(super) fn abort(&mut self, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream).filter(|link| !link.is_aborted()) else {
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
+        if link.is_aborted() {
             return;
-        };
+        }
         link.phase = Phase::Aborted { was_finished: link.phase == Phase::Finished };
         let key = link.lane_key();
         self.commands.push_back(Command::Abort(stream));
@@ -154,7 +155,7 @@ impl Links {
 
     /// Drops a link, and handles that like a failure of its stream.
     pub(super) fn break_link(&mut self, cx: &mut LinkContext<'_>, stream: StreamId) {
-        let Some(link) = self.links.get(&stream) else { return };
+        let Some(link) = self.links.get(&stream) else { return violated!("a stream in use has a link") };
         let (key, phase) = (link.lane_key(), link.phase);
         self.abort(stream);
         self.on_broken(cx, key, phase);

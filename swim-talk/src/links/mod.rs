@@ -331,7 +331,7 @@ impl Links {
 
     /// Lets a link write at the next poll. [`write_frame`](Self::write_frame) decides whether it has anything to write.
     fn schedule_write(&mut self, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream) else { return };
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         if link.can_write() && link.write == WriteState::Idle {
             link.write = WriteState::Queued;
             self.writable.push_back(stream);
@@ -371,7 +371,7 @@ impl Links {
         stream: StreamId,
         input: StreamInput<'_>,
     ) {
-        let Some(link) = self.links.get_mut(&stream) else { return };
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         match input {
             StreamInput::Accepted { .. } => {}
             StreamInput::Connected => {
@@ -420,7 +420,7 @@ impl Links {
         mut bytes: &mut [u8],
     ) {
         let Self { links, received, buffers, incomplete, events, .. } = self;
-        let Some(link) = links.get_mut(&stream) else { return };
+        let Some(link) = links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         let LinkContext { node, config, stats, now } = cx;
         let (from, is_proven) = (link.wire.peer(), link.wire.is_proven());
         link.used = *now;

@@ -60,7 +60,9 @@ impl Attempts {
 impl Links {
     pub(super) fn dial(&mut self, cx: &mut LinkContext<'_>, key: LaneKey, attempts: Attempts) {
         let has_room = self.make_room(cx);
-        let Some(lane) = self.lanes.get_mut(key) else { return };
+        let Some(lane) = self.lanes.get_mut(key) else {
+            return violated!("a lane stays while it is dialled");
+        };
         lane.dial = DialState::InProgress(attempts);
         if !has_room {
             return self.on_dial_rejected(cx, key);
@@ -77,8 +79,10 @@ impl Links {
 
     /// Schedules the next dial after one that did not reach the member.
     pub(super) fn on_dial_failed(&mut self, cx: &mut LinkContext<'_>, key: LaneKey) {
-        let Some(lane) = self.lanes.get_mut(key) else { return };
-        let DialState::InProgress(attempts) = lane.dial else { return };
+        let Some(lane) = self.lanes.get_mut(key) else {
+            return violated!("a lane stays while it is dialled");
+        };
+        let DialState::InProgress(attempts) = lane.dial else { return violated!("a lane records its dial") };
         match REDIAL_DELAYS.get(attempts.unreached) {
             // The peer has dialled this member meanwhile.
             _ if lane.link.is_some() => lane.dial = DialState::Idle,
@@ -92,8 +96,10 @@ impl Links {
 
     /// Schedules the next dial after one that reached the member, which did not accept the link. Messages stay queued.
     pub(super) fn on_dial_rejected(&mut self, cx: &mut LinkContext<'_>, key: LaneKey) {
-        let Some(lane) = self.lanes.get_mut(key) else { return };
-        let DialState::InProgress(attempts) = lane.dial else { return };
+        let Some(lane) = self.lanes.get_mut(key) else {
+            return violated!("a lane stays while it is dialled");
+        };
+        let DialState::InProgress(attempts) = lane.dial else { return violated!("a lane records its dial") };
         if lane.link.is_some() {
             lane.dial = DialState::Idle;
             return;
@@ -168,7 +174,9 @@ impl Links {
 
     /// Returns all queued messages after the last dial has failed.
     fn on_unreachable(&mut self, cx: &LinkContext<'_>, key: LaneKey) {
-        let Some(lane) = self.lanes.get_mut(key) else { return };
+        let Some(lane) = self.lanes.get_mut(key) else {
+            return violated!("a lane stays while it is dialled");
+        };
         let epoch = cx.node.member_by_id(key.0).map(|member| member.epoch());
         lane.dial = DialState::CoolingDown(cx.now + COOLDOWN, epoch);
         let undelivered = self.lanes.take_all(key).into_iter();
@@ -237,7 +245,7 @@ impl Links {
 impl Links {
     /// Announces a dialled link after the handshake, and waits until the peer accepts it.
     pub(super) fn request_link(&mut self, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream) else { return };
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         match self.lanes.get_mut(link.lane_key()).filter(|lane| lane.link.is_some()) {
             // Both members have dialled, and the link of the peer was established first.
             Some(lane) => {
@@ -252,7 +260,7 @@ impl Links {
     }
 
     pub(super) fn establish(&mut self, cx: &mut LinkContext<'_>, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream) else { return };
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         (link.phase, link.used) = (Phase::Open, cx.now);
         let (key, epoch) = (link.lane_key(), link.wire.epoch());
         self.break_older_epochs(cx, key.0, epoch);

@@ -112,7 +112,11 @@ impl Lanes {
 
     /// Queues encoded messages, and returns the link of their lane.
     pub(super) fn push_run(&mut self, key: LaneKey, run: Run) -> Option<StreamId> {
-        let (lane, run) = (self.all.get_mut(&key)?, Queued::Run(run));
+        let Some(lane) = self.all.get_mut(&key) else {
+            violated!("a burst ends before its lanes change");
+            return None;
+        };
+        let run = Queued::Run(run);
         self.queued += run.size();
         lane.queue.push(run);
         lane.link

@@ -315,7 +315,10 @@ impl Store {
 
     /// Changes values of this member, all or none.
     pub(crate) fn write(&mut self, cx: &mut Context, mut write: StoreWrite) -> Result<(), StoreError> {
-        let Some(own) = self.replicas.all.get_mut(&cx.id) else { return Err(StoreError::NotOpen) };
+        let Some(own) = self.replicas.all.get_mut(&cx.id) else {
+            violated!("an open store has the values of this member");
+            return Err(StoreError::NotOpen);
+        };
         write.changes.retain(|key, value| value.is_some() || own.get(key).is_some());
         if write.changes.is_empty() {
             return Ok(());
@@ -488,7 +491,9 @@ impl Store {
     /// Sends the changes of this member to the others.
     fn publish(&mut self, services: &mut Services<'_>) {
         let Services { cx, publisher, .. } = services;
-        let Some(own) = self.replicas.all.get(&cx.id) else { return };
+        let Some(own) = self.replicas.all.get(&cx.id) else {
+            return violated!("an open store has the values of this member");
+        };
         if !self.unpublished.keys.is_empty() && self.unpublished.next <= cx.now {
             let max = PUBLISHED_MAX.min(cx.config.max_message.saturating_sub(PART_OVERHEAD));
             let update =

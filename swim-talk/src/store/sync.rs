@@ -263,7 +263,10 @@ impl Fetcher {
     fn end(&mut self, cx: &Context, call: &OpenCall, has_succeeded: bool) {
         self.has_joined |= has_succeeded;
         for owner in &call.owners {
-            let Some(retry) = self.behind.get_mut(owner) else { continue };
+            let Some(retry) = self.behind.get_mut(owner) else {
+                violated!("an owner stays behind while it is asked for");
+                continue;
+            };
             retry.attempts += 1;
             let pause = (PAUSE * 2_u32.pow(retry.attempts.min(12))).min(PAUSE_MAX);
             // Not all members at the same time.
