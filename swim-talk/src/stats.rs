@@ -43,6 +43,8 @@ counters! {
     headers_unknown,
     /// Received messages without an inbox for their topic.
     topics_unknown,
+    /// Topics that were opened while this member had 252 others. Members of releases before 0.4 do not see them.
+    topics_hidden,
     /// Messages dropped because an inbox was full.
     inboxes_full,
     /// Requests rejected: with `Busy`, or because no inbox serves the topic.

@@ -1,10 +1,10 @@
 //! The topics of all members. Without a broker, each sender selects the receivers itself.
 //!
 //! Each member publishes its topics in its registers `talk/0` to `talk/7`. A member without `talk/0` does not exchange
-//! messages.
+//! messages. Releases before 0.4 read only the first four, so those are filled first.
 //!
 //! ```text
-//! register = flags (u64) · topics, ascending (u64 each)
+//! register = flags (u64) · topics, ascending (u64 each) · with 32 to 62 topics: trailer (u56)
 //! ```
 //!
 //! | flags | meaning if set |
@@ -12,6 +12,9 @@
 //! | 0 to 62, one for each topic | the subscriber uses backpressure: senders wait until it has read |
 //! | 31 to 61, with at most 31 topics | the member only receives messages on the topic, and serves no requests |
 //! | 63 of `talk/0` | the member accepts broadcasts, and forwards messages |
+//!
+//! The trailer has the flags for receiving only, of the first 56 topics. It is shorter than a topic, so releases before
+//! 0.5 skip it. A topic without such a flag counts as served, and callers learn from the response.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -22,13 +25,16 @@ use swim_core::{Instant, Member, MemberId, Node, RegisterError};
 
 use crate::topic::{TopicId, TopicKey};
 
-/// Members of earlier releases read only the first four.
 const REGISTERS: [&str; 8] = ["talk/0", "talk/1", "talk/2", "talk/3", "talk/4", "talk/5", "talk/6", "talk/7"];
+/// Number of registers that all releases read.
+const READ_BY_ALL: usize = 4;
 /// Maximum number of topics in a register.
 const TOPICS_MAX: usize = 63;
-/// Maximum number of topics in a register that has room for the flags of served topics. With more, all count as served,
-/// and callers learn from the response.
+/// Maximum number of topics in a register whose first word has room for the flags of served topics.
 const TOPICS_WITH_SERVED: usize = 31;
+/// Length of the trailer, in bytes.
+const TRAILER_LEN: usize = 7;
+const TOPICS_IN_TRAILER: usize = 8 * TRAILER_LEN;
 const FORWARDS: u64 = 1 << 63;
 /// Minimum time between two collections of the receivers of a topic, which take longer the more members there are.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(100);
@@ -96,21 +102,35 @@ pub(crate) fn can_forward(member: &Member<'_>) -> bool {
 fn usage_of(member: &Member<'_>, topic: TopicKey) -> Option<Usage> {
     REGISTERS.iter().map_while(|register| member.register(register)).find_map(|value| {
         let (flags, topics) = value.split_first_chunk()?;
-        let topics = topics.as_chunks().0;
+        let (topics, trailer) = topics.as_chunks();
         let at = topics.binary_search_by_key(&topic, |topic| TopicKey::from_be_bytes(*topic)).ok()?;
         let has_flag = |at: usize| u64::from_be_bytes(*flags) >> at.min(TOPICS_MAX - 1) & 1 == 1;
-        let serves = topics.len() > TOPICS_WITH_SERVED || !has_flag(TOPICS_WITH_SERVED + at);
-        Some(Usage { backpressure: has_flag(at), serves })
+        let only_receives = if topics.len() <= TOPICS_WITH_SERVED {
+            has_flag(TOPICS_WITH_SERVED + at)
+        } else {
+            trailer.iter().rev().nth(at / 8).is_some_and(|flags| flags >> (at % 8) & 1 == 1)
+        };
+        Some(Usage { backpressure: has_flag(at), serves: !only_receives })
     })
 }
 
-fn flags_of(topics: &BTreeMap<TopicKey, LocalTopic>) -> u64 {
+/// Returns the value of a register with these topics, and these flags besides theirs.
+fn encode(topics: &BTreeMap<TopicKey, LocalTopic>, mut flags: u64) -> Vec<u8> {
     let flags_where = |is_set: fn(&LocalTopic) -> bool| {
         topics.values().rev().fold(0, |flags, topic| flags << 1 | u64::from(is_set(topic)))
     };
-    let not_served =
-        if topics.len() > TOPICS_WITH_SERVED { 0 } else { flags_where(|topic| topic.serving == 0) };
-    flags_where(|topic| topic.with_backpressure > 0) | not_served << TOPICS_WITH_SERVED
+    let not_served = flags_where(|topic| topic.serving == 0);
+    flags |= flags_where(|topic| topic.with_backpressure > 0);
+    if topics.len() <= TOPICS_WITH_SERVED {
+        flags |= not_served << TOPICS_WITH_SERVED;
+    }
+    let mut value: Vec<u8> =
+        [flags].iter().chain(topics.keys()).flat_map(|word| word.to_be_bytes()).collect();
+    // Also without any flag in it: closing an inbox must not need more room. A full register has none for it.
+    if (TOPICS_WITH_SERVED + 1..TOPICS_MAX).contains(&topics.len()) {
+        value.extend_from_slice(&not_served.to_be_bytes()[8 - TRAILER_LEN..]);
+    }
+    value
 }
 
 /// The topics of this member.
@@ -128,11 +148,15 @@ impl Subscriptions {
         topic: TopicKey,
         usage: Usage,
     ) -> Result<(), RegisterError> {
-        let with_room = |max| self.local.iter().position(|topics| topics.len() < max);
+        let has_common_room = self.local[..READ_BY_ALL].iter().any(|topics| topics.len() < TOPICS_MAX);
+        let usable = if has_common_room { &self.local[..READ_BY_ALL] } else { &self.local[..] };
+        let with_room = |max| usable.iter().position(|topics| topics.len() < max);
+        // A topic never moves: registers spread separately, so others might find it in neither for a moment.
         let candidates = match self.local.iter().position(|topics| topics.contains_key(&topic)) {
-            Some(existing) => [Some(existing), None],
-            // If the node has no room for another register, an existing one takes more topics.
-            None => [with_room(TOPICS_WITH_SERVED), with_room(TOPICS_MAX)],
+            Some(existing) => [Some(existing), None, None],
+            // First where most members see whether it is served. If the node has no room for another register, an
+            // existing one takes more topics.
+            None => [TOPICS_WITH_SERVED, TOPICS_IN_TRAILER, TOPICS_MAX].map(with_room),
         };
         let mut written = Err(RegisterError::TooManyTopics);
         for register in candidates.into_iter().flatten() {
@@ -158,6 +182,11 @@ impl Subscriptions {
         }
     }
 
+    /// Returns the number of topics that members of releases before 0.4 do not see.
+    pub(crate) fn hidden(&self) -> usize {
+        self.local[READ_BY_ALL..].iter().map(BTreeMap::len).sum()
+    }
+
     /// Removes all topics.
     pub(crate) fn clear(&mut self, node: &mut Node, now: Instant) {
         for register in 0..REGISTERS.len() {
@@ -168,7 +197,9 @@ impl Subscriptions {
     }
 
     fn subtract(&mut self, register: usize, topic: TopicKey, usage: Usage) {
-        let Some(local) = self.local[register].get_mut(&topic) else { return };
+        let Some(local) = self.local[register].get_mut(&topic) else {
+            return violated!("only a published topic is removed");
+        };
         local.inboxes -= 1;
         local.with_backpressure -= u32::from(usage.backpressure);
         local.serving -= u32::from(usage.serves);
@@ -178,11 +209,8 @@ impl Subscriptions {
     }
 
     fn write(&self, node: &mut Node, now: Instant, register: usize) -> Result<(), RegisterError> {
-        let topics = &self.local[register];
-        let flags = if register == 0 { flags_of(topics) | FORWARDS } else { flags_of(topics) };
-        let value: Vec<u8> =
-            [flags].iter().chain(topics.keys()).flat_map(|word: &u64| word.to_be_bytes()).collect();
-        node.set(now, REGISTERS[register], &value)
+        let flags = if register == 0 { FORWARDS } else { 0 };
+        node.set(now, REGISTERS[register], &encode(&self.local[register], flags))
     }
 }
 

@@ -192,3 +192,23 @@ fn events_are_lines_of_a_log_and_a_failure_is_a_warning() {
     assert!(of_bob.first().is_some_and(|line| line.contains("INFO") && line.ends_with("joined")), "{text}");
     assert!(of_bob.last().is_some_and(|line| line.contains("WARN") && line.contains("failed")), "{text}");
 }
+
+#[test]
+fn the_first_topic_that_early_releases_do_not_see_is_a_warning() {
+    for (topics, warnings) in [(252, 0), (253, 1), (300, 1)] {
+        let (log, writer) = std::io::pipe().expect("a pipe");
+        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(writer));
+        let logging = subscriber.finish().set_default();
+        let mut cluster = Cluster::new(7);
+        cluster.spawn("alice", move |cluster| async move {
+            let topics = (0..topics).map(|number| Topic::<String>::named(number.to_string()));
+            let _open: Vec<_> =
+                topics.map(|topic| cluster.subscribe(&topic, Inbox::new()).expect("room")).collect();
+            for_ever().await
+        });
+        cluster.run_for(Duration::from_secs(1));
+        drop(logging);
+        let text = std::io::read_to_string(log).expect("text");
+        assert_eq!(text.matches("over 252 topics").count(), warnings, "{text}");
+    }
+}

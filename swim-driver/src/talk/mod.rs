@@ -315,8 +315,18 @@ impl Handle<Talk> {
     }
 
     fn open(&self, topics: &[TopicId], rules: Inbox) -> Result<InboxId, RegisterError> {
-        let opened = self.shared().while_running(|talk, now| talk.open(now, topics, rules));
-        opened.unwrap_or(Err(RegisterError::Leaving))
+        let opened = self.shared().while_running(|talk, now| {
+            let before = talk.stats().topics_hidden;
+            (talk.open(now, topics, rules), before == 0 && talk.stats().topics_hidden > 0)
+        });
+        let (opened, hides_first) = opened.ok_or(RegisterError::Leaving)?;
+        if hides_first {
+            tracing::warn!(
+                "this member has over 252 topics, and members of releases before 0.4 do not see the others; upgrade \
+                 them, or use a name that ends in / for all topics below it"
+            );
+        }
+        opened
     }
 }
 

@@ -28,6 +28,7 @@ impl Context {
             return Err(RegisterError::Leaving);
         }
         let Self { node, now, subscriptions, .. } = self;
+        let hidden = subscriptions.hidden();
         for (at, topic) in topics.iter().enumerate() {
             if let Err(error) = subscriptions.add(node, *now, topic.raw(), options.usage()) {
                 for added in &topics[..at] {
@@ -35,6 +36,9 @@ impl Context {
                 }
                 return Err(error);
             }
+        }
+        for _ in hidden..subscriptions.hidden() {
+            count(&mut self.stats.topics_hidden);
         }
         let id = self.next_id();
         self.inboxes.open(id, topics, options);

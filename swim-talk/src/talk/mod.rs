@@ -365,6 +365,8 @@ impl Talk {
 impl Talk {
     /// Opens an inbox, which subscribes to topics and serves their requests.
     ///
+    /// Members of releases before 0.4 see only 252 topics of a member. [`TalkStats::topics_hidden`] counts the others.
+    ///
     /// # Errors
     ///
     /// [`RegisterError::TooManyTopics`] if this member has 504 topics, [`RegisterError::Full`] if the node has no room

@@ -13,4 +13,5 @@ mod many;
 mod messages;
 mod owners;
 mod parts;
+mod properties;
 mod stores;

@@ -13,6 +13,7 @@ mod process;
 #[path = "../swim/scratch.rs"]
 #[allow(dead_code, reason = "it is shared, and each test uses a part")]
 mod scratch;
+mod topics;
 mod upgrades;
 
 use std::env;
@@ -38,7 +39,10 @@ const TESTS: &[Test] = &[
 ];
 
 /// Tests for releases with commands and messages.
-const OF_COMMANDS: &[Test] = &[("events_and_commands_pass_between_old_and_new_nodes", clusters::events)];
+const OF_COMMANDS: &[Test] = &[
+    ("events_and_commands_pass_between_old_and_new_nodes", clusters::events),
+    ("any_252_topics_are_seen_and_more_since_0_4", topics::are_seen),
+];
 
 /// Tests of behaviour that changed after the first release.
 const OF_THE_FIRST: &[Test] = &[
