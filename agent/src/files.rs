@@ -173,7 +173,7 @@ pub(crate) fn read(file: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
     decode(&bytes).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-fn decode(bytes: &[u8]) -> Option<Zeroizing<String>> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<Zeroizing<String>> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, []) = bytes.as_chunks::<2>() else { return None };
         let mut text = Zeroizing::new(String::with_capacity(3 * pairs.len()));

@@ -25,6 +25,8 @@ mod discovery;
 mod dns;
 mod endpoint;
 mod files;
+#[doc(hidden)]
+pub mod fuzz;
 mod handlers;
 mod http;
 mod json;

@@ -61,7 +61,7 @@ pub(crate) fn show(rpc: &Rpc) -> Option<String> {
 
 /// A line of a token file: `TOKEN`, or `NAME RIGHT TOKEN`.
 #[derive(Debug, PartialEq, Eq)]
-struct TokenLine<'a> {
+pub(crate) struct TokenLine<'a> {
     /// Name of the client.
     name: Option<&'a str>,
     right: Right,
@@ -97,7 +97,7 @@ fn read_lines<T>(file: &Path, convert: impl FnOnce(&[TokenLine<'_>]) -> T) -> Re
 
 /// Parses the lines of a token file. A token may contain spaces if it is the only one. Otherwise, lines that begin with
 /// `# ` are comments.
-fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
+pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
     let alone = |token| TokenLine { name: None, right: Right::All, token };
     let texts = (1..).zip(text.lines().map(unquoted)).filter(|(_, line)| !line.is_empty());
     let (comments, mut texts): (Vec<_>, Vec<_>) = texts.partition(|(_, line)| line.starts_with("# "));

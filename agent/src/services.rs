@@ -297,7 +297,7 @@ async fn read(stream: &mut TcpStream, response: &mut Vec<u8>) -> io::Result<bool
 }
 
 /// Returns the status, or `None` while the first line is incomplete. Skips informational responses.
-fn parse_status(text: &[u8]) -> Result<Option<u16>, String> {
+pub(crate) fn parse_status(text: &[u8]) -> Result<Option<u16>, String> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut headers);
     let parsed = response.parse(text);

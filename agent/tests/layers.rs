@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["commands", "dns", "http"],
     &["run"],
     &["bridge"],
-    &["cli"],
+    &["cli", "fuzz"],
 ];
 
 #[test]

@@ -40,7 +40,7 @@ pub(crate) fn read_text(file: &Path) -> io::Result<Zeroizing<String>> {
     files::read(file, FILE_MAX)
 }
 
-fn parse(file: &Path, text: &str) -> Result<Layer, Problem> {
+pub(crate) fn parse(file: &Path, text: &str) -> Result<Layer, Problem> {
     let source = FileText { file, text };
     if text.trim_start().starts_with('{') {
         let why = "this file is JSON, but settings are TOML; write lines such as name = \"alice\"";

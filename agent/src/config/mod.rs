@@ -2,7 +2,7 @@
 //! other modules work with this list.
 
 mod check;
-mod file;
+pub(crate) mod file;
 mod from_serf;
 mod load;
 mod local_service;

@@ -264,7 +264,7 @@ struct NameServers {
     attempts: u32,
 }
 
-struct Response {
+pub(crate) struct Response {
     records: Vec<RData<'static>>,
     code: RCODE,
     is_truncated: bool,
@@ -383,7 +383,7 @@ impl NameServers {
 }
 
 /// Parses the records of a response that are complete. Returns `None` if it does not answer this query.
-fn parse_response(bytes: &mut [u8], query: &[u8], kind: TYPE) -> Option<Response> {
+pub(crate) fn parse_response(bytes: &mut [u8], query: &[u8], kind: TYPE) -> Option<Response> {
     /// Positions in the header of the number of answers, and of the records in the other sections.
     const ANSWERS: usize = 6;
     const OTHERS: std::ops::Range<usize> = 8..12;

@@ -4,7 +4,7 @@
 //! afterwards, so that clusters that have formed separately find each other. A failed lookup is retried and never ends
 //! the node.
 
-mod lookup;
+pub(crate) mod lookup;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -1,7 +1,7 @@
 //! `--serve-dns`: resolves names of services and members, for programs that do not know swim.
 
-mod index;
-mod response;
+pub(crate) mod index;
+pub(crate) mod response;
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, UdpSocket};

@@ -2,7 +2,7 @@
 //!
 //! The server is read-only. Values that members have set reach a browser as JSON, never as HTML.
 
-mod request;
+pub(crate) mod request;
 mod state;
 
 use std::io;
@@ -197,7 +197,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Parameters of `/members`.
-struct MembersQuery {
+pub(crate) struct MembersQuery {
     filter: Filter,
     /// Version of the list that the client has.
     version: Option<String>,
@@ -236,7 +236,7 @@ async fn wait_for_members(site: &Arc<Site>, request: &Request) {
 }
 
 impl MembersQuery {
-    fn parse(request: &Request) -> Result<Self, String> {
+    pub(crate) fn parse(request: &Request) -> Result<Self, String> {
         let (mut filter, mut version, mut timeout) = (MembersFiltered::default(), None, Duration::ZERO);
         for (key, value) in request.pairs() {
             match &*key {

@@ -273,7 +273,7 @@ fn name_of(handle: &Handle, id: MemberId) -> Option<Name> {
 }
 
 /// Returns flags, Lamport time, name and payload.
-fn parse(body: &[u8]) -> Option<(u8, u64, &str, &[u8])> {
+pub(crate) fn parse(body: &[u8]) -> Option<(u8, u64, &str, &[u8])> {
     let (&flags, rest) = body.split_first()?;
     let (time, rest) = rest.split_first_chunk()?;
     let (&len, rest) = rest.split_first()?;

@@ -14,7 +14,7 @@ static INPUTS: LazyLock<BTreeMap<&str, BTreeMap<String, Vec<u8>>>> =
 
 /// Like `fuzz/corpus.sh unpack`, but into a directory of this test, since the other one may contain new findings.
 fn unpack(target: &str) -> BTreeMap<String, Vec<u8>> {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("corpus/{target}.tar.gz"));
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../corpus/{target}.tar.gz"));
     let folder =
         Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("corpus-{}-{target}", std::process::id()));
     fs::create_dir_all(&folder).expect("a folder");
@@ -56,5 +56,17 @@ fn the_frames_in_the_documentation_are_inputs_with_every_seal() {
         let documented =
             INPUTS["frame"].keys().filter(|file| file.starts_with("golden") && file.ends_with(seal));
         assert_eq!(documented.count(), 18);
+    }
+}
+
+#[test]
+fn each_target_has_a_program_for_cargo_fuzz() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let read = |file: &str| fs::read_to_string(folder.join(file)).expect(file);
+    let manifest = read("Cargo.toml");
+    assert_eq!(manifest.matches("{ name = ").count(), TARGETS.len());
+    for (name, _) in TARGETS {
+        assert!(manifest.contains(&format!("{{ name = \"{name}\", path = \"bin/{name}.rs\" }}")), "{name}");
+        assert!(read(&format!("bin/{name}.rs")).contains(&format!("program!({name})")), "{name}");
     }
 }
