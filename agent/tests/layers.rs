@@ -25,7 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["commands", "dns", "http"],
     &["run"],
     &["bridge"],
-    &["cli", "simulation"],
+    &["cli", "fuzz", "simulation"],
 ];
 
 #[test]

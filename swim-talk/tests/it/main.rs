@@ -14,4 +14,5 @@ mod many;
 mod messages;
 mod owners;
 mod parts;
+mod properties;
 mod stores;
