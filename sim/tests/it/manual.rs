@@ -17,7 +17,10 @@ fn block_with(line: &str) -> &'static str {
 fn each_command_succeeds() {
     let folder = folder("manual");
     fs::write(folder.join("mine.txt"), block_with("cluster 5\n")).unwrap();
-    let commands = PAGE.lines().filter_map(|line| line.strip_prefix("cargo run ")?.split_once(" -p sim -- ")).map(|(_, it)| it);
+    let commands = PAGE
+        .lines()
+        .filter_map(|line| line.strip_prefix("cargo run ")?.split_once(" -p sim -- "))
+        .map(|(_, it)| it);
     for command in commands {
         let command = command.split(['#', '>']).next().unwrap_or_default().replace("0..500", "0..5");
         let mut args: Vec<&str> = command.split_whitespace().collect();

@@ -125,3 +125,10 @@ fn members_with_identities_are_held_to_the_laws_of_messages() {
     let (transcript, ending) = parse(text).transcript(1);
     assert_eq!(ending.violation.map(|violation| violation.rule), Some("answered"), "{transcript}");
 }
+
+#[test]
+fn an_indented_command_is_refused_and_not_taken_for_output() {
+    let error =
+        sim::scenario::Scenario::parse("story", "cluster 3\n    true after 1 s\n  crash n1\n", None).err();
+    assert!(error.is_some_and(|error| error.line == 3 && error.to_string().contains("must not be indented")));
+}

@@ -109,7 +109,11 @@ fn a_ban_with_a_time_in_the_future_prints_when_it_ends() {
     let file = operator.scratch.path("bob.ban");
     machine.start(&format!("ban bob --signed-by {} {file}", operator.key)).end().success();
     let given = alice.command(&format!("ban {file}"));
-    assert!(given.stderr.contains(" in the future, because the operator's clock is ahead. "), "{}", given.stderr);
+    assert!(
+        given.stderr.contains(" in the future, because the operator's clock is ahead. "),
+        "{}",
+        given.stderr
+    );
 
     let remedy = "because the operator's clock was ahead when it signed the ban";
     let ended = bob.end();

@@ -57,12 +57,16 @@ impl Scenario {
             begin: Duration::ZERO,
         };
         let (mut lines, mut largest) = (Vec::new(), 1);
-        // Indented lines are output.
-        let lines_without_output =
-            text.lines().enumerate().filter(|(_, line)| !line.starts_with([' ', '\t']));
-        for (index, line) in lines_without_output {
+        for (index, line) in text.lines().enumerate() {
             let number = index + 1;
             let error = |problem| ScenarioError { scenario: name.into(), line: number, problem };
+            // Indented lines are output. A command among them would be skipped, and the run pass without it.
+            if line.starts_with([' ', '\t']) {
+                if Words::new(line, &mut reader.known).verb().is_ok() {
+                    return Err(error(Problem::Order { text: "a command must not be indented" }));
+                }
+                continue;
+            }
             lines.push(match line {
                 _ if line.is_empty() || line.starts_with('#') => Line::Prose(line.into()),
                 _ => {
@@ -315,7 +319,7 @@ pub enum Problem {
         /// The text.
         word: String,
     },
-    /// A command that needs nodes precedes `cluster`, or there are two clusters.
+    /// A command that needs nodes precedes `cluster`, there are two clusters, or a command is indented.
     Order {
         /// The error.
         text: &'static str,
