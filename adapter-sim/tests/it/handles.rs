@@ -203,7 +203,7 @@ fn the_first_topic_that_early_releases_do_not_see_is_a_warning() {
         cluster.spawn("alice", move |cluster| async move {
             let topics = (0..topics).map(|number| Topic::<String>::named(number.to_string()));
             let _open: Vec<_> =
-                topics.map(|topic| cluster.subscribe(&topic, Inbox::new()).expect("room")).collect();
+                topics.map(|topic| cluster.subscribe(&[&topic], Inbox::new()).expect("room")).collect();
             for_ever().await
         });
         cluster.run_for(Duration::from_secs(1));

@@ -262,7 +262,9 @@ impl Network {
     pub(super) fn stall(&mut self, member: usize) {
         match self.stalled.remove(&member) {
             Some(waiting) => {
-                waiting.into_iter().for_each(|stream| self.report((member, stream), StreamInput::Written))
+                for stream in waiting {
+                    self.report((member, stream), StreamInput::Written);
+                }
             }
             None => drop(self.stalled.insert(member, Vec::new())),
         }

@@ -222,7 +222,7 @@ fn without_node(word: &str, dropped: u32) -> Option<String> {
         match node_of(name) {
             Some(NodeId(node)) if node == dropped => return None,
             Some(NodeId(node)) if node > dropped => {
-                renumbered += &format!("n{}{}", node - 1, &piece[name.len()..])
+                renumbered += &format!("n{}{}", node - 1, &piece[name.len()..]);
             }
             _ => renumbered += piece,
         }

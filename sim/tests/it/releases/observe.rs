@@ -130,7 +130,7 @@ impl Observation {
             }
             Call::Datagram { from, .. } => self.symptom("strangers", step.machines.at(from).is_none()),
             Call::Stream { arrival, .. } => {
-                self.symptom("broken-streams", matches!(arrival, Arrival::Failed))
+                self.symptom("broken-streams", matches!(arrival, Arrival::Failed));
             }
             _ => {}
         }
