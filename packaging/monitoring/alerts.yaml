@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. `swim check` explains each alert about a trouble.
 #
-# A node that is cut off reports the members that it misses with symptom="true", because they may be healthy.
+# A trouble with symptom="true" is explained by another one, and its member may be healthy.
 groups:
   - name: swim
     rules:

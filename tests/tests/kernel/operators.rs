@@ -252,12 +252,16 @@ impl Scrapes {
 
     /// Fails unless exactly these of today's alerts fire at any time, each with the host that it names.
     fn expect_alerts(&self, hosts: &Hosts, alerts: &[(&str, Option<usize>)]) {
+        self.expect_alerts_of(Path::new(ALERTS), hosts, alerts);
+    }
+
+    fn expect_alerts_of(&self, rules: &Path, hosts: &Hosts, alerts: &[(&str, Option<usize>)]) {
         let expected = alerts.iter().map(|(alert, host)| {
             let member = host.map_or_else(String::new, |host| format!(", member=\"{}\"", name(host)));
             format!("{{alertname=\"{alert}\"{member}}}")
         });
         let fired = r#"count by (alertname, member) (last_over_time(ALERTS{alertstate="firing"}[1h]))"#;
-        if let Err(text) = self.evaluate(hosts, Path::new(ALERTS), fired, expected.collect()) {
+        if let Err(text) = self.evaluate(hosts, rules, fired, expected.collect()) {
             panic!("{text}");
         }
     }
@@ -334,6 +338,10 @@ fn an_isolated_host_is_one_alert() -> Result<(), String> {
     hosts.connect(7, "switch");
     hosts.wait_for_check(1, "--expect 30", Duration::from_secs(20));
     scrapes.expect_alerts(&hosts, &[("SwimCutOff", Some(7))]);
+
+    let of_0_4_0 = hosts.folder.join("rules.yaml");
+    fs::write(&of_0_4_0, rules_of("9a035194")).expect("a file");
+    scrapes.expect_alerts_of(&of_0_4_0, &hosts, &[("SwimCutOff", Some(7))]);
     Ok(())
 }
 
@@ -372,15 +380,20 @@ struct Situation {
 /// Alarms of a cluster: whether an alert fires, and the hosts with the kinds of troubles whose handlers have run.
 type Alarms = (bool, BTreeSet<String>);
 
+/// Returns the alert rules of a release.
+fn rules_of(commit: &str) -> String {
+    let file = format!("{commit}:packaging/monitoring/alerts.yaml");
+    let rules = Command::new("git").args(["show", &file]).output().expect("git");
+    assert!(rules.status.success(), "{}", String::from_utf8_lossy(&rules.stderr));
+    String::from_utf8(rules.stdout).expect("text")
+}
+
 /// Runs a release and this program through the same drawn situations, with the alert rules and handlers of that release.
 /// `SWIM_RELEASED` names a folder with the program of each release, as `e95c3cb8/swim`.
 fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
     let folder = std::env::var("SWIM_RELEASED").map_err(|_| "SWIM_RELEASED names no folder")?;
     let released = format!("{folder}/{commit}/swim");
-    let file = format!("{commit}:packaging/monitoring/alerts.yaml");
-    let rules = Command::new("git").args(["show", &file]).output().map_err(|error| error.to_string())?;
-    assert!(rules.status.success(), "{}", String::from_utf8_lossy(&rules.stderr));
-    let rules = String::from_utf8_lossy(&rules.stdout);
+    let rules = rules_of(commit);
 
     let seed = crate::seed();
     let mut rng = SmallRng::seed_from_u64(seed);
