@@ -3,6 +3,8 @@
 import asyncio
 import signal
 import threading
+import time
+from contextlib import suppress
 
 import pytest
 
@@ -97,3 +99,19 @@ with swim.blocking.member("tests", "alice", key=None, bind="127.0.0.1:0") as ali
     print(os.waitpid(child, 0)[1])
 """)
     assert told == "this process was forked after the member was started: start another member here\n1\n0\n"
+
+
+def test_polling_receives_messages_whose_value_or_topic_is_requested_from_their_sender(start):
+    with start("alice") as alice, start("bob", alice) as bob:
+        stream, long = alice.subscribe("cache/"), "cache/" + "a" * 300
+        bob.reading("cache/", timeout=100)
+        bob._messages.tell("cache/a", True, bob._bulk.keep(False, b"kept"), ["alice"])  # as version 0.4 does
+        bob.tell(long, b"named", to="alice")
+        alice.serving(swim.bulk.TOPIC, timeout=100)
+        received, deadline = [], time.monotonic() + 30
+        while len(received) < 2 and time.monotonic() < deadline:
+            time.sleep(0.01)
+            with suppress(TimeoutError):
+                message = stream.next(0)
+                received.append((message.topic, message.value))
+        assert sorted(received) == [("cache/a", b"kept"), (long, b"named")]

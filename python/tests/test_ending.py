@@ -296,6 +296,51 @@ asyncio.run(main())
     assert run_python(program, status=143) == ""
 
 
+@pytest.mark.parametrize("call", ["run()", "asyncio.create_task(run())", "asyncio.gather(run())"])
+def test_at_sigterm_a_program_completes_its_cleanup(run_python, call):
+    program = f"""
+import asyncio, signal, swim
+async def run():
+    try:
+        async with swim.member("tests", "a", key=bytes(32), bind="127.0.0.1:0", preset="local"):
+            signal.raise_signal(signal.SIGTERM)
+            await asyncio.sleep(100)
+    except SystemExit as ending:
+        print(ending.code)
+        raise
+async def main():
+    try:
+        await {call}
+    finally:
+        await asyncio.sleep(0.01)
+        print("closed")
+asyncio.run(main())
+"""
+    assert run_python(program, status=143) == "143\nclosed\n"
+
+
+def test_at_sigterm_the_other_tasks_of_a_group_complete_their_cleanup(run_python):
+    program = """
+import asyncio, signal, swim
+async def run():
+    async with swim.member("tests", "a", key=bytes(32), bind="127.0.0.1:0", preset="local"):
+        signal.raise_signal(signal.SIGTERM)
+        await asyncio.sleep(100)
+async def other():
+    try:
+        await asyncio.sleep(100)
+    finally:
+        await asyncio.sleep(0.01)
+        print("closed")
+async def main():
+    async with asyncio.TaskGroup() as group:
+        for work in (run, *[other] * 100):  # they are cancelled in any order
+            group.create_task(work())
+asyncio.run(main())
+"""
+    assert run_python(program, status=143) == "closed\n" * 100
+
+
 async def test_closing_a_stream_ends_it_for_its_reader(member):
     async with member("alice") as alice:
         stream = alice.subscribe("news")

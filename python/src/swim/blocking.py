@@ -174,6 +174,7 @@ class Stream(Generic[T]):
         """Wrap a stream of the event loop."""
         self._cluster = cluster
         self._stream = stream
+        self._fetching: Future[T] | None = None
 
     def __iter__(self) -> Iterator[T]:
         """Continue after the last item that was read."""
@@ -186,14 +187,24 @@ class Stream(Generic[T]):
     def next(self, timeout: float | None = None) -> T:
         """Return the next item. Raises `TimeoutError` after `timeout` seconds."""
         stream = self._stream
-        if stream._ready:
-            return stream._ready.popleft()
         try:
+            if (fetching := self._fetching) is not None:
+                self._cluster._check_process()
+                fetching.exception(timeout)  # waits
+                self._fetching = None
+                return fetching.result()
+            if stream._ready:
+                return stream._ready.popleft()
             if isinstance(stream._source, streams.Events):
                 return self._cluster._wait(stream._source.within(stream, timeout))
             return self._cluster._run(stream.__anext__(), timeout)
         except StopAsyncIteration:
             raise StopIteration from None
+        except TimeoutError:
+            # A value or a name is requested from its sender. A short timeout must not restart that each time.
+            if self._fetching is None and stream._next is not None:
+                self._fetching = asyncio.run_coroutine_threadsafe(stream.__anext__(), self._cluster._cluster._loop)
+            raise
 
     @property
     def missed(self) -> int:

@@ -27,8 +27,6 @@ MESSAGE_MAX = (16 << 20) - 1024
 PIECE = 4 << 20
 KEPT_FOR = 60
 """Minimum of seconds after its last request until a stored value is dropped."""
-KEPT_MAX = 128 << 20
-"""Maximum number of stored bytes besides the latest value."""
 
 
 class Bulk:
@@ -61,8 +59,11 @@ class Bulk:
         raise Refused(f"{why}: only members in Python, since version 0.{5 if is_part else 4}, can read it", **kept)
 
     def keep(self, is_json: bool, body: bytes, *, is_shared: bool = False) -> bytes:
-        """Store a value. Returns a reference that no other member can guess, and that no restart repeats."""
-        while sum(len(kept[1]) for kept in list(self._values.values())) > KEPT_MAX:
+        """Store a value. Returns a reference that no other member can guess, and that no restart repeats.
+
+        Earlier values are dropped while they exceed `max_value` together.
+        """
+        while sum(len(kept[1]) for kept in list(self._values.values())) > self._cluster._max_value:
             self._values.pop(next(iter(self._values)), None)
         number, loop = secrets.randbits(128), self._cluster._loop
         self._values[number] = is_json, body, is_shared

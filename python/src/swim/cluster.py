@@ -117,7 +117,7 @@ def member(
                 join=[place for place in names_of(join) if place],  # a setting may be empty for the first member
                 zone=zone,
                 preset=preset,
-                max_message=max_value + 64,  # with the marks of its format
+                max_message=int(max_value) + 64,  # with the marks of its format
             )
         except OSError as error:
             for running in signals.running():
@@ -127,7 +127,7 @@ def member(
                         "cell of a notebook was run twice: stop it with `await cluster.leave()`, or continue to use it"
                     ) from error
             raise
-        return Cluster(name, started, max_value, leave_within)
+        return Cluster(name, started, int(max_value), leave_within)
 
     return Start(start)
 
@@ -162,10 +162,9 @@ class Start:
                 await _finish(self._running._leave_block())
             finally:
                 if self._running._is_terminated:
-                    # Not `SystemExit`, which a task group or another task would report as an error.
                     if task := asyncio.current_task():
-                        task.add_done_callback(self._running._exit)
-                    raise asyncio.CancelledError
+                        signals.call_at_end(task, self._running._exit)
+                    raise signals.Terminated(signals.STATUS)
 
 
 class Cluster(Running):
@@ -286,7 +285,7 @@ class Cluster(Running):
         if self._block is None or self._block.done():
             self._exit()
         else:
-            self._block.add_done_callback(self._exit)  # it may have passed the member on
+            signals.call_at_end(self._block, self._exit)  # it may have passed the member on
             self._block.cancel()
 
     async def _leave_block(self) -> None:
@@ -458,8 +457,8 @@ class Cluster(Running):
             if is_json and body is not None and body.startswith(REFERENCE):
                 try:
                     is_json, body = await self._bulk.fetch(body, is_last=False)
-                except Exception as error:  # the sender has left, or has sent an invalid reference
-                    unfit.note(sender, name, typed, error)
+                except Exception:  # the sender has left, has dropped the value, or has sent an invalid reference
+                    unfit.note_lost(sender, name, 1)
                     body, lost = None, lost + 1
             return sender, is_proven, is_json, body, name, lost
 
