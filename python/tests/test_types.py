@@ -308,3 +308,40 @@ def test_a_model_keeps_the_names_of_its_fields_in_json():
 
 def test_no_library_is_imported_before_a_type_needs_it(run_python):
     assert run_python("import swim, sys; print({'msgspec', 'pydantic'} & set(sys.modules))") == "set()\n"
+
+
+@pytest.mark.parametrize(
+    ("kind", "config"),
+    [
+        (list[bytes], {"ser_json_bytes": "base64"}),
+        (bytes, {"val_json_bytes": "hex"}),
+        (timedelta, {"ser_json_temporal": "milliseconds"}),
+        (dict[tuple[int, int], int], {}),
+    ],
+)
+def test_a_model_that_cannot_read_what_it_writes_is_refused(kind, config):
+    with pytest.raises(TypeError, match="cannot be sent"):
+        swim.Topic("t", pydantic.create_model("Model", __config__=config, field=kind))
+
+
+@pytest.mark.parametrize(
+    ("kind", "config"),
+    [
+        (bytes, {"ser_json_bytes": "hex", "val_json_bytes": "hex"}),
+        (
+            Annotated[bytes, pydantic.BeforeValidator(lambda each: bytes.fromhex(each) if type(each) is str else each)],
+            {"ser_json_bytes": "hex"},
+        ),
+    ],
+)
+def test_a_model_that_decodes_its_bytes_is_sent(kind, config):
+    model = pydantic.create_model("Model", __config__=config, field=kind)
+    topic = swim.Topic("t", model)
+    assert topic.decode_question(*sent(topic, model(field=b"\xff"))).field == b"\xff"
+
+
+def test_keys_of_bytes_need_msgspec():
+    topic = swim.Topic("t", dict[bytes, int])
+    assert topic.decode_question(*sent(topic, {b"\xff": 1})) == {b"\xff": 1}
+    with installed(["pydantic"]), pytest.raises(TypeError, match="keys"):
+        swim.Topic("t", dict[bytes, int])

@@ -47,7 +47,7 @@ def read(value: Any, kind: Any) -> Any:
         raise ValueError(f"cannot read {kind}: {error}") from error
 
 
-def accelerated(kind: Any, write: Callable[..., Any], read: Callable[..., Any]) -> tuple[Any, Any]:
+def accelerated(kind: Any, write: Callable[..., Any], read: Callable[..., Any]) -> tuple[Any, Any] | None:
     """Return faster functions if msgspec is installed. They use the given ones for values that it rejects."""
     msgspec = _installed("msgspec")
 
@@ -61,7 +61,7 @@ def accelerated(kind: Any, write: Callable[..., Any], read: Callable[..., Any]) 
             return msgspec.convert(value, kind, **_MSGSPEC)
         return read(value, kind)
 
-    return (fast_write, fast_read) if msgspec else (write, read)
+    return (fast_write, fast_read) if msgspec else None
 
 
 def is_struct(kind: Any) -> bool:
@@ -152,6 +152,11 @@ def _has_serializer(schema: dict[str, Any]) -> bool:
     return serializer.get("type") == "function-plain" and not _is_secret(schema)
 
 
+def _has_own_rules(schema: dict[str, Any]) -> bool:
+    """Return whether a part of a model has another configuration, or a validator or a serializer."""
+    return schema["type"] == "model" or schema["type"].startswith("function") or "serialization" in schema
+
+
 def _is_secret(schema: dict[str, Any]) -> bool:
     function = schema.get("serialization", {}).get("function")
     return getattr(function, "__module__", "") == "pydantic.types" and "secret" in function.__qualname__.lower()
@@ -164,6 +169,13 @@ def _loss(schema: dict[str, Any], *, has_names: bool) -> str | None:
     if schema["type"] != "model":
         return None
     config, fields = schema["cls"].model_config, schema["cls"].model_fields
+    for part in _schemas(schema["schema"], stop=_has_own_rules):
+        if part["type"] == "bytes" and config.get("ser_json_bytes", "utf8") != config.get("val_json_bytes", "utf8"):
+            return "bytes are written and read in different encodings. Set val_json_bytes like ser_json_bytes"
+        if part["type"] == "timedelta" and config.get("ser_json_temporal") == "milliseconds":
+            return "a timedelta is written in milliseconds, and read in seconds. Change ser_json_temporal"
+        if part.get("keys_schema", {}).get("type") == "tuple":
+            return "pydantic cannot read the keys of a dict. Use text or numbers"
     for name, field in fields.items():
         alias = field.validation_alias or name
         written = field.serialization_alias or name if config.get("serialize_by_alias") else name

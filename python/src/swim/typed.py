@@ -57,11 +57,12 @@ def codec(kind: Any) -> tuple[Write, Read]:
             raise ValueError(f"{value!r:.80} would be decoded as another type of {name_of(kind)}")
         return written
 
-    if is_ambiguous:
-        return checked, read
-    if kind not in (object, _NONE, None) and all(map(_is_fast, inside)):
-        return libraries.accelerated(kind, write, read)
-    return write, read
+    is_fast = not is_ambiguous and kind not in (object, _NONE, None) and all(map(_is_fast, inside))
+    if is_fast and (fast := libraries.accelerated(kind, write, read)):
+        return fast
+    if any(bytes in _keys(each) for each in inside):  # which only msgspec writes
+        raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
+    return checked if is_ambiguous else write, read
 
 
 def write(value: Any) -> Any:
@@ -262,15 +263,20 @@ def _check(kind: Any) -> bool:
         needed = [each for each in inspect.signature(made).parameters.values() if each.default is each.empty]
         if any(each.name not in (_hints(made) or ()) and not str(each).startswith("*") for each in needed):
             raise TypeError(f"values of type {name_of(kind)} cannot be sent: an argument of __init__ is not a field")
-    if _CONTAINERS.get(made) is dict and of:
-        keys = [_split(each)[1] for each in _walk(of[0], [])]
-        if any(key in _CONTAINERS or key is bytes or _names(key) or hasattr(key, "model_dump") for key in keys):
+    if keys := _keys(kind):
+        if any(key in _CONTAINERS or _names(key) or hasattr(key, "model_dump") for key in keys):
             raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
         return keys[0] in _UNIONS
     records = [fields for each in of if made in _UNIONS and (fields := _fields(each)) is not None]
     if any(records.count(each) > 1 for each in records):
         raise TypeError(f"{name_of(kind)}: two types have the same fields, so they cannot be distinguished")
     return made in _UNIONS and len(of) - (_NONE in of) > 1
+
+
+def _keys(kind: Any) -> list[Any]:
+    """Return the classes inside the keys of a mapping."""
+    _, made, of = _split(kind)
+    return [_split(each)[1] for each in _walk(of[0], [])] if of and _CONTAINERS.get(made) is dict else []
 
 
 def _is_fast(kind: Any) -> bool:
