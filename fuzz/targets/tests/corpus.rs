@@ -40,14 +40,14 @@ fn every_committed_input_holds() {
 }
 
 #[test]
-fn inputs_written_by_hand_are_accepted() {
+fn named_inputs_are_accepted() {
+    let mut refused = Vec::new();
     for (name, target) in TARGETS {
-        let mut by_hand = INPUTS[name].iter().filter(|(file, _)| file.len() != 40).peekable();
-        assert!(by_hand.peek().is_some(), "{name}");
-        for (file, input) in by_hand {
-            assert!(target(input), "{name}/{file}");
-        }
+        let mut named = INPUTS[name].iter().filter(|(file, _)| file.len() != 40).peekable();
+        assert!(named.peek().is_some(), "{name}");
+        refused.extend(named.filter(|(_, input)| !target(input)).map(|(file, _)| format!("{name}/{file}")));
     }
+    assert!(refused.is_empty(), "{refused:?}");
 }
 
 #[test]

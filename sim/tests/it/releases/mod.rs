@@ -119,8 +119,17 @@ fn four_hundred_replay_files_of_0_3_0_keep_their_faults() {
 
 #[test]
 fn replay_files_of_earlier_releases_keep_their_faults() {
+    // A file names a preset, and the `datagram_limit` of the presets is lower now.
+    let with_lower_limit = |observation: &str| observation.replace("] [1400, ", "] [1232, ");
     for record in [V0_1, V0_2] {
-        compare(&entries(record, "small"), 0, run_plan);
+        let mut entries = entries(record, "small");
+        for entry in &mut entries {
+            entry.observation = with_lower_limit(&entry.observation);
+        }
+        compare(&entries, 0, |entry| {
+            let (observation, violation) = run_plan(entry);
+            (with_lower_limit(&observation), violation)
+        });
     }
 }
 
