@@ -314,8 +314,12 @@ where
 }
 
 fn refused(key: &str, error: &RegisterError) -> String {
-    // Operators know registers as tags.
-    format!("{}=...: {}", printable(key), error.to_string().replace("register", "tag"))
+    format!("{}=...: {}", printable(key), describe(error))
+}
+
+/// Describes an error for operators, who know registers as tags.
+pub(crate) fn describe(error: &impl fmt::Display) -> String {
+    error.to_string().replace("register", "tag").replace("in sum", "in total")
 }
 
 /// Returns a node that never runs.

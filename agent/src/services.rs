@@ -127,7 +127,7 @@ impl Publisher {
         });
         // Other errors mean that the node is leaving.
         if written == Err(RegisterError::Full) && !self.is_full.swap(true, Ordering::Relaxed) {
-            let why = RegisterError::Full;
+            let why = registers::describe(&RegisterError::Full);
             warn(&format!(
                 "cannot publish {key}: {why}. Make room with `swim unset`; the next check tries again"
             ));

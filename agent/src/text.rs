@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::{Duration, SystemTime};
 
 use anstyle::{AnsiColor, Style};
-use swim_core::{Addr, Fact, Name, Peer, Stats};
+use swim_core::{Addr, Fact, JoinFailure, Name, Peer, Stats};
 
 /// A line of output in columns: label, subject, detail.
 pub(crate) struct Line {
@@ -81,7 +81,7 @@ impl Line {
             ),
             Fact::HasJoined { seed } => Self::new(Label::good("in cluster"), "", format!("through {seed}")),
             Fact::JoinFailed { seed, reason, retry_in } => {
-                Self::new(Label::bad("join failed"), "", join_failed(seed, *reason, *retry_in))
+                Self::new(Label::bad("join failed"), "", join_failed(seed, join_failure(*reason), *retry_in))
             }
             Fact::SelfRefuted { .. } => Self::new(Label::warning("suspected"), "", fact.to_string()),
             Fact::NameConflict { .. } | Fact::NameClaimed { .. } => {
@@ -190,6 +190,27 @@ pub(crate) fn join_failed(seed: &Addr, reason: impl Display, retry_in: Option<Du
     format!("{seed}: {reason}. {next}")
 }
 
+/// Describes what the node has observed of a peer that it could not join, and what to check.
+pub(crate) fn join_failure(reason: JoinFailure) -> String {
+    let text = match reason {
+        JoinFailure::TimedOut => {
+            "it did not respond in time; check its process, and firewalls in both directions"
+        }
+        JoinFailure::Refused => {
+            "it closed the connection without a response; check that it is a swim node, its log, and the keys and \
+             identities of both nodes"
+        }
+        JoinFailure::BadAnswer => {
+            "its response cannot be parsed; compare key, cluster and name of both nodes"
+        }
+        JoinFailure::NoIdentity => {
+            "it requires an identity, and this node has none; see `swim keygen --member`"
+        }
+        other => return other.to_string(),
+    };
+    text.into()
+}
+
 /// Summarises the counters of a node.
 pub(crate) fn summary(stats: &Stats) -> String {
     let Stats { datagrams_sent, datagrams_received, .. } = stats;
@@ -262,8 +283,6 @@ mod tests {
     use std::net::SocketAddr;
     use std::time::UNIX_EPOCH;
 
-    use swim_core::JoinFailure;
-
     use super::*;
 
     #[test]
@@ -271,6 +290,7 @@ mod tests {
         let seed = SocketAddr::from(([127, 0, 0, 1], 7001)).into();
         let (reason, retry_in) = (JoinFailure::BadAnswer, Some(Duration::from_millis(1_200)));
         let line = Line::of(&Fact::JoinFailed { seed, reason, retry_in });
+        let reason = join_failure(reason);
         assert_eq!(line.detail, format!("127.0.0.1:7001: {reason}. Trying again in 1.20 s"));
     }
 

@@ -38,7 +38,7 @@ Examples:
   # Write a file for a bug report
   swim debug > db-1.txt
 
-The report contains names, addresses and values of members, but no keys, tokens or commands of `on`. Read it before you \
+The report contains names, addresses and tags of members, but no keys, tokens or commands of `on`. Read it before you \
 publish it.";
 
 /// How long to wait for the responses of members.
@@ -235,13 +235,11 @@ pub(super) fn reachability(client: &ClientArgs) -> Result<(), Problem> {
     let mut problems = Vec::new();
     if !silent.is_empty() {
         let names = list(&mut silent.iter().map(String::as_str));
-        problems.push(format!(
-            "no response from {names}: they have just failed, or only some members reach them"
-        ));
+        problems.push(format!("no response from {names}: check their processes, and the network to them"));
     }
     if !blocked.is_empty() {
         let names = list(&mut blocked.iter().copied());
-        problems.push(format!("UDP datagrams to or from {names} are lost: open the port for UDP, too"));
+        problems.push(format!("UDP datagrams to or from {names} are lost: check that firewalls pass UDP"));
     }
     if problems.is_empty() { Ok(()) } else { Err(Problem::failed(problems.join("; "))) }
 }

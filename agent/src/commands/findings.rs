@@ -160,7 +160,7 @@ impl ClusterView {
         // Members that publish their version support the query.
         if alive.is_some_and(|member| member.version.is_some()) && view.is_none() {
             let why = match without.is_empty() {
-                true => "it has just failed, or only some members reach it",
+                true => "check its process, and TCP from this node to it",
                 false => "only some members reach it",
             };
             return Some(Finding::new(name, SILENT, format!("no response: {why}")));
@@ -217,7 +217,7 @@ impl ClusterView {
         let operators =
             || self.known_views().filter_map(|(name, view)| Some((name, view.operator.as_deref()?)));
         let usual = most_frequent(operators().map(|(_, operator)| operator));
-        let text = "its identity was signed by another operator than most; create a new one with the usual operator's key";
+        let text = "its identity was signed with another operator key than those of most members; sign a new one with their key";
         let others = operators().filter(|(_, operator)| usual != Some(*operator));
         others.map(|(name, _)| Finding::new(name, "operator", text.into())).collect()
     }

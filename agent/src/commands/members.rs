@@ -280,7 +280,12 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
     let name = printable(&args.member);
     let warning = match members.iter().find(|member| member.name == args.member) {
         // Other members may know it, so the request is sent in any case.
-        None => return Err(Problem::failed(unknown_member(&args.member))),
+        None => {
+            let unknown = unknown_member(&args.member);
+            return Err(Problem::failed(format!(
+                "{unknown}. The request was sent anyway, as others may know it"
+            )));
+        }
         Some(member) if member.status == Status::Alive => Some(format!(
             "{name} is alive, and remains a member while it runs. If it fails, it counts as left"
         )),
@@ -302,7 +307,7 @@ pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
     let bytes: usize = args.values.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > REGISTER_BYTES_MAX {
         return Err(Problem::failed(format!(
-            "these tags have {bytes} bytes; all tags of a node can have {REGISTER_BYTES_MAX} in sum"
+            "these tags have {bytes} bytes; all tags of a node can have {REGISTER_BYTES_MAX} in total"
         )));
     }
     args.client.connect()?.tags(&args.values, &[]).map_err(failed)?;

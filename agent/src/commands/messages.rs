@@ -45,7 +45,7 @@ struct Payload {
     /// Data to send
     #[arg(default_value = "", hide_default_value = true)]
     payload: String,
-    /// Send the data on standard input
+    /// Read the data from standard input
     #[arg(long, conflicts_with = "payload")]
     stdin: bool,
 }

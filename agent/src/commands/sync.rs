@@ -25,7 +25,7 @@ use crate::text::printable;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  # Write each value of each member to a file
+  # Write each tag of each member to a file
   swim sync /run/cluster
   # Also run a program for each change, with NAME STATUS DIRECTORY
   swim sync /run/cluster --on-update ./reload.sh";

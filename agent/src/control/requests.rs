@@ -27,7 +27,7 @@ use crate::reports::messages::INTERNAL;
 use crate::reports::{Membership, Report, node_metrics};
 use crate::sync::Received;
 use crate::tasks;
-use crate::text::printable;
+use crate::text::{join_failure, printable};
 
 /// Names of the texts in the report that `swim debug` prints, in that order.
 pub(crate) const TEXTS: [&str; 3] = ["settings", "metrics", "log"];
@@ -150,14 +150,14 @@ impl Agent {
                         Mismatch::NoRoute.in_words().into_owned()
                     }
                     Some(Err(reason)) if !matches!(reason, JoinFailure::Refused | JoinFailure::TimedOut) => {
-                        reason.to_string()
+                        join_failure(reason)
                     }
                     outcome => {
                         let addr = seed.clone();
                         if smol::unblock(move || is_serf_agent(&addr)).await {
                             Mismatch::Serf.in_words().into_owned()
                         } else if let Some(Err(reason)) = outcome {
-                            reason.to_string()
+                            join_failure(reason)
                         } else {
                             let timeout = JOIN_TIMEOUT.as_secs();
                             format!("no response within {timeout} s; the node keeps trying")

@@ -38,6 +38,8 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPARED_MEMBERS: usize = 3;
 /// Consecutive queries without a response after which TCP to a live member is considered blocked.
 const MISSED_RESPONSES: u32 = 2;
+/// Number of members that must miss this node before it counts as unreachable. A single one may be at fault itself.
+const WITNESSES_MIN: usize = 2;
 
 /// The cluster as one member sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -133,19 +135,21 @@ impl Agent {
             let key = node.keyring().identity()?.operator().to_string();
             Some(key.chars().take(OPERATOR_DIGITS).collect())
         };
-        let hash = |node: &Node| {
-            let ids = node.members().map(|member| u64::from_be_bytes(*member.name().id().as_bytes()));
-            ids.fold(0, |hash, id| hash ^ id)
-        };
         let view = View {
             key: self.fingerprints().into_iter().next(),
             operator: self.handle.look(operator),
-            alive: self.handle.look(hash),
+            alive: self.handle.look(hash_of_members),
             time: Some(clock::now()),
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
         };
         view.to_json()
     }
+}
+
+/// Returns the value for [`View::alive`].
+fn hash_of_members(node: &Node) -> u64 {
+    let ids = node.members().map(|member| u64::from_be_bytes(*member.name().id().as_bytes()));
+    ids.fold(0, |hash, id| hash ^ id)
 }
 
 /// Asks a few members which others have failed before this node started, until one of them responds.
@@ -173,9 +177,11 @@ pub(super) async fn inherit_failures(agent: Arc<Agent>) {
     }
 }
 
-/// Finds out whether TCP reaches a few other members, and whether their clocks agree, until the process ends.
+/// Finds out whether TCP reaches a few other members, whether they consider this node alive, and whether their clocks
+/// agree, until the process ends.
 pub(super) async fn compare_with_others(agent: Arc<Agent>) {
     let mut missed = BTreeMap::<Name, u32>::new();
+    let mut hashes = BTreeMap::<Name, u64>::new();
     loop {
         Timer::after(COMPARE_INTERVAL).await;
         let queried = agent.handle.look(members_to_compare);
@@ -187,6 +193,7 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
             continue;
         };
         let mut clocks = Vec::new();
+        let earlier_hashes = std::mem::take(&mut hashes);
         let mut silent: BTreeMap<_, _> = queried
             .iter()
             .map(|name| (name.clone(), missed.get(name).map_or(1, |missed| missed + 1)))
@@ -194,9 +201,10 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
         while let Some((from, said)) = answers.next().await {
             silent.remove(&from);
             if let QueryReply::Answer(response) = said
-                && let Some(time) = View::read(&response).and_then(|view| view.time)
+                && let Some(view) = View::read(&response)
             {
-                clocks.push((from, time));
+                hashes.insert(from.clone(), view.alive);
+                clocks.extend(view.time.map(|time| (from, time)));
             }
         }
         let is_alive =
@@ -208,13 +216,41 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
             .collect();
         let own = own_name(&agent.handle).to_string();
         // If several members are queried and none can be reached, this node is at fault.
-        let found = match blocked.len() > 1 && blocked.len() == queried.len() {
+        let mut found = match blocked.len() > 1 && blocked.len() == queried.len() {
             true => vec![Trouble::new(TroubleKind::TcpBlocked, own)],
             false => blocked.into_iter().chain(wrong_clocks(&clocks, &own)).collect(),
         };
+        // A list that still changes is being gossiped, and lists of large clusters are expensive to fetch.
+        let own_hash = agent.handle.look(hash_of_members);
+        let differing = hashes
+            .iter()
+            .filter(|(name, hash)| **hash != own_hash && earlier_hashes.get(*name) == Some(*hash));
+        let differing: Vec<_> = differing.map(|(name, _)| name.clone()).collect();
+        found.extend(check_own_presence(&agent, &differing).await);
         agent.troubles.set_comparison(found);
         missed = silent;
     }
+}
+
+/// Returns a trouble if these members respond to this node, but do not consider it alive. Behind a NAT the node has no
+/// other evidence: its probes succeed, and suspicions are sent to its advertised address.
+async fn check_own_presence(agent: &Agent, members: &[Name]) -> Option<Trouble> {
+    if members.len() < WITNESSES_MIN {
+        return None;
+    }
+    let is_recipient = |member: &Member<'_>| members.contains(member.name());
+    let answers = agent.messages.ask(VIEW, NAMES.as_bytes(), COMPARE_TIMEOUT, &is_recipient).ok()?;
+    let own = own_name(&agent.handle);
+    let mut witnesses = 0;
+    while let Some((_, reply)) = answers.next().await {
+        if let QueryReply::Answer(response) = reply
+            && read_names(&response).is_some_and(|names| !names.contains(own.as_str()))
+        {
+            witnesses += 1;
+        }
+    }
+    let addr = agent.handle.look(|node| node.local().addr().to_string());
+    (witnesses >= WITNESSES_MIN).then(|| Trouble::new(TroubleKind::Unreachable, own.as_str()).because(addr))
 }
 
 /// Returns the members whose clocks differ from this node's, or this node if there are several and all differ.

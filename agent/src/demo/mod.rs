@@ -232,9 +232,9 @@ fn steps(roles: &Roles, config: &Config) -> [Step; 5] {
         Step {
             heading: Heading {
                 id: "set",
-                title: format!("{setter} sets a value that all members can read: {KEY} = {VALUE}"),
+                title: format!("{setter} sets a tag that all members can read: {KEY} = {VALUE}"),
                 about: wrap(
-                    "Every node keeps a copy of the values of all members. A new value travels in the packets that the \
+                    "Every node keeps a copy of the tags of all members. A new tag travels in the packets that the \
                      nodes exchange anyway, and in a few more while it is new.",
                 ),
                 action: Some((setter.clone(), format!("sets {KEY} = {VALUE}"))),

@@ -29,7 +29,7 @@ fn measures(Roles { seed, setter, victim, .. }: &Roles) -> [(&'static str, &'sta
     let killed = || format!("after {victim} was killed");
     [
         ("full_membership_s", "all nodes knew all members", format!("after the others contacted {seed}")),
-        ("register_everywhere_s", "value known everywhere", format!("after {setter} set it")),
+        ("register_everywhere_s", "tag known everywhere", format!("after {setter} set it")),
         ("suspected_s", "crash suspected", killed()),
         ("detection_s", "crash declared", killed()),
         ("all_informed_s", "crash known everywhere", killed()),

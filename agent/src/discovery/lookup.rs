@@ -216,7 +216,7 @@ fn resolve_by_system(host: &str) -> LookupResult {
     let found = getaddrinfo(Some(host), None, Some(hints)).map_err(|error| match error.kind() {
         LookupErrorKind::NoName => LookupError::UnknownName,
         LookupErrorKind::NoData => LookupError::NoAddress,
-        LookupErrorKind::Again => LookupError::NoAnswer("no name server has an answer at the moment".into()),
+        LookupErrorKind::Again => LookupError::NoAnswer("temporary failure in name resolution".into()),
         _ => LookupError::NoAnswer(io::Error::from(error).to_string().replace('\n', " ")),
     })?;
     Ok(found.filter_map(Result::ok).map(|found| found.sockaddr).collect())

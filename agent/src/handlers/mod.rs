@@ -169,7 +169,8 @@ impl Handlers {
         let is_reported = Cell::new(false);
         let report_if_slow = || {
             if self.0.clock.now() - started > SLOW_AFTER && !is_reported.replace(true) {
-                let cause = format!("it handles the event {}", input.event);
+                // The command may contain secrets, and all members can read troubles.
+                let cause = format!("it was started by a {} event", input.event);
                 self.0.troubles.report(TroubleKind::Handler, "", Some(cause));
             }
             false

@@ -168,7 +168,8 @@ impl<'a> Session<'a> {
             if *reason == JoinFailure::NoIdentity {
                 self.troubles.record(TroubleKind::Identity, "");
             }
-            let why = mismatch.as_ref().map_or_else(|| reason.to_string().into(), Mismatch::in_words);
+            let why =
+                mismatch.as_ref().map_or_else(|| text::join_failure(*reason).into(), Mismatch::in_words);
             self.troubles.record(TroubleKind::Alone, &format!("{seed}: {why}"));
         }
         let confirmations = self.handle.look(Node::leave_confirmations);

@@ -151,7 +151,7 @@ fn create_node(
     // The registers of the user may leave no room for the one that messages need.
     if let Err(error) = registers::with_room(&mut talk, now, |talk| talk.enable_messages(now)) {
         let error = TalkConfigError::Register(error);
-        warn(&format!("{error}. This {DISABLED}"));
+        warn(&format!("{}. This {DISABLED}", registers::describe(&error)));
     }
     Ok((talk, recording))
 }

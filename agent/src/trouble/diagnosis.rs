@@ -68,6 +68,11 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     // A failed join does not matter once this node has other members.
     let of_joins = [TroubleKind::Alone, TroubleKind::WrongKey, TroubleKind::Identity];
     troubles.retain(|trouble| others == 0 || trouble.member != own || !of_joins.contains(&trouble.kind));
+    // Nor does it while the missing members are in maintenance, as when one of two hosts reboots.
+    let is_excused = |member: Member<'_>| seen.in_maintenance.contains(member.name().as_str());
+    if seen.failures.is_empty() && node.departed().any(is_excused) {
+        troubles.retain(|trouble| trouble.kind != TroubleKind::Alone);
+    }
     troubles.extend(evidence.comparison.iter().cloned());
     for ((kind, what), cause) in &evidence.reports {
         troubles.push(Trouble::new(*kind, own).of(what).because(cause));

@@ -36,7 +36,7 @@ fn the_demo_prints_every_step() {
         "HMAC-SHA256",
         "1. n2 and n3 join through n1",
         "all 3 nodes know all 3 members",
-        "2. n2 sets a value",
+        "2. n2 sets a tag",
         "knows role = database of n2",
         "3. n3 crashes",
         "suspects n3",

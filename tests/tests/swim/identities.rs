@@ -290,7 +290,7 @@ fn a_node_without_an_identity_reports_that_others_require_one() {
     bob.wait_for("join_failed", |event| event["reason"] == "no_identity");
     assert!(troubles(addr).contains(&"identity bob".into()));
     let why = get(addr, "/ready").1;
-    assert!(why.contains("it listens to no member without an identity, and this node has none"), "{why}");
+    assert!(why.contains("it requires an identity, and this node has none"), "{why}");
 }
 
 #[test]

@@ -243,7 +243,7 @@ fn a_member_that_was_down_during_a_key_change_reports_the_key_as_the_cause() {
     let run = ["run", "--name", "bob", "--bind", "127.0.0.1:0", "--key-file", &key, "--state", &state];
     let mut bob = Swim::start([&run[..], &["--join", &join]].concat());
     let reported = bob.wait_for_text("join failed");
-    assert!(reported.contains("has given up the key with which this node seals"), "{reported}");
+    assert!(reported.contains("the keys and identities of both nodes"), "{reported}");
 }
 
 #[test]

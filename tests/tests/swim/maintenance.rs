@@ -25,6 +25,21 @@ fn a_host_in_maintenance_may_fail_without_an_alert() {
 }
 
 #[test]
+fn one_of_two_hosts_may_stop_in_maintenance_without_an_alert_about_the_other() {
+    for stop in [Swim::crash, |node: Swim| drop(node.leave())] {
+        let mut bob = Swim::node("bob", "--plain");
+        let mut alice = Swim::node("alice", &format!("--plain --http 0 --join {}", bob.addr()));
+        let addr = site(&mut alice);
+        bob.wait_for_member("joined", "alice");
+        bob.output("maintenance 2h");
+        alice.wait_for("updated", |event| event["key"] == "maintenance");
+        stop(bob);
+        alice.wait_for("join_failed", |_| true);
+        assert_eq!(troubles(addr), [""; 0]);
+    }
+}
+
+#[test]
 fn a_maintenance_survives_a_crash_and_ends_at_its_time() {
     let scratch = Scratch::new();
     let state = scratch.path("state");
