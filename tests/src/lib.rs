@@ -45,11 +45,11 @@ pub fn registered() -> Vec<Trial> {
 
 /// Returns a trial whose body may call [`cannot_run`].
 pub fn trial(name: impl Into<String>, body: impl FnOnce() + Send + 'static) -> Trial {
-    let is_required = std::env::var_os("SWIM_TESTS").is_some_and(|tests| tests == "all");
+    let is_required = std::env::var_os("REQUIRED_TESTS").is_some_and(|tests| tests == "all");
     Trial::ignorable_test(name, move || Ok(complete(body, is_required)?))
 }
 
-/// Ends the calling test, which is reported as ignored. With `SWIM_TESTS=all`, as in `.ci/run`, it fails instead.
+/// Ends the calling test, which is reported as ignored. With `REQUIRED_TESTS=all`, as in `.ci/run`, it fails instead.
 pub fn cannot_run(reason: impl Display) -> ! {
     // Unlike `panic!`, this prints nothing.
     panic::resume_unwind(Box::new(Missing(reason.to_string())))

@@ -98,16 +98,21 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
         talker::a_series_detects_reordered_and_missing_messages();
         Ok(())
     }));
-    if all {
-        trials.push(trial("messages_under_kills_pauses_and_cuts".into(), all, move || {
-            messages::members_keep_the_guarantees(Rig::new(seed)?, seed);
-            Ok(())
+    let slow = move || {
+        if !all {
+            tests::cannot_run("it is slow, and runs with SWIM_KERNEL=all");
+        }
+    };
+    trials.push(trial("messages_under_kills_pauses_and_cuts".into(), all, move || {
+        slow();
+        messages::members_keep_the_guarantees(Rig::new(seed)?, seed);
+        Ok(())
+    }));
+    for &(name, play) in operators::TRIALS {
+        trials.push(trial(format!("operators::{name}"), all, move || {
+            slow();
+            Ok(play()?)
         }));
-        trials.extend(
-            operators::TRIALS
-                .iter()
-                .map(|&(name, play)| trial(format!("operators::{name}"), all, move || Ok(play()?))),
-        );
     }
     for (name, signal) in [("moves", Signal::TERM), ("crashes_and_moves", Signal::KILL)] {
         trials.push(trial(format!("swim::a_cluster_{name}_host_by_host"), all, move || {
@@ -115,10 +120,15 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
             Ok(())
         }));
     }
-    for scenario in SCENARIOS.iter().filter(|scenario| all || scenario.is_quick) {
+    for scenario in SCENARIOS {
         for adapter in Adapter::ALL {
             let name = format!("{}::{}", adapter.as_str(), scenario.name.replace(' ', "_"));
-            trials.push(trial(name, all, move || play(scenario, adapter, seed)));
+            trials.push(trial(name, all, move || {
+                if !scenario.is_quick {
+                    slow();
+                }
+                play(scenario, adapter, seed)
+            }));
         }
     }
     trials

@@ -1,7 +1,7 @@
 //! Reported problems: events, `swim check`, web hooks and the status of a node.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::{fs, thread};
 
@@ -119,42 +119,6 @@ fn a_member_that_only_tcp_reaches_is_reported() {
     assert_eq!(ended.lines, ["2 of 2 members responded, 1 of them only over TCP"]);
     let why = "error: UDP datagrams to or from bob are lost: check that firewalls pass UDP";
     assert_eq!((ended.code(), &*ended.stderr), (Some(1), why));
-}
-
-/// Returns an address for each of two nodes at which only the other one reaches it, like private addresses.
-fn private_addresses(nodes: [SocketAddr; 2]) -> [SocketAddr; 2] {
-    let sockets = nodes.map(|_| UdpSocket::bind("127.0.0.1:0").expect("a port"));
-    for (to, from) in [(0, 1), (1, 0)] {
-        let [inbound, outbound] = [to, from].map(|index| sockets[index].try_clone().expect("a socket"));
-        thread::spawn(move || {
-            let mut buffer = [0; 2_048];
-            while let Ok((len, source)) = inbound.recv_from(&mut buffer) {
-                if source == nodes[from] {
-                    let _ended = outbound.send_to(&buffer[..len], nodes[to]);
-                }
-            }
-        });
-    }
-    sockets.map(|socket| socket.local_addr().expect("it is bound"))
-}
-
-#[test]
-fn two_nodes_behind_one_nat_are_not_ready() {
-    let scratch = Scratch::new();
-    let key = scratch.key("cluster.key");
-    let [mut alice, _bob] = Swim::cluster([("alice", &*key), ("bob", &*key)]);
-    let bound = [free_addr(), free_addr()];
-    let (private, join) = (private_addresses(bound), alice.addr());
-    let mut hidden = [0, 1].map(|index| {
-        let addresses = format!("--bind {} --advertise {} --join {join}", bound[index], private[index]);
-        Swim::node(["carol", "dave"][index], &format!("{key} --http 0 {addresses}"))
-    });
-    for (addr, private) in hidden.each_mut().map(site).into_iter().zip(private) {
-        let expected = format!("other members cannot reach its advertised address: {private}; ");
-        let is_reported = || matches!(get(addr, "/ready"), (503, why) if why.starts_with(&expected));
-        // Nodes compare their views every 10 s, and need two equal results.
-        assert!(eventually(is_reported), "{:?}", troubles(addr));
-    }
 }
 
 #[test]

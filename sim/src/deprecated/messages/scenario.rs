@@ -61,7 +61,7 @@ impl Plan {
                     continue;
                 }
                 Step::Bounce { member, down_ms } => {
-                    _ = back_ms.insert(member, now_ms.saturating_add(down_ms))
+                    back_ms.insert(member, now_ms.saturating_add(down_ms));
                 }
                 Step::Leave { member, job_ms, down_ms } => {
                     let away_ms = [REQUEST_MS, TIME_TO_LEAVE_MS.max(job_ms), down_ms];
