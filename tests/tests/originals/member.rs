@@ -127,12 +127,12 @@ pub(crate) fn long_values() {
     let name = clusters.theirs[1].0.clone();
     clusters.alice.wait_for_member("joined", &name);
     clusters.python(1).send(&format!("long {}", "x".repeat(600)));
-    clusters.bridge.wait_for_warning("cannot import a value");
+    clusters.bridge.wait_for_warning("cannot import a tag");
     // After each change the bridge reads all values again.
     for colour in ["blue", "red", "green"] {
         clusters.python(1).send(&format!("colour {colour}"));
         clusters.alice.wait_for("updated", |event| event["name"] == *name && event["value"] == colour);
     }
     let stderr = clusters.bridge.leave().stderr;
-    assert!(!stderr.contains("cannot import a value"), "{stderr}");
+    assert!(!stderr.contains("cannot import a tag"), "{stderr}");
 }
