@@ -251,7 +251,7 @@ fn two_crashes_of_three_run_the_handler_for_failed_members() {
     let read = |file: &str| fs::read_to_string(file).expect("a file");
     assert!(eventually(|| ["bob", "carol"].iter().all(|name| read(&failed).contains(name))));
     assert!(eventually(|| read(&all).contains(r#""trouble":"cut-off""#)));
-    let (addr, series) = (site(&mut alice), r#"kind="failed",member="bob",symptom="true"} 1"#);
+    let (addr, series) = (site(&mut alice), r#"kind="failed",member="alice",symptom="true"} 1"#);
     assert!(get(addr, "/metrics").1.contains(series));
     let shown = object(addr, "/state")["troubles"].take();
     assert_eq!(shown.as_array().map(Vec::len), Some(1), "{shown}");
