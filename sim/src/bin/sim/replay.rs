@@ -223,7 +223,7 @@ fn print_summary(trace: &Trace<'_>, replayed: &Comparison) {
             "answers that differ after it: {more}; {calls} calls until {end}; {ending}"
         ));
     } else if let Ending::Damaged { .. } = ending {
-        let text = format_args!("bad: {ending}; the {calls} calls before it have the recorded outputs");
+        let text = format!("bad: {ending}; the {calls} calls before it have the recorded outputs");
         output::styled(output::BAD, text);
     } else {
         output::line(format_args!("good: {calls} calls until {end} have the recorded outputs; {ending}"));
