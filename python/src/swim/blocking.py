@@ -231,7 +231,7 @@ def _blocking(start: Callable[P, Start]) -> Callable[P, Cluster]:
             # A worker of `multiprocessing` does not run `atexit`, and often gets a signal while it exits.
             running._is_ending = True
             if os.getpid() not in _ends_with:
-                _ends_with[os.getpid()] = Finalize(None, _leave, exitpriority=100)
+                _ends_with[os.getpid()] = Finalize(None, _leave_in_worker, exitpriority=100)
         return cluster
 
     update_wrapper(member, start)
@@ -254,6 +254,12 @@ def _event_loop() -> asyncio.AbstractEventLoop:
             loop = _loops[os.getpid()] = asyncio.new_event_loop()
             Thread(target=loop.run_forever, name="swim-blocking", daemon=True).start()
         return loop
+
+
+def _leave_in_worker() -> None:
+    # A handler of the signal would wait for the event loop, which may need a lock of the call that it interrupted.
+    signals.ignore()
+    _leave()
 
 
 @atexit.register

@@ -48,6 +48,12 @@ def forget(member: Running) -> None:
         _stop()
 
 
+def ignore() -> None:
+    """Ignore the signal from now on, unless the program handles it. For a process that is exiting already."""
+    if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == _terminate:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+
+
 def running() -> list[Running]:
     """Return the members of this process."""
     return list(_running)
