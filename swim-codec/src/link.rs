@@ -10,6 +10,8 @@ mod kind {
     pub(super) const PAYLOAD: u8 = 64;
     pub(super) const FRAGMENT: u8 = 65;
     pub(super) const LINK: u8 = 66;
+    pub(super) const RECEIPT: u8 = 67;
+    pub(super) const RESUME: u8 = 68;
 }
 
 /// A message on a link, borrowed from its frame.
@@ -27,6 +29,20 @@ pub enum LinkMessage<'a> {
         /// Content of this part.
         bytes: &'a [u8],
     },
+    /// Confirms that data has arrived on this link.
+    Receipt {
+        /// Number of complete payloads that have arrived.
+        received: u64,
+        /// Whether the sender asks for a receipt in return, to test the link.
+        is_probe: bool,
+    },
+    /// Continues another link on this one. Follows [`Open`](Self::Open).
+    Resume {
+        /// Id of the other link, which the sender no longer reads.
+        link: u64,
+        /// Number of complete payloads that have arrived on it.
+        received: u64,
+    },
 }
 
 /// The parameters of a link.
@@ -37,13 +53,15 @@ pub struct LinkOpen {
     pub version: u16,
     /// Number of the link among those between the two members.
     pub lane: u8,
+    /// Whether the dialer has no other link with this number, so that the acceptor's are half-open.
+    pub is_only: bool,
 }
 
 impl LinkOpen {
     /// Creates the parameters of the link `lane`.
     #[must_use]
     pub const fn new(version: u16, lane: u8) -> Self {
-        Self { version, lane }
+        Self { version, lane, is_only: false }
     }
 }
 
@@ -69,7 +87,19 @@ fn read(kind: u8, bytes: &[u8]) -> Result<Option<LinkMessage<'_>>, Malformed> {
             let mut reader = Reader::new(bytes);
             let version = u16::from_be_bytes(reader.array()?);
             // Trailing bytes are accepted, because later versions may add fields.
-            LinkMessage::Open(LinkOpen { version, lane: reader.byte()? })
+            LinkMessage::Open(LinkOpen { version, lane: reader.byte()?, is_only: reader.byte() == Ok(1) })
+        }
+        kind::RECEIPT => {
+            let mut reader = Reader::new(bytes);
+            LinkMessage::Receipt {
+                received: u64::from_be_bytes(reader.array()?),
+                is_probe: reader.byte()? == 1,
+            }
+        }
+        kind::RESUME => {
+            let mut reader = Reader::new(bytes);
+            let link = u64::from_be_bytes(reader.array()?);
+            LinkMessage::Resume { link, received: u64::from_be_bytes(reader.array()?) }
         }
         _ => return Ok(None),
     }))
@@ -93,7 +123,19 @@ impl FrameWriter<'_> {
     #[must_use]
     pub fn push_link(&mut self, open: LinkOpen) -> bool {
         let [high, low] = open.version.to_be_bytes();
-        self.push_parts(kind::LINK, &[high, low, open.lane], &[])
+        self.push_parts(kind::LINK, &[high, low, open.lane], if open.is_only { &[&[1]] } else { &[] })
+    }
+
+    /// Appends a [`LinkMessage::Receipt`]. Returns `false`, and appends nothing, if it does not fit.
+    #[must_use]
+    pub fn push_receipt(&mut self, received: u64, is_probe: bool) -> bool {
+        self.push_parts(kind::RECEIPT, &received.to_be_bytes(), &[&[is_probe.into()]])
+    }
+
+    /// Appends a [`LinkMessage::Resume`]. Returns `false`, and appends nothing, if it does not fit.
+    #[must_use]
+    pub fn push_resume(&mut self, link: u64, received: u64) -> bool {
+        self.push_parts(kind::RESUME, &link.to_be_bytes(), &[&received.to_be_bytes()])
     }
 
     fn push_parts(&mut self, kind: u8, fields: &[u8], parts: &[&[u8]]) -> bool {

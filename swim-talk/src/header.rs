@@ -22,8 +22,8 @@ use crate::owners::mix;
 use crate::parts::PartNumber;
 use crate::topic::{TopicId, TopicKey};
 
-/// Version of this protocol. A new header does not change it, because receivers skip unknown headers.
-pub(crate) const VERSION: u16 = 1;
+/// Version of this protocol: 2 has receipts. A new header does not change it, because receivers skip unknown headers.
+pub(crate) const VERSION: u16 = 2;
 /// Maximum length of a header, in bytes.
 pub(crate) const HEADER_MAX: usize = 64;
 /// Maximum number of times that a message is forwarded.

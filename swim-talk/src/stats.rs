@@ -27,6 +27,8 @@ counters! {
     links_opened,
     /// Links that broke.
     links_broken,
+    /// Links that made no progress, and were replaced without losing a message.
+    links_replaced,
     /// Links rejected because of a limit.
     links_refused,
     /// Messages lost with a link, or because the member could not be reached.

@@ -28,6 +28,7 @@ pub struct Network {
     holds: Vec<Cut>,
     held: Vec<Held>,
     streams: StreamFaults,
+    stream_bandwidth: Option<u64>,
     kernel: Kernel,
     traffic: Traffic,
     rng: Rng,
@@ -64,6 +65,7 @@ impl Network {
             holds: Vec::new(),
             held: Vec::new(),
             streams: StreamFaults::default(),
+            stream_bandwidth: None,
             kernel: Kernel::default(),
             traffic: Traffic::default(),
             rng: Rng::new(seed),
@@ -174,6 +176,11 @@ impl Network {
         self.streams = faults;
     }
 
+    /// Limits the bytes per second that all streams from one node to another share; `None` for no limit, as by default.
+    pub fn set_stream_bandwidth(&mut self, bytes_per_second: Option<u64>) {
+        self.stream_bandwidth = bytes_per_second.map(|rate| rate.max(1));
+    }
+
     /// Sets how the kernels of all nodes treat streams.
     pub fn set_kernel(&mut self, kernel: Kernel) {
         self.kernel = kernel;
@@ -224,6 +231,10 @@ impl Network {
 
     pub(crate) fn stream_faults(&self) -> &StreamFaults {
         &self.streams
+    }
+
+    pub(crate) fn stream_bandwidth(&self) -> Option<u64> {
+        self.stream_bandwidth
     }
 
     pub(crate) fn kernel(&self) -> Kernel {

@@ -23,7 +23,7 @@ const STEPS: usize = 12;
 /// Maximum number of bytes that one command sends to all receivers together.
 const BYTES_MAX: u64 = 20_000_000;
 
-const COMMANDS: [fn(&mut Draw) -> String; 11] = [
+const COMMANDS: [fn(&mut Draw) -> String; 13] = [
     Draw::publish,
     Draw::send,
     Draw::chat,
@@ -35,6 +35,8 @@ const COMMANDS: [fn(&mut Draw) -> String; 11] = [
     Draw::leave,
     Draw::cut,
     Draw::readdress,
+    Draw::black_hole,
+    Draw::throttle,
 ];
 
 /// Returns the scenario of this seed.
@@ -269,11 +271,41 @@ impl Draw {
         format!("streams {fault} for {}", Time(self.rng.scaled(1_000..=60_000)))
     }
 
+    fn black_hole(&mut self) -> String {
+        let member = self.member();
+        self.between_traffic(member, &format!("blackhole {member}"))
+    }
+
+    /// Draws a fault of the connections of a member, which shows only if they exist before it and are used after it.
+    fn between_traffic(&mut self, member: NodeId, fault: &str) -> String {
+        if self.rng.chance(0.3) {
+            return fault.into();
+        }
+        let other = self.other(member);
+        let (a, b) = if self.rng.chance(0.5) { (member, other) } else { (other, member) };
+        let traffic = match self.rng.below(4) {
+            0 => format!("ask {a} -> {b} 1 of {} within 20 s", Size(self.rng.scaled(16..=200_000))),
+            1 => format!("tell {a} -> {b} 1 of {}", Size(self.rng.scaled(16..=200_000))),
+            2 => format!("broadcast {a} 1"),
+            _ => format!("store {a} 1"),
+        };
+        self.line(&traffic);
+        self.now_ms += self.rng.scaled(1..=20_000);
+        self.line(fault);
+        self.now_ms += self.rng.number(0..=40_000);
+        traffic
+    }
+
+    fn throttle(&mut self) -> String {
+        let (rate, time) = (Size(self.rng.scaled(32_000..=1_000_000)), self.rng.scaled(5_000..=200_000));
+        format!("throttle {rate} for {}", Time(time))
+    }
+
     fn readdress(&mut self) -> String {
         let member = self.member();
         // The first member keeps its address. If all moved at once, none would know where another is.
         let beside = if member == NodeId(0) || self.rng.chance(0.5) { " beside" } else { "" };
-        format!("readdress {member}{beside}")
+        self.between_traffic(member, &format!("readdress {member}{beside}"))
     }
 }
 

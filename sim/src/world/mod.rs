@@ -486,6 +486,7 @@ impl<M: Participant> World<M> {
         network.clear_rules();
         self.rules.clear();
         network.set_streams(StreamFaults::default());
+        network.set_stream_bandwidth(None);
         network.set_links(Link::default());
         for (from, to) in std::mem::take(&mut self.special) {
             network.set_link(from, to, Link::default());

@@ -142,6 +142,8 @@ pub struct Program {
     received: (u64, Vec<Message>),
     /// Version of the member table, and the time of its last change.
     version: (u64, Instant),
+    /// Number of links that were noted as replaced.
+    replaced: u64,
     /// No more messages will be sent, so none may cause a deadline.
     rests: bool,
     now: Instant,
@@ -195,6 +197,7 @@ impl Program {
             notes: vec![Note::Began],
             received: (0, Vec::new()),
             version: (0, now),
+            replaced: 0,
             rests: false,
             now,
         };
@@ -261,6 +264,10 @@ impl Program {
         let version = self.talk.node().version();
         if self.version.0 != version {
             self.version = (version, now);
+        }
+        let replaced = self.talk.stats().links_replaced;
+        if std::mem::replace(&mut self.replaced, replaced) != replaced {
+            self.note(Note::Replaced);
         }
         self.read_stores();
         loop {

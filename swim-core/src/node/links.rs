@@ -45,6 +45,8 @@ pub struct Link {
 /// Expected echoes, in both directions.
 struct Order {
     peer: MemberId,
+    /// The acceptor's cookie. A dialer learns it from the challenge.
+    id: u64,
     /// Epoch of the peer's last frame.
     epoch: Epoch,
     /// Cookie that the peer's next frame must echo. A dialer awaits the challenge first.
@@ -91,6 +93,12 @@ impl Link {
         self.stream
     }
 
+    /// Returns a random number that both ends have for this link, once it is [ready](Self::is_ready).
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.order.id
+    }
+
     /// Returns the member at the other end.
     #[must_use]
     pub fn peer(&self) -> MemberId {
@@ -131,7 +139,8 @@ impl Order {
         }
         match frame.messages().next() {
             Some(Ok(Message::Challenge(challenge))) if self.echo.is_none() => {
-                self.echo = Some(u64::from_be_bytes(*challenge.cookie.as_bytes()));
+                self.id = u64::from_be_bytes(*challenge.cookie.as_bytes());
+                self.echo = Some(self.id);
                 self.confirms =
                     LinkMessages::new(frame.body).any(|message| matches!(message, Ok(LinkMessage::Open(_))));
             }
@@ -234,6 +243,7 @@ impl Node {
         let ours = self.cx.rng.u64();
         let order = Order {
             peer,
+            id: 0,
             epoch,
             expected: ours,
             echo: None,
@@ -332,6 +342,7 @@ impl Node {
         };
         let order = Order {
             peer,
+            id: ours,
             epoch,
             expected: ours.wrapping_add(1),
             echo: Some(theirs),

@@ -25,11 +25,12 @@ impl Links {
         owes: impl Fn(MemberId) -> bool,
     ) {
         let Some(link) = self.links.get(&stream).filter(|link| link.can_carry()) else { return };
-        let is_needed = link.write != WriteState::Idle || owes(link.wire.peer());
+        let is_needed =
+            link.write != WriteState::Idle || self.stalls_at(cx, stream).is_some() || owes(link.wire.peer());
         let since = if is_needed { cx.now } else { link.used };
         let due = since + cx.config.link_idle;
         if due <= cx.now {
-            self.finish(stream);
+            self.finish(cx.now, stream);
         } else {
             self.deadlines.insert((due, LinkDeadline::Idle(stream)));
         }
@@ -52,7 +53,7 @@ impl Links {
         if is_awaited(link.wire.peer()) || now.since(link.used) < DELIVERED_AFTER {
             self.test(now, stream);
         } else {
-            self.finish(stream);
+            self.finish(now, stream);
         }
     }
 
@@ -80,7 +81,11 @@ impl Links {
                 && match link.phase {
                     Phase::Open => link.peer_finished && !link.is_stale,
                     Phase::Finishing | Phase::Finished => !link.is_stale,
-                    Phase::Dialing | Phase::Connected | Phase::Requested | Phase::Aborted { .. } => false,
+                    Phase::Dialing
+                    | Phase::Connected
+                    | Phase::Requested
+                    | Phase::Retired { .. }
+                    | Phase::Aborted { .. } => false,
                 }
                 && now.since(link.used) < DELIVERED_AFTER
         };
@@ -92,19 +97,22 @@ impl Links {
     /// Replaces all links after other members have declared this one dead, and dropped theirs. The local system may
     /// report that minutes later, if the network was partitioned.
     pub(crate) fn replace_all(&mut self, cx: &mut LinkContext<'_>) {
-        let open = self.links.iter_mut().filter(|(_, link)| link.can_carry());
-        let stale: Vec<_> = open
-            .map(|(&stream, link)| {
-                link.is_stale = true;
-                (stream, link.lane_key())
-            })
-            .collect();
-        for (stream, key) in stale {
-            self.test(cx.now, stream);
-            self.replace(cx, stream, key);
-            // What it has sent may be lost, and the next messages overtake it.
-            self.events.push_back(LinkEvent::MaybeLost(key.0));
+        let open = self.links.iter().filter(|(_, link)| link.can_carry());
+        let streams: Vec<_> = open.map(|(&stream, _)| stream).collect();
+        for stream in streams {
+            self.replace_stale(cx, stream);
         }
+    }
+
+    /// Sends no further message on a link that may lead nowhere, and closes it.
+    pub(super) fn replace_stale(&mut self, cx: &mut LinkContext<'_>, stream: StreamId) {
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
+        link.is_stale = true;
+        let key = link.lane_key();
+        self.test(cx.now, stream);
+        self.replace(cx, stream, key);
+        // What it has sent may be lost, and the next messages overtake it.
+        self.events.push_back(LinkEvent::MaybeLost(key.0));
     }
 
     /// Dials if messages are queued without a link or a scheduled dial.
@@ -116,12 +124,31 @@ impl Links {
     }
 
     /// Sends FIN. The peer may still send frames.
-    pub(super) fn finish(&mut self, stream: StreamId) {
+    pub(super) fn finish(&mut self, now: Instant, stream: StreamId) {
         let Some(link) = self.links.get_mut(&stream).filter(|link| link.phase == Phase::Open) else { return };
         link.phase = Phase::Finishing;
         let key = link.lane_key();
+        // Without receipts, a slow link that is still sending cannot be told from a dead one.
+        if link.has_receipts {
+            self.deadlines.insert((now + DELIVERED_AFTER, LinkDeadline::Closed(stream)));
+        }
         self.commands.push_back(Command::Finish(stream));
         self.detach(stream, key);
+    }
+
+    /// Drops a link on which nothing has arrived since its FIN. The system would keep it for a quarter of an hour.
+    pub(super) fn on_close_deadline(&mut self, now: Instant, stream: StreamId) {
+        let is_closing = |link: &&Link| matches!(link.phase, Phase::Finishing | Phase::Finished);
+        let Some(link) = self.links.get(&stream).filter(is_closing) else { return };
+        let due = link.outbound.progress() + DELIVERED_AFTER;
+        if due > now {
+            self.deadlines.insert((due, LinkDeadline::Closed(stream)));
+            return;
+        }
+        if link.outbound.is_waiting() {
+            self.events.push_back(LinkEvent::MaybeLost(link.wire.peer()));
+        }
+        self.abort(stream);
     }
 
     /// Lets another link of the lane carry its messages, if there is one.
@@ -147,10 +174,15 @@ impl Links {
         if link.is_aborted() {
             return;
         }
-        link.phase = Phase::Aborted { was_finished: link.phase == Phase::Finished };
+        let was_finished = matches!(link.phase, Phase::Finished | Phase::Retired { was_finished: true });
+        link.phase = Phase::Aborted { was_finished };
         let key = link.lane_key();
+        let handover = link.handover.take();
         self.commands.push_back(Command::Abort(stream));
         self.detach(stream, key);
+        if let Some(handover) = handover {
+            self.fail_handover(key, &handover);
+        }
     }
 
     /// Drops a link, and handles that like a failure of its stream.
@@ -166,7 +198,7 @@ impl Links {
         match phase {
             Phase::Dialing => return self.on_dial_failed(cx, key),
             Phase::Connected | Phase::Requested => return self.on_dial_rejected(cx, key),
-            Phase::Aborted { .. } => return,
+            Phase::Retired { .. } | Phase::Aborted { .. } => return,
             Phase::Open | Phase::Finishing | Phase::Finished => {}
         }
         count(&mut cx.stats.links_broken);
@@ -184,6 +216,9 @@ impl Links {
         self.deadlines.retain(|(_, deadline)| deadline.stream() != Some(stream));
         self.incomplete -= link.reassembly.len();
         self.detach(stream, link.lane_key());
+        if let Some(handover) = &link.handover {
+            self.fail_handover(link.lane_key(), handover);
+        }
         Some(link)
     }
 

@@ -4,26 +4,36 @@
 //! a short call does not wait behind a long message. A lane has a queue, and a link as soon as something is queued.
 //! Each side uses the first link of a lane that is established, whichever side dialled it.
 //!
+//! ```text
+//!  dial ─► Dialing ─► Connected ─► Requested ─┐      ┌─► Finishing ─► Finished   idle, or the peer has finished
+//!                                             ├► Open┼─► Retired                 stalled; see `progress`
+//!  accept ────────────────────────────────────┘      └─► Aborted                 malformed, or the member is gone
+//! ```
+//!
 //! Both sides close a link that is idle. Its last message has arrived long before, so none on the next link can
 //! overtake it. No message is sent on a link after the peer's FIN, or to an earlier epoch of a member.
 
 mod closing;
 mod opening;
+mod progress;
 mod queue;
 mod receive;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::mem;
 use core::net::IpAddr;
 use core::time::Duration;
 
 use swim_codec::{LinkMessages, LinkOpen};
-use swim_core::{Instant, MemberId, Node, StreamId, StreamInput, Transmit};
+use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput, Transmit};
 
 use self::opening::{Attempts, DialState};
+use self::progress::{Handover, Inbound, Outbound, RECEIPTS_VERSION, Resume};
 pub(crate) use self::queue::{Lane, QueueError};
 use self::queue::{LaneKey, LaneState, Lanes};
-use self::receive::{Buffers, FrameReader, Reassembly};
+use self::receive::{Arrived, Buffers, FrameReader, Reassembly};
 use crate::config::TalkConfig;
 use crate::header::{Payload, Received, VERSION};
 use crate::message::Run;
@@ -52,6 +62,8 @@ pub(crate) struct Links {
     commands: VecDeque<Command>,
     deadlines: BTreeSet<(Instant, LinkDeadline)>,
     pub(crate) events: VecDeque<LinkEvent>,
+    /// Address of this member when the links were last checked.
+    addr: Option<Addr>,
 }
 
 /// A failure that concerns messages.
@@ -66,7 +78,7 @@ pub(crate) enum LinkEvent {
 }
 
 enum Command {
-    Connect(StreamId, swim_core::Addr),
+    Connect(StreamId, Addr),
     Finish(StreamId),
     Abort(StreamId),
 }
@@ -78,6 +90,10 @@ enum LinkDeadline {
     /// Writes a frame after the peer's FIN, to test whether the peer still has the link.
     Test(StreamId),
     TestPassed(StreamId),
+    Receipt(StreamId),
+    Stalled(StreamId),
+    /// The peer has not responded to a FIN.
+    Closed(StreamId),
     Redial(LaneKey),
 }
 
@@ -87,6 +103,9 @@ impl LinkDeadline {
             Self::Established(stream)
             | Self::Idle(stream)
             | Self::Test(stream)
+            | Self::Receipt(stream)
+            | Self::Stalled(stream)
+            | Self::Closed(stream)
             | Self::TestPassed(stream) => Some(stream),
             Self::Redial(_) => None,
         }
@@ -101,13 +120,25 @@ struct Link {
     phase: Phase,
     write: WriteState,
     announce: Announce,
-    /// Time of the last frame in either direction.
+    opened: Instant,
+    /// Time of the last frame in either direction, other than a receipt.
     used: Instant,
+    /// Address that the peer advertised when the link was last checked.
+    addr: Option<Addr>,
     /// The peer has sent FIN.
     peer_finished: bool,
     /// The peer may have dropped the link, so it carries no further messages.
     is_stale: bool,
     reassembly: Reassembly,
+    /// Both sides confirm what they receive.
+    has_receipts: bool,
+    outbound: Outbound,
+    inbound: Inbound,
+    /// For the first frame: that there is no other link of this lane, or the link that this one continues.
+    is_only: bool,
+    resume: Option<Resume>,
+    /// The link that this one continues, until the peer accepts this one.
+    handover: Option<Box<Handover>>,
 }
 
 /// Progress of this side of the link.
@@ -122,6 +153,10 @@ enum Phase {
     /// FIN is due, and no further frame is written.
     Finishing,
     Finished,
+    /// Another link continues this one. Its input is ignored.
+    Retired {
+        was_finished: bool,
+    },
     /// The stream is aborted at the next poll, unless it ends before that.
     Aborted {
         was_finished: bool,
@@ -163,10 +198,18 @@ impl Link {
             phase: Phase::Dialing,
             write: WriteState::Idle,
             announce: Announce::WithFirstMessage,
+            opened: now,
             used: now,
+            addr: None,
             peer_finished: false,
             is_stale: false,
             reassembly: Reassembly::None,
+            has_receipts: false,
+            outbound: Outbound::default(),
+            inbound: Inbound::default(),
+            is_only: false,
+            resume: None,
+            handover: None,
         }
     }
 
@@ -308,8 +351,15 @@ impl Links {
         let carries = |lane: &LaneState| lane.link == Some(stream) && !lane.is_empty();
         let has_messages = link.can_carry() && self.lanes.get(key).is_some_and(carries);
         let must_announce = matches!(link.announce, Announce::Now | Announce::Again);
-        if !link.can_write() || !(has_messages || must_announce) {
+        let is_probe = mem::take(&mut link.outbound.must_probe);
+        if !link.can_write() || !(has_messages || must_announce || is_probe || link.inbound.is_due) {
             return false;
+        }
+        if link.has_receipts
+            && (has_messages || is_probe)
+            && let Some(at) = link.await_receipt(cx.now)
+        {
+            self.deadlines.insert((at, LinkDeadline::Stalled(stream)));
         }
         buf.clear();
         let Some(mut frame) = cx.node.link_frame(&mut link.wire, buf) else {
@@ -317,13 +367,28 @@ impl Links {
             return false;
         };
         if link.announce != Announce::Done {
-            let _fits = frame.push_link(LinkOpen::new(VERSION, link.lane as u8));
+            let mut open = LinkOpen::new(VERSION, link.lane as u8);
+            open.is_only = mem::take(&mut link.is_only);
+            let _fits = frame.push_link(open);
+        }
+        if let Some(Resume { link, received }) = link.resume.take() {
+            let _fits = frame.push_resume(link, received);
+        }
+        if let Some(received) = link.inbound.take_receipt(is_probe) {
+            let _fits = frame.push_receipt(received, is_probe);
         }
         if has_messages {
-            self.lanes.fill(key, &mut frame);
+            self.lanes.fill(key, &mut frame, |written| {
+                if link.has_receipts {
+                    link.outbound.push(written);
+                }
+            });
         }
         frame.seal();
-        (link.announce, link.write, link.used) = (Announce::Done, WriteState::Writing, cx.now);
+        if has_messages || must_announce {
+            link.used = cx.now;
+        }
+        (link.announce, link.write) = (Announce::Done, WriteState::Writing);
         true
     }
 
@@ -377,7 +442,7 @@ impl Links {
                     (link.phase, link.used) = (Phase::Connected, cx.now);
                 }
             }
-            StreamInput::Data(_) if link.is_aborted() => {}
+            StreamInput::Data(_) if matches!(link.phase, Phase::Retired { .. } | Phase::Aborted { .. }) => {}
             StreamInput::Data(bytes) => self.read(cx, stream, None, bytes),
             StreamInput::Written => {
                 link.write = WriteState::Idle;
@@ -392,8 +457,10 @@ impl Links {
                         let key = link.lane_key();
                         self.replace(cx, stream, key);
                     }
-                    Phase::Finished | Phase::Aborted { was_finished: true } => drop(self.remove(stream)),
-                    Phase::Finishing | Phase::Aborted { was_finished: false } => {}
+                    Phase::Finished
+                    | Phase::Retired { was_finished: true }
+                    | Phase::Aborted { was_finished: true } => drop(self.remove(stream)),
+                    Phase::Finishing | Phase::Retired { .. } | Phase::Aborted { .. } => {}
                 }
             }
             StreamInput::Failed => match self.remove(stream) {
@@ -421,10 +488,18 @@ impl Links {
         let Some(link) = links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         let LinkContext { node, config, stats, now } = cx;
         let (from, is_proven) = (link.wire.peer(), link.wire.is_proven());
-        link.used = *now;
-        let reassembly = &mut link.reassembly;
-        let mut reader =
-            FrameReader { from, is_proven, reassembly, buffers, received, incomplete, config, stats };
+        let (reassembly, len, arrived) = (&mut link.reassembly, bytes.len(), Arrived::default());
+        let mut reader = FrameReader {
+            from,
+            is_proven,
+            reassembly,
+            buffers,
+            received,
+            incomplete,
+            config,
+            stats,
+            arrived,
+        };
         let mut is_accepted = false;
         let mut is_valid = opening.is_none_or(|opening| reader.read(LinkMessages::new(opening)));
         while is_valid {
@@ -440,18 +515,33 @@ impl Links {
                 Err(_) => false,
             };
         }
+        let arrived = reader.arrived;
+        if arrived.receipt.is_none() || arrived.messages > 0 || arrived.has_fragments {
+            link.used = *now;
+        }
         if !is_valid {
             count(&mut cx.stats.links_malformed);
-            self.break_link(cx, stream);
-        } else if link.wire.is_ready() && matches!(link.phase, Phase::Dialing | Phase::Connected) {
-            if link.wire.is_confirmed_by_peer() {
-                self.request_link(stream);
-            } else {
+            return self.break_link(cx, stream);
+        }
+        if matches!(link.phase, Phase::Dialing | Phase::Connected) {
+            match (link.wire.is_ready(), link.wire.is_confirmed_by_peer()) {
+                (false, _) => {}
+                (true, true) => self.request_link(cx, stream),
                 // Members of earlier releases do not confirm a link.
-                self.establish(cx, stream);
+                (true, false) => self.establish(cx, stream),
             }
-        } else if is_accepted {
+            return;
+        }
+        link.has_receipts |= arrived.open.is_some_and(|open| open.version >= RECEIPTS_VERSION);
+        let (key, has_receipts) = (link.lane_key(), link.has_receipts);
+        if is_accepted {
+            if let Some(handover) = link.handover.take() {
+                self.end_handover(cx, key, *handover, arrived.resume);
+            }
             self.establish(cx, stream);
+        }
+        if has_receipts {
+            self.on_arrived(cx.now, stream, len, &arrived);
         }
     }
 
@@ -475,7 +565,10 @@ impl Links {
                         self.schedule_write(stream);
                     }
                 }
-                LinkDeadline::TestPassed(stream) => self.finish(stream),
+                LinkDeadline::TestPassed(stream) => self.finish(cx.now, stream),
+                LinkDeadline::Receipt(stream) => self.on_receipt_deadline(stream),
+                LinkDeadline::Stalled(stream) => self.on_stall_deadline(cx, stream),
+                LinkDeadline::Closed(stream) => self.on_close_deadline(cx.now, stream),
                 LinkDeadline::Redial(key) => self.on_redial(cx, key),
             }
         }

@@ -5,6 +5,7 @@ use core::time::Duration;
 use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::{AcceptedLink, Epoch, Instant, MemberId, State, StreamId};
 
+use super::progress::Resume;
 use super::queue::{Lane, LaneKey};
 use super::{Announce, Command, Link, LinkContext, LinkDeadline, LinkEvent, Links, Phase, WriteState};
 use crate::stats::count;
@@ -14,7 +15,7 @@ const FIRST_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of further dials: longer, because a slow member has not responded to the first one.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Maximum time until a member that was reached accepts the link. It may have many others to accept first.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delays before the next dials if the member was not reached.
 const REDIAL_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
 /// Delay before the next dial if the member did not accept the link, doubled each time.
@@ -54,12 +55,18 @@ impl Attempts {
     pub(super) fn none(now: Instant) -> Self {
         Self { since: now, unreached: 0, rejected: 0 }
     }
+
+    /// The dial for a stalled link gets the longer timeout, because its path may be congested.
+    pub(super) fn replacement(now: Instant) -> Self {
+        Self { unreached: 1, ..Self::none(now) }
+    }
 }
 
 /// Dialled links.
 impl Links {
     pub(super) fn dial(&mut self, cx: &mut LinkContext<'_>, key: LaneKey, attempts: Attempts) {
-        let has_room = self.make_room(cx);
+        // A replacement takes the place of its link.
+        let has_room = self.has_link(key.0, key.1) || self.make_room(cx);
         let Some(lane) = self.lanes.get_mut(key) else {
             return violated!("a lane stays while it is dialled");
         };
@@ -84,8 +91,11 @@ impl Links {
         };
         let DialState::InProgress(attempts) = lane.dial else { return violated!("a lane records its dial") };
         match REDIAL_DELAYS.get(attempts.unreached) {
-            // The peer has dialled this member meanwhile.
-            _ if lane.link.is_some() => lane.dial = DialState::Idle,
+            // The peer has dialled this member meanwhile, or the dial was for a replacement.
+            _ if lane.link.is_some() => {
+                lane.dial = DialState::Idle;
+                self.give_up_if_stalled(cx, key);
+            }
             Some(&delay) => {
                 lane.dial = DialState::Scheduled(Attempts { unreached: attempts.unreached + 1, ..attempts });
                 self.deadlines.insert((cx.now + delay, LinkDeadline::Redial(key)));
@@ -192,10 +202,18 @@ impl Links {
         let AcceptedLink { link: wire, from, opening, mut rest, .. } = accepted;
         let (stream, peer) = (wire.stream(), wire.peer());
         self.break_older_epochs(cx, peer, wire.epoch());
-        let lane = match LinkMessages::new(&opening).next() {
-            Some(Ok(LinkMessage::Open(open))) => Lane::ALL.get(usize::from(open.lane)).copied(),
+        let mut messages = LinkMessages::new(&opening);
+        let open = if let Some(Ok(LinkMessage::Open(open))) = messages.next() { Some(open) } else { None };
+        let lane = open.and_then(|open| Lane::ALL.get(usize::from(open.lane)).copied());
+        let theirs = match messages.next() {
+            Some(Ok(LinkMessage::Resume { link, received })) => Some(Resume { link, received }),
             _ => None,
         };
+        if let Some(lane) = lane.filter(|_| open.is_some_and(|open| open.is_only)) {
+            self.drop_half_open(cx, (peer, lane));
+        }
+        let replaced =
+            lane.zip(theirs).and_then(|(lane, theirs)| self.find_replaced((peer, lane), theirs.link));
         let of_peer =
             self.links.values().filter(|link| link.wire.peer() == peer && link.is_counted()).count();
         let host = from.and_then(|from| from.as_ip().map(|ip| ip.ip()));
@@ -205,17 +223,21 @@ impl Links {
         };
         // All members may run on one host. Unknown ones get half of the links, so invented names cannot use up all.
         let is_known = cx.node.member_by_id(peer).is_some_and(|member| member.state() <= State::Suspect);
-        let is_accepted = of_peer < LINKS_PER_PEER
-            && (is_known || of_host() < cx.config.max_links / 2)
-            && self.make_room(cx);
+        let is_accepted = replaced.is_some()
+            || of_peer < LINKS_PER_PEER
+                && (is_known || of_host() < cx.config.max_links / 2)
+                && self.make_room(cx);
         self.links.insert(stream, Link::new(wire, lane.unwrap_or(Lane::Quick), host, cx.now));
         if lane.is_none() || !is_accepted {
             count(&mut cx.stats.links_refused);
             return self.abort(stream);
         }
+        let resume =
+            replaced.zip(theirs).and_then(|(old, theirs)| self.accept_handover(cx, old, stream, theirs));
         if let Some(link) = self.links.get_mut(&stream) {
             // The peer sends no message before it receives a frame.
             link.announce = Announce::Now;
+            link.resume = resume;
         }
         self.establish(cx, stream);
         self.read(cx, stream, Some(&opening), &mut rest);
@@ -231,12 +253,13 @@ impl Links {
             let has_messages = self.lanes.get(link.lane_key()).is_some_and(|lane| !lane.is_empty());
             link.phase == Phase::Open
                 && link.write != WriteState::Writing
+                && !link.outbound.is_waiting()
                 && cx.now.since(link.used) >= EVICTABLE_AFTER
                 && !has_messages
         };
         let idle = counted().filter(|(_, link)| is_evictable(link)).min_by_key(|(_, link)| link.used);
         let Some(stream) = idle.map(|(&stream, _)| stream) else { return false };
-        self.finish(stream);
+        self.finish(cx.now, stream);
         true
     }
 }
@@ -244,24 +267,33 @@ impl Links {
 /// Both.
 impl Links {
     /// Announces a dialled link after the handshake, and waits until the peer accepts it.
-    pub(super) fn request_link(&mut self, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
-        match self.lanes.get_mut(link.lane_key()).filter(|lane| lane.link.is_some()) {
-            // Both members have dialled, and the link of the peer was established first.
-            Some(lane) => {
-                lane.dial = DialState::Idle;
-                self.abort(stream);
-            }
-            None => {
-                (link.phase, link.announce) = (Phase::Requested, Announce::Now);
-                self.schedule_write(stream);
+    pub(super) fn request_link(&mut self, cx: &LinkContext<'_>, stream: StreamId) {
+        let Some(key) = self.links.get(&stream).map(Link::lane_key) else {
+            return violated!("a stream in use has a link");
+        };
+        match self.lanes.get(key).and_then(|lane| lane.link) {
+            None => {}
+            Some(carrier) if self.is_stalled(cx, carrier) => self.start_handover(carrier, stream),
+            // Both members have dialled, and the link of the peer was established first. Or the link makes progress again.
+            Some(_) => {
+                self.lanes.get_or_insert(key).dial = DialState::Idle;
+                return self.abort(stream);
             }
         }
+        let is_only = !self
+            .links
+            .iter()
+            .any(|(&other, link)| other != stream && link.lane_key() == key && !link.is_aborted());
+        if let Some(link) = self.links.get_mut(&stream) {
+            (link.phase, link.announce, link.is_only) = (Phase::Requested, Announce::Now, is_only);
+        }
+        self.schedule_write(stream);
     }
 
     pub(super) fn establish(&mut self, cx: &mut LinkContext<'_>, stream: StreamId) {
         let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
-        (link.phase, link.used) = (Phase::Open, cx.now);
+        (link.phase, link.opened, link.used) = (Phase::Open, cx.now, cx.now);
+        link.addr = cx.node.member_by_id(link.wire.peer()).map(|member| member.addr());
         let (key, epoch) = (link.lane_key(), link.wire.epoch());
         self.break_older_epochs(cx, key.0, epoch);
         count(&mut cx.stats.links_opened);

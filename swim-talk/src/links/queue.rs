@@ -74,6 +74,11 @@ impl LaneState {
         self.queue.messages.is_empty()
     }
 
+    /// Returns whether the first message is partly sent.
+    pub(super) fn has_partial(&self) -> bool {
+        self.queue.sent > 0
+    }
+
     /// Returns whether a message fits. An empty queue accepts one of any length.
     fn has_room(&self, size: usize, extra: usize) -> bool {
         self.is_empty() || self.queue.bytes + size <= LANE_BYTES_MAX + extra
@@ -156,9 +161,19 @@ impl Lanes {
         }
     }
 
-    /// Moves as many messages into a frame as fit.
-    pub(super) fn fill(&mut self, key: LaneKey, frame: &mut FrameWriter<'_>) {
-        self.update(key, |queue| queue.fill(frame));
+    /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
+    pub(super) fn fill(&mut self, key: LaneKey, frame: &mut FrameWriter<'_>, written: impl FnMut(Queued)) {
+        self.update(key, |queue| queue.fill(frame, written));
+    }
+
+    /// Queues messages that were written but have not arrived, before all others.
+    pub(super) fn requeue(&mut self, key: LaneKey, messages: VecDeque<Queued>) {
+        self.update(key, |queue| {
+            for queued in messages.into_iter().rev() {
+                queue.bytes += queued.size();
+                queue.messages.push_front(queued);
+            }
+        });
     }
 
     /// Removes a request that is still queued. Returns whether it was.
@@ -236,7 +251,7 @@ struct Queue {
     sent: usize,
 }
 
-enum Queued {
+pub(super) enum Queued {
     One(Payload),
     Long(Payload),
     /// Encoded messages that are written in one frame.
@@ -250,6 +265,14 @@ impl Queued {
             Self::One(payload) => payload.size(),
             Self::Long(_) => HEADER_MAX,
             Self::Run(run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
+        }
+    }
+
+    /// Returns the number of messages, and of their bytes in memory.
+    pub(super) fn count_and_len(&self) -> (u64, usize) {
+        match self {
+            Self::One(payload) | Self::Long(payload) => (1, payload.size()),
+            Self::Run(run) => (run.len() as u64, run.total_len()),
         }
     }
 
@@ -325,7 +348,7 @@ impl Queue {
         requests
     }
 
-    fn fill(&mut self, frame: &mut FrameWriter<'_>) {
+    fn fill(&mut self, frame: &mut FrameWriter<'_>, mut written: impl FnMut(Queued)) {
         while let Some(first) = self.messages.front() {
             let parts = match first {
                 Queued::One(payload) | Queued::Long(payload) => payload.encoded_parts(),
@@ -334,12 +357,12 @@ impl Queue {
                     for message in run.iter() {
                         let _fits = frame.push_payload(&[message]);
                     }
-                    self.pop();
+                    self.pop().map(&mut written);
                     continue;
                 }
             };
             if self.sent == 0 && frame.push_payload(&parts) {
-                self.pop();
+                self.pop().map(&mut written);
                 continue;
             }
             let total = parts.iter().map(|part| part.len()).sum::<usize>();
@@ -354,7 +377,7 @@ impl Queue {
             }
             self.sent = to;
             if left == 0 {
-                self.pop();
+                self.pop().map(&mut written);
             }
         }
     }

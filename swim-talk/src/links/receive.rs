@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 use core::iter::Peekable;
 
 use bytes::{Bytes, BytesMut};
-use swim_codec::{LinkMessage, LinkMessages};
+use swim_codec::{LinkMessage, LinkMessages, LinkOpen};
 use swim_core::MemberId;
 
+use super::progress::Resume;
 use crate::config::TalkConfig;
 use crate::header::{Prefix, Received};
 use crate::message::RunBuilder;
@@ -59,11 +60,27 @@ pub(super) struct FrameReader<'a> {
     pub(super) incomplete: &'a mut usize,
     pub(super) config: &'a TalkConfig,
     pub(super) stats: &'a mut TalkStats,
+    pub(super) arrived: Arrived,
+}
+
+/// Summary of the frames in one input of a link.
+#[derive(Default)]
+pub(super) struct Arrived {
+    pub(super) frames: usize,
+    /// Number of complete messages.
+    pub(super) messages: u64,
+    pub(super) has_fragments: bool,
+    pub(super) open: Option<LinkOpen>,
+    /// Number of messages that the peer has received.
+    pub(super) receipt: Option<u64>,
+    pub(super) is_probe: bool,
+    pub(super) resume: Option<Resume>,
 }
 
 impl FrameReader<'_> {
     /// Returns `false` for a malformed message. The link must then be aborted.
     pub(super) fn read(&mut self, messages: LinkMessages<'_>) -> bool {
+        self.arrived.frames += 1;
         let mut messages = messages.peekable();
         while let Some(message) = messages.next() {
             match message {
@@ -73,9 +90,12 @@ impl FrameReader<'_> {
                     if let Some(first) = &mut received {
                         self.read_run(first, bytes, &mut messages);
                     }
+                    self.arrived.messages += 1 + received.as_ref().map_or(0, |first| first.run.len() as u64);
                     self.push(received);
                 }
                 Ok(LinkMessage::Fragment { left, bytes }) => {
+                    self.arrived.has_fragments = true;
+                    self.arrived.messages += u64::from(left == 0);
                     let before = self.reassembly.len();
                     let max = INCOMPLETE_MAX.max(self.config.max_message.saturating_mul(4));
                     let room = max.saturating_add(before).saturating_sub(*self.incomplete);
@@ -100,7 +120,15 @@ impl FrameReader<'_> {
                         Reassembled::Invalid => return false,
                     }
                 }
-                // A `LinkOpen` may have a later version. That member also supports this one.
+                // It may have a later version. That member also supports this one.
+                Ok(LinkMessage::Open(open)) => self.arrived.open = Some(open),
+                Ok(LinkMessage::Receipt { received, is_probe }) => {
+                    self.arrived.receipt = Some(received);
+                    self.arrived.is_probe |= is_probe;
+                }
+                Ok(LinkMessage::Resume { link, received }) => {
+                    self.arrived.resume = Some(Resume { link, received })
+                }
                 Ok(_) => {}
                 Err(_) => return false,
             }

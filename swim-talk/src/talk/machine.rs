@@ -97,6 +97,8 @@ impl Talk {
                 None => {}
             }
         }
+        let (links, mut cx) = self.cx.split_links();
+        links.check_addresses(&mut cx);
         self.calls.retry_waiting(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
         self.broadcasts.start_sync(&mut self.cx);

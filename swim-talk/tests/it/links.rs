@@ -384,3 +384,111 @@ fn a_member_uses_no_relay_after_an_outage() {
     assert_eq!(cluster.app(nodes[1]).bodies().last(), Some(&Bytes::from("after")));
     assert_eq!(forwarded(&cluster), before);
 }
+
+/// Returns two members on Linux whose links of both lanes are open.
+fn linked(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>, crate::app::Runs) {
+    let (mut cluster, nodes, runs) = cluster(seed, 2);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, vec![0; 100_000], Ask::new());
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "first", Ask::new());
+    run(&mut cluster, ms(5_000));
+    (cluster, nodes, runs)
+}
+
+#[test]
+fn links_that_die_without_a_sign_lose_and_repeat_nothing() {
+    for seed in 0..40 {
+        let (mut cluster, nodes, runs) = linked(seed);
+        // Some are longer than a frame.
+        let body = |number: usize| Bytes::from(format!("{number:03}").repeat(1 + number % 7 * 9_000));
+        let mut calls = Vec::new();
+        for number in 0..50 {
+            for (from, to) in [(0, 1), (1, 0)] {
+                cluster.tell(nodes[from], Dest::One(id(to)), NEWS, body(number)).unwrap();
+                let call = cluster.ask(
+                    nodes[from],
+                    Dest::One(id(to)),
+                    ECHO,
+                    body(number),
+                    Ask::new().timeout(ms(10_000)),
+                );
+                calls.push((nodes[from], call));
+            }
+            run(&mut cluster, ms(1));
+            if number as u64 == seed {
+                cluster.black_hole(nodes[0]);
+            }
+        }
+        run(&mut cluster, ms(10_000));
+        for &node in &nodes {
+            let (app, sent) = (cluster.app(node), (0..50).map(body).collect::<Vec<_>>());
+            assert!(app.bodies() == sent && app.delivered.len() == 50, "seed {seed}");
+            assert_eq!((app.talk.stats().links_replaced > 0, app.talk.stats().links_broken), (true, 0));
+        }
+        let is_answered = |&(node, call)| matches!(cluster.app(node).reply(call), Some(Reply::Answer { .. }));
+        assert!(
+            calls.iter().all(is_answered) && runs.borrow().values().all(|&runs| runs == 1),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn the_first_call_on_a_dead_idle_link_is_answered_within_two_seconds() {
+    let (mut cluster, nodes, _) = linked(1);
+    cluster.black_hole(nodes[1]);
+    run(&mut cluster, ms(20_000));
+    let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "second", Ask::new());
+    run(&mut cluster, ms(2_000));
+    assert!(matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Answer { .. })));
+    run(&mut cluster, ms(100_000));
+    assert_eq!(
+        [0, 1].map(|node| cluster.streams(nodes[node])),
+        [0, 0],
+        "the unused dead link is closed, too"
+    );
+}
+
+#[test]
+fn a_link_of_256_kbit_carries_long_messages_in_both_directions_and_is_not_replaced() {
+    let (mut cluster, nodes, _) = linked(2);
+    cluster.network.set_stream_bandwidth(Some(32_000));
+    for (from, to) in [(0, 1), (1, 0)] {
+        cluster.tell(nodes[from], Dest::One(id(to)), NEWS, vec![1; 3_000_000].into()).unwrap();
+    }
+    run(&mut cluster, ms(100_000));
+    for &node in &nodes {
+        let (app, stats) = (cluster.app(node), cluster.app(node).talk.stats());
+        assert_eq!((app.bodies().len(), stats.links_replaced, stats.links_broken), (1, 0, 0));
+    }
+}
+
+#[test]
+fn an_idle_link_sends_nothing() {
+    let (mut cluster, ..) = linked(3);
+    cluster.watch(|step: &Step<'_, App>| {
+        assert!(
+            !step.sent.iter().any(|sent| matches!(sent.transmit, Transmit::Write { .. })),
+            "{}",
+            step.now
+        );
+        Ok(())
+    });
+    run(&mut cluster, ms(50_000));
+}
+
+#[test]
+fn messages_take_a_relay_after_their_link_has_stalled_and_no_other_can_be_opened() {
+    let (mut cluster, nodes, _) = cluster(4, 3);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "before".into()).unwrap();
+    run(&mut cluster, ms(2_000));
+    cluster.network.add_rule(Firewall::datagrams_only(Paths::among(&nodes[..2])));
+    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "lost".into()).unwrap();
+    run(&mut cluster, ms(20_000));
+    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "after".into()).unwrap();
+    run(&mut cluster, ms(5_000));
+    let reader = cluster.app(nodes[1]);
+    assert_eq!(reader.bodies(), ["before", "after"]);
+    assert!(matches!(reader.delivered[1].1, swim_talk::Delivery::Missed { count: 1, .. }));
+}

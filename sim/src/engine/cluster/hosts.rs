@@ -7,7 +7,7 @@ use swim_core::{Addr, Instant, Machine};
 
 use super::{Cluster, Task};
 use crate::engine::network::Held;
-use crate::{Call, Network, NodeId};
+use crate::{Call, Kernel, Network, NodeId};
 
 /// Maximum number of inputs that wait for a paused or busy node, about as many as fit into a kernel's buffers. Further
 /// datagrams are dropped.
@@ -200,15 +200,25 @@ impl<M: Machine> Cluster<M> {
         self.start(node, make);
     }
 
-    /// Replaces the addresses of a host while its machine runs. The streams of the node fail.
+    /// Replaces the addresses of a host while its machine runs. The streams of the node fail, or stall for good
+    /// with [`Kernel::Linux`].
     ///
     /// # Panics
     ///
     /// If another node listens there.
     pub fn change_addr(&mut self, node: NodeId, addr: Addr) {
-        self.streams.sever(self.calendar.now(), node, &mut self.network);
+        match self.network.kernel() {
+            Kernel::Kind => self.streams.sever(self.calendar.now(), node, &mut self.network),
+            Kernel::Linux => self.streams.black_hole(node),
+        }
         self.schedule_streams();
         self.machines.move_to(node, addr);
+    }
+
+    /// Stalls the open streams of a node for good, like a firewall that has lost its table of connections. Neither end is
+    /// notified, and new connections work.
+    pub fn black_hole(&mut self, node: NodeId) {
+        self.streams.black_hole(node);
     }
 
     /// Adds an address to a node, which sends from the one that is closest to the destination.

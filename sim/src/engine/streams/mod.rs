@@ -3,6 +3,8 @@
 //! * Each segment takes the latency of its link, and longer if the link loses datagrams. No segment is lost or
 //!   overtaken. A write arrives in several pieces of random length.
 //! * A partition stalls a direction. If it lasts too long the stream fails, and so does a connection attempt.
+//! * A black hole stalls both directions of one connection for good.
+//! * Streams from one node to another share the bandwidth of that path, if it is limited.
 //! * A connection to an unused address, or to a node that is down, is refused after one round trip.
 //! * A crash ends the process, not its host, whose [`Kernel`] closes the streams.
 
@@ -25,6 +27,9 @@ use pair::{End, Open, Pair, Segment, Side, State};
 /// First local port of connections. The last one is the highest port.
 const EPHEMERAL_PORTS: u16 = 49_152;
 
+/// Number of bytes that a stream sends at a time on a path with limited bandwidth: a burst of four segments.
+const BURST: usize = 4 * 1_460;
+
 /// Position of the port in the id of an accepted stream.
 const PORT_SHIFT: u32 = 48;
 
@@ -42,6 +47,7 @@ pub(crate) fn has_port(stream: StreamId) -> bool {
 /// | a process drops a stream | the peer fails | the peer fails, during a partition only once it has written |
 /// | `Written` | the peer has received the bytes | the send buffer has room |
 /// | after a partition | all streams resume within half a second | each resumes at its own time, after at most as long as the partition lasted |
+/// | the address of a host is replaced | its streams fail at both ends | they stall for good |
 /// | a long partition | both ends fail after 10 seconds | a writer fails after 15 minutes, its peer at its next write |
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -110,6 +116,8 @@ pub(crate) struct Streams {
     ends: BTreeMap<(NodeId, StreamId), Flow>,
     opened: u64,
     due: Vec<(Instant, Flow)>,
+    /// End of the last scheduled transmission on each path with limited bandwidth.
+    busy: BTreeMap<(NodeId, NodeId), Instant>,
     rng: Rng,
 }
 
@@ -155,7 +163,14 @@ impl fmt::Display for Breach {
 impl Streams {
     pub(crate) fn new(seed: Seed) -> Self {
         let rng = Rng::new(seed);
-        Self { pairs: BTreeMap::new(), ends: BTreeMap::new(), opened: 0, due: Vec::new(), rng }
+        Self {
+            pairs: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            opened: 0,
+            due: Vec::new(),
+            busy: BTreeMap::new(),
+            rng,
+        }
     }
 
     /// Opens a stream from `node`, which listens at `from`, to a node and its address; `None` if no node has that address.
@@ -285,6 +300,16 @@ impl Streams {
         }
     }
 
+    /// Stalls all streams of a node for good, without a notification at either end.
+    pub(crate) fn black_hole(&mut self, node: NodeId) {
+        let flows: Vec<_> = self.of(node).collect();
+        for flow in flows {
+            if let Some(pair) = self.pairs.get_mut(&flow.pair) {
+                pair.is_black_hole = true;
+            }
+        }
+    }
+
     /// Returns the outgoing direction of each stream of a node.
     pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = Flow> {
         let of_node = (node, StreamId::Dialed(0))..=(node, StreamId::Accepted(u64::MAX));
@@ -381,9 +406,10 @@ impl Streams {
             return Some(Segment::Acknowledge);
         }
         let (to, receiver_retransmits) = (receiver.node, receiver.awaits_acknowledgement());
+        let is_black_hole = pair.is_black_hole;
         let end = &mut pair[flow.from];
         let (_, segment) = end.in_flight.front_mut().filter(|(at, _)| *at <= now)?;
-        if *segment != Segment::Break && network.stalls_streams(end.node, to) {
+        if *segment != Segment::Break && (is_black_hole || network.stalls_streams(end.node, to)) {
             if *segment == Segment::Abort {
                 if !receiver_retransmits {
                     end.in_flight.clear();
@@ -396,6 +422,23 @@ impl Streams {
             return None;
         }
         end.stalled_since = None;
+        if let Some(rate) = network.stream_bandwidth()
+            && let Segment::Data { bytes, .. } = segment
+        {
+            if end.transmitted.is_none() {
+                let busy = self.busy.entry((end.node, to)).or_default();
+                let time = Duration::from_nanos(bytes.len().min(BURST) as u64 * 1_000_000_000 / rate);
+                *busy = now.max(*busy) + time;
+                end.transmitted = Some(*busy);
+                self.due.push((*busy, flow));
+            }
+            end.transmitted.take_if(|at| *at <= now)?;
+            if bytes.len() > BURST {
+                self.due.push((now, flow));
+                return Some(Segment::Data { bytes: bytes.drain(..BURST).collect(), completes_write: false });
+            }
+        }
+        end.transmitted = None;
         let (_, segment) = end.in_flight.pop_front()?;
         self.due.extend(end.in_flight.front().map(|(at, _)| (*at, flow)));
         Some(segment)

@@ -27,7 +27,11 @@ impl Side {
 
 /// Both ends, by [`Side`].
 #[derive(Debug)]
-pub(super) struct Pair([End; 2]);
+pub(super) struct Pair {
+    ends: [End; 2],
+    /// The path of this connection is gone for good, while new connections work.
+    pub(super) is_black_hole: bool,
+}
 
 impl Pair {
     pub(super) fn new(dialer: NodeId, stream: StreamId, acceptor: NodeId) -> Self {
@@ -36,14 +40,18 @@ impl Pair {
             state,
             in_flight: VecDeque::new(),
             stalled_since: None,
+            transmitted: None,
             has_buffered_write: false,
         };
-        Self([end(dialer, State::Dialing(stream)), end(acceptor, State::Closed)])
+        Self {
+            ends: [end(dialer, State::Dialing(stream)), end(acceptor, State::Closed)],
+            is_black_hole: false,
+        }
     }
 
     /// Both ends are closed.
     pub(super) fn is_over(&self) -> bool {
-        self.0.iter().all(|end| matches!(end.state, State::Closed))
+        self.ends.iter().all(|end| matches!(end.state, State::Closed))
     }
 }
 
@@ -51,13 +59,13 @@ impl Index<Side> for Pair {
     type Output = End;
 
     fn index(&self, side: Side) -> &End {
-        &self.0[side as usize]
+        &self.ends[side as usize]
     }
 }
 
 impl IndexMut<Side> for Pair {
     fn index_mut(&mut self, side: Side) -> &mut End {
-        &mut self.0[side as usize]
+        &mut self.ends[side as usize]
     }
 }
 
@@ -68,6 +76,8 @@ pub(super) struct End {
     /// Segments that this end has sent and that have not arrived, each with its earliest time of arrival.
     pub(super) in_flight: VecDeque<(Instant, Segment)>,
     pub(super) stalled_since: Option<Instant>,
+    /// Time at which the next burst has passed a path with limited bandwidth, on which streams take turns.
+    pub(super) transmitted: Option<Instant>,
     /// The kernel has buffered a write, which the machine is about to learn.
     pub(super) has_buffered_write: bool,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swim_core::Instant;
 
-use super::{Ended, MemberRun, MessageStep, Note};
+use super::{Ended, MemberRun, MessageStep, Note, StreamHealth};
 
 type ByCall<T> = BTreeMap<(MemberRun, u64), T>;
 
@@ -89,14 +89,21 @@ const SLACK: Duration = Duration::from_secs(1);
 /// have been idle for 1 s, and by then their pause between two attempts may be 2.4 s.
 const CONNECTED_MAX: usize = 128;
 const SLACK_IN_LARGE_CLUSTER: Duration = Duration::from_secs(4);
+/// The link of the request, and that of the response, may each have to be replaced first.
+const SLACK_AFTER_BLACK_HOLE: Duration = Duration::from_secs(10);
 
-/// Once there were no faults for 10 s, a call succeeds within the time of its handler and 1 s, or 4 s in a large cluster.
+/// Once there were no faults for 10 s, a call succeeds within the time of its handler and 1 s: 4 s in a large cluster, and
+/// 10 s if connections have died without a sign.
 /// Remembers the start and the due time of such calls.
 pub(super) fn answered(calls: &mut ByCall<(Instant, Instant)>, step: &MessageStep<'_>) -> Result<(), String> {
     match step.note {
         Note::Asked(asked) => {
-            let is_large = step.running.len() > CONNECTED_MAX;
-            let due = asked.ready + if is_large { SLACK_IN_LARGE_CLUSTER } else { SLACK };
+            let slack = match step.streams {
+                StreamHealth::BlackHole => SLACK_AFTER_BLACK_HOLE,
+                _ if step.running.len() > CONNECTED_MAX => SLACK_IN_LARGE_CLUSTER,
+                _ => SLACK,
+            };
+            let due = asked.ready + slack;
             if step.healthy_for() >= RECOVERY && due < asked.deadline {
                 calls.insert((step.by, asked.number), (step.now, due));
             }

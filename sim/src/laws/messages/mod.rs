@@ -5,6 +5,7 @@
 
 mod calls;
 mod delivery;
+mod links;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,6 +85,8 @@ pub enum Note {
     /// The copy of a member's values changed: the run and number of the write that it results from, `None` without values.
     /// `is_whole` is false if it contains a part of a write.
     Copied { of: u32, version: Option<(u32, u64)>, is_whole: bool },
+    /// A link made no progress, and was replaced.
+    Replaced,
     /// All faults ended long ago: nothing else will arrive.
     Settled,
     /// No message was sent or received for a while; these resources remain.
@@ -159,6 +162,7 @@ impl fmt::Display for Note {
                 write!(f, "receives the values of n{of} after write {number}")
             }
             Self::Copied { of, version: None, .. } => write!(f, "has no values of n{of} any more"),
+            Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
         }
@@ -182,6 +186,18 @@ impl NoteReader {
 pub(crate) struct Trouble {
     end: Rc<Cell<Instant>>,
     faults: Rc<Cell<u32>>,
+    streams: Rc<Cell<StreamHealth>>,
+}
+
+/// The worst that has happened to streams so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum StreamHealth {
+    /// All have made progress, however slowly.
+    #[default]
+    Progress,
+    Stalled,
+    /// Some may be dead without a sign, until they are used.
+    BlackHole,
 }
 
 impl Trouble {
@@ -189,6 +205,16 @@ impl Trouble {
     pub(crate) fn fault(&self, end: Instant) {
         self.faults.set(self.faults.get() + 1);
         self.lasts_until(end);
+    }
+
+    /// Announces a fault during which streams may make no progress.
+    pub(crate) fn may_stall(&self) {
+        self.streams.set(self.streams.get().max(StreamHealth::Stalled));
+    }
+
+    /// Announces that open streams have died without a sign.
+    pub(crate) fn black_hole(&self) {
+        self.streams.set(StreamHealth::BlackHole);
     }
 
     /// Announces a change that is not a fault, such as a member that joins or leaves.
@@ -213,6 +239,7 @@ struct MessageStep<'a> {
     healthy_since: Instant,
     /// Number of faults so far.
     faults: u32,
+    streams: StreamHealth,
     running: &'a BTreeSet<MemberRun>,
     /// Members relay messages that go to many receivers.
     has_relays: bool,
@@ -239,6 +266,8 @@ fn laws() -> Vec<MessageLaw> {
         ("answered", with_memory(calls::answered)),
         ("leave", with_memory(calls::leave)),
         ("store", with_memory(delivery::store)),
+        ("reach", with_memory(links::reach)),
+        ("slow", Box::new(links::slow)),
         ("rest", Box::new(delivery::rest)),
     ]
 }
@@ -281,6 +310,7 @@ impl MessageJudge {
             gaps: &gaps,
             healthy_since: self.trouble.end(),
             faults: self.trouble.faults.get(),
+            streams: self.trouble.streams.get(),
             running: &self.running,
             has_relays: self.has_relays,
         };
@@ -463,6 +493,24 @@ mod tests {
         let restart = (20_002, A, Note::Began);
         assert_eq!(violated([stored(1), copied(Some(1)), restart.clone(), SETTLED]), Some("store"));
         assert_eq!(violated([stored(1), copied(Some(1)), restart, copied(None), SETTLED]), None);
+    }
+
+    #[test]
+    fn messages_broadcasts_and_values_arrive_within_ten_seconds() {
+        let version = Some((0, 1));
+        for (sent, arrived) in [
+            (sent(1).2, read(1).2),
+            (Note::Broadcast { number: 1 }, Note::Heard { from: A, number: 1 }),
+            (Note::Stored { number: 1 }, Note::Copied { of: 0, version, is_whole: true }),
+        ] {
+            let after = |ms: u64| violated([(20_000, A, sent.clone()), (20_000 + ms, B, arrived.clone())]);
+            assert_eq!((after(9_900), after(10_100)), (None, Some("reach")), "{sent}");
+        }
+    }
+
+    #[test]
+    fn no_link_is_replaced_while_all_make_progress() {
+        assert_eq!(violated([(20_000, A, Note::Replaced)]), Some("slow"));
     }
 
     #[test]

@@ -412,6 +412,7 @@ impl<M: Participant> Stage<M> {
         let links = links.unwrap_or_default();
         if links.loss > 0.0 {
             trouble.fault(Instant::ZERO + FOR_EVER);
+            trouble.may_stall();
         }
         world.cluster.network.set_links(links);
         Self {
@@ -494,6 +495,9 @@ impl<M: Participant> Stage<M> {
         self.busy_until = self.busy_until.max(self.now() + act.continues_for());
         match act {
             Act::Passing { time, .. } => self.longest_fault = self.longest_fault.max(*time),
+            Act::Flap { .. } | Act::TakeOver(_) | Act::Lie { .. } | Act::LeaveWithJob { .. } => {
+                self.trouble.may_stall()
+            }
             Act::Faults(faults) | Act::OneByOne { faults, .. } => {
                 let is_lasting =
                     |fault: &Fault| matches!(fault, Fault::Network(_)) && fault.lasts() == FOR_EVER;
@@ -502,6 +506,13 @@ impl<M: Participant> Stage<M> {
                 }
             }
             _ => {}
+        }
+        for fault in act.faults() {
+            match fault {
+                Fault::Network(NetworkFault::Throttle(_)) => {}
+                Fault::Network(NetworkFault::BlackHole(_)) => self.trouble.black_hole(),
+                _ => self.trouble.may_stall(),
+            }
         }
         match act.breaks_for() {
             Some(time) => self.trouble.fault(self.now() + time),

@@ -44,6 +44,10 @@ pub(in super::super) enum NetworkFault {
     Release,
     /// Streams break, or are slow.
     Streams(StreamFaults),
+    /// The open streams of the node stall for good.
+    BlackHole(NodeId),
+    /// Streams from one node to another share this number of bytes per second.
+    Throttle(u64),
     /// Drops datagrams on these paths.
     StreamsOnly(Paths),
     /// Breaks streams on these paths.
@@ -243,6 +247,19 @@ pub(super) const VERBS: &[Verb] = &[
          share that arrives later, and the share of frames that announce 4 GB",
         streams,
     ),
+    Verb::new(
+        "blackhole NODES",
+        "their open streams deliver nothing any more, and report no error; new ones work",
+        |words| Ok(Command::all(&words.nodes()?, NetworkFault::BlackHole)),
+    ),
+    Verb::new(
+        "throttle SIZE [for TIME]",
+        "the streams from one node to another carry this much in a second, until `repair`; 32 kB is 256 kbit/s",
+        |words| {
+            let rate = words.size(1 << 30)?;
+            passing(words, vec![NetworkFault::Throttle(rate)])
+        },
+    ),
 ];
 
 /// The messages with which a datagram can begin.
@@ -323,6 +340,8 @@ impl NetworkFault {
             Self::Hold { from, to } => network.hold(&from, &to),
             Self::Release => world.cluster.release(),
             Self::Streams(faults) => network.set_streams(faults),
+            Self::BlackHole(node) => world.cluster.black_hole(node),
+            Self::Throttle(rate) => network.set_stream_bandwidth(Some(rate)),
             Self::StreamsOnly(paths) => network.add_rule(Firewall::streams_only(paths)),
             Self::DatagramsOnly(paths) => network.add_rule(Firewall::datagrams_only(paths)),
             Self::Mtu { bytes, paths } => network.add_rule(Mtu::new(bytes, paths)),
@@ -364,13 +383,18 @@ impl NetworkFault {
             Self::Isolate(node) => cluster.network.rejoin(*node),
             Self::Partition(groups) => cluster.network.reunite(&slices(groups)),
             Self::Streams(_) => cluster.network.set_streams(StreamFaults::default()),
+            Self::Throttle(_) => cluster.network.set_stream_bandwidth(None),
             _ => {}
         }
     }
 
     /// Returns how long it disturbs the cluster, unless another fault ends it.
     pub(in super::super) fn lasts(&self) -> Duration {
-        if matches!(self, Self::Reconnect | Self::Repair) { Duration::ZERO } else { FOR_EVER }
+        if matches!(self, Self::Reconnect | Self::Repair | Self::BlackHole(_)) {
+            Duration::ZERO
+        } else {
+            FOR_EVER
+        }
     }
 
     /// Whether it partitions the cluster.
@@ -384,7 +408,8 @@ fn slices(groups: &[Vec<NodeId>]) -> Vec<&[NodeId]> {
 }
 
 #[cfg(test)]
-pub(super) const UNDRAWN: &[&str] = &["link", "zones", "flap", "block", "repair", "only", "mtu", "bridge"];
+pub(super) const UNDRAWN: &[&str] =
+    &["link", "zones", "flap", "block", "repair", "only", "mtu", "bridge", "blackhole", "throttle"];
 
 pub(super) const DRAWS: &[DrawnFault] = &[
     separates(0.5, |it| {
