@@ -6,9 +6,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use swim_core::{
-    Addr, Ban, BanOutcome, Instant, Machine, MemberId, Membership, Node, Peer, Roster, SetRegisters,
+    Addr, Ban, BanOutcome, Instant, Machine, MemberId, Membership, Name, Node, Peer, Roster, SetRegisters,
 };
-use swim_driver::{Error, IoStats, Value};
+use swim_driver::{ChannelState, Error, IoStats, Value};
 
 use crate::wait::{block_on, block_on_timeout};
 
@@ -97,6 +97,23 @@ impl<M: Machine> Handle<M> {
 }
 
 impl<M: Membership> Handle<M> {
+    /// Returns the name of this member.
+    #[must_use]
+    pub fn name(&self) -> Name {
+        self.owner.inner.name()
+    }
+
+    /// Returns the latest value of a state channel; see [`Node::state`] for how long it stays.
+    #[must_use]
+    pub fn state(&self, channel: &str) -> Option<ChannelState> {
+        self.owner.inner.state(channel)
+    }
+
+    /// Returns the values of a state channel, beginning with the current one.
+    pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
+        StateChanges(self.owner.inner.watch_state(channel))
+    }
+
     /// Calls `look` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
     pub fn look<R>(&self, look: impl FnOnce(&Node) -> R) -> R {
         self.owner.inner.look(look)
@@ -191,6 +208,15 @@ impl<M: Membership> Handle<M> {
 }
 
 impl<M: Membership + SetRegisters> Handle<M> {
+    /// Sets a value that any member may set, and of which all see the latest.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`set`](Self::set): the value is the register `state/<channel>` of this member.
+    pub fn set_state(&self, channel: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.owner.inner.set_state(channel, value)
+    }
+
     /// Sets a register of this member, which all others can read. Has no effect if it already has this value.
     ///
     /// # Errors
@@ -297,5 +323,32 @@ impl<M: Membership> Iterator for Watch<M> {
 
     fn next(&mut self) -> Option<Roster> {
         block_on(self.0.next())
+    }
+}
+
+/// The values of a state channel. As an iterator, it blocks until the next one, and ends with this member. A slow reader
+/// gets the latest value, and not each one in between.
+#[must_use = "an iterator does nothing unless it is read"]
+pub struct StateChanges<M: Machine = Node>(swim_driver::StateChanges<M>);
+
+impl<M: Membership> StateChanges<M> {
+    /// Returns the next value, if there is one within `timeout`; `None` at once when this member has ended.
+    #[must_use]
+    pub fn next_timeout(&mut self, timeout: Duration) -> Option<ChannelState> {
+        block_on_timeout(timeout, self.0.next()).flatten()
+    }
+}
+
+impl<M: Membership> Iterator for StateChanges<M> {
+    type Item = ChannelState;
+
+    fn next(&mut self) -> Option<ChannelState> {
+        block_on(self.0.next())
+    }
+}
+
+impl<M: Machine> fmt::Debug for StateChanges<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }

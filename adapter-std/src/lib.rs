@@ -136,7 +136,7 @@ pub mod talk;
 mod wait;
 
 pub use driver::{Builder, member, spawn, spawn_for_tasks, spawn_with};
-pub use handle::{Events, Handle, Watch};
+pub use handle::{Events, Handle, StateChanges, Watch};
 pub use swim_core::{
     Addr, BanOutcome, ClusterId, Config, DropReason, Entry, Epoch, Event, Fact, Instant, JoinFailure,
     Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name, Node, Peer, Roster,
@@ -146,6 +146,7 @@ pub use swim_core::{
 #[doc(hidden)]
 pub use swim_core::*;
 pub use swim_driver::{
-    Ban, BindError, DocumentFileError, Endpoint, Error, HostPort, Identity, IdentityError, InvalidEndpoint,
-    IoStats, Key, KeyFileError, Limits, Options, Sockets, UNIX_NAME_MAX, Value, epoch_now, seed,
+    Ban, BindError, ChannelState, DocumentFileError, Endpoint, Error, HostPort, Identity, IdentityError,
+    InvalidEndpoint, IoStats, Key, KeyFileError, Limits, Options, Sockets, UNIX_NAME_MAX, Value, epoch_now,
+    seed,
 };

@@ -452,6 +452,22 @@ impl Handle<Talk> {
         self.inner().store_of(member)
     }
 
+    /// Returns the key-values of all members with a copy, including this one and departed ones, sorted by name.
+    #[must_use]
+    pub fn stores(&self) -> Vec<(swim_core::Name, MemberStore)> {
+        self.inner().stores()
+    }
+
+    /// Waits until the copies have all changes that the live members have announced. Returns whether that happened
+    /// within `timeout`. Call it after this member has joined: one that is alone has nothing to wait for.
+    ///
+    /// # Errors
+    ///
+    /// See [`swim_driver::Handle::stores_ready`].
+    pub fn stores_ready(&self, timeout: Duration) -> Result<bool, StoreError> {
+        block_on_timeout(timeout, self.inner().stores_ready()).transpose().map(|ready| ready.is_some())
+    }
+
     /// Returns the changes of all keys that start with `prefix`, on all members, including this one.
     ///
     /// # Errors

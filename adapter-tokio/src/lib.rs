@@ -133,9 +133,9 @@ pub use swim_core::{
 #[doc(hidden)]
 pub use swim_core::*;
 pub use swim_driver::{
-    Ban, BindError, Change, Changes, DocumentFileError, Elapsed, Error, Events, Handle, Identity,
-    IdentityError, InvalidEndpoint, IoStats, Key, KeyFileError, Limits, Options, Sockets, Task, Transport,
-    UNIX_NAME_MAX, Value, Watch, WeakHandle, epoch_now, seed,
+    Ban, BindError, Change, Changes, ChannelState, DocumentFileError, Elapsed, Error, Events, Handle,
+    Identity, IdentityError, InvalidEndpoint, IoStats, Key, KeyFileError, Limits, Options, Sockets,
+    StateChanges, Task, Transport, UNIX_NAME_MAX, Value, Watch, WeakHandle, epoch_now, seed,
 };
 
 use std::io;

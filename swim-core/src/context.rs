@@ -12,7 +12,9 @@ use crate::event::{Events, Fact};
 use crate::gossip::{FEW, Gossip, Relay, URGENT_MAX, Update};
 use crate::machine::{Instant, StreamId};
 use crate::members::departed::LostAddresses;
-use crate::members::registers::{Merge, Register, RegisterError, RegisterIndex, Registers, ZONE, read_zone};
+use crate::members::registers::{
+    Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, read_zone,
+};
 use crate::members::row::Precedence;
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
@@ -51,6 +53,8 @@ pub(crate) struct Context {
     pub(crate) exchanges: Exchanges,
     pub(crate) outbox: Outbox,
     pub(crate) events: Events,
+    /// Number of changes of the registers [`STORE`].
+    pub(crate) store_changes: u64,
     pub(crate) stats: Stats,
     pub(crate) switches: Switches,
 }
@@ -101,6 +105,7 @@ impl Context {
             exchanges: Exchanges::default(),
             outbox: Outbox::new(),
             events: Events::new(config.max_events),
+            store_changes: 0,
             stats: Stats::default(),
             switches: Switches::default(),
             config,
@@ -402,7 +407,7 @@ impl Context {
     fn announce_registers(&mut self, index: MemberIndex) {
         let Some(row) = self.table.row(index) else { return };
         for register in row.registers().places().iter().filter_map(|&place| self.registers.get(place)) {
-            if let Some(value) = &register.value {
+            if let Some(value) = register.value.as_ref().filter(|_| *register.key != *STORE) {
                 let (key, value) = (register.key.clone(), Some(value.clone()));
                 self.events.push(Fact::Updated { member: row.name.clone(), key, value });
             }
@@ -449,7 +454,9 @@ impl Context {
                 if *key == *ZONE {
                     self.table.set_zone(owner, value.as_deref().and_then(read_zone), &mut self.rng);
                 }
-                if let Some(row) = self.table.get(owner).filter(|row| row.is_live()) {
+                if *key == *STORE {
+                    self.store_changes += 1;
+                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live()) {
                     self.events.push(Fact::Updated { member: row.name.clone(), key, value });
                 }
                 if is_forwarded {

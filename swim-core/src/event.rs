@@ -33,7 +33,8 @@ impl Event {
 /// Applied to an empty map, the facts result in [`Node::members`](crate::Node::members): `Joined` adds a member without
 /// registers, `Suspected`, `Refuted`, `Restarted`, `AddressChanged` and `SelfRefuted` replace its record (`Restarted`
 /// also clears its registers), `Updated` sets or removes a register, and `Failed` and `Left` remove the member.
-/// [`Roster`](crate::Roster) does this.
+/// [`Roster`](crate::Roster) does this. The register `talk/store`, which changes with each write of key-values, has no
+/// events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fact {

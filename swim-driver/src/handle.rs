@@ -398,8 +398,15 @@ impl<M: Membership> Handle<M> {
     pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
         self.with(|node, _| {
             let Some(member) = live_member(node, member) else { return Vec::new() };
-            member.registers().map(|(key, value)| (key.into(), value.into())).collect()
+            let registers = member.registers().filter(|(key, _)| !swim_core::is_reserved(key));
+            registers.map(|(key, value)| (key.into(), value.into())).collect()
         })
+    }
+
+    /// Returns the name of this member.
+    #[must_use]
+    pub fn name(&self) -> swim_core::Name {
+        self.look(|node| node.local().name().clone())
     }
 }
 

@@ -46,6 +46,7 @@
 //! the system's resolver blocks, and to notice a new address of the host.
 
 mod builder;
+mod channel;
 mod clock;
 mod discovery;
 mod endpoint;
@@ -71,6 +72,7 @@ mod transport;
 mod turn;
 
 pub use builder::Builder;
+pub use channel::{ChannelState, StateChanges};
 pub use clock::{Clock, epoch_now, seed};
 pub use endpoint::{Endpoint, HostPort, InvalidEndpoint};
 pub use error::Error;

@@ -58,6 +58,8 @@ pub(crate) struct State<M: Machine> {
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Returns the warning to log if the machine has ended unexpectedly.
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
+    /// Returns the next warning of the machine for the log.
+    pub(crate) next_warning: Option<fn(&mut M) -> Option<String>>,
     pub(crate) deferred: DeferredWakes,
 }
 
@@ -123,6 +125,7 @@ impl<M: Machine> Shared<M> {
             batching: Batching::default(),
             farewell: None,
             end_warning: None,
+            next_warning: None,
             deferred: DeferredWakes::default(),
         };
         Self {
@@ -232,6 +235,9 @@ impl<M: Machine> State<M> {
             && let EventSlot::Awaited(reader) = mem::replace(&mut self.event, EventSlot::Ready(event))
         {
             self.deferred.wake([reader]);
+        }
+        while let Some(warning) = self.next_warning.and_then(|next| next(&mut self.machine)) {
+            self.deferred.warn([warning]);
         }
         self.wake_ready();
         let has_changed = |version: &Version<M>| (version.current)(&self.machine) != version.seen;

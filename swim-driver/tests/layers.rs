@@ -12,7 +12,7 @@ const LAYERS: &[&[&str]] = &[
     &["state"],
     &["events"],
     &["handle"],
-    &["turn"],
+    &["channel", "turn"],
     &["discovery", "key", "reactor", "tasks", "transport"],
     &["server", "talk"],
     &["builder", "error"],

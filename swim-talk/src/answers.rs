@@ -225,15 +225,14 @@ impl Answers {
         let Received { from, is_proven, peer, .. } = *received;
         let trace = self.traces.remove(&(peer, call));
         let busy = |why| Fault::new(FaultKind::Busy, why);
-        if !cx.is_running() {
+        let inbox = cx.inboxes.serving(core::iter::once(topic).chain(received.parents()));
+        if !cx.is_running() && (inbox.is_none() || inbox != cx.served_while_leaving) {
             return reject(cx, peer, call, &busy("it leaves the cluster"));
         }
-        if !self.requests.has_room(peer, call) {
+        let Some(inbox) = inbox else { return reject(cx, peer, call, &FaultKind::NoHandler.into()) };
+        if !self.requests.has_room(peer, inbox, call) {
             return reject(cx, peer, call, &busy(OVERLOADED));
         }
-        let Some(inbox) = cx.inboxes.serving(core::iter::once(topic).chain(received.parents())) else {
-            return reject(cx, peer, call, &FaultKind::NoHandler.into());
-        };
         let id = cx.next_id();
         let queued = cx.inboxes.get_mut(inbox).and_then(|queue| queue.push_request(id, received.body.len()));
         let Some(is_awaited) = queued else { return reject(cx, peer, call, &busy(OVERLOADED)) };

@@ -134,6 +134,8 @@ pub(crate) enum Header {
         is_alone: bool,
         ids: Ids,
     },
+    /// The versions of the sender's copies of departed members' key-values. Travels by datagram.
+    Offers,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -240,6 +242,7 @@ impl Header {
             | Self::Trace { .. }
             | Self::WantForm { .. }
             | Self::Form { .. }
+            | Self::Offers
             | Self::Misfit { .. } => 0,
         }
     }

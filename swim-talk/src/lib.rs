@@ -76,7 +76,7 @@ pub use message::{
 };
 pub use owners::ShardKey;
 pub use stats::TalkStats;
-pub use store::{StoreChange, StoreConfig, StoreError, StoreView, StoreWrite};
+pub use store::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite};
 pub use swim_core::is_reserved;
 pub use talk::Talk;
 #[cfg(feature = "json")]

@@ -12,7 +12,7 @@ use crate::message::{Message, Request, RequestId, TraceContext};
 use crate::parts::SentParts;
 use crate::topic::TopicId;
 
-/// Maximum number of open requests from one member.
+/// Maximum number of open requests from one member in one inbox, so that a busy topic blocks no other.
 const PER_MEMBER_MAX: u32 = 1_024;
 
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(crate) struct Requests {
     /// Boxed, because the map moves its values at each removal.
     all: BTreeMap<u64, Box<OpenRequest>>,
     by_call: BTreeMap<(MemberId, u32), u64>,
-    per_member: BTreeMap<MemberId, u32>,
+    per_member: BTreeMap<(MemberId, u64), u32>,
     deadlines: BTreeSet<(Instant, u64)>,
 }
 
@@ -47,13 +47,13 @@ pub(crate) struct OpenRequest {
 
 impl Requests {
     /// Returns whether another request of a member is accepted, and its number is not in use.
-    pub(crate) fn has_room(&self, peer: MemberId, call: u32) -> bool {
-        self.per_member.get(&peer).is_none_or(|&count| count < PER_MEMBER_MAX)
+    pub(crate) fn has_room(&self, peer: MemberId, inbox: u64, call: u32) -> bool {
+        self.per_member.get(&(peer, inbox)).is_none_or(|&count| count < PER_MEMBER_MAX)
             && !self.by_call.contains_key(&(peer, call))
     }
 
     pub(crate) fn add(&mut self, id: u64, request: OpenRequest) {
-        *self.per_member.entry(request.peer).or_default() += 1;
+        *self.per_member.entry((request.peer, request.inbox)).or_default() += 1;
         self.by_call.insert((request.peer, request.call), id);
         self.deadlines.insert((request.deadline, id));
         self.all.insert(id, Box::new(request));
@@ -63,10 +63,10 @@ impl Requests {
         let request = self.all.remove(&id)?;
         self.by_call.remove(&(request.peer, request.call));
         self.deadlines.remove(&(request.deadline, id));
-        if let Some(count) = self.per_member.get_mut(&request.peer) {
+        if let Some(count) = self.per_member.get_mut(&(request.peer, request.inbox)) {
             *count -= 1;
             if *count == 0 {
-                self.per_member.remove(&request.peer);
+                self.per_member.remove(&(request.peer, request.inbox));
             }
         }
         Some(request)
@@ -129,7 +129,7 @@ impl Requests {
 
     /// Returns whether a member waits for a response.
     pub(crate) fn owes(&self, member: MemberId) -> bool {
-        self.per_member.contains_key(&member)
+        self.per_member.range((member, 0)..=(member, u64::MAX)).next().is_some()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {

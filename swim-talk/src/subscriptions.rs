@@ -36,6 +36,10 @@ const TOPICS_WITH_SERVED: usize = 31;
 const TRAILER_LEN: usize = 7;
 const TOPICS_IN_TRAILER: usize = 8 * TRAILER_LEN;
 const FORWARDS: u64 = 1 << 63;
+/// Flag of a first register without topics: the member has removed them, because it leaves.
+const LEAVES: u64 = 1 << 62;
+/// Time after a leave within which a member is expected back.
+const RESTART_TIME: Duration = Duration::from_secs(30);
 /// Minimum time between two collections of the receivers of a topic, which take longer the more members there are.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of topics whose receivers are cached.
@@ -99,6 +103,15 @@ pub(crate) fn can_talk(member: &Member<'_>) -> bool {
 pub(crate) fn can_forward(member: &Member<'_>) -> bool {
     let flags = member.register(REGISTERS[0]).and_then(|value| value.first_chunk());
     flags.is_some_and(|flags| u64::from_be_bytes(*flags) & FORWARDS != 0)
+}
+
+/// Returns whether a member is leaving or has just left, so that its topics may soon be served again.
+pub(crate) fn may_restart(now: Instant, member: &Member<'_>) -> bool {
+    match member.state() {
+        State::Left => can_talk(member) && now.since(member.since()) < RESTART_TIME,
+        State::Dead => false,
+        _ => member.register(REGISTERS[0]) == Some(&(FORWARDS | LEAVES).to_be_bytes()),
+    }
 }
 
 fn usage_of(member: &Member<'_>, topic: TopicKey) -> Option<Usage> {
@@ -189,9 +202,12 @@ impl Subscriptions {
         self.local[READ_BY_ALL..].iter().map(BTreeMap::len).sum()
     }
 
-    /// Removes all topics.
+    /// Removes all topics, because this member leaves.
     pub(crate) fn clear(&mut self, node: &mut Node, now: Instant) {
-        for register in 0..REGISTERS.len() {
+        if !core::mem::take(&mut self.local[0]).is_empty() {
+            let _written = node.set(now, REGISTERS[0], &(FORWARDS | LEAVES).to_be_bytes());
+        }
+        for register in 1..REGISTERS.len() {
             if !core::mem::take(&mut self.local[register]).is_empty() {
                 let _written = self.write(node, now, register);
             }

@@ -67,3 +67,48 @@ fn errors_after_a_name_conflict_identify_the_other_member() {
     let other = format!("another node at {} has this node's name", bob.local_addr());
     assert!(errors.iter().all(|error| error.contains(&other)), "{errors:?}");
 }
+
+#[test]
+fn a_state_channel_has_the_latest_value_also_for_a_member_that_joins_later() {
+    const LIMIT: std::time::Duration = std::time::Duration::from_secs(30);
+    let start =
+        |name| adapter_std::member("channels", name, adapter_std::Keyring::plain()).bind("127.0.0.1:0");
+    let (alice, _) = start("alice").spawn().unwrap();
+    let (bob, _) = start("bob").join(alice.local_addr()).spawn().unwrap();
+    let wait_for = |member: &adapter_std::Handle, value: &str| {
+        let mut states = member.watch_state("mode");
+        std::iter::from_fn(|| states.next_timeout(LIMIT))
+            .find(|state| state.value == value)
+            .expect(value)
+            .writer
+    };
+    alice.set_state("mode", "a").unwrap();
+    wait_for(&bob, "a");
+    bob.set_state("mode", "b").unwrap();
+    let (carol, _) = start("carol").join(alice.local_addr()).spawn().unwrap();
+    assert_eq!([wait_for(&carol, "b"), wait_for(&alice, "b")], [bob.name(), bob.name()]);
+    alice.set_state("mode", "a").unwrap();
+    assert_eq!(wait_for(&carol, "a"), alice.name(), "an earlier value is set again");
+    assert_eq!(carol.state("mode").unwrap().value, "a");
+}
+
+#[test]
+fn key_values_are_complete_once_they_are_ready_and_show_in_no_register() {
+    use adapter_std::talk::{StoreConfig, StoreStatus};
+    const LIMIT: std::time::Duration = std::time::Duration::from_secs(30);
+    let start =
+        |name| adapter_std::talk::member("stores", name, adapter_std::Keyring::plain()).bind("127.0.0.1:0");
+    let (alice, mut events) = start("alice").spawn().unwrap();
+    let own = alice.store(StoreConfig::new()).unwrap();
+    own.set_copy("task", String::from("running").as_str()).unwrap();
+    let (bob, _) = start("bob").join(alice.local_addr()).spawn().unwrap();
+    assert_eq!(bob.store_of("alice").status(), StoreStatus::NotOpen);
+    bob.store(StoreConfig::new()).unwrap();
+    assert!(bob.watch_store("task").unwrap().next_timeout(LIMIT).is_some());
+    assert_eq!(bob.stores_ready(LIMIT), Ok(true));
+    assert_eq!(bob.stores()[0].1.get("task"), own.get("task"));
+    assert_eq!(bob.store_of("alcie").status(), StoreStatus::UnknownMember);
+    assert!(bob.registers("alice").is_empty() && alice.remove("talk/store").is_err());
+    let is_store = |fact: adapter_std::Fact| matches!(fact, adapter_std::Fact::Updated { key, .. } if &*key == "talk/store");
+    assert!(!std::iter::from_fn(|| events.try_next()).any(|event| is_store(event.fact)));
+}

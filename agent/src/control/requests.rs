@@ -81,6 +81,10 @@ impl Agent {
                 Ok(Reply::Done)
             }
             Request::ForceLeave(ForceLeave { node, prune }) => {
+                if let Some(name) = swim_core::Name::new(&node).ok().filter(|_| prune) {
+                    // Fails only while this node leaves, which the next line reports.
+                    let _sent = self.handle.with(|talk, now| talk.prune_store(now, name.id()));
+                }
                 let payload = [&[u8::from(prune)], node.as_bytes()].concat();
                 self.messages.send(&format!("{INTERNAL}force-leave"), &payload, false).map(|()| Reply::Done)
             }

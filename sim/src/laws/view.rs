@@ -55,7 +55,7 @@ impl Row {
             version: Version { epoch: member.epoch(), incarnation: member.incarnation() },
             state: member.state(),
             addr: member.addr().clone(),
-            registers: member.registers().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            registers: with_events(member).map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         }
     }
 
@@ -65,8 +65,13 @@ impl Row {
         self.version == (Version { epoch: member.epoch(), incarnation: member.incarnation() })
             && self.state == member.state()
             && self.addr == member.addr()
-            && registers.eq(member.registers())
+            && registers.eq(with_events(member))
     }
+}
+
+/// Returns the registers whose changes are events.
+fn with_events<'a>(member: &Member<'a>) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    member.registers().filter(|(key, _)| *key != "talk/store")
 }
 
 /// A row that was added, changed or removed.

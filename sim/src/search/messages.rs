@@ -18,6 +18,8 @@ const CHILD: u64 = 28;
 /// Seeds with this remainder have a large cluster.
 const LARGE: u64 = 6;
 const LARGE_MODULUS: u64 = 8;
+/// Seeds with this remainder have key-values of members that come and go.
+const STORES: u64 = 3;
 /// Number of commands, with pauses.
 const STEPS: usize = 12;
 /// Maximum number of bytes that one command sends to all receivers together.
@@ -51,7 +53,11 @@ pub fn text(seed: u64) -> String {
     let rng = Rng::new(Seed::from(seed).child(CHILD));
     let mut draw = Draw { rng, members: 0, now_ms: 0, away: BTreeMap::new(), lines: String::new() };
     let is_large = seed % LARGE_MODULUS == LARGE;
-    let settings = if is_large { draw.large_cluster() } else { draw.small_cluster() };
+    let settings = match seed % LARGE_MODULUS {
+        LARGE => draw.large_cluster(),
+        STORES => draw.changing_cluster(),
+        _ => draw.small_cluster(),
+    };
     let Draw { mut rng, members, lines, .. } = draw;
     let sealed = if rng.chance(0.2) { " sealed" } else { "" };
     let latency = if is_large && rng.chance(0.4) { Time(rng.scaled(1..=100)) } else { Time(1) };
@@ -99,6 +105,51 @@ impl Draw {
             self.line(&format!("publish {from} {count} of {bytes}"));
         }
         format!(", on_one_host {on_one_host}, inbox {}", self.reader())
+    }
+
+    /// Owners of key-values pause, restart, stay away, and are replaced under new names. The first member stays.
+    fn changing_cluster(&mut self) -> String {
+        let first = u32::try_from(self.rng.number(3..=7)).unwrap_or(3);
+        self.members = first;
+        self.line("store everyone 1");
+        for _ in 0..STEPS {
+            self.now_ms += self.rng.scaled(10..=30_000);
+            let member = self.other(NodeId(0));
+            let line = match self.rng.below(10) {
+                0 | 1 => self.store(),
+                2 => format!("store {member} 1 for {}", Time(self.rng.scaled(100..=30_000))),
+                3 => self.bounce(),
+                4 => self.cut(),
+                5 => self.throttle(),
+                6 => {
+                    self.line(&format!("pause {member}"));
+                    self.now_ms += self.rng.scaled(100..=30_000);
+                    format!("resume {member}")
+                }
+                7 => {
+                    self.members += 1;
+                    "add 1".into()
+                }
+                _ if self.send_away(member, u64::MAX / 2) => self.depart(member),
+                _ => String::new(),
+            };
+            self.line(&line);
+        }
+        self.members = first;
+        String::new()
+    }
+
+    /// An owner writes for the last time, perhaps while only some members can hear it.
+    fn depart(&mut self, member: NodeId) -> String {
+        if self.rng.chance(0.6) {
+            let (other, time) = (self.other(member), Time(self.rng.scaled(500..=40_000)));
+            self.line(&format!("partition {member}, {other} | rest for {time}"));
+            self.now_ms += self.rng.scaled(1..=10_000);
+        }
+        let lease = if self.rng.chance(0.4) { " for 10 s" } else { "" };
+        self.line(&format!("store {member} 2 every 20 ms{lease}"));
+        self.now_ms += self.rng.scaled(30..=1_000);
+        format!("{} {member}", if self.rng.chance(0.7) { "crash" } else { "leave" })
     }
 
     /// Each seed has only some kinds of commands, because one fault can hide the effect of another.

@@ -100,9 +100,10 @@ pub(crate) enum ProgramCommand {
         every: Duration,
     },
     Ask(CallSpec),
-    /// Changes key-values, which have this length.
+    /// Changes key-values, which have this length, and sets one that expires after `lease`.
     Store {
         bytes: u64,
+        lease: Option<Duration>,
     },
     /// Reads one message at each interval, for some time.
     ReadSlowly {
@@ -224,7 +225,7 @@ impl Program {
                 self.begin_sending(now, what, count, bytes, every);
             }
             ProgramCommand::Ask(call) => self.ask(now, call),
-            ProgramCommand::Store { bytes } => self.write_store(now, bytes),
+            ProgramCommand::Store { bytes, lease } => self.write_store(now, bytes, lease),
             ProgramCommand::ReadSlowly { every, time } => self.read_slowly(now, every, time),
             ProgramCommand::RejectRequests => self.talk.close(now, self.inboxes.jobs()),
             ProgramCommand::Settle => self.note(Note::Settled),
@@ -310,6 +311,8 @@ impl Program {
 
 /// Keys that each write sets. The write also replaces a third key, whose name is the number of the write.
 const KEYS: [&str; 2] = ["first", "last"];
+/// Key of the value that expires, which is its lifetime in nanoseconds.
+const LEASE: &str = "lease";
 
 /// The key-values of a program, and its view of those of others.
 struct Store {
@@ -327,12 +330,15 @@ impl Program {
     }
 
     /// Changes several values in one write.
-    fn write_store(&mut self, now: Instant, bytes: u64) {
+    fn write_store(&mut self, now: Instant, bytes: u64, lease: Option<Duration>) {
         let number = self.next_number();
         let Some(Store { written, .. }) = &mut self.store else { return };
         let value = body(self.run, number, bytes);
         let write = StoreWrite::new().remove(written.to_string()).set(number.to_string(), value.clone());
-        let write = KEYS.into_iter().fold(write, |write, key| write.set(key, value.clone()));
+        let mut write = KEYS.into_iter().fold(write, |write, key| write.set(key, value.clone()));
+        if let Some(time) = lease {
+            write = write.set_for(time, LEASE, (Instant::ZERO + time).as_nanos().to_be_bytes().to_vec());
+        }
         // A member that leaves rejects it.
         if self.talk.write_store(now, write).is_ok() {
             *written = number;
@@ -348,13 +354,18 @@ impl Program {
             let Some(&of) = self.members.get(&change.member) else { continue };
             let values = self.talk.store_of(change.member).into_iter().flat_map(|view| view.prefix(""));
             let (mut count, mut versions) = (0, BTreeSet::new());
-            for (_, value) in values {
+            for (_, value) in values.filter(|(key, _)| &***key != LEASE) {
                 count += 1;
                 let (by, number) = origin(value);
                 versions.insert((by.run, number));
             }
             let is_whole = versions.len() <= 1 && (count == 0 || count == KEYS.len() + 1);
             self.note(Note::Copied { of, version: versions.pop_last(), is_whole });
+            let lease = change.changes.iter().find(|(key, _)| &**key == LEASE);
+            if change.replaces || lease.is_some() {
+                let nanos = lease.and_then(|(_, value)| value.as_ref()?.first_chunk().copied());
+                self.note(Note::Lease { of, time: nanos.map(u64::from_be_bytes).map(Duration::from_nanos) });
+            }
         }
     }
 }

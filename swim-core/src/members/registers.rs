@@ -278,11 +278,15 @@ impl fmt::Display for RegisterError {
 
 impl core::error::Error for RegisterError {}
 
-/// Returns whether a key is reserved for messaging: `talk/` and a number. Applications cannot write such registers.
+/// The register with the version of a member's key-values. Its changes are no events, so that they wake no program.
+pub(crate) const STORE: &str = "talk/store";
+
+/// Returns whether a key is reserved for messaging: `talk/` and a number, or `talk/store`. Applications cannot write
+/// such registers.
 #[must_use]
 pub fn is_reserved(key: &str) -> bool {
     let number = key.strip_prefix(TOPICS).unwrap_or_default();
-    !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+    key == STORE || !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Returns the number of topics in a register for messaging.

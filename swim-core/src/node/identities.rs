@@ -35,6 +35,12 @@ impl Node {
         if self.cx.has_left() { BanOutcome::Untrusted } else { self.on_ban(ban) }
     }
 
+    /// Returns whether a member is banned.
+    #[must_use]
+    pub fn is_banned(&self, member: swim_codec::MemberId) -> bool {
+        self.cx.keyring.is_banned(member)
+    }
+
     /// Publishes in a register whether this node has an identity, so that operators see when all members have one.
     pub(crate) fn publish_identity(&mut self) {
         let keyring = &self.cx.keyring;

@@ -368,6 +368,12 @@ impl Node {
         self.cx.events.version()
     }
 
+    /// Returns a number that rises with the [`version`](Self::version), and with each change of a register `talk/store`.
+    #[must_use]
+    pub fn internal_version(&self) -> u64 {
+        self.version() + self.cx.store_changes
+    }
+
     /// Returns counters of what this node has sent, received and dropped.
     #[must_use]
     pub fn stats(&self) -> &Stats {

@@ -8,8 +8,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_core::Stream;
-use swim_core::Name;
-use swim_talk::{Bytes, StoreChange, StoreConfig, StoreError, StoreView, StoreWrite, Talk, WatchId};
+use swim_core::{Name, RegisterError};
+use swim_talk::{
+    Bytes, StoreChange, StoreConfig, StoreError, StoreStatus, StoreView, StoreWrite, Talk, WatchId,
+};
 
 use crate::handle::Handle;
 use crate::state::Shared;
@@ -26,12 +28,13 @@ impl Handle<Talk> {
     /// own.set("task:01", "running")?;
     /// own.write(StoreWrite::new().set("shard:7", "eof").remove("task:01"))?; // others see both together
     ///
+    /// cluster.stores_ready().await?;
     /// for (key, value) in cluster.store_of("indexer-3").prefix("task:") {
     ///     println!("{key}: {} bytes", value.len());
     /// }
     /// let mut changes = cluster.watch_store("shard:")?;
     /// while let Some(change) = changes.next().await {
-    ///     println!("{:?}: {:?}", change.member, change.changes);
+    ///     println!("{:?}: {:?}", change.name, change.changes);
     /// }
     /// # Ok(())
     /// # }
@@ -52,11 +55,56 @@ impl Handle<Talk> {
     /// See [`Talk::open_store`].
     pub fn store_with(&self, config: StoreConfig, initial: StoreWrite) -> Result<OwnStore, StoreError> {
         self.with(|talk, now| talk.open_store(now, config, initial))?;
+        self.shared().lock().next_warning = Some(Talk::next_store_warning);
         Ok(OwnStore { cluster: self.clone() })
     }
 
-    /// Returns the key-values of a member, as far as they are known here. They are empty for an unknown member, and
-    /// before [`store`](Self::store).
+    /// Waits until the copies have all changes that the live members have announced. Call it after this member has
+    /// joined: one that is alone has nothing to wait for.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::Refused`] if the values of a member exceed a
+    /// limit, and [`StoreError::Register`] if this member ends first.
+    pub async fn stores_ready(&self) -> Result<(), StoreError> {
+        poll_fn(|cx| {
+            let mut state = self.shared().lock_for_command();
+            match state.machine.wait_for_stores()? {
+                None => Poll::Ready(Ok(())),
+                Some(_) if state.has_ended() => {
+                    Poll::Ready(Err(StoreError::Register(RegisterError::Leaving)))
+                }
+                Some(number) => {
+                    state.wait_until_ready(number, cx.waker());
+                    Poll::Pending
+                }
+            }
+        })
+        .await
+    }
+
+    /// Returns the key-values of all members with a copy, including this one and departed ones, sorted by name.
+    ///
+    /// ```
+    /// # fn example(cluster: swim_driver::Handle<swim_talk::Talk>) {
+    /// for (member, store) in cluster.stores() {
+    ///     println!("{member} has {} tasks", store.prefix("task:").len());
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn stores(&self) -> Vec<(Name, MemberStore)> {
+        let mut names: Vec<Name> =
+            self.with(|talk, _| talk.store_owners().filter_map(|(_, name)| name.cloned()).collect());
+        names.sort_unstable();
+        let store = |name: Name| {
+            (name.clone(), MemberStore { shared: Arc::clone(self.shared()), member: Some(name) })
+        };
+        names.into_iter().map(store).collect()
+    }
+
+    /// Returns the key-values of a member, as far as they are known here. [`MemberStore::status`] says why they
+    /// are empty.
     #[must_use]
     pub fn store_of(&self, member: &str) -> MemberStore {
         MemberStore { shared: Arc::clone(self.shared()), member: Name::new(member).ok() }
@@ -80,6 +128,27 @@ pub struct OwnStore {
 }
 
 impl OwnStore {
+    /// Returns the value of a key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<Bytes> {
+        self.cluster.store_of(self.cluster.name().as_str()).get(key)
+    }
+
+    /// Returns the keys that start with `prefix`, sorted, with their values.
+    #[must_use]
+    pub fn prefix(&self, prefix: &str) -> Vec<(Arc<str>, Bytes)> {
+        self.cluster.store_of(self.cluster.name().as_str()).prefix(prefix)
+    }
+
+    /// Sets a key to a copy of borrowed text or bytes. [`set`](Self::set) takes owned values without a copy.
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::write_store`].
+    pub fn set_copy(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), StoreError> {
+        self.set(key, Bytes::copy_from_slice(value.as_ref()))
+    }
+
     /// Sets a key.
     ///
     /// # Errors
@@ -148,6 +217,13 @@ impl MemberStore {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns how current the copy is.
+    #[must_use]
+    pub fn status(&self) -> StoreStatus {
+        let status = |member: &Name| self.shared.lock().machine.store_status(member.id());
+        self.member.as_ref().map_or(StoreStatus::UnknownMember, status)
     }
 
     fn view<R>(&self, read: impl FnOnce(StoreView<'_>) -> R) -> Option<R> {

@@ -14,6 +14,8 @@ use crate::message::{Request, TraceContext};
 pub struct Ask {
     pub(crate) timeout: Duration,
     pub(crate) wait_for_handler: Duration,
+    /// Cleared if the program has set `wait_for_handler`.
+    pub(crate) waits_for_restart: bool,
     pub(crate) acks: bool,
     pub(crate) may_repeat: bool,
     pub(crate) in_parts: bool,
@@ -26,6 +28,7 @@ impl Default for Ask {
         Self {
             timeout: Duration::from_secs(5),
             wait_for_handler: Duration::from_secs(1),
+            waits_for_restart: true,
             acks: false,
             may_repeat: false,
             in_parts: false,
@@ -66,10 +69,11 @@ impl Ask {
         Self { trace: Some(trace), ..self }
     }
 
-    /// Sets the time to wait for a member that serves the topic.
+    /// Sets the time to wait for a member that serves the topic. By default it is 1 s, and the whole timeout while a
+    /// member is leaving or has left within the last 30 s.
     #[must_use]
     pub fn wait_for_handler(self, wait: Duration) -> Self {
-        Self { wait_for_handler: wait, ..self }
+        Self { wait_for_handler: wait, waits_for_restart: false, ..self }
     }
 
     /// Returns [`Reply::Ack`] when a member has received the request.

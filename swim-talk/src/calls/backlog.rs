@@ -1,7 +1,7 @@
 //! Requests that a member does not accept yet, because it is busy, cannot be reached, or has too many from this one.
 //!
 //! They are sent again in their order, a few after each response, and otherwise in growing numbers until the member
-//! rejects one. New requests to the member wait behind them.
+//! rejects one. New requests to the member on that topic wait behind them. Other topics do not.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -10,6 +10,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 use crate::fault::{Fault, FaultKind};
+use crate::topic::TopicKey;
 
 /// Delay before the first request is sent again, doubled after each rejection.
 const RETRY: Duration = Duration::from_millis(10);
@@ -19,9 +20,12 @@ const PER_RESPONSE: usize = 2;
 /// Maximum number of requests that are sent again at a time.
 const BATCH_MAX: usize = 256;
 
+/// A topic of a member.
+pub(super) type Service = (MemberId, TopicKey);
+
 #[derive(Default)]
 pub(super) struct Backlog {
-    members: BTreeMap<MemberId, Waiting>,
+    services: BTreeMap<Service, Waiting>,
 }
 
 struct Waiting {
@@ -37,8 +41,8 @@ struct Waiting {
 
 impl Backlog {
     /// Adds a request that a member has rejected.
-    pub(super) fn add(&mut self, now: Instant, member: MemberId, number: u32, fault: Fault) {
-        let waiting = self.members.entry(member).or_insert_with(|| Waiting {
+    pub(super) fn add(&mut self, now: Instant, service: Service, number: u32, fault: Fault) {
+        let waiting = self.services.entry(service).or_insert_with(|| Waiting {
             requests: VecDeque::new(),
             fault: FaultKind::Busy.into(),
             next: now + RETRY,
@@ -55,45 +59,48 @@ impl Backlog {
     }
 
     /// Adds a request behind those that wait for the member.
-    pub(super) fn add_behind(&mut self, member: MemberId, number: u32) {
-        let Some(waiting) = self.members.get_mut(&member) else {
+    pub(super) fn add_behind(&mut self, service: Service, number: u32) {
+        let Some(waiting) = self.services.get_mut(&service) else {
             return violated!("requests wait for the member");
         };
         waiting.requests.push_back(number);
     }
 
     /// Returns why requests to a member wait, if there are any.
-    pub(super) fn fault(&self, member: MemberId) -> Option<&Fault> {
-        self.members.get(&member).filter(|waiting| !waiting.requests.is_empty()).map(|waiting| &waiting.fault)
+    pub(super) fn fault(&self, service: Service) -> Option<&Fault> {
+        self.services
+            .get(&service)
+            .filter(|waiting| !waiting.requests.is_empty())
+            .map(|waiting| &waiting.fault)
     }
 
-    pub(super) fn members(&self) -> Vec<MemberId> {
-        self.members.keys().copied().collect()
+    pub(super) fn services(&self) -> Vec<Service> {
+        self.services.keys().copied().collect()
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.members.values().map(|waiting| waiting.next).min()
+        self.services.values().map(|waiting| waiting.next).min()
     }
 
     /// Returns the requests to send after a response of a member.
-    pub(super) fn on_response(&mut self, member: MemberId) -> Vec<u32> {
-        let Some(waiting) = self.members.get_mut(&member) else { return Vec::new() };
+    pub(super) fn on_response(&mut self, service: Service) -> Vec<u32> {
+        let Some(waiting) = self.services.get_mut(&service) else { return Vec::new() };
         let taken = waiting.take(PER_RESPONSE);
         if taken.is_empty() {
-            self.members.remove(&member);
+            self.services.remove(&service);
         }
         taken
     }
 
     /// Returns all requests to a member.
-    pub(super) fn take_all(&mut self, member: MemberId) -> Vec<u32> {
-        self.members.remove(&member).map(|mut waiting| waiting.take(usize::MAX)).unwrap_or_default()
+    pub(super) fn take_all(&mut self, service: Service) -> Vec<u32> {
+        self.services.remove(&service).map(|mut waiting| waiting.take(usize::MAX)).unwrap_or_default()
     }
 
     /// Returns the requests whose delay is over.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<u32> {
         let mut taken = Vec::new();
-        self.members.retain(|_, waiting| {
+        self.services.retain(|_, waiting| {
             if waiting.next > now {
                 return true;
             }

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId};
+use swim_core::{Instant, Member, MemberId};
 
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
@@ -17,6 +17,7 @@ use crate::links::{Lane, lane_for};
 use crate::message::CallId;
 use crate::owners::ShardKey;
 use crate::parts::INITIAL_WINDOW;
+use crate::subscriptions::may_restart;
 use crate::topic::TopicId;
 
 mod ask;
@@ -61,7 +62,15 @@ impl Calls {
             Dest::Where(_) | Dest::Nearest(_) => (Callee::Many, among.clone().unwrap_or_default()),
         };
         let mut call = Call::new(cx.now, callee, topic, body, ask);
-        call.among = among;
+        call.among = match to {
+            // None of them serves the topic now, but one may be restarting.
+            Dest::AnyWhere(matches) if among.as_ref().is_some_and(Vec::is_empty) => {
+                let all = cx.node.members().chain(cx.node.departed());
+                let restarting = all.filter(|member| may_restart(cx.now, member) && matches(member));
+                Some(restarting.map(|member| member.name().id()).collect())
+            }
+            _ => among,
+        };
         self.table.insert(id, call);
         match callee {
             Callee::One(member) => self.request(cx, id, member),
@@ -124,17 +133,38 @@ impl Calls {
 impl Calls {
     fn request_any(&mut self, cx: &mut Context, id: u64) {
         let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
-        // Waiting brings no other member after a rejection, or with a condition, which selects the members when the
-        // call starts.
-        let may_wait = call.tried.is_empty() && call.among.is_none();
+        // Waiting brings no other member after a rejection.
+        let may_wait = call.tried.is_empty();
         let among = call.among.as_deref();
-        let idle = [&call.tried[..], &self.backlog.members()].concat();
+        let busy = self.backlog.services().into_iter().filter(|&(_, topic)| topic == call.topic.raw());
+        let idle: Vec<MemberId> = busy.map(|(member, _)| member).chain(call.tried.iter().copied()).collect();
         let member = choose(&self.balance, cx, &call.topic, among, &idle);
         match member.or_else(|| choose(&self.balance, cx, &call.topic, among, &call.tried)) {
             Some(member) => self.request(cx, id, member),
-            None if may_wait && self.table.wait(cx.now, id) => {}
+            None if may_wait && self.wait(cx, id) => {}
             None => self.fail(cx, id, None, FaultKind::NoHandler.into()),
         }
+    }
+
+    /// Lets a call to one member wait for a member to ask. Returns `false` if it may not wait any longer.
+    ///
+    /// While a member that it could ask is restarting, it waits until its deadline, as it does after a crash.
+    fn wait(&mut self, cx: &Context, id: u64) -> bool {
+        let Some(call) = self.table.get(id) else { return false };
+        let is_candidate = |member: &Member<'_>| match call.to {
+            Callee::One(callee) => member.name().id() == callee,
+            _ => call.among.as_ref().is_none_or(|among| among.contains(&member.name().id())),
+        };
+        let mut all = cx.node.members().skip(1).chain(cx.node.departed());
+        if call.ask.waits_for_restart
+            && all.any(|member| may_restart(cx.now, &member) && is_candidate(&member))
+        {
+            self.table.wait_until_deadline(id);
+        } else if call.among.is_some() && !call.is_patient() {
+            // A condition selects the members when the call starts, so no other one can follow.
+            return false;
+        }
+        self.table.wait(cx.now, id)
     }
 
     /// Sends a request to the current owner of a key. If that has rejected it in this epoch, waits for another owner: a
@@ -146,7 +176,7 @@ impl Calls {
         let rejected = call.rejection.as_ref().map(|rejection| (rejection.member, rejection.epoch));
         match owner {
             Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => self.request(cx, id, owner),
-            _ if self.table.wait(cx.now, id) => {}
+            _ if self.wait(cx, id) => {}
             _ => self.time_out(cx, id, FaultKind::NoHandler),
         }
     }
@@ -176,10 +206,11 @@ impl Calls {
     }
 
     fn request(&mut self, cx: &mut Context, id: u64, member: MemberId) {
-        match self.backlog.fault(member).filter(|_| !self.is_draining) {
+        let service = (member, self.table.get(id).map_or(0, |call| call.topic.raw()));
+        match self.backlog.fault(service).filter(|_| !self.is_draining) {
             Some(fault) => {
                 let number = self.table.add_waiting(cx.now, id, member, fault.clone());
-                self.backlog.add_behind(member, number);
+                self.backlog.add_behind(service, number);
             }
             None => self.request_now(cx, id, member),
         }
@@ -289,9 +320,9 @@ impl Calls {
 
     /// Continues the calls that wait for a member, after members or their topics have changed.
     pub(crate) fn retry_waiting(&mut self, cx: &mut Context) {
-        for member in self.backlog.members() {
-            if !cx.is_live(member) {
-                let waiting = self.backlog.take_all(member);
+        for service in self.backlog.services() {
+            if !cx.is_live(service.0) {
+                let waiting = self.backlog.take_all(service);
                 self.send_waiting(cx, waiting);
             }
         }
@@ -307,7 +338,7 @@ impl Calls {
                     self.send_waiting(cx, waiting.collect());
                 }
                 Some((Callee::One(_), _)) => {
-                    self.table.wait(cx.now, id);
+                    self.wait(cx, id);
                 }
                 _ => self.request_any(cx, id),
             }

@@ -110,7 +110,7 @@ impl Calls {
             Some(sent) => {
                 self.record_end(cx, sent, from, load);
                 if load.is_some() {
-                    let next = self.backlog.on_response(from);
+                    let next = self.backlog.on_response((from, sent.topic));
                     self.send_waiting(cx, next);
                 }
             }
@@ -187,16 +187,18 @@ impl Calls {
             call.tried.clear();
             if cx.is_live(from) {
                 let number = self.table.add_waiting(cx.now, sent.call, from, fault.clone());
-                return self.backlog.add(cx.now, from, number, fault);
+                return self.backlog.add(cx.now, (from, sent.topic), number, fault);
             }
             let (to, is_limited) = (call.to, call.among.is_some());
             match to {
-                Callee::One(_) if self.table.wait(cx.now, sent.call) => {
+                Callee::One(_) if self.wait(cx, sent.call) => {
                     self.table.add_waiting(cx.now, sent.call, from, fault);
                     return;
                 }
                 // No other member accepts it now. One may join, or return.
-                Callee::Any if !is_limited => return self.request_any(cx, sent.call),
+                Callee::Any if !is_limited || self.wait(cx, sent.call) => {
+                    return self.request_any(cx, sent.call);
+                }
                 _ => {}
             }
         }

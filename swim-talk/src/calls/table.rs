@@ -96,6 +96,13 @@ impl Call {
         }
     }
 
+    /// Returns whether the call waits for a member until its deadline, because one was restarting.
+    pub(crate) fn is_patient(&self) -> bool {
+        self.ask.waits_for_restart
+            && self.handler_deadline == self.deadline
+            && self.ask.timeout > self.ask.wait_for_handler
+    }
+
     /// Adds a reply. Returns whether it ends the call.
     fn add_reply(&mut self, reply: Reply) -> bool {
         let is_last = match reply {
@@ -212,6 +219,14 @@ impl CallTable {
         self.deadlines.insert((call.handler_deadline, id));
         self.waiting.insert(id);
         true
+    }
+
+    /// Extends the time for which a call waits for a member to its deadline.
+    pub(crate) fn wait_until_deadline(&mut self, id: u64) {
+        if let Some(call) = self.all.get_mut(&id).filter(|call| call.handler_deadline < call.deadline) {
+            self.deadlines.remove(&(call.handler_deadline, id));
+            call.handler_deadline = call.deadline;
+        }
     }
 
     pub(crate) fn take_waiting(&mut self) -> BTreeSet<u64> {

@@ -39,6 +39,8 @@ pub(crate) struct Context {
     pub(crate) stats: TalkStats,
     pub(crate) now: Instant,
     pub(crate) lifecycle: Lifecycle,
+    /// The inbox of the key-values, whose requests are accepted until this member has left.
+    pub(crate) served_while_leaving: Option<u64>,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) inboxes: Inboxes,
     pub(crate) links: Links,
@@ -70,6 +72,7 @@ impl Context {
             config,
             stats: TalkStats::default(),
             lifecycle: Lifecycle::Running,
+            served_while_leaving: None,
             subscriptions: Subscriptions::default(),
             inboxes: Inboxes::default(),
             links: Links::default(),

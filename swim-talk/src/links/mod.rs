@@ -120,9 +120,14 @@ struct Link {
     phase: Phase,
     write: WriteState,
     announce: Announce,
+    /// Time of the dial, and later of the end of the handshake.
     opened: Instant,
+    /// Time by which receipts may be late, judged by the handshake.
+    patience: Duration,
     /// Time of the last frame in either direction, other than a receipt.
     used: Instant,
+    /// Time of the last input, other than a receipt.
+    received: Option<Instant>,
     /// Address that the peer advertised when the link was last checked.
     addr: Option<Addr>,
     /// The peer has sent FIN.
@@ -199,7 +204,9 @@ impl Link {
             write: WriteState::Idle,
             announce: Announce::WithFirstMessage,
             opened: now,
+            patience: Duration::ZERO,
             used: now,
+            received: None,
             addr: None,
             peer_finished: false,
             is_stale: false,
@@ -412,6 +419,11 @@ impl Links {
         self.lanes.get((to, lane)).is_some_and(|state| state.link.is_some())
     }
 
+    /// Returns the last time at which bytes of a message have arrived from a member.
+    pub(crate) fn last_received(&self, from: MemberId) -> Option<Instant> {
+        self.links.values().filter(|link| link.wire.peer() == from).filter_map(|link| link.received).max()
+    }
+
     /// Returns a peer that matches, chosen by `random`.
     pub(crate) fn random_peer(&self, random: u64, matches: impl Fn(MemberId) -> bool) -> Option<MemberId> {
         let open = self.links.values().filter(|link| link.can_carry()).map(|link| link.wire.peer());
@@ -517,7 +529,7 @@ impl Links {
         }
         let arrived = reader.arrived;
         if arrived.receipt.is_none() || arrived.messages > 0 || arrived.has_fragments {
-            link.used = *now;
+            (link.used, link.received) = (*now, Some(*now));
         }
         if !is_valid {
             count(&mut cx.stats.links_malformed);

@@ -5,7 +5,7 @@ use core::time::Duration;
 use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::{AcceptedLink, Epoch, Instant, MemberId, State, StreamId};
 
-use super::progress::Resume;
+use super::progress::{PATIENCE_MAX, Resume};
 use super::queue::{Lane, LaneKey};
 use super::{Announce, Command, Link, LinkContext, LinkDeadline, LinkEvent, Links, Phase, WriteState};
 use crate::stats::count;
@@ -292,6 +292,7 @@ impl Links {
 
     pub(super) fn establish(&mut self, cx: &mut LinkContext<'_>, stream: StreamId) {
         let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
+        link.patience = PATIENCE_MAX.min(2 * cx.now.since(link.opened));
         (link.phase, link.opened, link.used) = (Phase::Open, cx.now, cx.now);
         link.addr = cx.node.member_by_id(link.wire.peer()).map(|member| member.addr());
         let (key, epoch) = (link.lane_key(), link.wire.epoch());

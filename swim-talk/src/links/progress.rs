@@ -45,6 +45,8 @@ const RECEIPT_BYTES: usize = 1 << 20;
 const STALLED_AFTER: Duration = Duration::from_millis(1_250);
 /// The same while a long message is partly sent, because a replacement starts it again.
 const STALLED_AFTER_IF_PARTIAL: Duration = Duration::from_secs(5);
+/// Maximum time that is added for a member whose handshake was slow, because it is busy.
+pub(super) const PATIENCE_MAX: Duration = Duration::from_secs(4);
 /// Time between two dials for a stalled link.
 const REDIAL_DELAY: Duration = Duration::from_millis(500);
 /// Time after which a stalled link is given up if none can replace it, so that relays take its messages.
@@ -227,7 +229,7 @@ impl Links {
         let round_trip = cx.node.round_trip(link.wire.peer()).unwrap_or_default();
         let is_waiting =
             link.outbound.is_waiting() || lane.has_partial() && link.write == WriteState::Writing;
-        is_waiting.then(|| link.outbound.progress + timeout + 4 * round_trip)
+        is_waiting.then(|| link.outbound.progress + timeout + (4 * round_trip).max(link.patience))
     }
 
     pub(super) fn is_stalled(&self, cx: &LinkContext<'_>, stream: StreamId) -> bool {
@@ -245,10 +247,13 @@ impl Links {
             Some(at) if at > cx.now => drop(self.deadlines.insert((at, LinkDeadline::Stalled(stream)))),
             Some(_) => {
                 self.deadlines.insert((cx.now + REDIAL_DELAY, LinkDeadline::Stalled(stream)));
-                if cx.node.member_by_id(key.0).is_none_or(|member| member.state() > State::Suspect) {
-                    self.give_up_if_stalled(cx, key);
-                } else if self.lanes.get(key).is_some_and(|lane| matches!(lane.dial, DialState::Idle)) {
-                    self.dial(cx, key, Attempts::replacement(cx.now));
+                let is_dialling =
+                    self.lanes.get(key).is_some_and(|lane| !matches!(lane.dial, DialState::Idle));
+                match cx.node.member_by_id(key.0).map(|member| member.state()) {
+                    Some(State::Alive) if !is_dialling => self.dial(cx, key, Attempts::replacement(cx.now)),
+                    // A suspected member may be overloaded, and dials would add to that.
+                    Some(State::Alive | State::Suspect) => {}
+                    _ => self.give_up_if_stalled(cx, key),
                 }
             }
         }

@@ -4,17 +4,19 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::mem;
 use core::ops::Bound;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use swim_core::Member;
+use swim_core::{Instant, Member};
 
 use crate::store::REGISTER;
 
 /// Memory that an entry needs besides its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
-/// Number of removed keys that are remembered in any case. Beyond it, at most as many as there are values.
+/// Number of removed keys that are remembered in any case. Beyond it, they take at most as much memory as the
+/// values: sending all values is then cheaper than sending the removals.
 const REMOVED_MIN: usize = 1_024;
 
 pub(crate) type Key = Arc<str>;
@@ -27,7 +29,10 @@ pub(crate) struct Replica {
     /// Removed keys are remembered from this number on. A copy that is older needs all values.
     complete_since: u64,
     entries: BTreeMap<Key, Entry>,
-    removed: usize,
+    /// Removed keys by the number of their removal, and their size in memory.
+    removed: BTreeSet<(u64, Key)>,
+    removed_bytes: usize,
+    expiries: BTreeSet<(Instant, Key)>,
     bytes: usize,
 }
 
@@ -47,6 +52,16 @@ struct Entry {
     number: u64,
     /// `None` after it was removed.
     value: Option<Bytes>,
+    expires: Option<Instant>,
+}
+
+/// The effect of an update.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Changed {
+    /// Whether it has replaced all values.
+    pub(super) replaces: bool,
+    /// The changed keys; with `replaces`, the removed ones.
+    pub(super) keys: Vec<Key>,
 }
 
 /// A change of one key.
@@ -55,6 +70,8 @@ pub(super) struct Change {
     pub(super) number: u64,
     pub(super) key: Key,
     pub(super) value: Option<Bytes>,
+    /// Time at which each copy removes the value.
+    pub(super) expires: Option<Instant>,
 }
 
 /// The changes between two versions of a store.
@@ -84,7 +101,7 @@ impl Replica {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.entries.len() - self.removed
+        self.entries.len() - self.removed.len()
     }
 
     /// Returns the approximate size in memory, in bytes.
@@ -109,21 +126,73 @@ impl Replica {
         bytes
     }
 
-    /// Sets or removes a key. Returns `false` if it already had a newer value.
+    /// Sets or removes a key. Returns `false` if it already had a newer value, or had none and gets none.
     fn put(&mut self, change: Change) -> bool {
-        let Change { number, key, value } = change;
+        let Change { number, key, value, expires } = change;
         let before = self.entries.get(&key);
         if before.is_some_and(|entry| entry.number > number) {
             return false;
         }
+        let has_changed = value.is_some() || before.is_some_and(|entry| entry.value.is_some());
         if let Some(before) = before {
             self.bytes -= size(&key, before.value.as_ref());
-            self.removed -= usize::from(before.value.is_none());
+            if before.value.is_none() {
+                self.removed.remove(&(before.number, Key::clone(&key)));
+                self.removed_bytes -= key.len() + ENTRY_OVERHEAD;
+            }
+            if let Some(at) = before.expires {
+                self.expiries.remove(&(at, Key::clone(&key)));
+            }
         }
         self.bytes += size(&key, value.as_ref());
-        self.removed += usize::from(value.is_none());
-        self.entries.insert(key, Entry { number, value });
-        true
+        if value.is_none() {
+            self.removed.insert((number, Key::clone(&key)));
+            self.removed_bytes += key.len() + ENTRY_OVERHEAD;
+        }
+        let expires = expires.filter(|_| value.is_some());
+        self.expiries.extend(expires.map(|at| (at, Key::clone(&key))));
+        self.entries.insert(key, Entry { number, value, expires });
+        has_changed
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Instant> {
+        self.expiries.first().map(|&(at, _)| at)
+    }
+
+    /// Returns the keys whose time is over, each once. The caller removes them.
+    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<Key> {
+        let mut keys = Vec::new();
+        while self.next_expiry().is_some_and(|at| at <= now) {
+            keys.extend(self.expiries.pop_first().map(|(_, key)| key));
+        }
+        keys
+    }
+
+    /// Removes values without a new version. Each other copy does the same at about the same time.
+    pub(super) fn remove(&mut self, keys: Vec<Key>) -> Changed {
+        for key in &keys {
+            let number = self.entries.get(key).map_or(0, |entry| entry.number);
+            self.put(Change { number, key: Key::clone(key), value: None, expires: None });
+        }
+        self.forget_removals();
+        Changed { replaces: false, keys }
+    }
+
+    /// Removes all values, and keeps the version.
+    pub(super) fn clear(&mut self) -> Changed {
+        self.apply(Update { from: 0, to: self.version, changes: Vec::new() })
+    }
+
+    /// Forgets the oldest removals beyond the limit. Copies that are older than those get all values.
+    fn forget_removals(&mut self) {
+        while self.removed.len() > REMOVED_MIN
+            && self.removed_bytes > self.bytes
+            && let Some((number, key)) = self.removed.pop_first()
+        {
+            self.entries.remove(&key);
+            self.removed_bytes -= key.len() + ENTRY_OVERHEAD;
+            self.complete_since = self.complete_since.max(number);
+        }
     }
 
     /// Returns the changes since a version, or everything if they are no longer known.
@@ -137,6 +206,7 @@ impl Replica {
             number: entry.number,
             key: Key::clone(key),
             value: entry.value.clone(),
+            expires: entry.expires,
         });
         Update { from, to: self.version, changes: changes.collect() }
     }
@@ -152,7 +222,12 @@ impl Replica {
         let mut changes = Vec::new();
         for key in keys {
             if let Some(entry) = self.entries.get(&key) {
-                changes.push(Change { number: entry.number, key, value: entry.value.clone() });
+                changes.push(Change {
+                    number: entry.number,
+                    key,
+                    value: entry.value.clone(),
+                    expires: entry.expires,
+                });
             }
         }
         if self.remembers(from) && changes.iter().map(Change::encoded_len).sum::<usize>() <= max {
@@ -162,26 +237,26 @@ impl Replica {
         }
     }
 
-    /// Applies an update as a whole. Returns the changed keys, or `None` if the update replaced everything.
-    pub(super) fn apply(&mut self, update: Update) -> Option<Vec<Key>> {
+    /// Applies an update as a whole.
+    pub(super) fn apply(&mut self, update: Update) -> Changed {
         let Update { from, to, changes } = update;
-        if from == 0 {
-            *self = Self { version: to, complete_since: to.number, ..Self::default() };
-        }
-        let mut changed = Vec::new();
+        let replaced =
+            (from == 0).then(|| mem::replace(self, Self { complete_since: to.number, ..Self::default() }));
+        let mut keys = Vec::new();
         for change in changes {
             let key = Key::clone(&change.key);
-            if self.put(change) {
-                changed.push(key);
+            if self.put(change) && replaced.is_none() {
+                keys.push(key);
             }
         }
         self.version = to;
-        if self.removed > REMOVED_MIN.max(self.len()) {
-            // Copies that are older than this version will get all values in place of the removals.
-            self.entries.retain(|_, entry| entry.value.is_some());
-            (self.removed, self.complete_since) = (0, to.number);
+        self.forget_removals();
+        if let Some(replaced) = &replaced {
+            keys.extend(
+                replaced.prefix("").map(|(key, _)| key).filter(|key| self.get(key).is_none()).cloned(),
+            );
         }
-        (from > 0).then_some(changed)
+        Changed { replaces: replaced.is_some(), keys }
     }
 }
 
@@ -244,11 +319,10 @@ impl Change {
     }
 }
 
-/// Returns whether a store of at most `max_bytes` can result in these changes.
-pub(super) fn fits_store(changes: &[Change], max_bytes: usize) -> bool {
-    // Removed keys have no size, but a store remembers no more of them than it can have values.
-    let keys_max = 2 * REMOVED_MIN.max(max_bytes / ENTRY_OVERHEAD);
-    changes.len() <= keys_max && changes.iter().map(Change::size).sum::<usize>() <= max_bytes
+/// Returns the maximum number of changes in an update of a store of at most `max_bytes`. Removed keys have no size, but
+/// a store remembers no more of them than it can have values.
+pub(super) fn keys_max(max_bytes: usize) -> usize {
+    2 * REMOVED_MIN.max(max_bytes / ENTRY_OVERHEAD)
 }
 
 /// Returns the approximate size of an entry in memory. Removed keys do not count: their number is limited.

@@ -61,8 +61,13 @@ impl Talk {
             }
         }
         if let Lifecycle::Draining(until) = self.cx.lifecycle {
-            let is_done = self.answers.is_idle() && self.cx.links.is_idle();
+            let is_done = self.answers.is_idle()
+                && self.cx.links.is_idle()
+                && self.store.as_ref().is_none_or(|store| store.is_handed_off(&self.cx));
             if is_done || until <= self.cx.now {
+                if let Some(store) = &mut self.store {
+                    store.on_left(&self.cx);
+                }
                 self.cx.lifecycle = Lifecycle::Leaving;
                 self.cx.node.leave(self.cx.now);
                 // The first gossip round is due now, and the node may already have handled this timeout.
@@ -176,7 +181,7 @@ impl Talk {
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.
-            Header::Frontier { .. } => {}
+            Header::Frontier { .. } | Header::Offers => {}
             Header::WantForm { form } => cx.on_want_form(from, form),
             Header::Form { form } => cx.on_form(form, &received.body),
             Header::Misfit { topic } => cx.on_misfit(from, topic, &received.body),
@@ -228,7 +233,10 @@ impl Machine for Talk {
         self.cx.node.handle_datagram(now, from, datagram);
         self.begin(now);
         while let Some((from, payload)) = self.cx.node.next_payload() {
-            self.broadcasts.on_payload(&mut self.cx, from, &payload);
+            match (postcard::take_from_bytes(&payload), &mut self.store) {
+                (Ok((Header::Offers, offers)), Some(store)) => store.on_offers(&self.cx, from, offers),
+                _ => self.broadcasts.on_payload(&mut self.cx, from, &payload),
+            }
         }
         self.process(now);
     }
@@ -350,6 +358,19 @@ impl Membership for Talk {
             "event",
             self.stats().iter(),
         );
+        if let Some(usage) = self.store_usage() {
+            let bytes =
+                [("own", usage.own_bytes), ("live", usage.live_bytes), ("departed", usage.departed_bytes)];
+            metrics.each(
+                "swim_store_bytes",
+                MetricKind::Gauge,
+                "Size of key-values, by their owners",
+                "owner",
+                bytes,
+            );
+            let help = "Live members whose key-values exceed a limit and are not copied";
+            metrics.one("swim_store_refused", MetricKind::Gauge, help, usage.refused);
+        }
     }
 }
 

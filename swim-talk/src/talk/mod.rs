@@ -1,14 +1,15 @@
 //! The public interface: [`Talk`], a node with messages.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::{
-    Addr, Ban, BanOutcome, Config, ConfigError, Instant, Keyring, MemberId, Node, RegisterError, StreamId,
-    is_reserved,
+    Addr, Ban, BanOutcome, Config, ConfigError, Instant, Keyring, MemberId, Name, Node, RegisterError,
+    StreamId, is_reserved,
 };
 
 use crate::answers::{Answer, AnswerError, Answers};
@@ -22,7 +23,9 @@ use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stam
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
 use crate::stats::TalkStats;
-use crate::store::{Store, StoreChange, StoreConfig, StoreError, StoreView, StoreWrite};
+use crate::store::{
+    self, Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite,
+};
 use crate::subscriptions::Subscriptions;
 use crate::topic::{CodecError, TopicId};
 
@@ -173,7 +176,8 @@ impl Talk {
     /// Leaves the cluster without losing a call.
     ///
     /// Removes all topics, and rejects new requests as `Busy`, so that callers ask other members. Leaves like
-    /// [`Node::leave`] when all open requests are answered, or after [`TalkConfig::leave_time`].
+    /// [`Node::leave`] when all open requests are answered and another member has the last change of the key-values,
+    /// or after [`TalkConfig::leave_time`].
     pub fn leave(&mut self, now: Instant) {
         self.leave_within(now, self.cx.config.leave_time);
     }
@@ -517,11 +521,56 @@ impl Talk {
         Ok(())
     }
 
-    /// Returns the key-values of a member, as far as they are known here. Those of a failed member stay until the node
-    /// forgets it.
+    /// Returns the key-values of a member, as far as they are known here. Those of a member that has left or failed
+    /// stay for [`StoreConfig::keep_departed`].
     #[must_use]
     pub fn store_of(&self, member: MemberId) -> Option<StoreView<'_>> {
         self.store.as_ref()?.view(member)
+    }
+
+    /// Returns the members whose key-values are known here, including this one and departed ones. See [`StoreChange::name`].
+    pub fn store_owners(&self) -> impl Iterator<Item = (MemberId, Option<&Name>)> {
+        self.store.iter().flat_map(|store| store.owners())
+    }
+
+    /// Returns how current the copy of a member's key-values is.
+    #[must_use]
+    pub fn store_status(&self, member: MemberId) -> StoreStatus {
+        self.store.as_ref().map_or(StoreStatus::NotOpen, |store| store.status(&self.cx, member))
+    }
+
+    /// Returns the memory that key-values use; `None` before [`open_store`](Self::open_store).
+    #[must_use]
+    pub fn store_usage(&self) -> Option<StoreUsage> {
+        self.store.as_ref().map(|store| store.usage(&self.cx))
+    }
+
+    /// Returns `None` once the copies have all changes that the live members have announced. Otherwise returns the
+    /// number that [`poll_ready`](swim_core::Machine::poll_ready) returns when that may be so.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`], and [`StoreError::Refused`] if all copies are current except for some that exceed a limit.
+    pub fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
+        let store = self.store.as_mut().ok_or(StoreError::NotOpen)?;
+        match store.caught_up(&self.cx) {
+            Some(result) => result.map(|()| None),
+            None => Ok(Some(store.wait(&mut self.cx))),
+        }
+    }
+
+    /// Ends the key-values of a member that has left or failed, on all members. This one needs no open store.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError::Leaving`].
+    pub fn prune_store(&mut self, now: Instant, member: MemberId) -> Result<(), SendError> {
+        self.broadcast(now, store::TOPIC, Bytes::copy_from_slice(member.as_bytes())).map(drop)
+    }
+
+    /// Returns the next line for the log: key-values that are not copied, or that may be lost with this member.
+    pub fn next_store_warning(&mut self) -> Option<String> {
+        self.store.as_mut()?.warnings.pop_front()
     }
 
     /// Starts to record changes of all keys that start with `prefix`, on all members, including this one.

@@ -174,3 +174,46 @@ fn a_call_to_any_member_waits_when_the_last_one_has_just_been_declared_dead() {
     run(&mut cluster, ms(100));
     assert!(calls.iter().all(|&call| matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Fault(..)))));
 }
+
+#[test]
+fn a_busy_topic_does_not_block_another_one_of_the_same_member() {
+    let slow = swim_talk::TopicId::new("test/slow", "raw");
+    let (mut cluster, nodes, _) = cluster(31, 2);
+    // This inbox is never read.
+    cluster.with(nodes[1], |app, now| app.talk.open(now, &[slow], swim_talk::Inbox::new()).unwrap());
+    run(&mut cluster, ms(2_000));
+    cluster.with(nodes[0], |app, now| {
+        for _ in 0..1_500 {
+            app.talk.ask(now, Dest::One(id(1)), slow, "x".into(), Ask::new()).unwrap();
+        }
+    });
+    run(&mut cluster, ms(500));
+    let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "quick", Ask::new());
+    run(&mut cluster, ms(20));
+    assert!(matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Answer { .. })));
+}
+
+#[test]
+fn a_call_waits_for_the_only_server_while_that_restarts_in_order() {
+    let only = swim_talk::TopicId::new("test/only", "raw");
+    let is_m1 = |member: &swim_core::Member<'_>| member.name().as_str() == "m1";
+    for to in [Dest::Any, Dest::AnyWhere(&is_m1), Dest::One(id(1)), Dest::owner("key")] {
+        for asked_after in [0, 1, 300, 1_500] {
+            let (mut cluster, nodes, runs) = cluster(32, 3);
+            cluster.open(nodes[1], &[only], swim_talk::Inbox::new());
+            run(&mut cluster, ms(2_000));
+            cluster.with(nodes[1], |app, now| app.talk.leave(now));
+            run(&mut cluster, ms(asked_after));
+            let call = cluster.ask(nodes[0], to, only, "x", Ask::new().timeout(ms(10_000)));
+            run(&mut cluster, ms(3_000 - asked_after));
+            cluster.restart(nodes[1], |seed, now| {
+                let mut app = crate::app::member(1, 2, false, &runs, seed, now);
+                app.open(now, &[only], swim_talk::Inbox::new());
+                app
+            });
+            run(&mut cluster, ms(3_000));
+            let reply = cluster.app(nodes[0]).reply(call);
+            assert!(matches!(reply, Some(Reply::Answer { .. })), "{to:?} after {asked_after} ms: {reply:?}");
+        }
+    }
+}

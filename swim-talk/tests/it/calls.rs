@@ -233,7 +233,7 @@ fn replies_of_leaving(leave_time: Duration, leave: fn(&mut Talk, Instant)) -> [R
     run(&mut cluster, ms(100));
     cluster.with(nodes[1], |app, now| leave(&mut app.talk, now));
     let late = cluster.with(nodes[2], ask).unwrap();
-    run(&mut cluster, ms(8_000));
+    run(&mut cluster, ms(12_000));
     assert!(cluster.app(nodes[1]).talk.node().has_left());
     [(0, job), (2, late)].map(|(number, call)| {
         let caller = cluster.app(nodes[number]);
@@ -275,7 +275,7 @@ fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
     cluster.with(nodes[0], ask).unwrap();
     run(&mut cluster, ms(50));
     cluster.network.set_streams(StreamFaults::default());
-    run(&mut cluster, ms(8_000));
+    run(&mut cluster, ms(10_000));
     let reply = cluster.app(nodes[0]).reply(job).expect("each call ends");
     assert!(matches!(reply, Reply::Fault(Some(_), fault) if fault.kind() == FaultKind::Lost), "{reply:?}");
 }

@@ -664,9 +664,8 @@ fn a_reader_learns_what_it_missed_while_no_member_could_connect_to_it() {
     }
 }
 
-/// The first message is still under way when its connection is closed in favour of others.
 #[test]
-fn a_reader_learns_that_a_message_has_overtaken_the_first_one() {
+fn a_link_whose_message_is_still_under_way_is_not_closed_in_favour_of_others() {
     for seed in 0..5 {
         let mut config = TalkConfig::default();
         config.max_links = 8;
@@ -685,6 +684,6 @@ fn a_reader_learns_that_a_message_has_overtaken_the_first_one() {
         cluster.network.repair();
         cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, body(2, 8)).unwrap();
         run(&mut cluster, ms(30_000));
-        assert_eq!(account(cluster.app(nodes[1]), 0), (1, 1), "seed {seed}");
+        assert_eq!(account(cluster.app(nodes[1]), 0), (2, 0), "seed {seed}");
     }
 }

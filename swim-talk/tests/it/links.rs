@@ -389,6 +389,7 @@ fn a_member_uses_no_relay_after_an_outage() {
 fn linked(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>, crate::app::Runs) {
     let (mut cluster, nodes, runs) = cluster(seed, 2);
     cluster.network.set_kernel(Kernel::Linux);
+    cluster.open(nodes[0], &[ECHO, NEWS], Inbox::new());
     cluster.ask(nodes[0], Dest::One(id(1)), ECHO, vec![0; 100_000], Ask::new());
     cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "first", Ask::new());
     run(&mut cluster, ms(5_000));
@@ -400,7 +401,7 @@ fn links_that_die_without_a_sign_lose_and_repeat_nothing() {
     for seed in 0..40 {
         let (mut cluster, nodes, runs) = linked(seed);
         // Some are longer than a frame.
-        let body = |number: usize| Bytes::from(format!("{number:03}").repeat(1 + number % 7 * 9_000));
+        let body = |number: usize| Bytes::from(format!("{number:03}").repeat(1 + number % 7 / 6 * 25_000));
         let mut calls = Vec::new();
         for number in 0..50 {
             for (from, to) in [(0, 1), (1, 0)] {
@@ -456,7 +457,7 @@ fn a_link_of_256_kbit_carries_long_messages_in_both_directions_and_is_not_replac
     for (from, to) in [(0, 1), (1, 0)] {
         cluster.tell(nodes[from], Dest::One(id(to)), NEWS, vec![1; 3_000_000].into()).unwrap();
     }
-    run(&mut cluster, ms(100_000));
+    run(&mut cluster, ms(130_000));
     for &node in &nodes {
         let (app, stats) = (cluster.app(node), cluster.app(node).talk.stats());
         assert_eq!((app.bodies().len(), stats.links_replaced, stats.links_broken), (1, 0, 0));

@@ -5,6 +5,7 @@ mod backlog;
 mod balance;
 mod broadcasts;
 mod calls;
+mod departed;
 mod flow;
 mod forms;
 mod idle;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{MemberId, RegisterError};
 use swim_talk::{
-    Answer, Ask, Bytes, Delivery, Dest, Inbox, StoreChange, StoreConfig, StoreError, StoreWrite, TalkConfig,
-    TopicId, WatchId,
+    Answer, Ask, Bytes, Delivery, Dest, Inbox, StoreChange, StoreConfig, StoreError, StoreStatus, StoreWrite,
+    TalkConfig, TopicId, WatchId,
 };
 
 use crate::app::{App, Apps as _, Members, addr, cluster, cluster_of, id, member, ms, run, run_until_whole};
@@ -15,7 +15,7 @@ use crate::app::{App, Apps as _, Members, addr, cluster, cluster_of, id, member,
 const TOPIC: TopicId = TopicId::new("talk/store", "1");
 
 /// Opens the store of each member, with these values.
-fn open(cluster: &mut Cluster<App>, nodes: &[NodeId], initial: &StoreWrite) {
+pub(crate) fn open(cluster: &mut Cluster<App>, nodes: &[NodeId], initial: &StoreWrite) {
     for &node in nodes {
         cluster
             .with(node, |app, now| app.talk.open_store(now, StoreConfig::new(), initial.clone()))
@@ -24,12 +24,12 @@ fn open(cluster: &mut Cluster<App>, nodes: &[NodeId], initial: &StoreWrite) {
     }
 }
 
-fn write(cluster: &mut Cluster<App>, node: NodeId, write: StoreWrite) {
+pub(crate) fn write(cluster: &mut Cluster<App>, node: NodeId, write: StoreWrite) {
     cluster.with(node, |app, now| app.talk.write_store(now, write)).unwrap().unwrap();
 }
 
 /// Returns the values of `owner` as `node` knows them.
-fn values(cluster: &Cluster<App>, node: NodeId, owner: MemberId) -> BTreeMap<String, Bytes> {
+pub(crate) fn values(cluster: &Cluster<App>, node: NodeId, owner: MemberId) -> BTreeMap<String, Bytes> {
     let view = cluster.app(node).talk.store_of(owner);
     view.into_iter()
         .flat_map(|view| {
@@ -38,7 +38,7 @@ fn values(cluster: &Cluster<App>, node: NodeId, owner: MemberId) -> BTreeMap<Str
         .collect()
 }
 
-fn with_stores(seed: u64, size: usize) -> Members {
+pub(crate) fn with_stores(seed: u64, size: usize) -> Members {
     let (mut cluster, nodes, runs) = cluster(seed, size);
     open(&mut cluster, &nodes, &StoreWrite::new());
     run(&mut cluster, ms(3_000));
@@ -122,9 +122,10 @@ fn a_restart_replaces_all_values_together() {
     let [change] = &changes[..] else { panic!("{changes:?}") };
     let expected = [("both", "2"), ("new", "2")].map(|(key, value)| (key.into(), Some(Bytes::from(value))));
     assert_eq!((change.member, change.replaces, &change.changes[..]), (id(1), true, &expected[..]));
+    assert_eq!(change.removed, Some(vec!["old".into()]));
 }
 
-fn changes(cluster: &mut Cluster<App>, node: NodeId, watch: WatchId) -> Vec<StoreChange> {
+pub(crate) fn changes(cluster: &mut Cluster<App>, node: NodeId, watch: WatchId) -> Vec<StoreChange> {
     cluster.with(node, |app, _| std::iter::from_fn(|| app.talk.next_store_change(watch)).collect()).unwrap()
 }
 
@@ -352,12 +353,15 @@ fn damaged_and_contradictory_updates_are_counted_and_change_nothing() {
 
 #[test]
 fn a_response_with_endless_removals_is_cancelled() {
-    let (mut cluster, nodes, _) = cluster(14, 2);
+    let (mut cluster, nodes, runs) = cluster(14, 2);
     // This member has no store: the test responds in its place.
-    let inbox = cluster.with(nodes[0], |app, now| {
-        app.talk.set(now, "talk/store", &[1; 16]).unwrap();
-        app.talk.open(now, &[TOPIC], Inbox::new()).unwrap()
+    cluster.restart(nodes[0], |seed, now| {
+        let mut node = crate::app::node(0, 2, crate::app::sealed(), seed, now);
+        node.set(now, "talk/store", &[1; 16]).unwrap();
+        node.join(now, &[addr(1)]);
+        App::new(swim_talk::Talk::new(node, TalkConfig::default()).unwrap(), runs.clone())
     });
+    let inbox = cluster.with(nodes[0], |app, now| app.talk.open(now, &[TOPIC], Inbox::new()).unwrap());
     run(&mut cluster, ms(2_000));
     let small = StoreConfig::new().max_bytes(10_000);
     cluster.with(nodes[1], |app, now| app.talk.open_store(now, small, StoreWrite::new())).unwrap().unwrap();
@@ -482,4 +486,112 @@ fn copies_never_go_back_and_are_equal_in_the_end() {
             }
         }
     }
+}
+
+#[test]
+fn a_slow_reader_gets_the_values_of_each_member_in_turns() {
+    let (mut cluster, nodes, _) = with_stores(19, 12);
+    let watch = cluster.with(nodes[0], |app, _| app.talk.watch_store("").unwrap()).unwrap();
+    let mut read = Vec::new();
+    for round in 0..48 {
+        if round % 5 == 0 {
+            nodes.iter().for_each(|&node| {
+                write(&mut cluster, node, StoreWrite::new().set("round", format!("{round}")))
+            });
+        }
+        run(&mut cluster, ms(200));
+        read.push(
+            cluster
+                .with(nodes[0], |app, _| app.talk.next_store_change(watch))
+                .flatten()
+                .unwrap()
+                .name
+                .unwrap(),
+        );
+    }
+    for reads in read.chunks(24) {
+        assert_eq!(reads.iter().collect::<std::collections::BTreeSet<_>>().len(), 12, "{read:?}");
+    }
+}
+
+#[test]
+fn a_value_of_a_megabyte_arrives_over_a_slow_link_and_is_sent_once() {
+    let (mut cluster, nodes, _) = cluster(20, 2);
+    cluster.network.set_kernel(sim::Kernel::Linux);
+    cluster.network.set_stream_bandwidth(Some(32_000));
+    open(&mut cluster, &nodes[..1], &StoreWrite::new().set("model", vec![1; 1_000_000]));
+    run(&mut cluster, ms(2_000));
+    open(&mut cluster, &nodes[1..], &StoreWrite::new());
+    let status = |cluster: &Cluster<App>| cluster.app(nodes[1]).talk.store_status(id(0));
+    run(&mut cluster, ms(20_000));
+    assert_eq!(status(&cluster), StoreStatus::Behind);
+    let waited = cluster.with(nodes[1], |app, _| app.talk.wait_for_stores()).unwrap().unwrap().unwrap();
+    run(&mut cluster, ms(15_000));
+    assert_eq!((status(&cluster), values(&cluster, nodes[1], id(0)).len()), (StoreStatus::Current, 1));
+    assert!(cluster.app(nodes[1]).named.contains(&waited));
+    assert!(cluster.app(nodes[0]).bytes_sent < 1_100_000);
+}
+
+#[test]
+fn short_lived_keys_do_not_make_members_fetch_the_values_that_stay() {
+    let sent = |kept: usize| {
+        let (mut cluster, nodes, _) = with_stores(21, 3);
+        write(
+            &mut cluster,
+            nodes[0],
+            (0..kept).fold(StoreWrite::new(), |write, key| write.set(format!("kept:{key}"), vec![1; 4_000])),
+        );
+        run(&mut cluster, ms(3_000));
+        traffic(&mut cluster, &nodes, |cluster| {
+            for key in 0..4_000 {
+                write(cluster, nodes[0], StoreWrite::new().set_for(ms(500), format!("job:{key}"), "x"));
+                run(cluster, ms(10));
+            }
+        })
+    };
+    let (beside_4_mb, alone) = (sent(1_000), sent(0));
+    assert!(beside_4_mb < alone * 11 / 10, "{beside_4_mb} bytes, and {alone} without the others");
+}
+
+#[test]
+fn fifty_members_that_start_together_have_all_values_within_two_seconds() {
+    for seed in 0..3 {
+        let (mut cluster, runs) = (Cluster::<App>::new(seed), crate::app::Runs::default());
+        let start = |number: usize| {
+            cluster.add(addr(number), |seed, now| {
+                let mut app = member(number, 1, false, &runs, seed, now);
+                app.talk
+                    .open_store(now, StoreConfig::new(), StoreWrite::new().set("a", vec![1; 20_000]))
+                    .unwrap();
+                app
+            })
+        };
+        let nodes: Vec<NodeId> = (0..50).map(start).collect();
+        let is_complete = |cluster: &Cluster<App>| {
+            nodes.iter().all(|&node| cluster.app(node).talk.store_owners().count() == 50)
+        };
+        while !is_complete(&cluster) && cluster.now() < swim_core::Instant::ZERO + ms(30_000) {
+            run(&mut cluster, ms(50));
+        }
+        println!("seed {seed}: {}", cluster.now());
+        assert!(cluster.now() <= swim_core::Instant::ZERO + ms(2_000), "seed {seed}: {}", cluster.now());
+    }
+}
+
+#[test]
+fn a_copy_that_exceeds_a_limit_is_reported_and_marked_as_refused() {
+    let (mut cluster, nodes, _) = cluster(22, 2);
+    open(&mut cluster, &nodes[..1], &StoreWrite::new().set("large", vec![0; 20_000]));
+    let small = StoreConfig::new().max_bytes(10_000);
+    cluster.with(nodes[1], |app, now| app.talk.open_store(now, small, StoreWrite::new())).unwrap().unwrap();
+    run(&mut cluster, ms(130_000));
+    cluster.with(nodes[1], |app, _| {
+        assert_eq!(app.talk.store_status(id(0)), StoreStatus::Refused);
+        assert_eq!(app.talk.wait_for_stores(), Err(StoreError::Refused { member: id(0) }));
+        let warnings: Vec<String> = std::iter::from_fn(|| app.talk.next_store_warning()).collect();
+        assert_eq!(
+            warnings,
+            ["the key-values of \"m0\" are not copied: they exceed `max_bytes` of 10000 bytes; raise it"]
+        );
+    });
 }

@@ -362,7 +362,11 @@ impl Streams {
                 Some((end.node, stream, Arrival::Connected))
             }
             Segment::Data { bytes, completes_write } => {
-                if completes_write {
+                if completes_write && network.stream_bandwidth().is_some() {
+                    // The acknowledgement does not wait for the data in its direction.
+                    self.end_mut(flow)?.has_buffered_write = true;
+                    self.due.push((now, here));
+                } else if completes_write {
                     self.send(now, here, Segment::Acknowledge, network);
                 }
                 self.deliver(here, Arrival::Data(bytes))

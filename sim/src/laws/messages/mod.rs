@@ -6,6 +6,7 @@
 mod calls;
 mod delivery;
 mod links;
+mod stores;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,6 +86,8 @@ pub enum Note {
     /// The copy of a member's values changed: the run and number of the write that it results from, `None` without values.
     /// `is_whole` is false if it contains a part of a write.
     Copied { of: u32, version: Option<(u32, u64)>, is_whole: bool },
+    /// The copy of a member's values got one that expires within this time, or lost it.
+    Lease { of: u32, time: Option<Duration> },
     /// A link made no progress, and was replaced.
     Replaced,
     /// All faults ended long ago: nothing else will arrive.
@@ -162,6 +165,8 @@ impl fmt::Display for Note {
                 write!(f, "receives the values of n{of} after write {number}")
             }
             Self::Copied { of, version: None, .. } => write!(f, "has no values of n{of} any more"),
+            Self::Lease { of, time: Some(time) } => write!(f, "has a value of n{of} for {time:?}"),
+            Self::Lease { of, time: None } => write!(f, "has no expiring value of n{of}"),
             Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
@@ -265,7 +270,8 @@ fn laws() -> Vec<MessageLaw> {
         ("truth", with_memory(calls::truth)),
         ("answered", with_memory(calls::answered)),
         ("leave", with_memory(calls::leave)),
-        ("store", with_memory(delivery::store)),
+        ("store", with_memory(stores::store)),
+        ("lease", with_memory(stores::lease)),
         ("reach", with_memory(links::reach)),
         ("slow", Box::new(links::slow)),
         ("rest", Box::new(delivery::rest)),
@@ -506,6 +512,23 @@ mod tests {
             let after = |ms: u64| violated([(20_000, A, sent.clone()), (20_000 + ms, B, arrived.clone())]);
             assert_eq!((after(9_900), after(10_100)), (None, Some("reach")), "{sent}");
         }
+    }
+
+    #[test]
+    fn copies_of_an_owner_that_is_gone_are_equal_in_the_end() {
+        let copied =
+            |by, number| (20_000, by, Note::Copied { of: 7, version: Some((0, number)), is_whole: true });
+        let after = |a, b| violated([copied(A, a), copied(B, b), (90_000, A, Note::Settled), SETTLED]);
+        assert_eq!((after(2, 2), after(1, 2)), (None, Some("store")));
+    }
+
+    #[test]
+    fn a_value_with_a_time_ends_on_every_copy() {
+        let lease =
+            |ms, time: Option<u64>| (ms, B, Note::Lease { of: 0, time: time.map(Duration::from_secs) });
+        assert_eq!(violated([lease(20_000, Some(5)), lease(25_000, None), SETTLED]), None);
+        assert_eq!(violated([lease(20_000, Some(5)), lease(26_000, None)]), Some("lease"));
+        assert_eq!(violated([lease(20_000, Some(5)), SETTLED]), Some("lease"));
     }
 
     #[test]

@@ -64,13 +64,14 @@ pub(super) const VERBS: &[Verb] = &[
         ask,
     ),
     Verb::new(
-        "store NODES [COUNT [of SIZE]] [every TIME]",
-        "each of these changes its key-values, several in one write, and all others copy them",
+        "store NODES [COUNT [of SIZE]] [every TIME] [for TIME]",
+        "each of these changes its key-values, several in one write, and all others copy them; with `for`, one expires",
         |words| {
             let nodes = words.nodes()?;
             let (count, bytes, every) = sending(words, VALUE_MAX)?;
             let repetition = Repetition { count: u32::try_from(count).unwrap_or(COUNT_MAX), every };
-            Ok(perform(nodes, [ProgramCommand::Store { bytes }], repetition))
+            let lease = words.after("for", Words::duration)?;
+            Ok(perform(nodes, [ProgramCommand::Store { bytes, lease }], repetition))
         },
     ),
     Verb::new(

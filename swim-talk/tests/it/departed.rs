@@ -1,0 +1,191 @@
+//! Key-values of members that have left or failed.
+
+use sim::{Cluster, NodeId};
+use swim_core::Instant;
+use swim_talk::{Bytes, Dest, StoreConfig, StoreStatus, StoreWrite, TopicId};
+
+use crate::app::{App, Apps as _, Members, Runs, addr, cluster, id, member, ms, run};
+use crate::stores::{open, values, with_stores, write};
+
+fn with_config(seed: u64, size: usize, config: StoreConfig) -> Members {
+    let (mut cluster, nodes, runs) = cluster(seed, size);
+    for &node in &nodes {
+        cluster
+            .with(node, |app, now| app.talk.open_store(now, config, StoreWrite::new().set("a", "1")))
+            .unwrap()
+            .unwrap();
+    }
+    run(&mut cluster, ms(3_000));
+    (cluster, nodes, runs)
+}
+
+/// Starts another member with a store.
+fn add(
+    cluster: &mut Cluster<App>,
+    runs: &Runs,
+    number: usize,
+    config: StoreConfig,
+    initial: StoreWrite,
+) -> NodeId {
+    cluster.add(addr(number), |seed, now| {
+        let mut app = member(number, 1, false, runs, seed, now);
+        app.talk.open_store(now, config, initial).unwrap();
+        app
+    })
+}
+
+fn status(cluster: &Cluster<App>, node: NodeId, owner: usize) -> StoreStatus {
+    cluster.app(node).talk.store_status(id(owner))
+}
+
+#[test]
+fn after_a_partition_all_have_the_newest_copy_of_an_owner_that_has_crashed() {
+    for seed in 0..10 {
+        let (mut cluster, nodes, _) = with_stores(seed, 5);
+        write(&mut cluster, nodes[4], StoreWrite::new().set("a", "old").set("removed", "x"));
+        run(&mut cluster, ms(1_000));
+        cluster.network.partition(&[&nodes[..3], &nodes[3..]]);
+        run(&mut cluster, ms(seed * 2_000));
+        write(&mut cluster, nodes[4], StoreWrite::new().set("a", "new").remove("removed"));
+        run(&mut cluster, ms(80));
+        cluster.crash(nodes[4]);
+        run(&mut cluster, ms(30_000));
+        cluster.network.repair();
+        run(&mut cluster, ms(60_000));
+        for &node in &nodes[..4] {
+            assert_eq!(
+                Vec::from_iter(values(&cluster, node, id(4))),
+                [("a".into(), "new".into())],
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_values_of_a_failed_member_end_together_although_their_holders_are_replaced() {
+    let config = StoreConfig::new().keep_departed(ms(100_000));
+    let (mut cluster, mut nodes, runs) = with_config(1, 3, config);
+    cluster.crash(nodes.pop().unwrap());
+    let crashed = cluster.now();
+    for number in 3..7 {
+        run(&mut cluster, ms(20_000));
+        nodes.push(add(&mut cluster, &runs, number, config, StoreWrite::new()));
+    }
+    let run_to =
+        |cluster: &mut Cluster<App>, millis| run(cluster, (crashed + ms(millis)).since(cluster.now()));
+    run_to(&mut cluster, 99_000);
+    assert!(nodes.iter().all(|&node| status(&cluster, node, 2) == StoreStatus::Departed));
+    run_to(&mut cluster, 110_000);
+    assert!(nodes.iter().all(|&node| values(&cluster, node, id(2)).is_empty()));
+    assert_eq!(status(&cluster, nodes[0], 2), StoreStatus::Gone);
+}
+
+#[test]
+fn a_presence_list_is_right_within_its_time_after_a_crash_and_a_leave() {
+    let (mut cluster, nodes, runs) = with_stores(2, 4);
+    for second in 0..10 {
+        for &node in &nodes[..if second < 8 { 4 } else { 2 }] {
+            write(&mut cluster, node, StoreWrite::new().set_for(ms(3_000), "present", "yes"));
+        }
+        if second == 7 {
+            run(&mut cluster, ms(50));
+            cluster.crash(nodes[2]);
+            cluster.with(nodes[3], |app, now| app.talk.leave(now));
+            add(&mut cluster, &runs, 4, StoreConfig::new(), StoreWrite::new());
+        }
+        run(&mut cluster, ms(1_100));
+    }
+    for node in [nodes[0], nodes[1], NodeId(4)] {
+        assert_eq!([0, 1, 2, 3].map(|owner| values(&cluster, node, id(owner)).len()), [1, 1, 0, 0]);
+    }
+}
+
+#[test]
+fn two_hundred_workers_replace_each_other_and_the_memory_of_their_reader_stays_level() {
+    let (mut cluster, nodes, runs) = with_stores(3, 1);
+    // A hundredth of the sizes of a real cluster, and of the default limits.
+    let config = StoreConfig::new().max_total_bytes(2_560_000).max_departed_bytes(640_000);
+    cluster.restart(nodes[0], |seed, now| {
+        let mut app = member(0, 2, false, &runs, seed, now);
+        app.talk.open_store(now, config, StoreWrite::new()).unwrap();
+        app
+    });
+    for number in 1..=200 {
+        let worker = add(&mut cluster, &runs, number, config, StoreWrite::new().set("a", vec![1; 80_000]));
+        run(&mut cluster, ms(1_500));
+        assert_eq!(status(&cluster, nodes[0], number), StoreStatus::Current, "m{number}");
+        cluster.with(worker, |app, now| app.talk.leave(now));
+        run(&mut cluster, ms(1_500));
+        cluster.crash(worker);
+        let usage = cluster.app(nodes[0]).talk.store_usage().unwrap();
+        assert!(usage.live_bytes + usage.departed_bytes <= 640_000, "{usage:?}");
+    }
+    let kept = (1..=200).filter(|&owner| status(&cluster, nodes[0], owner) == StoreStatus::Departed);
+    assert_eq!(kept.collect::<Vec<_>>(), [194, 195, 196, 197, 198, 199, 200]);
+}
+
+#[test]
+fn departed_copies_give_way_to_those_of_live_members() {
+    let config = StoreConfig::new().max_total_bytes(100_000);
+    let (mut cluster, nodes, _) = with_config(4, 3, config);
+    write(&mut cluster, nodes[2], StoreWrite::new().set("a", vec![1; 60_000]));
+    cluster.with(nodes[2], |app, now| app.talk.leave(now));
+    run(&mut cluster, ms(3_000));
+    assert_eq!(status(&cluster, nodes[0], 2), StoreStatus::Departed);
+    write(&mut cluster, nodes[1], StoreWrite::new().set("a", vec![1; 60_000]));
+    run(&mut cluster, ms(10_000));
+    assert_eq!(
+        [1, 2].map(|owner| status(&cluster, nodes[0], owner)),
+        [StoreStatus::Current, StoreStatus::Gone]
+    );
+}
+
+#[test]
+fn pruning_ends_the_values_of_a_failed_member_everywhere_and_not_those_of_a_live_one() {
+    let (mut cluster, nodes, runs) = cluster(5, 4);
+    open(&mut cluster, &nodes[1..], &StoreWrite::new().set("a", "1"));
+    run(&mut cluster, ms(3_000));
+    cluster.crash(nodes[3]);
+    run(&mut cluster, ms(20_000));
+    for owner in [2, 3] {
+        cluster.with(nodes[0], |app, now| app.talk.prune_store(now, id(owner))).unwrap().unwrap();
+    }
+    run(&mut cluster, ms(100));
+    let new = add(&mut cluster, &runs, 4, StoreConfig::new(), StoreWrite::new());
+    run(&mut cluster, ms(10_000));
+    for node in [nodes[1], new] {
+        assert_eq!([2, 3].map(|owner| values(&cluster, node, id(owner)).len()), [1, 0]);
+    }
+}
+
+#[test]
+fn a_lie_about_the_age_or_the_epoch_of_a_live_members_values_changes_nothing() {
+    let (mut cluster, nodes, _) = with_config(6, 2, StoreConfig::new().keep_departed(ms(1_000)));
+    let changes: &[(u64, &str, Option<&[u8]>)] = &[];
+    let trailer = ("", u64::MAX, Some(u64::MAX), Vec::<(usize, u64)>::new());
+    let lie =
+        postcard::to_allocvec(&(*id(1).as_bytes(), 7_u64, 0_u64, 9_u64, true, changes, trailer)).unwrap();
+    cluster.tell(nodes[1], Dest::One(id(0)), TopicId::new("talk/store", "1"), Bytes::from(lie)).unwrap();
+    run(&mut cluster, ms(20_000));
+    assert_eq!(values(&cluster, nodes[0], id(1))["a"], "1");
+}
+
+#[test]
+fn a_member_that_leaves_waits_for_one_copy_of_a_long_write_or_warns() {
+    let long = || (0..4).fold(StoreWrite::new(), |write, key| write.set(format!("{key}"), vec![1; 500_000]));
+    for (bandwidth, copied) in [(None, 4), (Some(100_000), 0)] {
+        let (mut cluster, nodes, _) = with_stores(7, 2);
+        cluster.network.set_stream_bandwidth(bandwidth);
+        write(&mut cluster, nodes[1], long());
+        cluster.with(nodes[1], |app, now| app.talk.leave(now));
+        let start: Instant = cluster.now();
+        while cluster.app(nodes[1]).talk.node().local().state() != swim_core::State::Left {
+            assert!(cluster.now().since(start) <= ms(1_000));
+            run(&mut cluster, ms(10));
+        }
+        assert_eq!(values(&cluster, nodes[0], id(1)).len(), copied);
+        let warning = cluster.with(nodes[1], |app, _| app.talk.next_store_warning()).unwrap();
+        assert_eq!(warning.is_some_and(|warning| warning.contains("leave_within")), copied == 0);
+    }
+}
