@@ -165,6 +165,25 @@ impl Member {
         Ok(Source::new(&self.event_loop, self.handle.get()?.watch(), |roster| Some(records(&roster))))
     }
 
+    fn set_state(&self, channel: &str, value: &[u8]) -> PyResult<()> {
+        self.handle.get()?.set_state(channel, value).map_err(error)
+    }
+
+    fn state(&self, channel: &str) -> PyResult<Option<Octets>> {
+        Ok(self
+            .handle
+            .get()?
+            .state(channel)
+            .map(|state| Octets(Bytes::copy_from_slice(state.value.as_ref()))))
+    }
+
+    fn watch_state(&self, channel: &str) -> PyResult<Source> {
+        let states = self.handle.get()?.watch_state(channel);
+        Ok(Source::new(&self.event_loop, states, |state| {
+            Some(Octets(Bytes::copy_from_slice(state.value.as_ref())))
+        }))
+    }
+
     /// Opens the store of this member, unless it is open.
     fn store(&self) -> PyResult<Store> {
         Store::open(self.handle.get()?, &self.event_loop)

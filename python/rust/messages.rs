@@ -101,12 +101,13 @@ impl Messages {
         owner: Option<&[u8]>,
         timeout: f64,
         may_repeat: bool,
+        keep_trying: bool,
     ) -> PyResult<Awaitable> {
         let (topic, body) = (called(name, is_json), shared(body));
-        let ask = match owner {
-            // The next owner is known only after a while.
-            Some(_) if may_repeat => Ask::keep_trying(duration(timeout)?),
-            _ => options(timeout, may_repeat)?,
+        // The next owner is known only after a while.
+        let ask = match keep_trying || may_repeat && owner.is_some() {
+            true => Ask::keep_trying(duration(timeout)?),
+            false => options(timeout, may_repeat)?,
         };
         let handle = self.handle.get()?;
         let call = match (owner, to.as_deref()) {

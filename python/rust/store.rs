@@ -1,22 +1,18 @@
 //! Key-values of members.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::Pin;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use adapter_std::talk::{Bytes, StoreConfig, StoreWrite, Talk};
-use adapter_std::{MemberId, RegisterError};
-use futures_core::Stream;
+use adapter_std::RegisterError;
+use adapter_std::talk::{StoreChange, StoreConfig, StoreStatus, StoreWrite, Talk};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use swim_driver::talk::StoreChanges;
-use swim_driver::{Handle, Watch};
+use swim_driver::Handle;
 
 use crate::error::{register, store_error};
-use crate::event_loop::EventLoop;
+use crate::event_loop::{Awaitable, EventLoop};
 use crate::member::{ForkGuard, Octets, duration};
-use crate::messages::{name_of, shared};
+use crate::messages::shared;
 use crate::stream::Source;
 
 /// The key-values of a member, and its copies of those of the others.
@@ -59,6 +55,57 @@ impl Store {
         Ok(self.handle.get()?.store_of(member).get(key).map(Octets))
     }
 
+    /// Changes the limits that are given.
+    fn configure(
+        &self,
+        max_bytes: Option<usize>,
+        max_total_bytes: Option<usize>,
+        max_departed_bytes: Option<usize>,
+        keep_departed: Option<f64>,
+    ) -> PyResult<()> {
+        let keep_departed = keep_departed.map(duration).transpose()?;
+        let change = |config: StoreConfig| {
+            config
+                .max_bytes(max_bytes.unwrap_or(config.max_bytes))
+                .max_total_bytes(max_total_bytes.unwrap_or(config.max_total_bytes))
+                .max_departed_bytes(max_departed_bytes.unwrap_or(config.max_departed_bytes))
+                .keep_departed(keep_departed.unwrap_or(config.keep_departed))
+        };
+        self.handle
+            .get()?
+            .with(|talk, now| talk.configure_store(now, change))
+            .map_err(|error| store_error(&error))
+    }
+
+    fn len(&self, member: &str) -> PyResult<usize> {
+        Ok(self.handle.get()?.store_of(member).len())
+    }
+
+    /// Returns the names of the members with a copy.
+    fn owners(&self) -> PyResult<Vec<String>> {
+        Ok(self.handle.get()?.stores().into_iter().map(|(name, _)| name.to_string()).collect())
+    }
+
+    fn status(&self, member: &str) -> PyResult<&'static str> {
+        Ok(match self.handle.get()?.store_of(member).status() {
+            StoreStatus::Current => "current",
+            StoreStatus::Behind => "behind",
+            StoreStatus::Refused => "refused",
+            StoreStatus::Departed => "departed",
+            StoreStatus::Gone => "gone",
+            StoreStatus::NoStore => "none",
+            _ => "unknown",
+        })
+    }
+
+    /// Waits until the copies have caught up.
+    fn ready(&self, py: Python<'_>) -> PyResult<Awaitable> {
+        let handle = self.handle.get()?.clone();
+        self.event_loop.wait(py, async move {
+            handle.stores_ready().await.map(|()| true).map_err(|error| store_error(&error))
+        })
+    }
+
     fn keys(&self, member: &str) -> PyResult<Vec<String>> {
         let values = self.handle.get()?.store_of(member).prefix("");
         Ok(values.into_iter().map(|(key, _)| key.to_string()).collect())
@@ -72,73 +119,11 @@ impl Store {
 
     /// Returns the changes of all keys that start with `prefix`, on all members, beginning with the existing values.
     fn watch(&self, prefix: &str) -> PyResult<Source> {
-        let handle = self.handle.get()?.clone();
-        let changes = handle.watch_store(prefix).map_err(|error| store_error(&error))?;
-        let (members, prefix) = (handle.watch(), prefix.into());
-        let named = NamedChanges {
-            handle,
-            changes,
-            prefix,
-            members,
-            names: BTreeMap::new(),
-            unnamed: BTreeSet::new(),
-        };
-        Ok(Source::new(&self.event_loop, named, Some))
-    }
-}
-
-/// The name of a member, whether the changes replace everything known before, and the keys with their values.
-type Change = (String, bool, BTreeMap<String, Option<Octets>>);
-
-fn change(name: String, replaces: bool, changes: Vec<(Arc<str>, Option<Bytes>)>) -> Change {
-    let changes = changes.into_iter().map(|(key, value)| (key.to_string(), value.map(Octets)));
-    (name, replaces, changes.collect())
-}
-
-/// Changes with the names of the members, which are not always known when a change arrives.
-struct NamedChanges {
-    handle: Handle<Talk>,
-    changes: StoreChanges,
-    prefix: String,
-    members: Watch<Talk>,
-    /// Names from earlier changes. The last change of a member is the removal of its values after it was forgotten.
-    names: BTreeMap<MemberId, String>,
-    /// New members whose values have arrived before their names.
-    unnamed: BTreeSet<MemberId>,
-}
-
-impl Stream for NamedChanges {
-    type Item = Change;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change>> {
-        let this = &mut *self;
-        loop {
-            let named =
-                this.unnamed.iter().find_map(|&member| Some((member, name_of(&this.handle, member)?)));
-            if let Some((member, name)) = named {
-                this.unnamed.remove(&member);
-                this.names.insert(member, name.clone());
-                let values = this.handle.store_of(&name).prefix(&this.prefix);
-                let values = values.into_iter().map(|(key, value)| (key, Some(value)));
-                return Poll::Ready(Some(change(name, true, values.collect())));
-            }
-            match Pin::new(&mut this.changes).poll_next(cx) {
-                Poll::Ready(Some(next)) => {
-                    if let Some(name) = name_of(&this.handle, next.member) {
-                        this.names.insert(next.member, name);
-                    }
-                    if let Some(name) = this.names.get(&next.member) {
-                        return Poll::Ready(Some(change(name.clone(), next.replaces, next.changes)));
-                    }
-                    this.unnamed.insert(next.member);
-                }
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => {
-                    if this.unnamed.is_empty() || Pin::new(&mut this.members).poll_next(cx).is_pending() {
-                        return Poll::Pending;
-                    }
-                }
-            }
-        }
+        let changes = self.handle.get()?.watch_store(prefix).map_err(|error| store_error(&error))?;
+        Ok(Source::new(&self.event_loop, changes, |change: StoreChange| {
+            let values = change.changes.into_iter().map(|(key, value)| (key.to_string(), value.map(Octets)));
+            // The values of a member that is not known yet are reported again with its name.
+            Some((change.name?.to_string(), change.replaces, values.collect::<BTreeMap<_, _>>()))
+        }))
     }
 }

@@ -113,3 +113,48 @@ def test_a_script_uses_key_values_without_an_event_loop(key):
         change = next(change for change in changes if change.changes)
         assert (change.member, change.changes) == ("alice", {"task:1": b"running"})
         assert bob.store_of("alice") == {"task:1": b"running"}
+
+
+async def test_a_dict_of_a_store_is_one_snapshot_while_keys_expire(member):
+    async with member("alice") as alice:
+        store = alice.store()
+        store.set("lease", "x", seconds=1)
+        store["stays"] = "y"
+        keys = list(store.keys())
+        await until_equal(lambda: len(store), 1)
+        # The steps of `dict(store)`, with the expiry between them.
+        assert [store[key] for key in keys] == [b"x", b"y"][-len(keys) :]
+        assert dict(store) == {"stays": b"y"}
+        assert "lease" not in store
+
+
+async def test_copies_are_complete_once_they_are_ready_or_exceed_a_limit(member):
+    async with member("alice") as alice, member("bob", alice) as bob, member("carol", alice) as carol:
+        carol.store(max_bytes=1000)
+        alice.store()["model"] = bytes(5000)
+        await until_equal(lambda: bob.stores("mod"), {"alice": {"model": bytes(5000)}})
+        await bob.stores_ready()
+        await until_equal(lambda: carol.store_status("alice"), "refused")
+        with pytest.raises(ValueError, match="max_bytes"):
+            await carol.stores_ready()
+        assert "swim_store_refused 1" in carol.metrics()
+        assert bob.store_status("alcie") == "unknown"
+
+
+async def test_a_state_channel_has_the_latest_value_of_any_member(member):
+    async with member("alice") as alice, member("bob", alice) as bob:
+        modes = alice.watch_state("mode")
+        alice.set_state("mode", "a")
+        assert await anext(modes) == "a"
+        await until_equal(lambda: bob.state("mode"), "a")
+        bob.set_state("mode", "b")
+        assert await anext(modes) == "b"
+
+
+async def test_a_call_that_keeps_trying_waits_for_the_first_server(member):
+    async with member("alice") as alice:
+        call = asyncio.ensure_future(alice.ask("sum", [1, 2], timeout=30, keep_trying=True))
+        with pytest.raises(swim.Unanswered):
+            await alice.ask("sum", [1, 2])
+        alice.serve("sum", sum)
+        assert await call == 3

@@ -1,6 +1,7 @@
 //! `swim store`
 
 use std::collections::BTreeSet;
+use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ pub(crate) struct Args {
 enum StoreCommand {
     /// List keys, with the lengths of their values in bytes
     List(Selection),
-    /// Print one value
+    /// Print one value: its exact bytes, or escaped text on a terminal
     Get {
         /// Name of the member that publishes it
         member: String,
@@ -101,6 +102,13 @@ fn get(member: &String, key: &str, client: &ClientArgs) -> Result<(), Problem> {
         )));
     };
     let value = record.payload().unwrap_or_default();
+    if !client.json && !io::stdout().is_terminal() {
+        let mut output = io::stdout();
+        return output
+            .write_all(value)
+            .and_then(|()| output.flush())
+            .map_err(|error| Problem::output(&error));
+    }
     let text = || printable_bytes(value);
     client.print(text, || register(object(json!({"name": member, "key": key})), Some(value)).into())
 }

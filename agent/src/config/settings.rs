@@ -45,6 +45,7 @@ pub(crate) struct Settings {
     pub(crate) rpc_auth_file: Option<PathBuf>,
     pub(crate) state: Option<PathBuf>,
     pub(crate) state_interval: Duration,
+    pub(crate) store: swim_talk::StoreConfig,
     pub(crate) record: Option<PathBuf>,
     /// MiB.
     pub(crate) record_limit: u32,
@@ -85,6 +86,7 @@ impl Default for Settings {
             rpc_auth_file: None,
             state: None,
             state_interval: Duration::from_secs(30),
+            store: swim_talk::StoreConfig::new(),
             record: None,
             record_limit: 1_024,
             http: None,

@@ -433,6 +433,30 @@ const SETTINGS: &[Setting] = &[
         ..COMMON
     },
     Setting {
+        key: "store_member_limit",
+        section: Section::State,
+        metavar: "MIB",
+        help: "Maximum size in MiB of one member's key-values that this node copies for `swim store`",
+        range: "a whole number",
+        set: |settings, values| mebibytes(one(values)).map(|bytes| settings.store.max_bytes = bytes),
+        show: |settings| Some((settings.store.max_bytes >> 20).to_string()),
+        ..COMMON
+    },
+    Setting {
+        key: "store_limit",
+        section: Section::State,
+        metavar: "MIB",
+        help: "Maximum size in MiB of all these copies. Those of members that have left or failed take at most a quarter",
+        range: "a whole number",
+        set: |settings, values| {
+            let bytes = mebibytes(one(values))?;
+            settings.store = settings.store.max_total_bytes(bytes).max_departed_bytes(bytes / 4);
+            Ok(())
+        },
+        show: |settings| Some((settings.store.max_total_bytes >> 20).to_string()),
+        ..COMMON
+    },
+    Setting {
         key: "record",
         synonyms: &["trace", "record_file"],
         section: Section::State,
@@ -678,3 +702,8 @@ const PROTOCOL: &[Setting] = &[
     protocol!(max_members, u32, "Maximum number of remembered members, including failed and left ones"),
     protocol!(max_events, u32, "Maximum number of undelivered events"),
 ];
+
+/// Reads a number of MiB, and returns the bytes.
+fn mebibytes(text: &str) -> Result<usize, String> {
+    count(text, u32::MAX).map(|count| usize::try_from(u64::from(count) << 20).unwrap_or(usize::MAX))
+}

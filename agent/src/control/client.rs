@@ -179,7 +179,7 @@ impl Client {
                 let level = level.map_err(|error: serf_rpc::UnknownLevel| error.to_string())?;
                 self.start_stream(seq, log_records(&self.agent.feed, level));
             }
-            Request::Query(query) => match stores::read(&self.agent.handle, &query) {
+            Request::Query(query) => match stores::read(&self.agent.handle, self.agent.store, &query) {
                 Some(values) => self.start_stream(seq, values?),
                 None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),
             },

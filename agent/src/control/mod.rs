@@ -67,6 +67,7 @@ struct Agent {
     pending_replies: Mutex<Option<mpsc::Sender<Infallible>>>,
     /// Whether changes by commands survive a restart.
     keeps_state: bool,
+    store: swim_talk::StoreConfig,
     tokens: Tokens,
 }
 
@@ -106,6 +107,7 @@ impl Control {
             leave: Box::new(leave),
             pending_replies: Mutex::new(Some(pending_replies)),
             keeps_state: settings.state.is_some(),
+            store: settings.store,
             tokens: Tokens::default(),
         });
         tasks::spawn(keys::handle_internal_messages(Arc::clone(&agent))).detach();

@@ -107,6 +107,8 @@ class Cluster(Running):
     subscribe = _reads(swim.Cluster.subscribe)
     watch = _reads(swim.Cluster.watch)
     watch_store = _reads(swim.Cluster.watch_store)
+    watch_state = _reads(swim.Cluster.watch_state)
+    stores_ready = _waits(swim.Cluster.stores_ready)
     events = _reads(swim.Cluster.events)
 
     def serve(self, topic: str | swim.Topic[Any, Any], handler: Handler, *, at_once: int = 16) -> Future[None]:

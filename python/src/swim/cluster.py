@@ -19,7 +19,7 @@ from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Stream
 from swim.topics import Topic, topic_of
-from swim.values import REFERENCE
+from swim.values import REFERENCE, decode_register
 
 _Delivery = tuple[str | None, bool, bool, bytes | None, int | str, int]
 """Sender, whether it was authenticated, whether the value is JSON, the value, the topic or its id, lost messages."""
@@ -206,6 +206,22 @@ class Cluster(Running):
         """
         return Stream(self._member.store().watch(prefix), lambda change: [StoreChange(*change)])
 
+    def watch_state(self, channel: str) -> Stream[str]:
+        """Return a stream of the values of a state channel, beginning with the current one."""
+        return Stream(self._member.watch_state(channel), lambda value: [decode_register(value)])
+
+    async def stores_ready(self, *, timeout: float | None = None) -> None:
+        """Wait until the copies of key-values have all changes that the live members have announced.
+
+        Call it after `joined`. Raises `TimeoutError`, and `ValueError` if the values of a member exceed a limit.
+        """
+        try:
+            async with asyncio.timeout(timeout):
+                await self._member.store().ready()
+        except TimeoutError:
+            behind = [member.name for member in self.members() if self.store_status(member.name) == "behind"]
+            raise TimeoutError(f"the key-values of {behind} have not arrived after {timeout} s") from None
+
     async def joined(self, count: int = 2, *, timeout: float | None = None) -> list[Member]:
         """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`."""
         return await self._until(self.members, count, timeout, "members are in the cluster", JOIN_ADVICE)
@@ -314,6 +330,7 @@ class Cluster(Running):
         owner: str | bytes | None = None,
         timeout: float = 5,
         may_repeat: bool = False,
+        keep_trying: bool = False,
     ) -> A: ...
 
     @overload
@@ -326,6 +343,7 @@ class Cluster(Running):
         owner: str | bytes | None = None,
         timeout: float = 5,
         may_repeat: bool = False,
+        keep_trying: bool = False,
     ) -> Any: ...
 
     async def ask(
@@ -337,13 +355,15 @@ class Cluster(Running):
         owner: str | bytes | None = None,
         timeout: float = 5,
         may_repeat: bool = False,
+        keep_trying: bool = False,
     ) -> Any:
         """Call one member and return its response: the one expected to respond first, of those in `to` if given.
 
         With `owner`, call the member that owns this key, as returned by `owners`.
 
         Cancelling the task also cancels the handler. With `may_repeat`, the request is sent again if the member fails,
-        or to the next owner of the key. Use it only for requests that may be executed twice.
+        or to the next owner of the key. Use it only for requests that may be executed twice. `keep_trying` does
+        the same, and also waits for the whole `timeout` while no member serves the topic.
 
         Raises `swim.TimedOut` (a `TimeoutError`), `swim.Unanswered` (a `ConnectionError`), or `swim.Refused` with the
         error of the handler. All are a `swim.Fault`, whose `may_have_run` tells whether the request may have been
@@ -360,14 +380,15 @@ class Cluster(Running):
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
         topic, names = topic_of(topic), some_of(to)
-        is_json, body = self._encode(topic, value, names, is_shared=may_repeat)
+        is_json, body = self._encode(topic, value, names, is_shared=may_repeat or keep_trying)
         if is_json:
             body += READS_ALL
         if self._has_left:
             raise self._gone()
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
-            is_json, answer = await self._messages.ask(topic.name, is_json, body, names, key, timeout, may_repeat)
+            call = self._messages.ask(topic.name, is_json, body, names, key, timeout, may_repeat, keep_trying)
+            is_json, answer = await call
         except Refused as refused:
             if KEPT not in refused.context:
                 raise

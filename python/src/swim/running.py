@@ -82,15 +82,50 @@ class Running:
         """
         self._member.set_keys(keys_of(keys))
 
-    def store(self) -> Store:
-        """Return the key-values of this member, for more and larger values than registers."""
-        return Store(self._member.store(), self.name)
+    def set_state(self, channel: str, value: str | bytes) -> None:
+        """Set a state channel: a small value that any member may set, and of which all see the latest."""
+        self._member.set_state(channel, encode_register(value))
+
+    def state(self, channel: str) -> str | None:
+        """Return the latest value of a state channel."""
+        value = self._member.state(channel)
+        return None if value is None else decode_register(value)
+
+    def store(
+        self,
+        *,
+        max_bytes: int | None = None,
+        max_total_bytes: int | None = None,
+        max_departed_bytes: int | None = None,
+        keep_departed: float | None = None,
+    ) -> Store:
+        """Return the key-values of this member, for more and larger values than registers.
+
+        The arguments change the limits: for the values of one member (16 MiB), for all copies (256 MiB), for those of
+        members that have left or failed (64 MiB), and the seconds for which these stay (until they are forgotten).
+        """
+        store = self._member.store()
+        store.configure(max_bytes, max_total_bytes, max_departed_bytes, keep_departed)
+        return Store(store, self.name)
+
+    def stores(self, prefix: str = "") -> dict[str, dict[str, bytes]]:
+        """Return the key-values whose keys start with `prefix`, of each member that has some."""
+        store = self._member.store()
+        return {owner: values for owner in store.owners() if (values := store.read(owner, prefix))}
+
+    def store_status(self, member: str) -> str:
+        """Return how current the copy of a member's key-values is.
+
+        For a live member: "current", "behind", "refused" if they exceed a limit, or "none". For one that has left or
+        failed: "departed", or "gone" without a copy. Otherwise "unknown".
+        """
+        return self._member.store().status(member)
 
     def store_of(self, member: str, prefix: str = "") -> dict[str, bytes]:
         """Return the key-values of a member whose keys start with `prefix`.
 
         This member copies the others' values from its first call of `store`, `store_of` or `watch_store`, so they are
-        missing for a moment then. Those of a failed member stay.
+        missing for a moment then: see `stores_ready`. Those of a failed member stay.
         """
         return self._member.store().read(member, prefix)
 

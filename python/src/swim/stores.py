@@ -1,6 +1,6 @@
 """Key-values of members."""
 
-from collections.abc import Iterable, Iterator, Mapping, MutableMapping
+from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, MutableMapping, ValuesView
 from typing import TYPE_CHECKING, NamedTuple
 
 from swim import _swim
@@ -32,13 +32,22 @@ class Store(MutableMapping[str, bytes]):
         """Wrap an open store. Use `Cluster.store` instead."""
         self._store = store
         self._member = member
+        self._listed: dict[str, tuple[str, bytes]] = {}
 
     def __getitem__(self, key: str) -> bytes:
         """Return the value of a key."""
+        listed = self._listed.pop(key, None)
         value = self._store.get(self._member, key)
-        if value is None:
-            raise KeyError(key)
-        return value
+        if value is not None:
+            return value
+        # `dict(store)` looks up each key object of `keys()` once, and the value may have expired in between.
+        if listed is not None and listed[0] is key:
+            return listed[1]
+        raise KeyError(key)
+
+    def __contains__(self, key: object) -> bool:
+        """Return whether a key has a value."""
+        return isinstance(key, str) and self._store.get(self._member, key) is not None
 
     def __setitem__(self, key: str, value: str | bytes) -> None:
         """Set a key."""
@@ -56,7 +65,21 @@ class Store(MutableMapping[str, bytes]):
 
     def __len__(self) -> int:
         """Return the number of keys."""
-        return len(self._store.keys(self._member))
+        return self._store.len(self._member)
+
+    def keys(self) -> KeysView[str]:
+        """Return a snapshot of the keys."""
+        snapshot = self._store.read(self._member, "")
+        self._listed = {key: (key, value) for key, value in snapshot.items()}
+        return snapshot.keys()
+
+    def values(self) -> ValuesView[bytes]:
+        """Return a snapshot of the values."""
+        return self._store.read(self._member, "").values()
+
+    def items(self) -> ItemsView[str, bytes]:
+        """Return a snapshot of the keys with their values."""
+        return self._store.read(self._member, "").items()
 
     def set(self, key: str, value: str | bytes, *, seconds: float | None = None) -> None:
         """Set a key, and remove it after `seconds`, unless it is set again before."""
@@ -82,6 +105,7 @@ class Store(MutableMapping[str, bytes]):
         remove: str | Iterable[str] = (),
     ) -> None:
         """Remove keys, then set others. If a key or value is not accepted, nothing is changed."""
+        self._listed = {}
         values = [(key, _encode(value)) for key, value in (set or {}).items()]
         self._store.write(values, [remove] if isinstance(remove, str) else list(remove), None)
 

@@ -402,7 +402,13 @@ impl Copies {
             let member = cx.node.member_by_id(owner);
             let (version, last) = (copy.replica.version, member.as_ref().and_then(announced));
             if let Some(member) = &member {
-                copy.name.get_or_insert_with(|| member.name().clone());
+                if copy.name.is_none() {
+                    copy.name = Some(member.name().clone());
+                    // Readers that need the name have skipped the values.
+                    self.changes.extend(
+                        copy.has_values.then(|| (owner, Changed { replaces: true, keys: Vec::new() })),
+                    );
+                }
                 if last.is_some_and(|last| last.run == version.run) {
                     copy.epoch = member.epoch().get();
                 }

@@ -193,6 +193,11 @@ impl Store {
         Ok(())
     }
 
+    pub(crate) fn configure(&mut self, now: Instant, change: impl FnOnce(StoreConfig) -> StoreConfig) {
+        self.copies.config = change(self.copies.config);
+        self.copies.next_review = Some(now);
+    }
+
     pub(crate) fn view(&self, member: MemberId) -> Option<StoreView<'_>> {
         self.copies.get(member).map(StoreView)
     }

@@ -509,6 +509,21 @@ impl Talk {
         Ok(())
     }
 
+    /// Changes the limits of the open store. Copies that were refused are requested again within a minute.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`] before [`open_store`](Self::open_store).
+    pub fn configure_store(
+        &mut self,
+        now: Instant,
+        change: impl FnOnce(StoreConfig) -> StoreConfig,
+    ) -> Result<(), StoreError> {
+        self.store.as_mut().ok_or(StoreError::NotOpen)?.configure(now, change);
+        self.process(now);
+        Ok(())
+    }
+
     /// Changes key-values of this member, all or none. Others see these changes together.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ pub(super) struct Stores {
     /// The last write of each member in its current run.
     written: BTreeMap<u32, Position>,
     copies: BTreeMap<(MemberRun, u32), Replica>,
+    left: BTreeSet<MemberRun>,
 }
 
 #[derive(Default)]
@@ -41,16 +42,18 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
             }
             *copy = Replica { current: version, latest: version.max(copy.latest) };
         }
-        Note::Settled => {
+        Note::Leaves { .. } => drop(stores.left.insert(step.by)),
+        Note::Settled if !stores.left.contains(&step.by) => {
+            let members = step.running - &stores.left;
             let copy = |by: MemberRun, of: u32| stores.copies.get(&(by, of)).and_then(|copy| copy.current);
             let owners = stores.copies.keys().map(|&(_, of)| of).chain(stores.written.keys().copied());
             for of in owners.collect::<BTreeSet<_>>() {
                 let own = copy(step.by, of);
-                if step.running.iter().any(|run| run.member == of) {
+                if members.iter().any(|run| run.member == of) {
                     if own != stores.written.get(&of).copied() {
                         return Err(format!("does not have the current values of n{of}"));
                     }
-                } else if let Some(other) = step.running.iter().find(|&&other| copy(other, of) != own) {
+                } else if let Some(other) = members.iter().find(|&&other| copy(other, of) != own) {
                     return Err(format!("has other values of n{of}, which is gone, than {other}"));
                 }
             }
