@@ -81,7 +81,7 @@ fn a_member_with_more_key_values_than_a_node_copies_is_reported() {
     assert!(eventually(|| {
         let listed = alice.command("store list").success();
         assert!(listed.lines.is_empty(), "{:?}", listed.lines);
-        listed.stderr.contains("bob: its key-values have not arrived")
+        listed.stderr.contains("bob: its latest key-values exceed store_member_limit")
     }));
 }
 
