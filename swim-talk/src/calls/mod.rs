@@ -1,4 +1,21 @@
 //! Outgoing calls: which members get a request, and which replies the program reads.
+//!
+//! ```text
+//!  caller                          callee            state of the request at the caller
+//!  │ Ask n ──────────────────────► │ queued          Queued ──── written ────► Sent ── Answer, Fault ──► ended
+//!  │ ◄──────── Ack n, if requested │ handler starts   │  ▲                      │ │
+//!  │ ◄── Part n …, Answer or Fault │                  │  └─ Busy, NoHandler ────┘ └─ link broken ─► Lost
+//!  │ Cancel n ───────────────────► │ handler ends     └─ no link ─► relay, another member, or the backlog
+//! ```
+//!
+//! **A request starts at most once.** Each attempt has its own number, and a link delivers a message at most once, also
+//! when it is replaced. A further attempt follows only on evidence that the last one has not started:
+//!
+//! * it has not left this member completely, and is removed from its queue;
+//! * or the callee, or a relay, has responded with a fault whose [`may_have_run`](FaultKind::may_have_run) is false.
+//!
+//! A broken link and a timeout are no such evidence, so they end the call. Only an idempotent call
+//! ([`Ask::may_repeat`]) is sent again after a broken link, and its error then never claims that it has not run.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,6 +1,17 @@
 //! Messages without a response: to the subscribers of a topic, or to some members.
 //!
-//! Each message has the next number of its series, so that readers detect lost ones. Two cases need more:
+//! ```text
+//!  publisher                               subscriber
+//!  │ Tell 1 ─────────────────────────────► │ delivers 1
+//!  │ Tell 2 ──╳  the link breaks           │
+//!  │ Tell 3 ─────────────────────────────► │ reports 1 missed, delivers 3
+//!  │ Tell 4 ──╳                            │
+//!  │ First 1, Sent 4 ────────────────────► │ reports 1 missed
+//!  │ ◄─────────────────────────── Read 4   │ only with backpressure; see `windows`
+//! ```
+//!
+//! Each message has the next sequence number of its series, so that readers detect lost ones, and drop those that were
+//! overtaken. Two cases need more:
 //!
 //! * The first messages are lost. Where that is possible, a message says how many there were before it.
 //! * The last messages are lost, with a broken link, in a full queue, or by a member that should have forwarded them.

@@ -66,13 +66,24 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
 /// Time until a program is woken after a value has expired.
 const WAKE_DELAY: Duration = Duration::from_millis(1);
 
-/// A value with a time ends on every copy, at the latest that long after it has arrived. Remembers when it arrived, and
-/// when it is due.
+#[derive(Default)]
+pub(super) struct Leases {
+    /// When each value has arrived, and when it is due, by holder and owner.
+    held: BTreeMap<(MemberRun, u32), (Instant, Instant)>,
+    left: BTreeSet<MemberRun>,
+}
+
+/// A value with a time ends on every copy, at the latest that long after it has arrived.
 pub(super) fn lease(
-    leases: &mut BTreeMap<(MemberRun, u32), (Instant, Instant)>,
+    Leases { held: leases, left }: &mut Leases,
     step: &MessageStep<'_>,
 ) -> Result<(), String> {
     let late = match *step.note {
+        Note::Leaves { .. } => {
+            left.insert(step.by);
+            None
+        }
+        _ if left.contains(&step.by) => None,
         Note::Lease { of, time } => {
             let before = match time {
                 Some(time) => leases.insert((step.by, of), (step.now, step.now + time + WAKE_DELAY)),
