@@ -1,8 +1,7 @@
-//! The adapter that runs the node, and the addresses at which that node receives datagrams.
+//! The adapter that runs the node.
 
 use std::future::pending;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
@@ -11,20 +10,18 @@ use clap::ValueEnum;
 use smol::Timer;
 use smol::future::{FutureExt, block_on};
 use swim_core::{Addr, Instant, Machine as _, Member, Name, Node};
+use swim_driver::internal::{Routes, SystemRoutes};
 use swim_talk::Talk;
 use tokio::runtime;
 
 use crate::sync::Mutex;
 
+pub(crate) use swim_driver::internal::is_own;
+
 /// Number of members that are read while the node is locked.
 const CHUNK: usize = 256;
 /// Lateness of a driver that counts as a hang. Other members are about to declare the node dead by then.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
-/// Discard protocol. Any port would do, because nothing is sent.
-const DISCARD: u16 = 9;
-/// Addresses reserved for documentation, which no network uses: the route to them is the default route.
-const INTERNET: [IpAddr; 2] =
-    [IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Adapter {
@@ -113,89 +110,9 @@ pub(crate) fn read_members<T>(
     chunks.collect()
 }
 
-/// Addresses of a node with IP sockets.
-#[derive(Clone)]
-pub(crate) struct OwnAddrs {
-    pub(crate) bound: SocketAddr,
-    pub(crate) advertised: Addr,
-}
-
-impl OwnAddrs {
-    /// Returns `None` for a node on a Unix socket.
-    pub(crate) fn of(handle: &Handle) -> Option<Self> {
-        let advertised = handle.look(|node| node.local().addr());
-        handle.local_addr().as_ip().map(|bound| Self { bound, advertised })
-    }
-
-    /// Whether the node receives what is sent to this address. A node that is bound to a wildcard address has several,
-    /// and a host name may resolve to any of them.
-    pub(crate) fn contains(&self, addr: SocketAddr) -> bool {
-        Addr::from(addr) == self.advertised || addr == self.bound || is_bound_by_wildcard(self.bound, addr)
-    }
-}
-
-/// Whether a node would join itself through this address.
-pub(crate) fn is_own(handle: &Handle, addr: &Addr) -> bool {
-    match (OwnAddrs::of(handle), addr.as_ip()) {
-        (Some(own), Some(addr)) => own.contains(addr),
-        _ => *addr == handle.look(|node| node.local().addr()),
-    }
-}
-
-/// Detects the address at which others reach a node that is bound to a wildcard address.
-///
-/// `members` are known addresses of members, which may include this one, and `host` those of the host name. Returns, in
-/// this order: a member's address that belongs to this host, the source address towards the members, an address of the
-/// host name, or the source address towards the Internet.
-pub(crate) fn detect_address(
-    bound: SocketAddr,
-    members: &[SocketAddr],
-    host: &[SocketAddr],
-) -> Option<SocketAddr> {
-    let has_family = |ip: &IpAddr| bound.is_ipv6() || ip.is_ipv4();
-    let listed = members.iter().find(|addr| has_family(&addr.ip()) && is_bound_by_wildcard(bound, **addr));
-    if let Some(addr) = listed {
-        return Some(*addr);
-    }
-    let towards_members = || members.iter().map(SocketAddr::ip).filter(has_family).find_map(source_address);
-    let of_host_name = || {
-        let mut ips = host.iter().map(SocketAddr::ip).filter(has_family);
-        // Debian maps the host name to an address of the loopback interface.
-        ips.find(|ip| !ip.is_loopback() && is_local_ip(*ip))
-    };
-    let towards_internet = || INTERNET.into_iter().filter(has_family).find_map(source_address);
-    let ip = towards_members().or_else(of_host_name).or_else(towards_internet)?;
-    Some((ip, bound.port()).into())
-}
-
-fn is_bound_by_wildcard(bound: SocketAddr, addr: SocketAddr) -> bool {
-    bound.ip().is_unspecified() && addr.port() == bound.port() && is_local_ip(addr.ip())
-}
-
-/// Whether `ip` is an address of this host, which then uses it as the source address towards `ip`. A successful bind
-/// would not prove that the address is local, because `ip_nonlocal_bind` allows any. But a foreign IPv4 address has no
-/// route to itself, and for IPv6 the kernel chooses another source address.
-fn is_local_ip(ip: IpAddr) -> bool {
-    let from = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
-    source_address_from(from, ip).is_some_and(|source| source == ip)
-}
-
 /// Whether this host can send to an address.
 pub(crate) fn has_route(to: &Addr) -> bool {
-    to.as_ip().is_none_or(|to| source_address(to.ip().to_canonical()).is_some())
-}
-
-/// Returns the address from which this host sends to another one.
-fn source_address(to: IpAddr) -> Option<IpAddr> {
-    let any = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    source_address_from(any, to)
-}
-
-fn source_address_from(from: IpAddr, to: IpAddr) -> Option<IpAddr> {
-    let socket = UdpSocket::bind((from, 0)).ok()?;
-    // Selects a route, but sends nothing.
-    socket.connect((to, DISCARD)).ok()?;
-    socket.local_addr().ok().map(|addr| addr.ip())
+    to.as_ip().is_none_or(|to| SystemRoutes.source_to(to.ip().to_canonical()).is_some())
 }
 
 #[cfg(test)]
@@ -211,26 +128,5 @@ mod tests {
         assert!(is_overdue(&node, later), "a command is not a turn");
         node.handle_timeout(later);
         assert!(!is_overdue(&node, later));
-    }
-
-    #[test]
-    fn addresses_of_this_host_are_distinguished_from_others() {
-        for (ip, expected) in
-            [("127.0.0.1", true), ("127.0.0.9", true), ("192.0.2.7", false), ("2001:db8::7", false)]
-        {
-            assert_eq!(is_local_ip(ip.parse().expect(ip)), expected, "{ip}");
-        }
-    }
-
-    #[test]
-    fn the_detected_address_is_a_listed_one_or_the_source_address() {
-        let addr = |text: &str| text.parse::<SocketAddr>().expect(text);
-        let wildcard = addr("0.0.0.0:7946");
-        let detect = |members: &[&str]| {
-            detect_address(wildcard, &members.iter().map(|text| addr(text)).collect::<Vec<_>>(), &[])
-        };
-        assert_eq!(detect(&["192.0.2.7:7946", "127.0.0.5:7946"]), Some(addr("127.0.0.5:7946")));
-        assert_eq!(detect(&["127.0.0.5:1"]), Some(addr("127.0.0.1:7946")), "the source address");
-        assert_eq!(detect(&["[::1]:7946", "127.0.0.5:7946"]), Some(addr("127.0.0.5:7946")), "only IPv4");
     }
 }

@@ -1,55 +1,25 @@
-//! Files: reads text in the encodings of editors, Windows and secret stores, writes atomically without overwriting
+//! Files: reads text in the encodings of editors, Windows and secret stores, writes without overwriting
 //! files of other programs, and explains errors.
 
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::path::Path;
 
-use swim_core::Snapshot;
+use swim_driver::internal::private;
 use swim_trace::RecordError;
 use zeroize::Zeroizing;
 
-use crate::problem::{Problem, warn};
-use crate::system;
+use crate::problem::Problem;
 
-/// Suffix of a file that is being written.
-pub(crate) const NEW: &str = ".new";
-/// Suffix of a state file that this program cannot read.
-const LAST: &str = ".last";
-/// First bytes of a state file.
-const MAGIC: &[u8; 8] = b"SWIMSNAP";
-/// Number of bytes that identify a state file.
-const HEADER_LEN: u64 = 16;
-/// Maximum number of symbolic links to follow, as in Linux.
-const LINKS_MAX: usize = 40;
-
-/// Replaces the content of a file atomically: after a power failure, it has either the old or the new content.
-pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    static SYNC_FAILED: Once = Once::new();
-    let new = with_suffix(file, NEW);
-    let mut opened = system::private().write(true).create(true).truncate(true).open(&new)?;
-    opened.write_all(content)?;
-    opened.sync_all()?;
-    fs::rename(&new, file)?;
-    let folder = folder_of(file);
-    if let Err(error) = system::sync_folder(folder) {
-        // Some file systems cannot sync directories. The file itself is complete.
-        SYNC_FAILED.call_once(|| {
-            let folder = folder.display();
-            warn(&format!(
-                "cannot sync {folder}: {error}. After a power failure, its files may be older versions"
-            ));
-        });
-    }
-    Ok(())
-}
+pub(crate) use swim_driver::internal::{
+    check_folder, folder_of, follow_links, replace, with_suffix, write_error,
+};
 
 /// Writes a new file that only this user can read. Returns an error if the file exists.
 pub(crate) fn write_new(file: &Path, text: &str) -> Result<(), Problem> {
     let create = || {
-        let mut opened = system::private().write(true).create_new(true).open(file)?;
+        let mut opened = private().write(true).create_new(true).open(file)?;
         opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()).inspect_err(|_| {
             // An incomplete file would block the next attempt.
             let _ = fs::remove_file(file);
@@ -69,81 +39,9 @@ pub(crate) fn write_new(file: &Path, text: &str) -> Result<(), Problem> {
     })
 }
 
-/// Rejects a path for the state if another program's file is there.
-pub(crate) fn check_free(file: &Path) -> Result<(), Problem> {
-    if is_free_for_state(file).map_err(|error| state_error(file, &error))? {
-        return Ok(());
-    }
-    Err(Problem::usage(format!(
-        "{} is not a swim state file and was not overwritten; choose another name, or remove it",
-        file.display()
-    )))
-}
-
-fn is_free_for_state(file: &Path) -> io::Result<bool> {
-    match fs::metadata(file) {
-        Ok(found) if found.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
-        Ok(found) if !found.is_file() => return Ok(false),
-        Ok(_) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
-        Err(error) => return Err(error),
-    }
-    let mut header = Vec::new();
-    File::open(file)?.take(HEADER_LEN).read_to_end(&mut header)?;
-    // A state file whose first bytes are damaged may be replaced, too.
-    let damaged = header.iter().zip(MAGIC).filter(|&(byte, expected)| byte != expected).count();
-    let is_state = Snapshot::recognise(&header) || header.len() >= MAGIC.len() && damaged <= 2;
-    // Some file systems fill a file with zeros when the power fails.
-    Ok(is_state || header.iter().all(|&byte| byte == 0))
-}
-
-/// Returns the path to which a state file is moved that this program cannot read but another release may.
-pub(crate) fn backup_of(state: &Path) -> Result<PathBuf, Problem> {
-    let last = with_suffix(state, LAST);
-    check_free(&last)?;
-    Ok(last)
-}
-
-/// Follows symbolic links, also to a file that does not exist.
-pub(crate) fn follow_links(file: &Path) -> PathBuf {
-    let mut file = file.to_owned();
-    for _ in 0..LINKS_MAX {
-        let Ok(target) = fs::read_link(&file) else { break };
-        file = folder_of(&file).join(target);
-    }
-    file
-}
-
-/// Appends a suffix to the name of a file.
-pub(crate) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
-    let mut name = file.file_name().unwrap_or_default().to_owned();
-    name.push(suffix);
-    file.with_file_name(name)
-}
-
-pub(crate) fn folder_of(file: &Path) -> &Path {
-    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 /// Creates the folder of a file, unless it exists.
 pub(crate) fn make_folder(file: &Path) -> io::Result<()> {
     fs::create_dir_all(folder_of(file))
-}
-
-/// Fails if [`make_folder`] cannot work, because a path above the file is not a folder. Changes nothing.
-pub(crate) fn check_folder(file: &Path) -> io::Result<()> {
-    let existing = folder_of(file).ancestors().find(|folder| folder.exists());
-    existing.is_none_or(Path::is_dir).then_some(()).ok_or(io::ErrorKind::NotADirectory.into())
-}
-
-/// Whether another path would help, unlike with a disk that is full or fails.
-pub(crate) fn is_path_error(error: &io::Error) -> bool {
-    use io::ErrorKind::{InvalidFilename, IsADirectory, NotADirectory, NotFound, PermissionDenied};
-    matches!(error.kind(), InvalidFilename | IsADirectory | NotADirectory | NotFound | PermissionDenied)
-}
-
-pub(crate) fn state_error(file: &Path, error: &io::Error) -> Problem {
-    Problem::failed(format!("cannot write the state to {}: {}", file.display(), write_error(error)))
 }
 
 pub(crate) fn record_error(file: &Path, error: &RecordError) -> Problem {
@@ -157,8 +55,6 @@ pub(crate) fn record_error(file: &Path, error: &RecordError) -> Problem {
 
 /// Minimum length at which a word of letters and digits is more likely a secret than a file name.
 const SECRET_MIN: usize = 12;
-
-const IS_DIRECTORY: &str = "it is a directory: give the path of a file";
 
 /// Reads a file of at most `limit` bytes in UTF-8, or in UTF-16 with a byte order mark, which is removed.
 pub(crate) fn read(file: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
@@ -235,29 +131,11 @@ pub(crate) fn read_error(file: &Path, error: &io::Error) -> String {
             Err(_) => "no such file, because the current directory does not exist".into(),
         },
         io::ErrorKind::NotFound => "no such file".into(),
-        io::ErrorKind::IsADirectory => IS_DIRECTORY.into(),
+        io::ErrorKind::IsADirectory => write_error(error),
         io::ErrorKind::PermissionDenied => {
             "permission denied: change the owner or the mode of the file".into()
         }
         io::ErrorKind::InvalidData => "it is not text in UTF-8: save it as UTF-8".into(),
-        _ => error.to_string(),
-    }
-}
-
-/// Explains why a file cannot be written.
-pub(crate) fn write_error(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::NotFound => "its directory does not exist: create it first".into(),
-        io::ErrorKind::NotADirectory => "a component of the path is not a directory: choose another path".into(),
-        io::ErrorKind::IsADirectory | io::ErrorKind::InvalidFilename => IS_DIRECTORY.into(),
-        // The unit of the packages hides most of the disk.
-        io::ErrorKind::ReadOnlyFilesystem => {
-            "it is read-only: choose another path, or add its directory to ReadWritePaths= of the service".into()
-        }
-        io::ErrorKind::PermissionDenied => {
-            "permission denied: make the file and its directory writable for this user, or choose another path"
-                .into()
-        }
         _ => error.to_string(),
     }
 }

@@ -218,7 +218,7 @@ pub(crate) async fn retry_open<T, O>(
 where
     O: Future<Output = Result<T, String>>,
 {
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::default();
     loop {
         troubles.report(TroubleKind::Port, setting, Some(why));
         Timer::after(backoff.pause()).await;

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use anstream::AutoStream;
 use anstyle::{AnsiColor, Style};
 use serde_json::{Value, json};
+use swim_driver::internal::StateError;
 
 use crate::clock::{Clock, today};
 use crate::json;
@@ -52,6 +53,15 @@ impl Problem {
         };
         print_message(Priority::Error, &self.to_string());
         ExitCode::from(code)
+    }
+}
+
+impl From<StateError> for Problem {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Foreign(_) => Self::Usage(error.to_string()),
+            _ => Self::Failed(error.to_string()),
+        }
     }
 }
 

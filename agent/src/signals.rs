@@ -52,12 +52,8 @@ impl Signals {
     /// Calls `leave` on the first Ctrl-C or SIGTERM; the second one ends the process at once.
     ///
     /// Send on the returned channel after the last line has been printed. If nothing reads the output, the process
-    /// instead calls `save` and exits.
-    pub(crate) fn on_terminate(
-        &self,
-        leave: impl FnOnce() + Send + 'static,
-        save: impl FnOnce() -> Result<(), Problem> + Send + 'static,
-    ) -> Result<Sender<()>, Problem> {
+    /// exits instead.
+    pub(crate) fn on_terminate(&self, leave: impl FnOnce() + Send + 'static) -> Result<Sender<()>, Problem> {
         let (request, requested) = mpsc::channel();
         let (finish, finished) = mpsc::channel();
         let actions = Arc::clone(&self.actions);
@@ -65,7 +61,7 @@ impl Signals {
             if requested.recv().is_ok() {
                 leave();
                 if finished.recv_timeout(OUTPUT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
-                    actions.exit_with_blocked_output(save());
+                    actions.exit_with_blocked_output();
                 }
             }
         })?;
@@ -106,13 +102,10 @@ impl Actions {
         process::exit(code)
     }
 
-    fn exit_with_blocked_output(&self, saved: Result<(), Problem>) -> ! {
+    fn exit_with_blocked_output(&self) -> ! {
         // The standard error output may be blocked, too, so a thread writes to it.
         let (finish, finished) = mpsc::channel();
         let _ = spawn_thread("swim-end", move || {
-            if let Err(problem) = saved {
-                problem.report();
-            }
             Problem::failed("the node has left, but nothing reads its output: the last lines are lost")
                 .report();
             let _ = finish.send(());

@@ -1,16 +1,16 @@
-//! Code that differs between operating systems: private files, locks, descriptors, pipes, signals, sockets for the
+//! Code that differs between operating systems: permissions, descriptors, pipes, signals, sockets for the
 //! commands of this user, and the service manager. Windows has `system_windows.rs` instead.
 
 use std::env;
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::fs::{FileType, FlockOperation, flock, fstat};
+use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
 use rustix::process::{Resource, Uid, geteuid, getrlimit, setrlimit};
 use sd_notify::NotifyState;
@@ -27,13 +27,6 @@ pub(crate) use std::os::unix::net::UnixStream as LocalStream;
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
 
-/// Returns options that create files which only this user can read.
-pub(crate) fn private() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o600);
-    options
-}
-
 /// Returns a command that keeps other users from reading a file, if they can.
 pub(crate) fn permissions_fix(file: &Path, found: &Metadata) -> Option<String> {
     let mode = safer_mode(found.mode(), found.uid(), geteuid().as_raw())?;
@@ -47,20 +40,6 @@ fn safer_mode(mode: u32, owner: u32, user: u32) -> Option<&'static str> {
         _ if owner == user && mode & (GROUP | OTHERS) != 0 => Some("600"),
         (_, true) => Some("o="),
         _ => None,
-    }
-}
-
-/// Flushes the entries of a folder, so that a renamed file survives a power failure.
-pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
-}
-
-/// Locks a file until it is closed. Returns `None` if another process has locked it.
-pub(crate) fn lock(file: &Path) -> io::Result<Option<File>> {
-    let lock = private().read(true).write(true).create(true).truncate(false).open(file)?;
-    match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::WOULDBLOCK) => Ok(None),
-        locked => Ok(locked.map(|()| Some(lock))?),
     }
 }
 

@@ -4,16 +4,16 @@
 
 use std::env;
 use std::fmt::Write as _;
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, Metadata};
 use std::future::{self, Ready};
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::windows::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use smol::Async;
 use smol::future::{FutureExt, block_on};
+use swim_driver::internal::private;
 use tokio::signal::windows::{
     CtrlBreak, CtrlC, CtrlClose, CtrlShutdown, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown,
 };
@@ -23,34 +23,9 @@ pub(crate) use smol::net::TcpListener as LocalListener;
 /// Blocking stream for commands.
 pub(crate) use std::net::TcpStream as LocalStream;
 
-/// `FILE_SHARE_READ`: other processes can read the open file, but not write to it.
-const SHARE_READ: u32 = 1;
-/// `ERROR_SHARING_VIOLATION`.
-const SHARING_VIOLATION: i32 = 32;
-
-/// Returns options that create files which only this user can read.
-pub(crate) fn private() -> OpenOptions {
-    OpenOptions::new()
-}
-
 /// Returns nothing: the folder protects the file.
 pub(crate) fn permissions_fix(_file: &Path, _found: &Metadata) -> Option<String> {
     None
-}
-
-/// Does nothing: Windows flushes renames by itself.
-pub(crate) fn sync_folder(_folder: &Path) -> io::Result<()> {
-    Ok(())
-}
-
-/// Locks a file until it is closed. Returns `None` if another process has locked it.
-pub(crate) fn lock(file: &Path) -> io::Result<Option<File>> {
-    let mut options = private();
-    options.read(true).write(true).create(true).truncate(false).share_mode(SHARE_READ);
-    match options.open(file) {
-        Err(error) if error.raw_os_error() == Some(SHARING_VIOLATION) => Ok(None),
-        opened => opened.map(Some),
-    }
 }
 
 /// Windows has no limit for a process.

@@ -33,7 +33,11 @@ pub(crate) fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> 
 
 fn spawn_joinable(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Problem> {
     let spawned = thread::Builder::new().name(name.into()).spawn(body);
-    spawned.map_err(|error| Problem::failed(format!("cannot start a thread: {error}")))
+    spawned.map_err(|error| thread_error(&error))
+}
+
+pub(crate) fn thread_error(error: &io::Error) -> Problem {
+    Problem::failed(format!("cannot start a thread: {error}"))
 }
 
 /// Returns `None` if the future is not ready within `time`. No limit applies if that is `None`.

@@ -17,7 +17,7 @@ import swim
         ({"key": "ab" * 32}, ValueError, "bytes.fromhex"),
         ({"key": b"short"}, ValueError, "a key has 32 bytes"),
         ({"bind": "nonsense"}, ValueError, "nonsense"),
-        ({"join": ["127.0.0.1"]}, ValueError, "127.0.0.1"),
+        ({"join": ["127.0.0.1:x"]}, ValueError, "127.0.0.1:x"),
         ({"zone": "eu 1"}, ValueError, 'such as "eu-1"'),
         ({"preset": "moon"}, ValueError, "use local, lan or wan"),
     ],

@@ -1,40 +1,39 @@
-//! Configures and starts a member, and keeps its state in a file.
+//! Configures and starts a member.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use std::{fmt, thread};
+use std::{fmt, io, process};
 
 use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Instant, Keyring, Local, Machine, Membership, Name, Node,
-    RegisterError, RestoreError, ZONE, is_reserved, read_zone,
+    RegisterError, ZONE, is_reserved, read_zone,
 };
 #[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};
 use tracing::warn;
 
 use crate::Error;
+use crate::address::guess_address;
 use crate::clock::{epoch_now, seed};
-use crate::discovery::{self, AddressFinder, EndWaiter};
-use crate::endpoint::{Endpoint, HostPort, OwnEndpoint, parse_member};
+use crate::discovery::{Discovery, LookupError, LookupResult, Resolve};
+use crate::endpoint::{Endpoint, HostPort, OwnEndpoint, PORT, parse_member};
 use crate::events::Events;
 use crate::handle::{Handle, unexpected_end};
 use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
 use crate::limits::Options;
 use crate::outbox::Outbox;
+use crate::routes::{SystemRoutes, ipv4_fallback};
 use crate::sockets::Sockets;
 use crate::state::Shared;
+use crate::state_file::{StateError, StateFile};
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
 
-/// The default port.
-const PORT: u16 = 7946;
-/// Interval for checking whether the state has changed and must be saved.
-const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval for saving the state. Important changes are saved at once.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Function of an adapter that drives the machine, and returns what the program uses.
 type Start<S, M = Node> = fn(Handle<M>, Events<M>, Driving<M>) -> io::Result<S>;
@@ -160,8 +159,8 @@ impl<S> Builder<S> {
     /// Adds a member to join, by address or host name. One that responds is enough. The first member of a cluster needs
     /// none.
     ///
-    /// Host names are resolved in the background, and again while this member is alone. If that fails, it logs a
-    /// warning with `tracing`.
+    /// The default port is 7946. Host names are resolved in the background, and again at least twice a minute. If that
+    /// fails, it logs a warning with `tracing`.
     pub fn join(mut self, member: impl ToString) -> Self {
         self.join.push(member.to_string());
         self
@@ -185,6 +184,8 @@ impl<S> Builder<S> {
 
     /// Keeps the state of the member in this file: its registers, the addresses of other members, and bans. After a
     /// restart, it finds the cluster again without [`join`](Self::join), even if all members were stopped.
+    ///
+    /// Registers that the builder sets belong to one run. A damaged file or a full disk causes a warning.
     pub fn keep_in(mut self, file: impl Into<PathBuf>) -> Self {
         self.state = Some(file.into());
         self
@@ -266,39 +267,60 @@ impl<S> Builder<S> {
             }
         }
 
-        let prefers_ipv4 = matches!(bind, OwnEndpoint::Port(_));
         let (binding, bound) = match bind {
             OwnEndpoint::Addr(addr) if self.transport.is_some() => {
                 (Binding::Carried(Outbox::default()), addr)
             }
             OwnEndpoint::Addr(addr) => bound(Sockets::bind(addr)?),
-            // All addresses of both families, or of IPv4 if the host has no IPv6.
-            OwnEndpoint::Port(port) => bound(
-                Sockets::bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))
-                    .or_else(|_| Sockets::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))))?,
-            ),
+            OwnEndpoint::Port(port) => {
+                let all = Addr::from(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)));
+                let fall_back = |error| ipv4_fallback(&all, &error).map_or(Err(error), Sockets::bind);
+                bound(Sockets::bind(all.clone()).or_else(fall_back)?)
+            }
         };
-        let (addr, finder) = match (&bound, advertise) {
-            (Addr::Ip(bound), Some(Addr::Ip(mut addr))) => {
-                if addr.port() == 0 {
-                    addr.set_port(bound.port());
-                }
-                (addr.into(), None)
+        let follows_address =
+            advertise.is_none() && self.transport.is_none_or(|addr| addr.ip().is_unspecified());
+        let addr = match (&bound, advertise) {
+            (Addr::Ip(bound), Some(Addr::Ip(addr))) if addr.port() == 0 => {
+                SocketAddr::new(addr.ip(), bound.port()).into()
             }
-            (Addr::Ip(bound), _) if bound.ip().is_unspecified() => {
-                let finder = AddressFinder { bound: *bound, prefers_ipv4, seeds: seeds.clone() };
-                (finder.find()?.into(), Some(finder))
+            (Addr::Ip(bound), None | Some(Addr::UnixPath(_) | Addr::UnixAbstract(_))) => {
+                own_address(*bound, &seeds).into()
             }
-            (Addr::Ip(bound), _) => ((*bound).into(), None),
-            (bound, advertise) => (advertise.unwrap_or_else(|| bound.clone()), None),
+            (bound, advertise) => advertise.unwrap_or_else(|| bound.clone()),
         };
 
         let cluster = ClusterId::from_name(&self.cluster);
-        let local = Local { cluster, name, addr, epoch: epoch_now() };
-        let mut node = match &self.state {
-            Some(file) => restore_node(file, self.config, local, self.keyring)?,
-            None => Node::new(self.config, local, self.keyring, seed()?, Instant::ZERO)?,
-        };
+        let (local, seed) = (Local { cluster, name: name.clone(), addr, epoch: epoch_now() }, seed()?);
+        // First without the state, so that a wrong configuration is not blamed on the file.
+        let mut node =
+            Node::new(self.config.clone(), local.clone(), self.keyring.clone(), seed, Instant::ZERO)?;
+        let mut state = self.state.map(|file| StateFile::new(&file, |text| warn!("{text}"))).transpose()?;
+        if let Some(state) = &mut state {
+            let locked = state.lock(&name);
+            // The program may have dropped the last handle of this member, which is still leaving and writing.
+            let is_leaving = matches!(&locked, Err(StateError::InUse(_, holder, pid))
+                if *holder == self.name && *pid == process::id().to_string());
+            if !is_leaving {
+                locked?;
+            }
+            let restored = state.restore(|saved| {
+                Node::restore(
+                    self.config.clone(),
+                    local.clone(),
+                    self.keyring.clone(),
+                    seed,
+                    Instant::ZERO,
+                    saved,
+                )
+                .map_err(|error| error.to_string())
+            })?;
+            node = restored.unwrap_or(node);
+            state.configured.clone_from(&self.registers);
+            if !is_leaving {
+                state.write_initial(&node)?;
+            }
+        }
         if let Some(zone) = &self.zone {
             node.set(Instant::ZERO, ZONE, zone.as_bytes())?;
         }
@@ -320,9 +342,9 @@ impl<S> Builder<S> {
             bound,
             has_own_thread: self.has_own_thread,
             cluster: self.cluster,
-            state: self.state,
-            hosts,
-            finder,
+            state,
+            discovery: Discovery { addrs: seeds, names: hosts, advertise: None },
+            follows_address,
         };
         match self.kind {
             Kind::Node(run, carry) => {
@@ -343,11 +365,9 @@ struct Launch {
     bound: Addr,
     has_own_thread: bool,
     cluster: String,
-    state: Option<PathBuf>,
-    /// Hosts of members to join.
-    hosts: Vec<HostPort>,
-    /// Set if the member chooses the address that it advertises.
-    finder: Option<AddressFinder>,
+    state: Option<StateFile>,
+    discovery: Discovery<HostPort>,
+    follows_address: bool,
 }
 
 impl Launch {
@@ -366,21 +386,23 @@ impl Launch {
         // If the runtime ends first, requests in progress are lost, so there is no reason to wait for them.
         driving.farewell = Some(|member, now| member.leave_within(now, Duration::ZERO));
         let shared = Arc::clone(handle.shared());
-        if let Some(finder) = self.finder {
-            discovery::follow_address(Arc::clone(&shared), finder)?;
+        if self.follows_address {
+            handle.follow_address(&self.discovery.addrs)?;
         }
-        if let Some(file) = self.state {
-            keep_saving(Arc::clone(&shared), file)?;
+        if let Some(state) = self.state {
+            state.keep(&handle, SAVE_INTERVAL, |_| {})?;
         }
         let _first = shared.cluster.set(self.cluster);
         shared.lock().end_warning = Some(|member| unexpected_end(member.node()).map(ToString::to_string));
-        let started = run(handle, events, driving)?;
+        let started = run(handle.clone(), events, driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;
         }
-        if !self.hosts.is_empty() {
-            discovery::join(shared, self.hosts)?;
-        }
+        self.discovery.start(&handle, |round| {
+            for failure in round.failures.iter().filter(|failure| failure.is_new && round.expects_others) {
+                warn!(host = failure.target, error = failure.why, "cannot resolve a host to join");
+            }
+        })?;
         Ok(started)
     }
 }
@@ -400,74 +422,25 @@ impl<S> fmt::Debug for Builder<S> {
     }
 }
 
-/// Creates a node, with the state in the file if there is one.
-fn restore_node(path: &Path, config: Config, local: Local, keyring: Keyring) -> Result<Node, Error> {
-    let failed = |reason: &dyn ToString| Error::State { path: path.into(), reason: reason.to_string() };
-    let saved = match fs::read(path) {
-        Ok(saved) => Some(saved),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(failed(&error)),
-    };
-    let node = match saved {
-        None => Node::new(config, local, keyring, seed()?, Instant::ZERO)?,
-        Some(saved) => match Node::restore(config, local, keyring, seed()?, Instant::ZERO, &saved) {
-            Ok(node) => node,
-            Err(RestoreError::Config(error)) => return Err(error.into()),
-            Err(error) => return Err(failed(&format_args!("{error}; remove the file to start without it"))),
-        },
-    };
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    folder.map_or(Ok(()), fs::create_dir_all).map_err(|error| failed(&error))?;
-    // An error now is better than one after the next change.
-    replace_file(path, &node.snapshot()).map_err(|error| failed(&error))?;
-    Ok(node)
+impl Resolve for HostPort {
+    fn resolve(&self) -> LookupResult {
+        Self::resolve(self).map(Iterator::collect).map_err(|error| LookupError::NoAnswer(error.to_string()))
+    }
 }
 
-/// Starts a thread that saves the state after each change.
-fn keep_saving<M>(shared: Arc<Shared<M>>, path: PathBuf) -> io::Result<()>
-where
-    M: Membership + Send + 'static,
-{
-    let run = move || {
-        let (end, mut saved, mut has_failed) = (EndWaiter::new(&shared), 0, false);
-        loop {
-            let has_ended = end.wait(SAVE_INTERVAL);
-            let changed = {
-                let state = shared.lock();
-                let node = state.machine.node();
-                (node.version() != saved).then(|| (node.version(), node.snapshot()))
-            };
-            if let Some((version, snapshot)) = changed {
-                match replace_file(&path, &snapshot) {
-                    Ok(()) => (saved, has_failed) = (version, false),
-                    Err(error) if !has_failed => {
-                        warn!(file = %path.display(), %error, "cannot save the state of this member");
-                        has_failed = true;
-                    }
-                    Err(_) => {}
-                }
-            }
-            if has_ended {
-                return;
-            }
-        }
-    };
-    thread::Builder::new().name("swim-state".into()).spawn(run).map(drop)
-}
-
-/// Replaces the content of a file. After a failure, the file has the old or the new content.
-fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut new = path.to_owned().into_os_string();
-    new.push(".new");
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    // The state has certificates and registers.
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file: File = options.open(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&new, path)
+/// Returns the first address of a member that has none configured.
+fn own_address(bound: SocketAddr, seeds: &[Addr]) -> SocketAddr {
+    if !bound.ip().is_unspecified() {
+        return bound;
+    }
+    let seeds: Vec<_> = seeds.iter().filter_map(Addr::as_ip).collect();
+    let ip = guess_address(&SystemRoutes, bound, &seeds, &[]).unwrap_or_else(|| {
+        warn!(
+            "this host has no address that other hosts can reach; the member uses 127.0.0.1 until it has one"
+        );
+        Ipv4Addr::LOCALHOST.into()
+    });
+    (ip, bound.port()).into()
 }
 
 #[cfg(test)]
@@ -483,39 +456,6 @@ mod tests {
         let alice = start("shards").expect("a valid key");
         assert_eq!(alice.get("alice", "role").expect("it is set"), "indexer");
         assert!(matches!(start("talk/0"), Err(Error::Register(RegisterError::Reserved))));
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn a_full_disk_is_reported_and_the_saved_state_stays() {
-        let folder = std::env::temp_dir().join(format!("swim-full-disk-{}", std::process::id()));
-        let file = folder.join("state");
-        let start = || {
-            let cluster = ClusterId::from_name("docs");
-            let name = Name::new("alice").expect("a valid name");
-            let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)).into();
-            restore_node(
-                &file,
-                Config::lan(),
-                Local { cluster, name, addr, epoch: epoch_now() },
-                Keyring::plain(),
-            )
-        };
-        let mut node = start().expect("a new node");
-        node.set(Instant::ZERO, "role", b"old").expect("room");
-        replace_file(&file, &node.snapshot()).expect("room on the disk");
-
-        // The new content is written to this file first.
-        std::os::unix::fs::symlink("/dev/full", folder.join("state.new")).expect("a link");
-        node.set(Instant::ZERO, "role", b"new").expect("room");
-        let error = replace_file(&file, &node.snapshot()).expect_err("the disk is full");
-        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        let error = start().err().expect("the disk is full").to_string();
-        assert!(error.contains(&*file.to_string_lossy()) && error.contains("No space left"), "{error}");
-
-        fs::remove_file(folder.join("state.new")).expect("the link");
-        assert_eq!(start().expect("a restored node").local().register("role"), Some(&b"old"[..]));
-        fs::remove_dir_all(&folder).expect("the folder");
     }
 
     #[test]

@@ -1,240 +1,254 @@
-//! Background threads that resolve the host names of members to join, and follow the address of this host.
+//! Finds other members by name.
+//!
+//! Names are looked up at growing intervals, also after the member has joined, so that clusters that have formed
+//! separately find each other. The system's resolver cannot be interrupted, and may take a minute. So each lookup has
+//! its own thread, and a late result counts for the next round.
 
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Display;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Wake, Waker};
-use std::thread::{self, Thread};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
+use std::{io, mem, thread};
 
-use swim_core::{Addr, Machine, Membership, Node};
-use tracing::{info, warn};
+use swim_core::{Addr, Membership};
+use tracing::{debug, info, warn};
 
-use crate::endpoint::HostPort;
 use crate::handle::Handle;
-use crate::lock::Waiter;
-use crate::state::Shared;
-use crate::{Error, InvalidEndpoint};
+use crate::sockets::can_reach;
+use crate::state::{EndWaiter, Shared};
 
-/// Time between the first two attempts to resolve host names. It doubles with each attempt, up to the maximum.
-const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
-const RESOLVE_PAUSE_MAX: Duration = Duration::from_secs(32);
-/// Interval for checking the address of this host. Each check takes a few microseconds.
-const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of members whose addresses are used to find that of this host.
-const MEMBERS_MAX: usize = 16;
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// Short enough to find a cluster soon, and a light load for name servers.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const THREADS_MAX: usize = 16;
+/// A round ends when no result has arrived for this long.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Starts a thread that resolves `hosts` and joins the members there. It repeats that while this node is alone, because
-/// a name may not have an address yet, or may get another one.
-pub(crate) fn join<M>(shared: Arc<Shared<M>>, hosts: Vec<HostPort>) -> io::Result<()>
-where
-    M: Machine<Event: Send> + Membership + Send + 'static,
-{
-    let run = move || {
-        let (end, mut pause) = (EndWaiter::new(&shared), RESOLVE_PAUSE);
-        loop {
-            if shared.with(|member, _| member.node().members().len()) < 2 {
-                let mut addrs: Vec<Addr> = Vec::new();
-                for host in &hosts {
-                    match host.resolve() {
-                        Ok(resolved) => addrs.extend(resolved.map(Addr::from)),
-                        Err(error) => warn!(host = host.name, %error, "cannot resolve a host to join"),
+/// Exponential backoff from 1 s to 30 s.
+#[derive(Debug, Default)]
+pub struct Backoff(Duration);
+
+impl Backoff {
+    /// Returns the time to wait before the next attempt.
+    pub fn pause(&mut self) -> Duration {
+        self.0 = (self.0 * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+        self.0
+    }
+}
+
+/// A name, and the way to resolve it.
+pub trait Resolve: Clone + Ord + Display + Send + 'static {
+    /// Returns the addresses. It may block.
+    fn resolve(&self) -> LookupResult;
+}
+
+/// Addresses of a name.
+pub type LookupResult = Result<Vec<SocketAddr>, LookupError>;
+
+/// Reasons for a failed lookup. A retry is more likely to help with later ones.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum LookupError {
+    /// A name server denies the name.
+    #[error("the name does not exist")]
+    UnknownName,
+    /// The name exists, but does not have records of the requested type.
+    #[error("the name has no address")]
+    NoAddress,
+    /// Any other reason.
+    #[error("{0}")]
+    NoAnswer(String),
+}
+
+/// Concurrent lookups. As an iterator, it returns the results of one round as they arrive.
+#[derive(Debug)]
+pub struct Lookups<T> {
+    queued: VecDeque<T>,
+    running: BTreeSet<T>,
+    sender: Sender<(T, LookupResult)>,
+    results: Receiver<(T, LookupResult)>,
+}
+
+impl<T: Resolve> Lookups<T> {
+    /// Begins a round with all names that are not being looked up already.
+    pub fn begin(&mut self, names: &[T]) -> &mut Self {
+        self.queued = names.iter().filter(|name| !self.running.contains(name)).cloned().collect();
+        self
+    }
+}
+
+impl<T> Default for Lookups<T> {
+    fn default() -> Self {
+        let (sender, results) = mpsc::channel();
+        Self { queued: VecDeque::new(), running: BTreeSet::new(), sender, results }
+    }
+}
+
+impl<T: Resolve> Iterator for Lookups<T> {
+    type Item = (T, LookupResult);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.running.len() < THREADS_MAX
+            && let Some(name) = self.queued.pop_front()
+        {
+            let (sender, own) = (self.sender.clone(), name.clone());
+            // Sending fails if the discovery has ended meanwhile.
+            let run = move || drop(sender.send((own.clone(), own.resolve())));
+            if let Err(error) = thread::Builder::new().name("swim-lookup".into()).spawn(run) {
+                return Some((name, Err(LookupError::NoAnswer(format!("cannot start a thread: {error}")))));
+            }
+            self.running.insert(name);
+        }
+        self.running.first()?;
+        let (name, result) = self.results.recv_timeout(ROUND_TIMEOUT).ok()?;
+        self.running.remove(&name);
+        debug!(%name, ?result, "looked up");
+        Some((name, result))
+    }
+}
+
+/// A name that led to no other member.
+#[derive(Clone, Debug)]
+pub struct LookupFailure {
+    /// The name.
+    pub target: String,
+    /// The reason.
+    pub why: String,
+    /// Set unless it failed in the round before, too.
+    pub is_new: bool,
+}
+
+/// Result of looking up all names once.
+#[derive(Debug)]
+pub struct Round {
+    /// The names that failed.
+    pub failures: Vec<LookupFailure>,
+    /// Set unless all seeds are known to be this member.
+    pub expects_others: bool,
+    /// Set if no other member is alive.
+    pub is_alone: bool,
+    /// Time until the next round.
+    pub pause: Duration,
+}
+
+/// The seeds of a member.
+#[derive(Debug)]
+pub struct Discovery<T> {
+    /// Seeds with an address, which the caller joins.
+    pub addrs: Vec<Addr>,
+    /// Seeds with a name.
+    pub names: Vec<T>,
+    /// Name of the address to advertise.
+    pub advertise: Option<T>,
+}
+
+impl<T: Resolve> Discovery<T> {
+    /// Starts a thread that joins the members behind the names, and calls `report` after each round. It replaces an
+    /// earlier discovery, and ends with the member.
+    pub fn start<M>(
+        self,
+        handle: &Handle<M>,
+        mut report: impl FnMut(Round) + Send + 'static,
+    ) -> io::Result<()>
+    where
+        M: Membership + Send + 'static,
+    {
+        let shared = Arc::clone(handle.shared());
+        let number = shared.discovery.fetch_add(1, Relaxed) + 1;
+        // A member on a Unix socket cannot join the IP addresses to which names resolve.
+        if self.names.is_empty() && self.advertise.is_none() || shared.local_addr.as_ip().is_none() {
+            return Ok(());
+        }
+        let run = move || {
+            let (end, mut backoff, mut was_alone) = (EndWaiter::new(&shared), Backoff::default(), true);
+            let (mut lookups, mut own_lookups) = (Lookups::default(), Lookups::default());
+            let (mut resolved, mut joined, mut failing) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+            let is_current = || shared.discovery.load(Relaxed) == number && !shared.lock().has_ended();
+            while is_current() {
+                let results = lookups.begin(&self.names).take_while(|_| is_current());
+                let (has_others, mut failed) = self.join(&shared, results, &mut resolved, &mut joined);
+                let unanswered = lookups.running.iter().chain(&lookups.queued);
+                failed.extend(unanswered.map(|name| (name.to_string(), "no name server responds".into())));
+                let has_other_addrs = self.addrs.iter().any(|addr| !shared.is_own(addr));
+                let expects_others = has_other_addrs || has_others || !failed.is_empty();
+                if !has_others && failed.is_empty() && !self.names.is_empty() {
+                    let names: Vec<_> = self.names.iter().map(ToString::to_string).collect();
+                    failed.push((names.join(", "), "DNS lists only this node".into()));
+                }
+                for (name, result) in own_lookups.begin(self.advertise.as_slice()) {
+                    match result {
+                        Ok(addrs) => advertise_one(&shared, addrs),
+                        Err(why) => failed.push((name.to_string(), why.to_string())),
                     }
                 }
-                shared.with(|member, now| member.join(now, &addrs));
+                let before =
+                    mem::replace(&mut failing, failed.iter().map(|(name, _)| name.clone()).collect());
+                let failure =
+                    |(target, why)| LookupFailure { is_new: !before.contains(&target), target, why };
+                let failures = failed.into_iter().map(failure).collect();
+                let is_alone = shared.lock().machine.node().members().len() < 2;
+                if !mem::replace(&mut was_alone, is_alone) && is_alone {
+                    backoff = Backoff::default();
+                }
+                let pause = backoff.pause();
+                if is_current() {
+                    report(Round { failures, expects_others, is_alone, pause });
+                    end.wait(pause);
+                }
             }
-            if end.wait(pause) {
-                return;
-            }
-            pause = RESOLVE_PAUSE_MAX.min(pause * 2);
-        }
-    };
-    thread::Builder::new().name("swim-hosts".into()).spawn(run).map(drop)
-}
-
-/// Lets a thread wait for the end of a machine.
-pub(crate) struct EndWaiter<'a, M: Machine> {
-    shared: &'a Shared<M>,
-    end: Waiter<()>,
-    waker: Waker,
-}
-
-impl<'a, M: Machine> EndWaiter<'a, M> {
-    /// For the current thread.
-    pub(crate) fn new(shared: &'a Shared<M>) -> Self {
-        let end = shared.lock().end_waiters.register();
-        Self { shared, end, waker: Arc::new(Unpark(thread::current())).into() }
-    }
-
-    /// Waits for `time` or a little less. Returns whether the machine has ended.
-    pub(crate) fn wait(&self, time: Duration) -> bool {
-        drop(self.end.wait((), &self.waker));
-        if !self.shared.lock().has_ended() {
-            thread::park_timeout(time);
-        }
-        self.shared.lock().has_ended()
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-/// Finds the address at which other members reach one that is bound to all addresses of its host.
-pub(crate) struct AddressFinder {
-    pub(crate) bound: SocketAddr,
-    /// Use an IPv6 address only if there is no IPv4 address. Members of earlier releases need that.
-    pub(crate) prefers_ipv4: bool,
-    pub(crate) seeds: Vec<Addr>,
-}
-
-impl AddressFinder {
-    /// Returns the address from which this host sends to the seeds, or else its only address.
-    pub(crate) fn find(&self) -> Result<SocketAddr, Error> {
-        let Self { bound, prefers_ipv4, seeds } = self;
-        if *prefers_ipv4 {
-            let bound = SocketAddr::from((Ipv4Addr::UNSPECIFIED, bound.port()));
-            let found = Self { bound, prefers_ipv4: false, seeds: seeds.clone() }.find()?;
-            if !found.ip().is_loopback() {
-                return Ok(found);
-            }
-        }
-        let ip = match source_to_any(*bound, seeds) {
-            Some(ip) => ip,
-            None => only_address(*bound)?,
         };
-        Ok((ip, bound.port()).into())
+        thread::Builder::new().name("swim-discovery".into()).spawn(run).map(drop)
     }
 
-    /// Returns another address if the current one no longer works, or if this host now sends to the seeds from another
-    /// one.
-    fn find_other(&self, view: &View) -> Option<SocketAddr> {
-        let own = view.own.as_ip()?;
-        let is_other = |found: &SocketAddr| *found != own && !found.ip().is_loopback();
-        let source =
-            |addrs| source_to_any(self.bound, addrs).map(|ip| SocketAddr::from((ip, self.bound.port())));
-        let still_exists = source_to(self.bound, own) == Some(own.ip());
-        if !still_exists || own.ip().is_loopback() || view.is_unreachable {
-            let same_family = |addr: &&Addr| addr.as_ip().is_some_and(|addr| addr.is_ipv4() == own.is_ipv4());
-            let members: Vec<Addr> = view.members.iter().filter(same_family).cloned().collect();
-            let found = source(&members).or_else(|| self.find().ok()).or_else(|| source(&view.members));
-            return found.filter(is_other);
-        }
-        // A host with privacy extensions sends from another IPv6 address each day, and the earlier ones still work.
-        source(&self.seeds).filter(|found| own.is_ipv4() && found.is_ipv4() && is_other(found))
-    }
-}
-
-/// The address of a node, as seen by the node and by others.
-struct View {
-    own: Addr,
-    /// Whether other members report that they cannot reach it.
-    is_unreachable: bool,
-    /// Addresses of some other members.
-    members: Vec<Addr>,
-}
-
-impl View {
-    fn new(node: &Node) -> Self {
-        let members = node.members().skip(1).take(MEMBERS_MAX).map(|member| member.addr()).collect();
-        Self { own: node.local().addr(), is_unreachable: node.is_unreachable(), members }
-    }
-}
-
-impl<M: Membership + Send + 'static> Handle<M> {
-    /// Notifies the other members when the address of this host changes. Has an effect only for a member that is bound
-    /// to all addresses of its host. `seeds` are members that must be reachable from the new address. A
-    /// [`Builder`](crate::Builder) does this automatically.
-    ///
-    /// # Errors
-    ///
-    /// If no thread can be started.
-    pub fn follow_address(&self, seeds: &[Addr]) -> io::Result<()> {
-        match self.local_addr() {
-            Addr::Ip(bound) if bound.ip().is_unspecified() => follow_address(
-                Arc::clone(self.shared()),
-                AddressFinder { bound: *bound, prefers_ipv4: false, seeds: seeds.into() },
-            ),
-            _ => Ok(()),
-        }
-    }
-}
-
-/// Starts a thread that advertises a new address of this host.
-pub(crate) fn follow_address<M>(shared: Arc<Shared<M>>, finder: AddressFinder) -> io::Result<()>
-where
-    M: Membership + Send + 'static,
-{
-    let run = move || {
-        let (end, mut last) = (EndWaiter::new(&shared), None);
-        while !end.wait(ADDRESS_INTERVAL) {
-            let view = View::new(shared.lock().machine.node());
-            let found = finder.find_other(&view).map(Addr::from);
-            // An interface may go down only briefly, so an address has to be found twice in a row.
-            if found.is_none() || found != last {
-                last = found;
+    /// Joins new addresses as they arrive. `joined` has those that the node retries by itself. Returns whether there
+    /// are other members, and the failed names with their reasons.
+    fn join<M: Membership>(
+        &self,
+        shared: &Shared<M>,
+        results: impl Iterator<Item = (T, LookupResult)>,
+        resolved: &mut BTreeMap<T, Vec<SocketAddr>>,
+        joined: &mut BTreeSet<Addr>,
+    ) -> (bool, Vec<(String, String)>) {
+        let (mut others, mut failed) = (BTreeSet::new(), Vec::new());
+        for (name, result) in results {
+            let Ok(found) = result.map_err(|why| failed.push((name.to_string(), why.to_string()))) else {
                 continue;
+            };
+            // Before the join, which tells the others the address. The last addresses of all names count, so that it
+            // does not depend on the order of the results.
+            resolved.insert(name, found.clone());
+            let seeds = self.addrs.iter().filter_map(Addr::as_ip).chain(resolved.values().flatten().copied());
+            shared.update_address(Some(seeds.collect()));
+            let mut found: Vec<_> = found.into_iter().map(Addr::from).collect();
+            // If no address has the family of the socket they stay, so that the join fails with an error.
+            if found.iter().any(|addr| can_reach(&shared.local_addr, addr)) {
+                found.retain(|addr| can_reach(&shared.local_addr, addr));
             }
-            let Some(addr) = last.take() else { continue };
-            match shared.while_running(|member, now| member.advertise(now, &addr)) {
-                Some(Err(error)) => warn!(%addr, %error, "cannot announce the new address of this host"),
-                _ => info!(%addr, former = %view.own, "announced the new address of this host"),
+            found.retain(|addr| !shared.is_own(addr));
+            others.extend(found.iter().cloned());
+            let members: BTreeSet<_> =
+                shared.lock().machine.node().members().map(|member| member.addr()).collect();
+            found.retain(|addr| !members.contains(addr) && joined.insert(addr.clone()));
+            if !found.is_empty() {
+                info!(addrs = ?found, "joining");
+                shared.while_running(|member, now| member.join(now, &found));
             }
         }
-    };
-    thread::Builder::new().name("swim-address".into()).spawn(run).map(drop)
-}
-
-/// Returns the address from which this host sends to the first of these that is reachable.
-fn source_to_any(bound: SocketAddr, addrs: &[Addr]) -> Option<IpAddr> {
-    addrs.iter().filter_map(Addr::as_ip).find_map(|addr| source_to(bound, addr))
-}
-
-/// Returns the address from which this host sends to another one. Connecting a UDP socket sends nothing.
-fn source_to(bound: SocketAddr, to: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = match to.ip().to_canonical() {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) if bound.is_ipv4() => return None,
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect((to.ip().to_canonical(), to.port())).ok()?;
-    Some(socket.local_addr().ok()?.ip())
-}
-
-/// Returns the address of this host, if it has only one that others can reach.
-fn only_address(bound: SocketAddr) -> Result<IpAddr, Error> {
-    let interfaces = if_addrs::get_if_addrs()?;
-    let ips = interfaces
-        .iter()
-        .filter(|own| !own.is_loopback() && !own.is_link_local())
-        .map(if_addrs::Interface::ip);
-    let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = ips.partition(IpAddr::is_ipv4);
-    let own = if v4.is_empty() && bound.is_ipv6() { v6 } else { v4 };
-    match own[..] {
-        [ip] => Ok(ip),
-        // Without a network, all members are on this host.
-        [] => Ok(Ipv4Addr::LOCALHOST.into()),
-        _ => Err(InvalidEndpoint::OwnAddress(own).in_text(&bound.to_string())),
+        joined.retain(|addr| others.contains(addr));
+        (!others.is_empty(), failed)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_address_is_that_from_which_the_seeds_are_reached() {
-        let addr = |text: &str| text.parse::<SocketAddr>().expect(text);
-        for bound in ["0.0.0.0:7", "[::]:7"].map(addr) {
-            for prefers_ipv4 in [true, false] {
-                let finder = AddressFinder { bound, prefers_ipv4, seeds: vec![addr("127.0.0.1:8").into()] };
-                assert_eq!(finder.find().expect("a route to itself"), addr("127.0.0.1:7"));
-            }
+/// Advertises the first usable one of these addresses, unless the member advertises one of them already.
+fn advertise_one<M: Membership>(shared: &Shared<M>, mut addrs: Vec<SocketAddr>) {
+    let Some(own) = shared.lock().machine.node().local().addr().as_ip() else { return };
+    addrs.retain(|addr| can_reach(&shared.local_addr, &(*addr).into()));
+    if let Some(first) = addrs.first().filter(|_| addrs.iter().all(|addr| addr.ip() != own.ip())) {
+        let addr = SocketAddr::new(first.ip(), own.port()).into();
+        if let Some(Err(error)) = shared.while_running(|member, now| member.advertise(now, &addr)) {
+            warn!(%addr, %error, "cannot announce the new address of this host");
         }
     }
 }

@@ -12,6 +12,9 @@ use crate::Error;
 use crate::sockets::UNIX_NAME_MAX;
 use crate::system;
 
+/// The default port.
+pub(crate) const PORT: u16 = 7946;
+
 /// The endpoint of a member: `10.0.0.1:7946`, `[::1]:7946`, `db-1:7946`, `unix:/run/swim.sock`, or `unix:@swim` for a
 /// Unix socket without a file. It prints in the same form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +68,8 @@ pub enum InvalidEndpoint {
     /// The path of the Unix socket is that of a directory.
     #[error("this is a directory; write the path of a socket in it")]
     Directory,
-    /// The member listens on all addresses of this host, and other members can reach several of them.
+    /// The member listens on all addresses of this host, and other members can reach several of them. No longer
+    /// returned: the member starts with one, and takes another if that fails.
     #[error(
         "this host has several addresses; choose one with bind or advertise:{}",
         .0.iter().map(|ip| format!(" {ip}")).collect::<String>()
@@ -225,7 +229,7 @@ impl OwnEndpoint {
         if let Some(port) = parse_port_alone(text) {
             return Ok(Self::Port(port));
         }
-        let addr = parse_without_resolver(text).map(|endpoint| endpoint.addr());
+        let addr = parse_without_resolver(text, None).map(|endpoint| endpoint.addr());
         match addr.and_then(|addr| addr.ok_or(InvalidEndpoint::HostName)) {
             Ok(addr) => Ok(Self::Addr(addr)),
             Err(reason) => Err(reason.in_text(text)),
@@ -237,7 +241,7 @@ impl OwnEndpoint {
 pub(crate) fn parse_member(text: &str) -> Result<Endpoint, Error> {
     let endpoint = match parse_port_alone(text) {
         Some(_) => Err(InvalidEndpoint::Unreachable),
-        None => parse_without_resolver(text),
+        None => parse_without_resolver(text, Some(PORT)),
     };
     let endpoint = endpoint.and_then(|endpoint| endpoint.check_remote().map(|()| endpoint));
     endpoint.map_err(|reason| reason.in_text(text))
@@ -249,8 +253,8 @@ fn parse_port_alone(text: &str) -> Option<u16> {
 }
 
 /// Replaces `localhost` by its IPv4 address. Resolvers return the addresses of both families in any order.
-fn parse_without_resolver(text: &str) -> Result<Endpoint, InvalidEndpoint> {
-    let mut endpoint = Endpoint::parse(text, None)?;
+fn parse_without_resolver(text: &str, default_port: Option<u16>) -> Result<Endpoint, InvalidEndpoint> {
+    let mut endpoint = Endpoint::parse(text, default_port)?;
     if let Endpoint::Host(host) = &mut endpoint
         && host.name == "localhost"
     {
@@ -355,6 +359,7 @@ mod tests {
         );
         assert!(OwnEndpoint::parse("db-1:7").expect_err("a name").to_string().contains("IP address"));
         assert_eq!(parse_member("localhost:7").expect("an address").addr(), Some(ip("127.0.0.1:7")));
+        assert_eq!(parse_member("10.0.0.1").expect("an address").addr(), Some(ip("10.0.0.1:7946")));
         assert_eq!(parse_member("db-1.example:7").expect("a host").addr(), None);
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::ops::Deref;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -135,12 +135,12 @@ impl<M: Machine> Handle<M> {
         self.gone().await;
     }
 
-    /// Waits until the machine has ended, the driver has stopped and all descriptors are closed.
+    /// Waits until the machine has ended, the driver has stopped, all descriptors are closed and the state is saved.
     pub async fn gone(&self) {
         let waiter = self.owner.shared.lock().end_waiters.register();
         poll_fn(|cx| {
             let mut state = self.owner.shared.lock();
-            if matches!(state.phase, Phase::Closed { .. }) {
+            if matches!(state.phase, Phase::Closed { .. }) && !state.is_saving {
                 return Poll::Ready(());
             }
             state.deferred.drop_wakers(waiter.wait((), cx.waker()));
@@ -249,14 +249,16 @@ impl<M: Membership> Handle<M> {
     }
 
     /// Changes the address that the other members use, and keeps the registers. A member that chose its own address
-    /// does this automatically when the address of its host changes.
+    /// no longer does so from now on.
     ///
     /// # Errors
     ///
     /// [`Error::Config`], if nothing can be sent to this address.
     pub fn advertise(&self, addr: impl Into<Addr>) -> Result<(), Error> {
         let addr = addr.into();
-        Ok(self.owner.shared.while_running(|member, now| member.advertise(now, &addr)).unwrap_or(Ok(()))?)
+        self.owner.shared.while_running(|member, now| member.advertise(now, &addr)).transpose()?;
+        *self.owner.shared.address.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        Ok(())
     }
 
     /// Joins the cluster through any of these members; see [`Node::join`]. Returns immediately, and events report the

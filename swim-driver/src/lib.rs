@@ -43,8 +43,9 @@
 //!
 //! This crate does not depend on the protocol, and drives any [`Machine`]. It has no runtime: adapters provide a
 //! [`Runtime`]. It starts threads only for [`drive_on_thread`], to resolve the host names of members to join, because
-//! the system's resolver blocks, and to notice a new address of the host.
+//! the system's resolver blocks, to notice a new address of the host, and to save the state.
 
+mod address;
 mod builder;
 mod channel;
 mod clock;
@@ -59,10 +60,12 @@ mod limits;
 mod lock;
 mod outbox;
 mod reactor;
+mod routes;
 #[cfg(feature = "server")]
 pub mod server;
 mod sockets;
 mod state;
+mod state_file;
 mod streams;
 mod system;
 #[cfg(feature = "talk")]
@@ -91,3 +94,14 @@ pub use swim_core::{Membership, SetRegisters};
 pub use tasks::{Elapsed, Task};
 pub use transport::Transport;
 pub use turn::{Driving, Interest, Simulated, Source, Turn, simulate, start};
+
+/// The parts of [`Builder`] that the program `swim` uses, too. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::address::*;
+    pub use crate::discovery::*;
+    pub use crate::routes::*;
+    pub use crate::sockets::can_reach;
+    pub use crate::state_file::*;
+    pub use crate::system::files::private;
+}

@@ -278,7 +278,8 @@ pub(crate) fn with_own_scope(own: &Addr, addr: &Addr) -> Addr {
 
 /// Returns whether a socket that is bound to `own` can send to the address family of `to`. Only a socket bound to all
 /// IPv6 addresses can send to both families.
-pub(crate) fn can_reach(own: &Addr, to: &Addr) -> bool {
+#[must_use]
+pub fn can_reach(own: &Addr, to: &Addr) -> bool {
     match (own, to) {
         (Addr::Ip(own), Addr::Ip(to)) => {
             let has_both = own.is_ipv6() && own.ip().is_unspecified();

@@ -5,16 +5,19 @@ use std::mem;
 use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
-use std::task::Waker;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::{Wake, Waker};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 use swim_core::{Addr, Instant, Machine, Roster};
 
+use crate::address::OwnAddress;
 use crate::clock::Time;
 use crate::io::{Io, Process};
 use crate::limits::IoStats;
-use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiters};
+use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiter, Waiters};
 
 /// Runs tasks and timers: tokio, smol, or a simulator. An adapter passes it to
 /// [`Driving::run_on`](crate::Driving::run_on).
@@ -33,6 +36,10 @@ pub(crate) struct Shared<M: Machine> {
     /// Name of the cluster, if the program set it. The machine only has its hash.
     pub(crate) cluster: OnceLock<String>,
     pub(crate) runtime: OnceLock<Box<dyn Runtime>>,
+    /// Set while the member chooses its own address. Locked before the state.
+    pub(crate) address: Mutex<Option<OwnAddress>>,
+    /// Number of the current discovery. Earlier ones end.
+    pub(crate) discovery: AtomicU64,
     process: Process,
 }
 
@@ -53,6 +60,8 @@ pub(crate) struct State<M: Machine> {
     ready_waiters: BTreeMap<u64, Waker>,
     /// Tasks that wait for [`Phase::Closed`].
     pub(crate) end_waiters: Waiters<()>,
+    /// Set until the state file was written for the last time.
+    pub(crate) is_saving: bool,
     pub(crate) batching: Batching,
     /// Set if the last handle was dropped while a simulator had the machine.
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
@@ -122,6 +131,7 @@ impl<M: Machine> Shared<M> {
             roster: None,
             ready_waiters: BTreeMap::new(),
             end_waiters: Waiters::default(),
+            is_saving: false,
             batching: Batching::default(),
             farewell: None,
             end_warning: None,
@@ -134,6 +144,8 @@ impl<M: Machine> Shared<M> {
             local_addr,
             cluster: OnceLock::new(),
             runtime: OnceLock::new(),
+            address: Mutex::default(),
+            discovery: AtomicU64::default(),
             process: Process::default(),
         }
     }
@@ -304,7 +316,7 @@ impl<M: Machine> State<M> {
     }
 
     /// Wakes every task that waits for the machine. Each checks the phase.
-    fn wake_all(&mut self) {
+    pub(crate) fn wake_all(&mut self) {
         self.deferred.wake(self.end_waiters.take_if(|()| true));
         self.deferred.wake(self.watchers.take_if(|_| true));
         self.deferred.wake(mem::take(&mut self.ready_waiters).into_values());
@@ -325,6 +337,42 @@ impl<M: Machine> State<M> {
             Phase::Simulated => IoStats::default(),
             Phase::Ended { stats } | Phase::Closed { stats } => *stats,
         }
+    }
+}
+
+/// Lets a thread wait for the end of a machine.
+pub(crate) struct EndWaiter<'a, M: Machine> {
+    shared: &'a Shared<M>,
+    end: Waiter<()>,
+    waker: Waker,
+}
+
+impl<'a, M: Machine> EndWaiter<'a, M> {
+    /// For the current thread.
+    pub(crate) fn new(shared: &'a Shared<M>) -> Self {
+        let end = shared.lock().end_waiters.register();
+        Self { shared, end, waker: Arc::new(Unpark(thread::current())).into() }
+    }
+
+    /// Waits for `time`, or until the machine has ended. Returns whether it has.
+    pub(crate) fn wait(&self, time: Duration) -> bool {
+        let deadline = self.shared.clock.now() + time;
+        loop {
+            drop(self.end.wait((), &self.waker));
+            let (has_ended, left) = (self.shared.lock().has_ended(), deadline.since(self.shared.clock.now()));
+            if has_ended || left.is_zero() {
+                return has_ended;
+            }
+            thread::park_timeout(left);
+        }
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
     }
 }
 

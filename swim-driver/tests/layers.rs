@@ -5,7 +5,7 @@ mod layers;
 
 /// Each part may use those in the lines above it, but not those in its own line.
 const LAYERS: &[&[&str]] = &[
-    &["clock", "limits", "lock", "system"],
+    &["address", "clock", "limits", "lock", "system"],
     &["sockets"],
     &["endpoint", "outbox", "streams"],
     &["io"],
@@ -13,7 +13,8 @@ const LAYERS: &[&[&str]] = &[
     &["events"],
     &["handle"],
     &["channel", "turn"],
-    &["discovery", "key", "reactor", "tasks", "transport"],
+    &["key", "reactor", "routes", "state_file", "tasks", "transport"],
+    &["discovery"],
     &["server", "talk"],
     &["builder", "error"],
 ];

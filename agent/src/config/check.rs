@@ -2,21 +2,19 @@
 //! identity. Nothing here starts a node.
 
 use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swim_core::{Addr, Instant, Key, Keyring, KeyringError, Mode, PLAIN_MAX};
+use swim_driver::internal::StateFile;
 use swim_trace::{RecordError, Recording};
 
 use crate::clock::{self, show_date};
 use crate::config::settings::{PlainFrames, Settings};
 use crate::credentials::{self, read_bans};
 use crate::endpoint::{Endpoint, Host, is_unix};
-use crate::files::{
-    NEW, check_folder, check_free, folder_of, follow_links, record_error, state_error, with_suffix,
-};
+use crate::files::{check_folder, folder_of, follow_links, record_error};
 use crate::overrides;
 use crate::problem::{Problem, warn};
 use crate::rpc::{self, Rpc};
@@ -157,12 +155,8 @@ pub(crate) fn check_files(settings: &Settings) -> Result<(), Problem> {
 }
 
 fn check_state(file: &Path) -> Result<(), Problem> {
-    let file = &follow_links(file);
-    let name = file.file_name().ok_or(io::ErrorKind::InvalidFilename.into());
-    name.and_then(|_| check_folder(file)).map_err(|error| state_error(file, &error))?;
-    check_free(file)?;
-    check_free(&with_suffix(file, NEW))?;
-    overrides::check(file)
+    StateFile::new(file, warn)?;
+    overrides::check(&follow_links(file))
 }
 
 /// Difference between clocks, in milliseconds, from which an identity from the future causes a warning.

@@ -1,148 +1,58 @@
-//! Concurrent lookups of host names and services.
-//!
-//! The resolver of the system cannot be interrupted, and may take a minute while a name server does not respond. So
-//! each lookup has its own thread, and a late result counts for the next round.
+//! Resolves host names and services.
 //!
 //! Host names are resolved by the system, so that they have the same addresses as for other programs of this host. Name
 //! servers are queried directly for SRV records, which that resolver does not support, and if `--dns` sets them.
 
-use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::fs;
 use std::io::{self, Read, Write};
-use std::iter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
 use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType, getaddrinfo};
 use resolv_conf::{Config, ScopedIp};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
+use swim_driver::internal::{LookupError, LookupResult, Resolve};
 
 use crate::endpoint::{Host, ServiceName, to_ascii};
-use crate::tasks::spawn_thread;
 
-const THREADS_MAX: usize = 16;
-/// A round ends when no result has arrived for this long.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 const HOSTS_FILE: &str = if cfg!(windows) { r"C:\Windows\System32\drivers\etc\hosts" } else { "/etc/hosts" };
 
+/// A name to resolve. Nothing is cached, so each lookup uses the current configuration of the system.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Target {
-    Host(Host),
-    Service(ServiceName),
-}
-
-type LookupResult = Result<Vec<SocketAddr>, LookupError>;
-
-/// Reasons for a failed lookup. If several lookups fail, the largest one is reported, because a retry may help.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub(crate) enum LookupError {
-    #[error("the name does not exist")]
-    UnknownName,
-    /// The name exists, but does not have records of the requested type.
-    #[error("the name has no address")]
-    NoAddress,
-    #[error("{0}")]
-    NoAnswer(String),
-}
-
-/// Running and queued lookups.
-pub(crate) struct Lookups {
-    resolver: Resolver,
-    /// Port of services that do not have one of their own.
-    port: u16,
-    queued: VecDeque<Target>,
-    running: BTreeSet<Target>,
-    result_sender: Sender<(Target, LookupResult)>,
-    results: Receiver<(Target, LookupResult)>,
-}
-
-impl Lookups {
-    /// Uses the resolver of the system if `dns` is empty.
-    pub(crate) fn new(dns: &[SocketAddr], port: u16) -> Self {
-        let (result_sender, results) = mpsc::channel();
-        let resolver = Resolver { servers: dns.to_vec() };
-        Self { resolver, port, queued: VecDeque::new(), running: BTreeSet::new(), result_sender, results }
-    }
-
-    /// Begins a round with all targets that are not being looked up already.
-    pub(crate) fn begin(&mut self, targets: &[Target]) {
-        self.queued = targets.iter().filter(|target| !self.running.contains(target)).cloned().collect();
-    }
-
-    /// Waits for the next result of this round. Returns `None` after the last one or a timeout.
-    pub(crate) fn next(&mut self) -> Option<(Target, LookupResult)> {
-        while self.running.len() < THREADS_MAX
-            && let Some(target) = self.queued.pop_front()
-        {
-            self.start(target);
-        }
-        if self.running.is_empty() {
-            return None;
-        }
-        let (target, result) = self.results.recv_timeout(ROUND_TIMEOUT).ok()?;
-        self.running.remove(&target);
-        tracing::debug!(%target, ?result, "looked up");
-        Some((target, result))
-    }
-
-    /// Returns all addresses that one round finds.
-    pub(crate) fn all(&mut self, targets: &[Target]) -> Vec<SocketAddr> {
-        self.begin(targets);
-        iter::from_fn(|| self.next()).filter_map(|(_, result)| result.ok()).flatten().collect()
-    }
-
-    /// Returns the targets without a result after a round.
-    pub(crate) fn unanswered(&self) -> impl Iterator<Item = &Target> {
-        self.running.iter().chain(&self.queued)
-    }
-
-    fn start(&mut self, target: Target) {
-        self.running.insert(target.clone());
-        let (resolver, port, sender) = (self.resolver.clone(), self.port, self.result_sender.clone());
-        let started = spawn_thread("swim-lookup", {
-            let target = target.clone();
-            move || {
-                let result = resolver.look_up(&target, port);
-                // Fails if the discovery has ended meanwhile.
-                let _ = sender.send((target, result));
-            }
-        });
-        if let Err(problem) = started {
-            let _ = self.result_sender.send((target, Err(LookupError::NoAnswer(problem.to_string()))));
-        }
-    }
+pub(crate) struct Target {
+    pub(crate) name: ServiceName,
+    /// Port of a service that does not have one of its own.
+    pub(crate) port: u16,
+    /// Name servers of the settings. If empty, the system resolves names.
+    pub(crate) servers: Vec<SocketAddr>,
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Host(host) => host.fmt(f),
-            Self::Service(service) => service.fmt(f),
+        match &self.name {
+            ServiceName::Hosts { name, port: Some(port) } => Host { name: name.clone(), port: *port }.fmt(f),
+            name => name.fmt(f),
         }
     }
 }
 
-/// Resolves names. It caches nothing, so each lookup uses the current configuration of the system.
-#[derive(Clone)]
-struct Resolver {
-    /// Name servers of the settings. If empty, the system resolves names.
-    servers: Vec<SocketAddr>,
+impl Resolve for Target {
+    fn resolve(&self) -> LookupResult {
+        match &self.name {
+            ServiceName::Hosts { name, port } => self.addrs(name, port.unwrap_or(self.port)),
+            // A service remains usable if some of its hosts cannot be resolved.
+            ServiceName::Srv { name } => {
+                merge(self.srv(name)?.iter().map(|(host, port)| self.addrs(host, *port)))
+            }
+        }
+    }
 }
 
-impl Resolver {
-    fn look_up(&self, target: &Target, port: u16) -> LookupResult {
-        let hosts = match target {
-            Target::Host(Host { name, port }) => return self.addrs(name, *port),
-            Target::Service(ServiceName::Hosts { name, port: own }) => {
-                return self.addrs(name, own.unwrap_or(port));
-            }
-            Target::Service(ServiceName::Srv { name }) => self.srv(name)?,
-        };
-        // A service remains usable if some of its hosts cannot be resolved.
-        merge(hosts.iter().map(|(host, port)| self.addrs(host, *port)))
+impl Target {
+    pub(crate) fn host(Host { name, port }: Host, servers: &[SocketAddr]) -> Self {
+        Self { name: ServiceName::Hosts { name, port: Some(port) }, port, servers: servers.into() }
     }
 
     /// Resolves a host, with its IPv4 addresses first. Blocks for as long as the system does, which may be a minute.

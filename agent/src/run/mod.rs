@@ -1,13 +1,14 @@
 //! `swim run`: one node as a process.
 
+mod last_member;
 mod reload;
 mod session;
 mod start;
-mod state_file;
 mod status;
 
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use clap::Args;
@@ -17,7 +18,7 @@ use crate::clock::Clock;
 use crate::config::{Options, Settings, Source, warn_of_typos};
 use crate::control::Control;
 use crate::credentials::read_bans;
-use crate::discovery::{Discovery, ExpectedPeers};
+use crate::discovery::{ExpectedPeers, discover, seeds};
 use crate::dns::{self, MemberIndex};
 use crate::handlers::Handlers;
 use crate::http::{self, Site};
@@ -26,16 +27,16 @@ use crate::losses::warn_of_losses;
 use crate::problem::{self, Problem};
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
+use crate::run::last_member::LastMemberMark;
 use crate::run::reload::{Reloader, reload_before_start};
 use crate::run::session::Session;
-use crate::run::start::{PreparedNode, StartError, apply_bans, targets};
-use crate::run::state_file::StateFile;
+use crate::run::start::{PreparedNode, StartError, apply_bans};
 use crate::serf_events;
 use crate::services::Services;
 use crate::signals::Signals;
 use crate::system;
-use crate::tasks::{self, Worker};
-use crate::trouble::Troubles;
+use crate::tasks::{self, thread_error};
+use crate::trouble::{TroubleKind, Troubles};
 
 /// Time beyond the leave timeout that a leaving node has to answer requests that it has already received.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,9 +86,7 @@ pub(crate) fn run_with<B>(
     let (handle, events) =
         started.map_err(|error| Problem::failed(format!("cannot start the node: {error}")))?;
     if settings.advertise.is_none() {
-        handle
-            .follow_address(&targets(&settings).addrs())
-            .map_err(|error| Problem::failed(format!("cannot start a thread: {error}")))?;
+        handle.follow_address(&seeds(&settings, 0).addrs).map_err(|error| thread_error(&error))?;
     }
     let services = Services::new(handle.clone(), clock);
     let leave = {
@@ -98,11 +97,7 @@ pub(crate) fn run_with<B>(
             adapter::leave(&handle, leave_timeout + DRAIN_TIMEOUT);
         }
     };
-    let save = {
-        let (handle, state) = (handle.clone(), state.clone());
-        move || state.map_or(Ok(()), |file| file.write(&handle))
-    };
-    let output_finished = signals.on_terminate(leave.clone(), save)?;
+    let output_finished = signals.on_terminate(leave.clone())?;
     signals.on_status({
         let (handle, output) = (handle.clone(), output.clone());
         move || status::print_members(&handle, &output)
@@ -122,10 +117,8 @@ pub(crate) fn run_with<B>(
         state_writer: None,
     };
     let troubles = Troubles::new(handle.clone());
-    let was_last_member = state.as_ref().is_some_and(StateFile::was_last_member);
-    if let Some(state) = state {
-        running.state_writer = Some(state.keep(troubles.clone(), settings.state_interval)?);
-    }
+    let mark = settings.state.as_deref().map(LastMemberMark::open);
+    let was_last_member = mark.as_ref().is_some_and(|mark| mark.is_set);
     let control = running.control.insert(Control::start(
         &settings,
         &feed,
@@ -140,6 +133,18 @@ pub(crate) fn run_with<B>(
         move || port.remove_socket_file()
     });
     running.leave = Some(Box::new(leave));
+    if let Some((state, mut mark)) = state.zip(mark) {
+        let troubles = troubles.clone();
+        let writer = state.keep(&handle, settings.state_interval, move |failure| {
+            troubles.report(TroubleKind::State, "", failure.map(Into::into));
+            if let Some(has_others) =
+                troubles.handle().look(|node| (!node.has_left()).then(|| node.members().len() > 1))
+            {
+                mark.update(has_others);
+            }
+        });
+        running.state_writer = Some(writer.map_err(|error| thread_error(&error))?);
+    }
     running.bridge = Some(start_bridge(&settings, &handle)?);
     let mut session = Session::new(&settings, output.clone(), handle.clone(), feed.clone(), troubles.clone());
 
@@ -154,7 +159,7 @@ pub(crate) fn run_with<B>(
         feed.clone(),
         output.clone(),
     );
-    let expected_peers = ExpectedPeers::new(&targets(&settings), was_last_member);
+    let expected_peers = ExpectedPeers::new(&settings, was_last_member);
     if let Some(port) = dns {
         let index = MemberIndex::new(handle.clone(), troubles.clone(), settings.cluster.clone());
         let output = output.clone();
@@ -171,13 +176,12 @@ pub(crate) fn run_with<B>(
     system::notify_ready();
     let watched = handle.clone();
     tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
-    let discovery = Discovery::start(&handle, &output, &targets(&settings), &expected_peers, &troubles)?;
+    discover(&settings, &output, &expected_peers, &troubles)?;
     Reloader {
         source,
         handle,
         output: output.clone(),
         overrides,
-        discovery,
         expected_peers,
         handlers,
         services,
@@ -199,7 +203,7 @@ struct Running<B> {
     bridge: Option<B>,
     leave: Option<Box<dyn Fn()>>,
     control: Option<Control>,
-    state_writer: Option<Worker>,
+    state_writer: Option<JoinHandle<()>>,
 }
 
 impl<B> Running<B> {
@@ -217,8 +221,8 @@ impl<B> Running<B> {
         if let Some(control) = self.control.take() {
             control.shutdown();
         }
-        // Writes the state for the last time.
-        drop(self.state_writer.take());
+        // It may still be printing a warning about the last write.
+        drop(self.state_writer.take().map(JoinHandle::join));
     }
 }
 

@@ -13,7 +13,7 @@ use crate::config::{
 };
 use crate::control::CommandPort;
 use crate::credentials::read_bans;
-use crate::discovery::{Discovery, ExpectedPeers};
+use crate::discovery::{ExpectedPeers, discover};
 use crate::handlers::Handlers;
 use crate::json;
 use crate::overrides::Overrides;
@@ -21,7 +21,7 @@ use crate::problem::{Problem, warn};
 use crate::registers;
 use crate::reports::output::Output;
 use crate::rpc;
-use crate::run::start::{apply_bans, name_and_bind, targets, validate};
+use crate::run::start::{apply_bans, name_and_bind, validate};
 use crate::services::Services;
 use crate::system;
 use crate::tasks::spawn_thread;
@@ -52,7 +52,6 @@ pub(crate) struct Reloader {
     pub(crate) handle: Handle,
     pub(crate) output: Output,
     pub(crate) overrides: Overrides,
-    pub(crate) discovery: Option<Discovery>,
     pub(crate) expected_peers: ExpectedPeers,
     pub(crate) handlers: Handlers,
     pub(crate) services: Services,
@@ -133,13 +132,9 @@ impl Reloader {
             .iter()
             .any(|key| ["join", "peers", "discover", "dns"].iter().any(|name| key.starts_with(name)))
         {
-            self.discovery = Discovery::start(
-                &self.handle,
-                &self.output,
-                &targets(&settings),
-                &self.expected_peers,
-                &self.troubles,
-            )?;
+            // A new `advertise` takes effect at the next start.
+            let settings = Settings { advertise: self.started.advertise.clone(), ..settings.clone() };
+            discover(&settings, &self.output, &self.expected_peers, &self.troubles)?;
         }
         self.handlers.set(&settings.on, settings.on_timeout)?;
         self.services.set(&settings.services, settings.check_interval)?;

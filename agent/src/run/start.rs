@@ -3,24 +3,24 @@
 
 use std::error::Error;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use adapter_std::{BindError, Sockets, epoch_now};
 use dns_lookup::get_hostname;
-use rustix::io::Errno;
 use serde_json::json;
 use smol::net::TcpListener;
 use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Origin, Record, Snapshot};
+use swim_driver::internal::{
+    LookupError, Lookups, StateFile, SystemRoutes, can_reach, copy_snapshot, guess_address, ipv4_fallback,
+};
 use swim_talk::{Talk, TalkConfigError};
 use swim_trace::{InitialState, RecordError, Recording, record};
 
-use crate::adapter::{Handle, detect_address};
+use crate::adapter::Handle;
 use crate::config::{Settings, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
-use crate::discovery::{
-    Backoff, LookupError, LookupFailure, Lookups, Target, Targets, print_lookup_failures,
-};
+use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
 use crate::dns;
 use crate::endpoint::{Endpoint, Host, is_unix, listen};
 use crate::files::{make_folder, record_error, unquoted};
@@ -32,7 +32,6 @@ use crate::problem::{Problem, warn};
 use crate::registers;
 use crate::reports::messages::DISABLED;
 use crate::reports::output::Output;
-use crate::run::state_file::{StateFile, copy_snapshot, has_other_members};
 use crate::signals::Signals;
 use crate::system;
 use crate::text::{Label, Line, readable, show};
@@ -43,9 +42,9 @@ pub(crate) enum StartError {
     ReloadRequested,
 }
 
-impl From<Problem> for StartError {
-    fn from(problem: Problem) -> Self {
-        Self::Problem(problem)
+impl<P: Into<Problem>> From<P> for StartError {
+    fn from(problem: P) -> Self {
+        Self::Problem(problem.into())
     }
 }
 
@@ -70,11 +69,12 @@ impl PreparedNode {
         let cluster = ClusterId::from_name(&settings.cluster);
         let local = Local { cluster, name, addr, epoch: epoch_now() };
         let (config, now) = (settings.protocol.clone(), Instant::ZERO);
-        let state = settings.state.as_ref().map(|file| StateFile::open(file, &local.name)).transpose()?;
+        let mut state = settings.state.as_ref().map(|file| StateFile::new(file, warn)).transpose()?;
+        state.as_mut().map(|state| state.lock(&local.name)).transpose()?;
         let overrides = Overrides::open(settings.state.as_deref())?;
         let keyring = overrides.keys.apply(keyring);
         let initial = InitialState { config, local, keyring, seed: *random()?, now, snapshot: None };
-        let (node, recording) = create_node(settings, initial, state.as_ref(), &overrides.tags, output)?;
+        let (node, recording) = create_node(settings, initial, state.as_mut(), &overrides.tags, output)?;
         let http = settings.http.clone().map(|host| Port::open("http", host, listen));
         let dns = settings.serve_dns.clone().map(|host| Port::open("serve_dns", host, dns::listen));
         let (http, dns) = (http.transpose()?, dns.transpose()?);
@@ -97,34 +97,25 @@ pub(crate) fn name_and_bind(settings: &Settings) -> Result<(&Name, &Endpoint), P
     Ok((name, endpoint))
 }
 
-pub(crate) fn targets(settings: &Settings) -> Targets {
-    Targets { peers: settings.peers.clone(), services: settings.discover.clone(), dns: settings.dns.clone() }
-}
-
 fn create_node(
     settings: &Settings,
     mut initial: InitialState,
-    state: Option<&StateFile>,
+    state: Option<&mut StateFile>,
     tags: &TagOverrides,
     output: &Output,
 ) -> Result<(Talk, Recording), Problem> {
+    // First without the state, so that wrong settings are not blamed on the file.
+    let mut node = initial.node().map_err(|error| Problem::usage(error.to_string()))?;
     if let Some(state) = state {
-        initial.snapshot = state.restore(|snapshot| {
-            let snapshot = match rename_snapshot(&snapshot, &initial.local, &settings.cluster) {
-                Some(renamed) => renamed,
-                None => snapshot,
-            };
-            let attempt = InitialState { snapshot: Some(snapshot.clone()), ..initial.clone() };
-            attempt.node().map(|_| snapshot).map_err(|error| {
-                let error = error.to_string();
-                error.strip_suffix("; start empty").unwrap_or(&error).to_owned()
-            })
+        let restored = state.restore(|saved| {
+            let saved =
+                rename_snapshot(saved, &initial.local, &settings.cluster).unwrap_or_else(|| saved.into());
+            let attempt = InitialState { snapshot: Some(saved), ..initial.clone() };
+            Ok((attempt.node().map_err(|error| error.to_string())?, attempt))
         })?;
-    }
-    let node = initial.node().map_err(|error| Problem::usage(error.to_string()))?;
-    // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
-    if let Some(state) = state {
-        state.write_initial(&node.snapshot())?;
+        (node, initial) = restored.unwrap_or((node, initial));
+        // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
+        state.write_initial(&node)?;
     }
     if initial.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot))
         && settings.peers.is_empty()
@@ -154,6 +145,18 @@ fn create_node(
         warn(&format!("{}. This {DISABLED}", registers::describe(&error)));
     }
     Ok((talk, recording))
+}
+
+/// Whether a snapshot contains another member or a seed.
+fn has_other_members(snapshot: &[u8]) -> bool {
+    Snapshot::open(snapshot).is_ok_and(|snapshot| {
+        let own = snapshot.origin.name;
+        snapshot.records().any(|record| match record {
+            Record::Seed(_) => true,
+            Record::Claim(claim) => claim.name != own,
+            Record::Register(_) => false,
+        })
+    })
 }
 
 /// Migrates a snapshot of release 0.1.0, which kept the quotes that `docker run --env-file` passes on as a part of each
@@ -196,7 +199,7 @@ impl AddressResolver<'_> {
     /// Binds the sockets. Retries while the address is in use or this host does not have it yet, as before an interface
     /// is up.
     fn bind(&self, endpoint: &Endpoint) -> Result<Sockets, StartError> {
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         loop {
             let addr = match endpoint {
                 Endpoint::Host(host) => self.resolve(host, |_| true)?.into(),
@@ -206,14 +209,10 @@ impl AddressResolver<'_> {
                 Some(mode) => Sockets::bind_with_mode(addr, mode),
                 None => Sockets::bind(addr),
             };
-            let ip = addr.as_ip();
-            let bound = bind(addr);
-            if let Err(error) = &bound
-                && let Some(addr) = ip.and_then(|addr| ipv4_fallback(addr, error))
-            {
-                return bind(addr.into())
-                    .map_err(|error| Problem::failed(explain_bind_error(&error, endpoint)).into());
-            }
+            let bound = bind(addr.clone()).or_else(|error| match ipv4_fallback(&addr, &error) {
+                Some(ipv4) => bind(ipv4),
+                None => Err(error),
+            });
             match bound {
                 Ok(sockets) => return Ok(sockets),
                 Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
@@ -250,7 +249,7 @@ impl AddressResolver<'_> {
             (None, Some(Endpoint::Unix(addr))) => return Ok(addr.clone()),
             (None, _) => return Ok(bound.clone()),
             (Some(bound), Some(Endpoint::Host(host))) => {
-                let mut addr = self.resolve(host, |ip| is_reachable_from(bound, ip))?;
+                let mut addr = self.resolve(host, |addr| can_reach(&bound.into(), &addr.into()))?;
                 if addr.port() == 0 {
                     addr.set_port(bound.port());
                 }
@@ -269,25 +268,26 @@ impl AddressResolver<'_> {
     /// Detects the address of a node that is bound to a wildcard address. DNS does not need to list it: a headless
     /// service of Kubernetes lists only nodes that are ready, and this one is not before it has started.
     fn detect(&self, bound: SocketAddr) -> Result<SocketAddr, StartError> {
-        let targets = targets(self.settings);
-        let host = get_hostname().ok().map(|name| Target::Host(Host { name, port: bound.port() }));
-        let mut member_lookups = Lookups::new(&targets.dns, bound.port());
-        let mut host_lookups = Lookups::new(&[], bound.port());
-        let mut backoff = Backoff::new();
+        let seeds = seeds(self.settings, bound.port());
+        let host = get_hostname().ok().map(|name| Target::host(Host { name, port: bound.port() }, &[]));
+        let (mut seed_lookups, mut host_lookups) = (Lookups::default(), Lookups::default());
+        let mut backoff = Backoff::default();
+        let found = |(_, result): (Target, Result<Vec<SocketAddr>, _>)| result.unwrap_or_default();
         loop {
-            let mut members: Vec<_> = targets.addrs().iter().filter_map(Addr::as_ip).collect();
-            members.extend(member_lookups.all(&targets.named()));
-            let host_addrs = host_lookups.all(host.as_slice());
-            if let Some(addr) = detect_address(bound, &members, &host_addrs) {
-                return Ok(addr);
-            }
+            let addrs = seeds.addrs.iter().filter_map(Addr::as_ip);
+            let addrs: Vec<_> = addrs.chain(seed_lookups.begin(&seeds.names).flat_map(found)).collect();
+            let named: Vec<_> =
+                host_lookups.begin(host.as_slice()).flat_map(found).map(|addr| addr.ip()).collect();
             let wildcard = (Ipv6Addr::UNSPECIFIED, bound.port()).into();
-            let why = match detect_address(wildcard, &members, &host_addrs) {
-                Some(addr) => format!(
-                    "{} is an IPv6 address, but this node is bound to IPv4 only. Use --bind {wildcard} for both",
-                    addr.ip()
-                ),
-                None => {
+            let why = match [bound, wildcard].map(|bound| guess_address(&SystemRoutes, bound, &addrs, &named))
+            {
+                [Some(ip), _] => return Ok((ip, bound.port()).into()),
+                [_, Some(ip)] => {
+                    format!(
+                        "{ip} is an IPv6 address, but this node is bound to IPv4 only. Use --bind {wildcard} for both"
+                    )
+                }
+                _ => {
                     "this host has no address that other hosts can reach. Set one with --advertise HOST:PORT"
                         .into()
                 }
@@ -298,14 +298,14 @@ impl AddressResolver<'_> {
 
     /// Returns the first usable address of a host. Retries while no name server responds, but not if the name does not
     /// exist.
-    fn resolve(&self, host: &Host, is_usable: impl Fn(IpAddr) -> bool) -> Result<SocketAddr, StartError> {
-        let target = Target::Host(host.clone());
-        let mut lookups = Lookups::new(&self.settings.dns, host.port);
-        let mut backoff = Backoff::new();
+    fn resolve(&self, host: &Host, is_usable: impl Fn(SocketAddr) -> bool) -> Result<SocketAddr, StartError> {
+        let target = Target::host(host.clone(), &self.settings.dns);
+        let mut lookups = Lookups::default();
+        let mut backoff = Backoff::default();
         loop {
             lookups.begin(std::slice::from_ref(&target));
             let first_usable = |addrs: Vec<SocketAddr>| {
-                addrs.into_iter().find(|addr| is_usable(addr.ip())).ok_or(LookupError::NoAddress)
+                addrs.into_iter().find(|addr| is_usable(*addr)).ok_or(LookupError::NoAddress)
             };
             let why = match lookups.next().map(|(_, found)| found.and_then(first_usable)) {
                 Some(Ok(addr)) => return Ok(addr),
@@ -324,7 +324,11 @@ impl AddressResolver<'_> {
 
     fn report_and_wait(&self, target: &str, why: String, backoff: &mut Backoff) -> Result<(), StartError> {
         let pause = backoff.pause();
-        print_lookup_failures(self.output, &[LookupFailure { target: target.into(), why }], pause);
+        print_lookup_failures(
+            self.output,
+            &[LookupFailure { target: target.into(), why, is_new: true }],
+            pause,
+        );
         self.wait(pause)
     }
 
@@ -334,24 +338,6 @@ impl AddressResolver<'_> {
             Ok(()) => Err(StartError::ReloadRequested),
             Err(_) => Ok(()),
         }
-    }
-}
-
-/// Whether a socket can exchange datagrams with an address of this family.
-fn is_reachable_from(bound: SocketAddr, ip: IpAddr) -> bool {
-    match bound.ip() {
-        IpAddr::V6(own) if own.is_unspecified() => true,
-        own => own.to_canonical().is_ipv4() == ip.to_canonical().is_ipv4(),
-    }
-}
-
-/// Returns 0.0.0.0 if [::] cannot be bound because the system has no IPv6.
-fn ipv4_fallback(addr: SocketAddr, error: &BindError) -> Option<SocketAddr> {
-    let code = error.source()?.downcast_ref::<io::Error>()?.raw_os_error()?;
-    if code == Errno::AFNOSUPPORT.raw_os_error() && addr.ip() == Ipv6Addr::UNSPECIFIED {
-        Some((Ipv4Addr::UNSPECIFIED, addr.port()).into())
-    } else {
-        None
     }
 }
 
@@ -373,37 +359,4 @@ fn explain_bind_error(error: &BindError, endpoint: &Endpoint) -> String {
         _ => "",
     };
     format!("{error}{cause}{advice}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_advertised_address_has_the_family_of_the_socket() {
-        let addr = |text: &str| text.parse::<SocketAddr>().expect(text);
-        let [v4, v6] = ["10.0.0.5:1", "[2001:db8::5]:1"].map(addr);
-        for (bound, expected) in [
-            ("0.0.0.0:1", [Some(v4), Some(v4), None]),
-            ("[::]:1", [Some(v4), Some(v4), Some(v6)]),
-            ("[2001:db8::1]:1", [Some(v6), None, Some(v6)]),
-        ] {
-            let chosen = |found: &[SocketAddr]| {
-                found.iter().copied().find(|found| is_reachable_from(addr(bound), found.ip()))
-            };
-            assert_eq!([chosen(&[v4, v6]), chosen(&[v4]), chosen(&[v6])], expected, "{bound}");
-        }
-    }
-
-    #[test]
-    fn a_system_without_ipv6_binds_the_ipv4_wildcard() {
-        let [v4, v6, one] =
-            ["0.0.0.0:1", "[::]:1", "[::1]:1"].map(|text| text.parse::<SocketAddr>().expect(text));
-        let error = |code: Errno| BindError::Datagrams { addr: v6.into(), error: code.into() };
-        assert_eq!(
-            [v4, v6, one].map(|addr| ipv4_fallback(addr, &error(Errno::AFNOSUPPORT))),
-            [None, Some(v4), None]
-        );
-        assert_eq!(ipv4_fallback(v6, &error(Errno::ADDRINUSE)), None);
-    }
 }

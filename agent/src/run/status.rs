@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use smol::Timer;
 use swim_core::{Entry, Instant, Node, Roster};
+use swim_driver::internal::lost_address;
 use swim_trace::Recording;
 
 use crate::adapter::Handle;
@@ -95,6 +96,7 @@ pub(super) fn watch_troubles(
             }
             let is_outdated = handle.now().since(key_file_matched) > KEY_FILE_GRACE;
             troubles.report(TroubleKind::KeyFile, "", is_outdated.then(String::new));
+            troubles.report(TroubleKind::Unreachable, "", lost_address(handle.local_addr()));
             let current = troubles.with_symptoms();
             // A node that has left does not see any troubles, but they have not ended.
             if handle.look(Node::has_left) {

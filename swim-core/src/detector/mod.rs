@@ -10,6 +10,7 @@ use crate::detector::probe::{Probe, RelayedPings};
 use crate::detector::suspicion::{FalseAlarms, Suspicions, ZoneChecks};
 use crate::event::Fact;
 use crate::gossip::Relay;
+use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::coordinate::{Position, RoundTrips};
 use crate::members::row::Belief;
@@ -32,6 +33,8 @@ pub(crate) struct Detector {
     position: Position,
     /// Round trip of the last ack, until the coordinate that follows it has been read, or the next datagram arrives.
     pub(crate) last_round_trip: Option<(MemberId, Duration)>,
+    /// Target and time of the last probe that was acked directly.
+    pub(crate) last_ack: Option<(MemberId, Instant)>,
     /// First round trip of each member, as an estimate for members without any.
     first_round_trips: Option<RoundTrips>,
 }

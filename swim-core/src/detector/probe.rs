@@ -284,6 +284,7 @@ impl Detector {
             }
             return true;
         }
+        self.last_ack = Some((sender, cx.now));
         if nonce == first_nonce {
             let round_trip = cx.now.since(sent);
             cx.stats.round_trips.add(round_trip);

@@ -417,6 +417,14 @@ impl Node {
         self.refutation.is_unreachable()
     }
 
+    /// Returns the member that last acked a probe of this node directly, and when. An ack goes to the source address of
+    /// the ping, so it shows that this address works, whichever one the node advertises.
+    #[must_use]
+    pub fn last_ack(&self) -> Option<(Member<'_>, Instant)> {
+        let (member, time) = self.detector.last_ack?;
+        Some((self.member_by_id(member)?, time))
+    }
+
     /// Returns how often this node was declared dead while it was running. Members that believed it have dropped all
     /// streams to this node.
     #[must_use]

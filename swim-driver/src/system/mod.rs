@@ -1,5 +1,6 @@
 //! Differences between operating systems. The rest of this crate is the same on all of them.
 
+pub(crate) mod files;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]

@@ -73,21 +73,12 @@ async fn members_that_keep_their_state_find_each_other_after_all_were_stopped() 
         let builder = member("changes", name, Key::from_bytes([7; 32])).bind(format!("127.0.0.1:{port}"));
         builder.keep_in(folder.join("new").join(name))
     };
-    let alice = start("alice", 0).set("role", "primary").spawn().expect("a member").0;
+    let alice = start("alice", 0).spawn().expect("a member").0;
+    alice.set("role", "primary").expect("a register");
     let bob = start("bob", 0).join(alice.local_addr()).spawn().expect("a member").0;
     soon(bob.wait_for(|members| members.len() == 2)).await;
     soon(alice.wait_for(|members| members.len() == 2)).await;
     let ports = [&alice, &bob].map(|member| member.local_addr().as_ip().expect("an IP address").port());
-    // The state is saved within a second of each change.
-    let size = || std::fs::metadata(folder.join("new/bob")).map_or(0, |file| file.len());
-    let first = size();
-    soon(async {
-        while size() == first {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        Some(())
-    })
-    .await;
     alice.shutdown().await;
     bob.shutdown().await;
     drop((alice, bob));

@@ -3,6 +3,8 @@
 #![forbid(unsafe_code)]
 
 mod changes;
+mod discovery;
 mod former_names;
 mod security;
+mod state;
 mod stores;

@@ -18,6 +18,7 @@
 
 #[path = "../../support/adapter.rs"]
 mod adapter;
+mod addresses;
 mod cluster;
 mod link;
 mod messages;
@@ -113,6 +114,9 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
             slow();
             Ok(play()?)
         }));
+    }
+    for &(name, play) in addresses::TRIALS {
+        trials.push(trial(format!("addresses::{name}"), all, move || Ok(play()?)));
     }
     for (name, signal) in [("moves", Signal::TERM), ("crashes_and_moves", Signal::KILL)] {
         trials.push(trial(format!("swim::a_cluster_{name}_host_by_host"), all, move || {

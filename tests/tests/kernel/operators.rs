@@ -18,18 +18,18 @@ use serde_json::{Value, json};
 
 use crate::rig::{Namespace, now, pause};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_swim-under-test");
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_swim-under-test");
 const ALERTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/monitoring/alerts.yaml");
 /// Time between two scrapes.
 const SCRAPE: Duration = Duration::from_secs(3);
 /// Time for a cluster to form, or for a trouble to appear, on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// An isolated node declares the first of the others dead within this time, which it must not report.
 const OUTAGE: Duration = Duration::from_secs(36);
 /// Scrapes for which the last state is repeated: longer than any `for` of a rule.
 const REPEATED: usize = 120;
 
-type Trial = fn() -> Result<(), String>;
+pub(crate) type Trial = fn() -> Result<(), String>;
 
 pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("an_isolated_host_is_one_alert", an_isolated_host_is_one_alert),
@@ -50,7 +50,7 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
 ];
 
 /// Hosts on a switch, each with a node; killed and removed when dropped.
-struct Hosts {
+pub(crate) struct Hosts {
     // First, because a host is removed only when no process runs on it.
     nodes: Vec<Option<Child>>,
     hosts: Vec<Namespace>,
@@ -69,7 +69,7 @@ fn name(host: usize) -> String {
 
 impl Hosts {
     /// Hosts from 1 to `count`, without nodes.
-    fn new(count: usize) -> Result<Self, String> {
+    pub(crate) fn new(count: usize) -> Result<Self, String> {
         static FOLDERS: AtomicUsize = AtomicUsize::new(0);
         let switch = Namespace::new()?;
         // The second switch is for the other side of a split.
@@ -120,8 +120,16 @@ impl Hosts {
             address(host),
             self.socket(host)
         );
-        let options: Vec<String> =
-            fixed.split(' ').chain(options.split_whitespace()).map(Into::into).collect();
+        self.spawn(host, &format!("{fixed} {options}"));
+    }
+
+    pub(crate) fn namespace(&self, host: usize) -> &Namespace {
+        &self.hosts[host - 1]
+    }
+
+    /// Starts the program with these arguments.
+    pub(crate) fn spawn(&mut self, host: usize, arguments: &str) {
+        let options: Vec<String> = arguments.split_whitespace().map(Into::into).collect();
         let (program, folder) = (self.program.clone(), self.folder.clone());
         let node = self.hosts[host - 1].run(move || {
             // The node ends with the thread of its host, even if this process is killed.
@@ -141,12 +149,12 @@ impl Hosts {
         }
     }
 
-    fn socket(&self, host: usize) -> String {
+    pub(crate) fn socket(&self, host: usize) -> String {
         self.folder.join(format!("{host}.sock")).to_str().expect("UTF-8").to_owned()
     }
 
     /// Returns the findings of `swim check` on a host: members and texts.
-    fn check(&self, host: usize) -> Vec<(String, String)> {
+    pub(crate) fn check(&self, host: usize) -> Vec<(String, String)> {
         let output = Command::new(PROGRAM).args(["check", "--json", "--rpc", &self.socket(host)]).output();
         let report: Value = serde_json::from_slice(&output.expect("it runs").stdout).expect("JSON");
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
@@ -155,7 +163,7 @@ impl Hosts {
     }
 
     /// Runs `swim check` until it finds nothing.
-    fn wait_for_check(&self, host: usize, options: &str, within: Duration) {
+    pub(crate) fn wait_for_check(&self, host: usize, options: &str, within: Duration) {
         let (rpc, within) = (self.socket(host), format!("{}s", within.as_secs()));
         let args = ["check", "--rpc", &rpc, "--wait", &within].into_iter().chain(options.split_whitespace());
         let output = Command::new(PROGRAM).args(args).output().expect("the program starts");

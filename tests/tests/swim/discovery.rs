@@ -82,6 +82,16 @@ fn a_member_that_moves_is_found_under_its_name() {
     alice.wait_for_member("joined", "bob");
 }
 
+#[test]
+fn the_name_in_advertise_is_resolved_again() {
+    let dns = Dns::start();
+    dns.hosts("a.example.org", &["127.0.0.1"]);
+    let mut alice = Swim::node("alice", &format!("--plain --advertise a.example.org:0 {}", dns.option()));
+    let port = alice.addr().port();
+    dns.hosts("a.example.org", &["127.0.0.2"]);
+    alice.wait_for("address_changed", |event| event["addr"] == format!("127.0.0.2:{port}"));
+}
+
 /// S08: a lookup that failed is repeated.
 #[test]
 fn a_failed_lookup_is_repeated() {

@@ -176,7 +176,7 @@ fn unknown_new_names_are_reported_also_by_a_node_with_members() {
         let reported = alice.wait_for_member("not_found", name);
         assert_eq!(
             (&reported["reason"], &reported["retry_in"]),
-            (&"the name does not exist".into(), &30.0.into())
+            (&"the name does not exist".into(), &1.0.into())
         );
     }
 }

@@ -122,6 +122,15 @@ fn registers_come_from_the_settings_and_not_from_the_state() {
     assert!(!seen.iter().any(|event| event["key"] == "zone"), "{seen:?}");
 }
 
+/// After a downgrade, releases up to 0.3.0 would keep publishing it.
+#[test]
+fn a_state_does_not_have_the_version_of_the_program() {
+    let scratch = Scratch::new();
+    run("bob", &format!("--set role=web --state {}", scratch.path("bob")));
+    let saved = String::from_utf8_lossy(&fs::read(scratch.path("bob")).expect("a state")).into_owned();
+    assert!(saved.contains("role") && !saved.contains("swim/version"), "{saved:?}");
+}
+
 /// Starts a node with this state file, and returns its warning.
 fn warned(scratch: &Scratch, content: &[u8]) -> String {
     let path = scratch.path("state");
@@ -148,7 +157,9 @@ fn an_unusable_state_causes_a_warning_and_the_node_starts_empty() {
     let others = [("carol-swim", "a member with another name"), ("bob-other", "another cluster")];
     for (file, of) in others {
         let other = fs::read(format!("{path}-{file}")).expect("a state");
-        assert_eq!(warned(&scratch, &other), format!("{reported}the snapshot is of {of}"));
+        let expected = format!("{reported}the snapshot is of {of}. It was renamed to STATE.last");
+        assert_eq!(warned(&scratch, &other), expected);
+        assert_eq!(fs::read(scratch.path("state.last")).expect("it is kept"), other);
     }
 }
 

@@ -1,0 +1,156 @@
+//! Decides which address a member advertises if it is bound to all addresses of its host. No IO, no clock.
+//!
+//! The routing table only proposes. A member keeps its address until that is gone or the others fail to reach it. It
+//! then takes one through which they answer, and returns when they answer through the former one again.
+
+use std::mem;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use swim_core::{Addr, Instant, Member, Node};
+
+/// Addresses reserved for documentation, which no network uses: the route to them is the default route.
+const INTERNET: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
+/// Debian maps the host name to this address, so a list of all hosts by name contains it.
+const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+/// Maximum number of addresses to return to. A laptop gets a new one in each network.
+const FORMER_MAX: usize = 8;
+
+/// The interfaces and routes of a host.
+pub trait Routes {
+    /// Returns whether the host has this address, on an interface that is up.
+    fn has(&self, ip: IpAddr) -> bool;
+    /// Returns the address from which the host sends to another one.
+    fn source_to(&self, ip: IpAddr) -> Option<IpAddr>;
+    /// Returns the addresses that other hosts may reach, the most likely one first.
+    fn addresses(&self) -> Vec<IpAddr>;
+}
+
+/// The observations of a node that concern its address.
+#[derive(Clone, Debug)]
+pub struct Evidence {
+    /// The advertised address.
+    pub own: Addr,
+    /// See [`Node::is_unreachable`].
+    pub is_unreachable: bool,
+    /// See [`Node::last_ack`].
+    pub last_ack: Option<(IpAddr, Instant)>,
+    /// Set if the node knows no other member, alive or departed.
+    pub is_alone: bool,
+    /// Set if it knows one on another host.
+    pub has_remote_members: bool,
+}
+
+/// The address that a member has chosen.
+#[derive(Debug)]
+pub struct OwnAddress {
+    bound: SocketAddr,
+    ip: IpAddr,
+    /// Addresses that were given up because they were gone, the oldest first. One that failed is not among them.
+    former: Vec<IpAddr>,
+    /// The ack that was evaluated last.
+    last_ack: Option<(IpAddr, Instant)>,
+    /// The source address towards its sender, unless that has changed since.
+    last_source: Option<IpAddr>,
+    pub(crate) seeds: Vec<SocketAddr>,
+}
+
+impl OwnAddress {
+    /// Starts with the address that the member advertises now.
+    #[must_use]
+    pub fn new(bound: SocketAddr, ip: IpAddr, seeds: Vec<SocketAddr>) -> Self {
+        Self { bound, ip, former: Vec::new(), last_ack: None, last_source: None, seeds }
+    }
+
+    /// Collects the observations of a node.
+    #[must_use]
+    pub fn evidence(&self, node: &Node) -> Evidence {
+        let ip = |member: Member<'_>| member.addr().as_ip().map(|addr| addr.ip());
+        let others = || node.members().skip(1).chain(node.departed()).filter_map(ip);
+        let is_remote = |ip: IpAddr| ip != self.ip && !ip.is_loopback() && !self.former.contains(&ip);
+        Evidence {
+            own: node.local().addr(),
+            is_unreachable: node.is_unreachable(),
+            last_ack: node.last_ack().and_then(|(member, time)| Some((ip(member)?, time))),
+            is_alone: others().next().is_none(),
+            has_remote_members: others().any(is_remote),
+        }
+    }
+
+    /// Returns the address to advertise from now on, if it changes. Call it about once in each probe interval.
+    pub fn update(&mut self, routes: &impl Routes, evidence: &Evidence) -> Option<SocketAddr> {
+        // The program has set another address.
+        if evidence.own != SocketAddr::new(self.ip, self.bound.port()).into() {
+            return None;
+        }
+        let answered = self.answered_through(routes, evidence).filter(|ip| *ip != self.ip);
+        if answered.is_none() && evidence.has_remote_members && !evidence.is_unreachable {
+            return None;
+        }
+        let is_gone = !routes.has(self.ip);
+        let is_useless = is_gone || self.ip.is_loopback();
+        let former = || self.former.iter().copied().find(|ip| routes.has(*ip));
+        let next = match answered {
+            Some(ip) if is_useless || evidence.is_unreachable || self.former.contains(&ip) => Some(ip),
+            _ if evidence.has_remote_members => former().filter(|_| evidence.is_unreachable),
+            // No other host can provide evidence, and none is misled by a guess.
+            _ if is_useless => former().or_else(|| guess_address(routes, self.bound, &self.seeds, &[])),
+            _ if evidence.is_alone => former().or_else(|| towards_seeds(routes, self.bound, &self.seeds)),
+            _ => former(),
+        };
+        let next = next.filter(|ip| *ip != self.ip)?;
+        if let Some(position) = self.former.iter().position(|ip| *ip == next) {
+            self.former.truncate(position);
+        } else if is_gone {
+            self.former.truncate(FORMER_MAX - 1);
+            self.former.push(self.ip);
+        }
+        self.ip = next;
+        Some((next, self.bound.port()).into())
+    }
+
+    /// Returns the address through which a new ack and the one before it came. One ack proves nothing, because the
+    /// route may have changed after it arrived.
+    fn answered_through(&mut self, routes: &impl Routes, evidence: &Evidence) -> Option<IpAddr> {
+        let (member, _) = evidence.last_ack?;
+        let source = routes.source_to(member);
+        let is_same = source == self.last_source;
+        let is_new = mem::replace(&mut self.last_ack, evidence.last_ack) != evidence.last_ack;
+        self.last_source = source.filter(|_| is_new || is_same);
+        source.filter(|_| is_new && is_same)
+    }
+}
+
+/// Guesses the address of a member that has no evidence yet: the one towards the seeds, one of `named` (the addresses
+/// of the host name), the one of the default route, or any.
+pub fn guess_address(
+    routes: &impl Routes,
+    bound: SocketAddr,
+    seeds: &[SocketAddr],
+    named: &[IpAddr],
+) -> Option<IpAddr> {
+    let fits = |ip: &IpAddr| (bound.is_ipv6() || ip.is_ipv4()) && !ip.is_loopback();
+    towards_seeds(routes, bound, seeds)
+        .or_else(|| named.iter().copied().filter(fits).find(|ip| routes.has(*ip)))
+        .or_else(|| INTERNET.into_iter().filter_map(|ip| routes.source_to(ip)).find(fits))
+        .or_else(|| routes.addresses().into_iter().find(fits))
+}
+
+/// Returns the seed that is this member, or else the source address towards the nearest seed.
+fn towards_seeds(routes: &impl Routes, bound: SocketAddr, seeds: &[SocketAddr]) -> Option<IpAddr> {
+    let seeds = seeds.iter().map(|seed| (seed.ip().to_canonical(), seed.port()));
+    let ranked = seeds.filter(|(ip, _)| (bound.is_ipv6() || ip.is_ipv4()) && *ip != DEBIAN_HOST);
+    let ranked = ranked.filter_map(|(seed, port)| {
+        let is_listed = port == bound.port() && routes.has(seed);
+        let own = if is_listed { seed } else { routes.source_to(seed)? };
+        // A seed in a network of this host says more than one to which only a tunnel or the default route leads.
+        let distance = match (own, seed) {
+            (IpAddr::V4(own), IpAddr::V4(seed)) => u128::from(own.to_bits() ^ seed.to_bits()),
+            (IpAddr::V6(own), IpAddr::V6(seed)) => own.to_bits() ^ seed.to_bits(),
+            _ => u128::MAX,
+        };
+        // IPv4 first: members that are bound to 0.0.0.0 reach nothing else.
+        Some(((!is_listed, own.is_loopback(), own.is_ipv6(), distance), own))
+    });
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, own)| own)
+}

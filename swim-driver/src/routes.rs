@@ -1,0 +1,183 @@
+//! The interfaces and routes of this host, and the thread that follows their changes.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use if_addrs::{IfOperStatus, Interface};
+use swim_core::{Addr, Membership};
+use tracing::{info, warn};
+
+use crate::address::{OwnAddress, Routes};
+use crate::handle::Handle;
+use crate::sockets::BindError;
+use crate::state::{EndWaiter, Shared};
+
+/// Limits of the interval for checking the address, which is the probe interval: each probe is new evidence.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Discard protocol. Any port would do, because nothing is sent.
+const DISCARD: u16 = 9;
+/// Prefixes of the bridges for containers and virtual machines, which other hosts do not reach.
+const BRIDGES: [&str; 5] = ["docker", "br-", "virbr", "podman", "cni"];
+
+/// The routes of the operating system.
+#[derive(Debug)]
+pub struct SystemRoutes;
+
+impl Routes for SystemRoutes {
+    fn has(&self, ip: IpAddr) -> bool {
+        let is_local = is_local(ip);
+        is_local && (ip.is_loopback() || !interfaces().any(|own| own.ip() == ip && is_down(&own)))
+    }
+
+    fn source_to(&self, ip: IpAddr) -> Option<IpAddr> {
+        match source_from(unspecified(ip), ip)? {
+            IpAddr::V6(source) if source.is_unicast_link_local() => None,
+            IpAddr::V6(source) => Some(stable_address(source).unwrap_or(source).into()),
+            source @ IpAddr::V4(_) => Some(source),
+        }
+    }
+
+    fn addresses(&self) -> Vec<IpAddr> {
+        let is_usable = |own: &Interface| !own.is_loopback() && !own.is_link_local() && !is_down(own);
+        let mut own: Vec<_> = interfaces().filter(is_usable).collect();
+        own.sort_by_key(|own| (BRIDGES.iter().any(|name| own.name.starts_with(name)), own.ip().is_ipv6()));
+        let stable =
+            |ip| if let IpAddr::V6(v6) = ip { stable_address(v6).map_or(ip, IpAddr::V6) } else { ip };
+        own.iter().map(Interface::ip).map(stable).collect()
+    }
+}
+
+fn interfaces() -> impl Iterator<Item = Interface> {
+    if_addrs::get_if_addrs().unwrap_or_default().into_iter()
+}
+
+fn is_down(interface: &Interface) -> bool {
+    interface.oper_status != IfOperStatus::Up
+}
+
+/// Returns whether `ip` is an address of this host. A successful bind would not prove it, because `ip_nonlocal_bind`
+/// allows any. But a foreign IPv4 address has no route to itself, and for IPv6 the kernel chooses another source.
+fn is_local(ip: IpAddr) -> bool {
+    source_from(if ip.is_ipv4() { ip } else { unspecified(ip) }, ip) == Some(ip)
+}
+
+fn unspecified(like: IpAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+}
+
+fn source_from(from: IpAddr, to: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((from, 0)).ok()?;
+    // Selects a route, but sends nothing.
+    socket.connect((to, DISCARD)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Returns the stable address in the network of a temporary one (RFC 8981), which expires within days. Only Linux has
+/// this file, and only Linux reports which addresses are temporary without `unsafe`.
+fn stable_address(ip: Ipv6Addr) -> Option<Ipv6Addr> {
+    /// `IFA_F_TEMPORARY`, and with it `IFA_F_DADFAILED`, `IFA_F_DEPRECATED` and `IFA_F_TENTATIVE`.
+    const TEMPORARY: u128 = 0x01;
+    const UNSTABLE: u128 = TEMPORARY | 0x08 | 0x20 | 0x40;
+    let text = fs::read_to_string("/proc/thread-self/net/if_inet6").ok()?;
+    let mut listed = text.lines().filter_map(|line| {
+        let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
+        Some((fields.next()??, fields.nth(3)??))
+    });
+    listed.clone().find(|(own, flags)| *own == ip.to_bits() && flags & TEMPORARY != 0)?;
+    let stable = listed.find(|(own, flags)| own >> 64 == ip.to_bits() >> 64 && flags & UNSTABLE == 0);
+    stable.map(|(own, _)| own.into())
+}
+
+/// Returns `0.0.0.0` if `[::]` cannot be bound because the system has no IPv6.
+#[must_use]
+pub fn ipv4_fallback(addr: &Addr, error: &BindError) -> Option<Addr> {
+    let addr = addr.as_ip().filter(|addr| addr.ip() == Ipv6Addr::UNSPECIFIED)?;
+    let is_port_refused = matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied);
+    (!is_port_refused).then(|| SocketAddr::from((Ipv4Addr::UNSPECIFIED, addr.port())).into())
+}
+
+/// Returns a warning if a member is bound to one address, and this host no longer has it.
+#[must_use]
+pub fn lost_address(bound: &Addr) -> Option<String> {
+    let ip = bound.as_ip()?.ip().to_canonical();
+    // A link-local address has no route without its interface.
+    let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    (!ip.is_unspecified() && !is_link_local && !is_local(ip)).then(|| {
+        format!(
+            "this host no longer has the address of `bind`, {ip}; bind to all addresses, or to the new one"
+        )
+    })
+}
+
+/// Returns whether a member would join itself through this address. One that is bound to all addresses has several.
+#[must_use]
+pub fn is_own<M: Membership>(handle: &Handle<M>, addr: &Addr) -> bool {
+    handle.shared().is_own(addr)
+}
+
+impl<M: Membership> Shared<M> {
+    pub(crate) fn is_own(&self, addr: &Addr) -> bool {
+        let is_by_wildcard = self.local_addr.as_ip().zip(addr.as_ip()).is_some_and(|(bound, addr)| {
+            bound.ip().is_unspecified() && addr.port() == bound.port() && is_local(addr.ip())
+        });
+        is_by_wildcard || *addr == self.local_addr || *addr == self.lock().machine.node().local().addr()
+    }
+
+    /// Advertises another address if the member chooses its own, and the evidence demands it. `seeds` replace the known
+    /// ones.
+    pub(crate) fn update_address(&self, seeds: Option<Vec<SocketAddr>>) {
+        let mut address = self.address.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(own) = &mut *address else { return };
+        if let Some(seeds) = seeds {
+            own.seeds = seeds;
+        }
+        let evidence = own.evidence(self.lock().machine.node());
+        let Some(addr) = own.update(&SystemRoutes, &evidence) else { return };
+        let advertised = self.while_running(|member, now| {
+            // The program may have set an address meanwhile.
+            (member.node().local().addr() == evidence.own).then(|| member.advertise(now, &addr.into()))
+        });
+        drop(address);
+        match advertised.flatten() {
+            Some(Ok(())) => info!(%addr, former = %evidence.own, "announced the new address of this host"),
+            Some(Err(error)) => warn!(%addr, %error, "cannot announce the new address of this host"),
+            None => {}
+        }
+    }
+}
+
+impl<M: Membership + Send + 'static> Handle<M> {
+    /// Follows the address of this host, as a [`Builder`](crate::Builder) does. A member that is bound to all addresses
+    /// advertises another one when its own is gone or fails, and members answer through the other. While it knows no
+    /// member, it advertises the one towards `seeds`. A member that is bound to one address warns when that is gone.
+    ///
+    /// # Errors
+    ///
+    /// If no thread can be started.
+    pub fn follow_address(&self, seeds: &[Addr]) -> io::Result<()> {
+        let (own, interval) = self.look(|node| (node.local().addr(), node.config().probe_interval));
+        let Some((bound, own)) = self.local_addr().as_ip().zip(own.as_ip()) else { return Ok(()) };
+        let shared = Arc::clone(self.shared());
+        if bound.ip().is_unspecified() {
+            let own = OwnAddress::new(bound, own.ip(), seeds.iter().filter_map(Addr::as_ip).collect());
+            *shared.address.lock().unwrap_or_else(PoisonError::into_inner) = Some(own);
+        } else if bound.ip().is_loopback() {
+            return Ok(());
+        }
+        let run = move || {
+            let (end, mut was_lost) = (EndWaiter::new(&shared), false);
+            while !end.wait(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)) {
+                shared.update_address(None);
+                let lost = lost_address(&shared.local_addr);
+                if let Some(warning) = lost.as_ref().filter(|_| !was_lost) {
+                    warn!("{warning}");
+                }
+                was_lost = lost.is_some();
+            }
+        };
+        thread::Builder::new().name("swim-address".into()).spawn(run).map(drop)
+    }
+}

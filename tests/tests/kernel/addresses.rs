@@ -1,0 +1,165 @@
+//! The address that a member advertises while interfaces and routes come and go, for `swim run` and the library.
+
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use std::process::Command;
+use std::time::Duration;
+
+use adapter_std::{Builder, Handle, Keyring, member};
+use serde_json::Value;
+
+use crate::operators::{Hosts, PROGRAM, TIMEOUT, Trial};
+use crate::rig::{now, pause};
+
+pub(crate) const TRIALS: &[(&str, Trial)] = &[
+    ("a_tunnel_does_not_replace_an_address_that_works", a_tunnel_does_not_replace_an_address_that_works),
+    ("an_address_is_taken_if_members_answer_and_the_former_returns", an_address_is_taken_if_members_answer),
+    ("the_address_that_the_program_set_stays", the_address_that_the_program_set_stays),
+    ("the_lost_address_of_bind_is_named", the_lost_address_of_bind_is_named),
+    ("program_and_library_start_with_the_same_address", program_and_library_start_with_the_same_address),
+];
+
+const TUNNEL: &str = "link add tun0 type veth peer name far\nlink set tun0 up\nlink set far up\n\
+                      addr add 10.200.0.2/24 dev tun0\nroute add 0.0.0.0/1 dev tun0\nroute add 128.0.0.0/1 dev tun0\n";
+const BRIDGE: &str = "link add docker0 type veth peer name inner\nlink set docker0 up\nlink set inner up\n\
+                      addr add 172.17.0.1/16 dev docker0\n";
+/// Time in which a member decides several times.
+const DECISIONS: Duration = Duration::from_secs(4);
+
+/// `swim run` and a member of the library on one host, both bound to all addresses.
+struct Both<'a> {
+    hosts: &'a Hosts,
+    host: usize,
+    library: Handle,
+}
+
+impl<'a> Both<'a> {
+    fn start(hosts: &'a mut Hosts, host: usize, seeds: &'static [&str]) -> Self {
+        let join: String = seeds.iter().map(|seed| format!(" --join {seed}")).collect();
+        hosts.spawn(
+            host,
+            &format!("run --name n{host} --plain --bind [::]:7946 --rpc {}{join}", hosts.socket(host)),
+        );
+        let library = hosts.namespace(host).run(move || {
+            let builder = member("swim", &format!("library{host}"), Keyring::plain()).bind(7000);
+            seeds.iter().fold(builder, Builder::join).spawn().expect("a member").0
+        });
+        Self { hosts, host, library }
+    }
+
+    /// Returns the IP addresses that they advertise.
+    fn advertised(&self) -> [String; 2] {
+        let rpc = self.hosts.socket(self.host);
+        let output =
+            Command::new(PROGRAM).args(["members", "--json", "--rpc", &rpc]).output().expect("it runs");
+        let listed: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let mut members = listed["members"].as_array().into_iter().flatten();
+        let own = members.find(|member| member["name"] == format!("n{}", self.host));
+        let program = own.and_then(|own| own["addr"].as_str()?.parse::<SocketAddr>().ok());
+        let library = self.library.look(|node| node.local().addr().as_ip());
+        [program, library].map(|addr| addr.map(|addr| addr.ip().to_string()).unwrap_or_default())
+    }
+
+    fn wait_for(&self, ip: &str) {
+        wait_until(|| self.advertised(), |advertised| *advertised == [ip, ip]);
+    }
+
+    fn keep(&self, ip: &str) {
+        let end = now() + DECISIONS;
+        while now() < end {
+            assert_eq!(self.advertised(), [ip, ip]);
+            pause(Duration::from_millis(250));
+        }
+    }
+}
+
+impl Drop for Both<'_> {
+    fn drop(&mut self) {
+        self.library.shutdown();
+    }
+}
+
+fn wait_until<T: Debug>(read: impl Fn() -> T, is_expected: impl Fn(&T) -> bool) {
+    let end = now() + TIMEOUT;
+    while !is_expected(&read()) {
+        assert!(now() < end, "still {:?}", read());
+        pause(Duration::from_millis(200));
+    }
+}
+
+fn ip(hosts: &Hosts, host: usize, lines: &str) -> Result<(), String> {
+    hosts.namespace(host).command("ip -batch -", lines).map(drop)
+}
+
+/// Starts a node on host 1, and both kinds on host 2. The first of their seeds is gone.
+fn cluster(hosts: &mut Hosts) -> Both<'_> {
+    hosts.spawn(1, &format!("run --name n1 --plain --bind 10.9.8.1 --rpc {}", hosts.socket(1)));
+    let both = Both::start(hosts, 2, &["10.7.7.7", "10.9.8.1"]);
+    both.hosts.wait_for_check(1, "--expect 3", TIMEOUT);
+    both
+}
+
+fn a_tunnel_does_not_replace_an_address_that_works() -> Result<(), String> {
+    let mut hosts = Hosts::new(2)?;
+    let both = cluster(&mut hosts);
+    ip(both.hosts, 2, TUNNEL)?;
+    both.keep("10.9.8.2");
+    Ok(())
+}
+
+fn an_address_is_taken_if_members_answer() -> Result<(), String> {
+    let mut hosts = Hosts::new(2)?;
+    let both = cluster(&mut hosts);
+    ip(both.hosts, 2, &format!("{BRIDGE}{TUNNEL}addr del 10.9.8.2/24 dev eth0\n"))?;
+    both.keep("10.9.8.2");
+    ip(both.hosts, 2, "addr add 10.9.8.22/24 dev eth0\n")?;
+    both.wait_for("10.9.8.22");
+    // The second address stays and works, but the host sends from the first one again.
+    ip(both.hosts, 2, "addr add 10.9.8.2/24 dev eth0\nroute replace 10.9.8.0/24 dev eth0 src 10.9.8.2\n")?;
+    both.wait_for("10.9.8.2");
+    both.hosts.wait_for_check(1, "--expect 3", TIMEOUT);
+    Ok(())
+}
+
+fn the_address_that_the_program_set_stays() -> Result<(), String> {
+    let mut hosts = Hosts::new(1)?;
+    let both = Both::start(&mut hosts, 1, &[]);
+    both.wait_for("10.9.8.1");
+    both.library.advertise(SocketAddr::from(([10, 9, 8, 1], 7000))).expect("an address");
+    ip(both.hosts, 1, "addr del 10.9.8.1/24 dev eth0\naddr add 10.9.8.11/24 dev eth0\n")?;
+    wait_until(|| both.advertised(), |[program, _]| program == "10.9.8.11");
+    pause(DECISIONS);
+    assert_eq!(both.advertised()[1], "10.9.8.1");
+    Ok(())
+}
+
+fn the_lost_address_of_bind_is_named() -> Result<(), String> {
+    let mut hosts = Hosts::new(1)?;
+    hosts.spawn(1, &format!("run --name n1 --plain --bind 10.9.8.1 --rpc {}", hosts.socket(1)));
+    hosts.wait_for_check(1, "", TIMEOUT);
+    ip(&hosts, 1, "addr del 10.9.8.1/24 dev eth0\naddr add 10.9.8.11/24 dev eth0\n")?;
+    let is_named =
+        |(_, text): &(String, String)| text.contains("no longer has the address of `bind`, 10.9.8.1;");
+    wait_until(|| hosts.check(1), |found| found.len() == 1 && is_named(&found[0]));
+    Ok(())
+}
+
+fn program_and_library_start_with_the_same_address() -> Result<(), String> {
+    let mut hosts = Hosts::new(4)?;
+    // One address, and no default route.
+    Both::start(&mut hosts, 1, &[]).wait_for("10.9.8.1");
+    // IPv6 only, beside a bridge.
+    ip(&hosts, 2, &format!("{BRIDGE}addr del 10.9.8.2/24 dev eth0\n"))?;
+    Both::start(&mut hosts, 2, &["[fd00::9]"]).wait_for("fd00::2");
+    // Two interfaces, and a seed by name. The resolver reads this form as 10.9.8.9, and needs no name server for it.
+    ip(&hosts, 3, TUNNEL)?;
+    Both::start(&mut hosts, 3, &["10.9.2057"]).wait_for("10.9.8.3");
+    // Privacy extensions.
+    let written = hosts.namespace(4).run(|| std::fs::write("/proc/sys/net/ipv6/conf/eth0/use_tempaddr", "2"));
+    written.map_err(|error| error.to_string())?;
+    ip(&hosts, 4, "addr add fd01::4/64 dev eth0 nodad mngtmpaddr\n")?;
+    let route = || hosts.namespace(4).command("ip route get fd01::9", "").unwrap_or_default();
+    wait_until(route, |route| route.contains("src fd01::") && !route.contains("src fd01::4 "));
+    Both::start(&mut hosts, 4, &["[fd01::9]"]).wait_for("fd01::4");
+    Ok(())
+}
