@@ -261,6 +261,16 @@ ENDINGS = {
     terminate()
     await asyncio.sleep(100)
 """,
+    "in a loop that starts it again": """
+    for _ in range(1000):
+        try:
+            async with start("a"):
+                if not swim.signals._is_terminated:
+                    terminate()
+                await asyncio.sleep(100)
+        except asyncio.CancelledError:
+            pass
+""",
     "in a task group": """
     async def run(name):
         async with start(name):

@@ -145,6 +145,7 @@ class Start:
         return self._started().__await__()
 
     async def _started(self) -> "Cluster":
+        signals.exit_if_terminated()
         running = self._start()
         signals.listen(running)
         return running

@@ -33,6 +33,12 @@ class Running(Protocol):
 _running = WeakSet[Running]()
 
 
+def exit_if_terminated() -> None:
+    """Exit after the signal. A loop that catches the cancellation would otherwise start its member again."""
+    if _is_terminated and threading.current_thread() is threading.main_thread():
+        exit_program()
+
+
 def listen(member: Running) -> None:
     """Terminate this member at the signal. Only the main thread can install the handler."""
     _running.add(member)
