@@ -346,16 +346,22 @@ fn lost(addr: SocketAddr, place: &str) -> u64 {
 
 #[test]
 fn events_that_a_paused_node_misses_are_logged_and_counted() {
-    let [mut alice, bob] = Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain")]);
+    let [mut alice, mut bob] = Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain")]);
     let addr = site(&mut alice);
     send_events(&bob, 1);
     alice.wait_for("user", |_| true);
     assert_eq!(lost(addr, "delivery"), 0);
     alice.signal(Signal::STOP);
-    send_events(&bob, 3_000);
+    // Until then, the queue of the link and the buffers of the kernel would hold megabytes of events. Afterwards only
+    // the stored broadcasts remain, 256 of each origin.
+    bob.wait_for_next("failed", "alice");
+    send_events(&bob, 1_000);
     alice.signal(Signal::CONT);
     alice.wait_for_warning("this node did not receive them in time");
-    assert!(lost(addr, "delivery") > 0);
+    for _ in 0..256 {
+        alice.wait_for_new("a stored event", |event| event["event"] == "user");
+    }
+    assert_eq!(lost(addr, "delivery"), 1_000 - 256);
 }
 
 #[test]
