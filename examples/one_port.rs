@@ -7,6 +7,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use adapter_tokio::talk::{Dest, StoreConfig, Talk, Topic, member};
 use adapter_tokio::{Error, Handle, Key, Transport};
@@ -15,6 +16,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::time::{sleep, timeout};
 
 /// First byte of the connections between members. Clients send text.
 const MEMBER: u8 = 0;
@@ -35,6 +37,11 @@ impl Transport for OnePort {
     }
 
     fn send(&self, to: SocketAddr, datagram: &[u8]) {
+        // A socket at `[::]` needs IPv4 addresses in their mapped form.
+        let to = match to {
+            SocketAddr::V4(v4) if self.local_addr().is_ipv6() => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
+            to => to,
+        };
         let _dropped = self.datagrams.try_send_to(datagram, to);
     }
 
@@ -55,6 +62,7 @@ impl Transport for OnePort {
 
     async fn accept(&self) -> io::Result<(SocketAddr, OwnedWriteHalf, OwnedReadHalf)> {
         let (from, stream) = self.streams.lock().await.recv().await.ok_or(io::ErrorKind::NotConnected)?;
+        stream.set_nodelay(true)?; // on both sides, or concurrent calls wait for delayed acknowledgements
         let (reader, writer) = stream.into_split();
         Ok((from, writer, reader))
     }
@@ -74,18 +82,25 @@ impl Transport for OnePort {
     fn abort(writer: OwnedWriteHalf) {
         // The other side gets an error instead of EOF.
         let _closed = writer.as_ref().set_zero_linger();
+        writer.forget(); // dropping it would send a FIN
     }
 }
 
 /// Starts a member, and answers the clients on its port.
-async fn start(name: &str, seed: Option<SocketAddr>) -> Result<(Handle<Talk>, SocketAddr), Error> {
+async fn start(
+    name: &str,
+    bind: &str,
+    seed: Option<SocketAddr>,
+) -> Result<(Handle<Talk>, SocketAddr), Error> {
     let (listener, datagrams) = loop {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        // The port may be in use for UDP.
-        if let Ok(datagrams) = UdpSocket::bind(listener.local_addr()?).await {
-            break (listener, datagrams);
+        let listener = TcpListener::bind(bind).await?;
+        match UdpSocket::bind(listener.local_addr()?).await {
+            // The port that the system chose for TCP is in use for UDP.
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && bind.ends_with(":0") => {}
+            datagrams => break (listener, datagrams?),
         }
     };
+    datagrams.writable().await?; // until then, `try_send_to` drops datagrams
     let addr = listener.local_addr()?;
     let (members, streams) = channel(16);
     let transport = OnePort { datagrams, streams: Mutex::new(streams) };
@@ -99,10 +114,14 @@ async fn start(name: &str, seed: Option<SocketAddr>) -> Result<(Handle<Talk>, So
 }
 
 async fn serve(listener: TcpListener, members: Sender<(SocketAddr, TcpStream)>, cluster: Handle<Talk>) {
-    while let Ok((mut stream, from)) = listener.accept().await {
+    loop {
+        let Ok((mut stream, from)) = listener.accept().await else {
+            sleep(Duration::from_millis(100)).await; // the process may be out of descriptors
+            continue;
+        };
         let (members, cluster) = (members.clone(), cluster.clone());
         tokio::spawn(async move {
-            match stream.read_u8().await? {
+            match timeout(Duration::from_secs(10), stream.read_u8()).await?? {
                 MEMBER => drop(members.send((from, stream)).await),
                 _ => stream.write_all(format!("{} members", cluster.members().len()).as_bytes()).await?,
             }
@@ -113,8 +132,8 @@ async fn serve(listener: TcpListener, members: Sender<(SocketAddr, TcpStream)>, 
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let (alice, addr) = start("alice", None).await?;
-    let (bob, _) = start("bob", Some(addr)).await?;
+    let (alice, addr) = start("alice", "127.0.0.1:0", None).await?;
+    let (bob, _) = start("bob", "127.0.0.1:0", Some(addr)).await?;
 
     // Messages and key-values work as on the sockets that a member opens itself.
     alice.serve(&GREET, 16, |name, _request| async move { Ok(format!("hello {name}")) })?;
@@ -134,4 +153,51 @@ async fn main() -> Result<(), Error> {
     bob.leave().await;
     alice.leave().await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use adapter_tokio::State;
+    use tokio::runtime::Runtime;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(120);
+
+    #[test]
+    fn the_program_runs() -> Result<(), Error> {
+        main()
+    }
+
+    #[tokio::test]
+    async fn an_accepted_stream_sends_without_delay_and_is_aborted_with_an_error() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let mut peer = TcpStream::connect(listener.local_addr()?).await?;
+        let (members, streams) = channel(1);
+        let port = OnePort { datagrams: UdpSocket::bind("127.0.0.1:0").await?, streams: streams.into() };
+        let (stream, from) = listener.accept().await?;
+        members.send((from, stream)).await.expect("room");
+        let (_, writer, _) = port.accept().await?;
+        let has_no_delay = writer.as_ref().nodelay()?;
+        OnePort::abort(writer);
+        let read = timeout(TIMEOUT, peer.read(&mut [0])).await?.map_err(|error| error.kind());
+        assert_eq!((has_no_delay, read), (true, Err(io::ErrorKind::ConnectionReset)));
+        Ok(())
+    }
+
+    #[test]
+    fn a_member_that_returns_from_main_has_left() -> Result<(), Error> {
+        let (stays, ends) = (Runtime::new()?, Runtime::new()?);
+        let (alice, addr) = stays.block_on(start("alice", "127.0.0.1:0", None))?;
+        alice.serve(&GREET, 1, |name, _| async { Ok(name) })?;
+        let (bob, _) = ends.block_on(start("bob", "127.0.0.1:0", Some(addr)))?;
+        // The call leaves an open link behind.
+        ends.block_on(async { bob.ask(Dest::Any, &GREET, &String::new()).await }).expect("a response");
+        drop(ends);
+        stays
+            .block_on(alice.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 1)))
+            .expect("it goes");
+        assert_eq!(alice.look(|node| node.member("bob").map(|bob| bob.state())), Some(State::Left));
+        Ok(())
+    }
 }

@@ -254,7 +254,10 @@ impl<M: Machine> Owner<M> {
 
 impl<M: Machine> Drop for Owner<M> {
     fn drop(&mut self) {
-        if !self.leaves {
+        if self.inner.is_forked() {
+            // The thread does not exist here, so it can be neither joined nor detached.
+            std::mem::forget(self.thread.get_mut().unwrap_or_else(PoisonError::into_inner).take());
+        } else if !self.leaves {
             self.shutdown();
         }
     }

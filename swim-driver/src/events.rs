@@ -93,7 +93,7 @@ impl<M: Machine> Stream for Events<M> {
 impl<M: Machine> Drop for Events<M> {
     fn drop(&mut self) {
         // Binding the event drops it after the lock is released.
-        let _unread = self.shared.lock().clear_event_slot();
+        let _unread = self.shared.lock_unless_forked().map(|mut state| state.clear_event_slot());
     }
 }
 

@@ -13,6 +13,7 @@ use swim_core::{
 };
 
 use crate::events::{Changes, Events, Watch};
+use crate::io::Binding;
 use crate::limits::IoStats;
 use crate::state::{Phase, Shared, State};
 use crate::{Error, sockets};
@@ -108,6 +109,24 @@ impl<M: Machine> Handle<M> {
     #[must_use]
     pub fn can_reach(&self, addr: &Addr) -> bool {
         sockets::can_reach(self.local_addr(), addr)
+    }
+
+    /// Returns whether this process was forked after the machine was started. Then functions that use the machine
+    /// panic, and dropping a handle has no effect on it.
+    #[must_use]
+    pub fn is_forked(&self) -> bool {
+        self.owner.shared.process.is_forked()
+    }
+
+    /// Returns the open sockets, for a program that forks: its child closes their descriptors, which would otherwise
+    /// keep the port and the connections open. Do not read or write them.
+    #[must_use]
+    pub fn sockets(&self) -> Vec<Arc<socket2::Socket>> {
+        let state = self.owner.shared.lock();
+        let Phase::Running { io, .. } = &state.phase else { return Vec::new() };
+        let Binding::Bound(bound) = &io.binding else { return Vec::new() };
+        let streams = io.streams.iter().map(|(_, stream)| &stream.socket);
+        streams.chain([&bound.datagrams, &bound.listener]).cloned().collect()
     }
 
     /// Returns the counters of the driver.
@@ -319,6 +338,9 @@ pub(crate) fn unexpected_end(node: &Node) -> Option<&Fact> {
 
 impl<M: Machine> Drop for Owner<M> {
     fn drop(&mut self) {
+        if self.shared.process.is_forked() {
+            return;
+        }
         let Some(farewell) = self.farewell else { return self.shared.lock().end() };
         if self.shared.while_lent(farewell).is_none() {
             // A simulator may have the machine. It calls this when it lends the machine again.

@@ -68,7 +68,7 @@ pub(crate) struct Io {
 }
 
 /// The process in which this value was created.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Process(forkguard::Guard);
 
 impl Process {

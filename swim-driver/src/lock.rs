@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::thread;
 
+use crate::io::Process;
+
 /// State protected by a [`Lock`].
 pub(crate) trait Locked {
     fn deferred(&mut self) -> &mut DeferredWakes;
@@ -151,6 +153,7 @@ struct WaitList<T> {
 pub(crate) struct Waiter<T> {
     list: Arc<Mutex<WaitList<T>>>,
     number: u64,
+    process: Process,
 }
 
 impl<T> Default for Waiters<T> {
@@ -163,7 +166,7 @@ impl<T> Waiters<T> {
     pub(crate) fn register(&self) -> Waiter<T> {
         let mut list = lock(&self.0);
         list.registered += 1;
-        Waiter { list: Arc::clone(&self.0), number: list.registered }
+        Waiter { list: Arc::clone(&self.0), number: list.registered, process: Process::default() }
     }
 
     /// Returns the number of tasks that can wait.
@@ -196,8 +199,10 @@ impl<T> Waiter<T> {
 
 impl<T> Drop for Waiter<T> {
     fn drop(&mut self) {
-        // Binding the entry drops it after the lock is released.
-        let _before = lock(&self.list).waiting.remove(&self.number);
+        if !self.process.is_forked() {
+            // Binding the entry drops it after the lock is released.
+            let _before = lock(&self.list).waiting.remove(&self.number);
+        }
     }
 }
 

@@ -134,6 +134,10 @@ impl Outputs {
         self.streams.remove(&stream)?.task
     }
 
+    pub(crate) fn streams(&self) -> Vec<StreamId> {
+        self.streams.keys().copied().collect()
+    }
+
     pub(crate) fn dialled_to(&self, addrs: &[Addr]) -> Vec<StreamId> {
         let is_affected = |output: &StreamOutput| output.to.is_some_and(|to| addrs.contains(&to.into()));
         self.streams.iter().filter(|(_, output)| is_affected(output)).map(|(&stream, _)| stream).collect()

@@ -14,7 +14,7 @@ use socket2::Socket;
 use swim_core::{Instant, Machine};
 
 use crate::clock::Clock;
-use crate::io::{Progress, SourcesVersion};
+use crate::io::{Process, Progress, SourcesVersion};
 use crate::state::Runtime;
 use crate::turn::{Driving, Source, Turn};
 
@@ -159,6 +159,16 @@ struct WatchedSockets<W> {
     /// Sources that are new, or were not drained in the last turn.
     unfinished: Vec<Source>,
     ready: Arc<ReadySources>,
+    process: Process,
+}
+
+impl<W> Drop for WatchedSockets<W> {
+    fn drop(&mut self) {
+        if self.process.is_forked() {
+            // Both processes share one epoll instance, so this would deregister the sockets of the parent.
+            mem::forget(mem::take(&mut self.registered));
+        }
+    }
 }
 
 struct Registered<W> {
@@ -169,7 +179,8 @@ struct Registered<W> {
 
 impl<W: Watched> WatchedSockets<W> {
     fn new() -> Self {
-        Self { registered: BTreeMap::new(), version: None, unfinished: Vec::new(), ready: Arc::default() }
+        let (ready, process) = Default::default();
+        Self { registered: BTreeMap::new(), version: None, unfinished: Vec::new(), ready, process }
     }
 
     /// Reads and writes the sources that are ready. The others cost nothing, however many there are.

@@ -18,6 +18,7 @@ use crate::clock::Time;
 use crate::io::{Io, Process};
 use crate::limits::IoStats;
 use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiter, Waiters};
+use crate::transport::Sender;
 
 /// Runs tasks and timers: tokio, smol, or a simulator. An adapter passes it to
 /// [`Driving::run_on`](crate::Driving::run_on).
@@ -40,7 +41,7 @@ pub(crate) struct Shared<M: Machine> {
     pub(crate) address: Mutex<Option<OwnAddress>>,
     /// Number of the current discovery. Earlier ones end.
     pub(crate) discovery: AtomicU64,
-    process: Process,
+    pub(crate) process: Process,
 }
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
@@ -69,6 +70,8 @@ pub(crate) struct State<M: Machine> {
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
     /// Returns the next warning of the machine for the log.
     pub(crate) next_warning: Option<fn(&mut M) -> Option<String>>,
+    /// Sends datagrams through the transport of the program, after its runtime has ended.
+    pub(crate) last_sender: Option<Sender>,
     pub(crate) deferred: DeferredWakes,
 }
 
@@ -136,6 +139,7 @@ impl<M: Machine> Shared<M> {
             farewell: None,
             end_warning: None,
             next_warning: None,
+            last_sender: None,
             deferred: DeferredWakes::default(),
         };
         Self {
@@ -150,19 +154,16 @@ impl<M: Machine> Shared<M> {
         }
     }
 
+    /// Panics in a forked process, so destructors call [`lock_unless_forked`](Self::lock_unless_forked).
     pub(crate) fn lock(&self) -> Guard<'_, State<M>> {
-        self.state.lock()
+        self.lock_unless_forked().unwrap_or_else(|| {
+            panic!("the member runs in the process from which this one was forked: start another member here")
+        })
     }
 
-    /// Like [`lock`](Self::lock), but panics in a forked process, where the member does not run. Destructors do not call
-    /// this.
-    pub(crate) fn lock_for_command(&self) -> Guard<'_, State<M>> {
-        // Before the lock, which a thread of the parent may have held at the fork.
-        assert!(
-            !self.process.is_forked(),
-            "the member runs in the process from which this one was forked: start another member here"
-        );
-        self.lock()
+    /// Returns `None` in a forked process. A thread of the parent may have held the lock at the fork.
+    pub(crate) fn lock_unless_forked(&self) -> Option<Guard<'_, State<M>>> {
+        (!self.process.is_forked()).then(|| self.state.lock())
     }
 
     pub(crate) fn runtime(&self) -> &dyn Runtime {
@@ -174,20 +175,29 @@ impl<M: Machine> Shared<M> {
 
     /// Calls `f` with the machine and the current time, then transmits what results.
     pub(crate) fn with<R>(&self, f: impl FnOnce(&mut M, Instant) -> R) -> R {
-        self.command(&mut self.lock_for_command(), f)
+        self.command(&mut self.lock(), f)
     }
 
     /// Like [`with`](Self::with), but returns `None` if the machine has ended.
     pub(crate) fn while_running<R>(&self, f: impl FnOnce(&mut M, Instant) -> R) -> Option<R> {
-        let mut state = self.lock_for_command();
+        let mut state = self.lock();
         if state.has_ended() { None } else { Some(self.command(&mut state, f)) }
     }
 
-    /// Like [`while_running`](Self::while_running), but also returns `None` if a simulator has the machine. For
-    /// destructors, which can run at any time.
+    /// Like [`while_running`](Self::while_running), but also returns `None` if a simulator has the machine, and in a
+    /// forked process. For destructors, which can run at any time.
     pub(crate) fn while_lent<R>(&self, f: impl FnOnce(&mut M, Instant) -> R) -> Option<R> {
-        let mut state = self.lock();
+        let mut state = self.lock_unless_forked()?;
         if state.has_ended() || state.machine.0.is_none() { None } else { Some(self.command(&mut state, f)) }
+    }
+
+    /// Reverts [`State::wait_until_ready`]. For destructors.
+    #[cfg(feature = "talk")]
+    pub(crate) fn stop_waiting(&self, number: u64) {
+        if let Some(mut state) = self.lock_unless_forked() {
+            let waker = state.ready_waiters.remove(&number);
+            state.deferred.drop_wakers(waker);
+        }
     }
 
     fn command<R>(&self, state: &mut State<M>, f: impl FnOnce(&mut M, Instant) -> R) -> R {
@@ -273,12 +283,6 @@ impl<M: Machine> State<M> {
         if !is_known {
             self.deferred.drop_wakers(self.ready_waiters.insert(number, waker.clone()));
         }
-    }
-
-    /// Reverts [`wait_until_ready`](Self::wait_until_ready).
-    #[cfg(feature = "talk")]
-    pub(crate) fn stop_waiting(&mut self, number: u64) {
-        self.deferred.drop_wakers(self.ready_waiters.remove(&number));
     }
 
     /// Wakes the driver if it would sleep past `deadline`, or if it waits for the wrong sockets.

@@ -16,7 +16,7 @@ use socket2::Socket;
 use swim_core::{Addr, Instant, StreamId};
 
 use crate::limits::Limits;
-use crate::system::NO_SIGNAL;
+use crate::system::{NO_SIGNAL, disconnect};
 
 /// Capacity of the largest buffer that is reused, in bytes.
 const SPARE_MAX: usize = 128 * 1024;
@@ -182,6 +182,7 @@ impl Streams {
         if let Some(removed) = self.remove(stream) {
             // Sends an RST. After a FIN, the peer would consider the bytes received so far complete.
             let _unsupported = removed.socket.set_linger(Some(Duration::ZERO));
+            disconnect(&removed.socket);
         }
     }
 

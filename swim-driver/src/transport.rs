@@ -43,6 +43,9 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Sends a datagram, or drops it if that is not possible at once. Some datagrams may be lost. They have at most
     /// [`Config::datagram_limit`](swim_core::Config::datagram_limit) bytes.
+    ///
+    /// It is also called while the runtime shuts down, for a member that has not left yet. If it works then, the other
+    /// members see that this one has left, and not failed.
     fn send(&self, to: SocketAddr, datagram: &[u8]);
 
     /// Waits for a datagram, and returns its sender. After an error, the member tries again.
@@ -71,6 +74,9 @@ pub trait Transport: Send + Sync + 'static {
     /// would consider what it has read complete.
     fn abort(writer: Self::Writer);
 }
+
+/// [`Transport::send`] of any transport.
+pub(crate) type Sender = Box<dyn Fn(SocketAddr, &[u8]) + Send>;
 
 /// Connects a machine with a transport.
 struct Carrier<T, M: Machine> {
@@ -114,7 +120,10 @@ where
         Phase::Simulated | Phase::Ended { .. } | Phase::Closed { .. } => None,
     };
     if let Some((outbox, limits)) = carried {
-        let carrier = Carrier { transport: Arc::new(transport), shared: Arc::clone(shared), outbox, limits };
+        let transport = Arc::new(transport);
+        let sender = Arc::clone(&transport);
+        shared.lock().last_sender = Some(Box::new(move |to, datagram| sender.send(to, datagram)));
+        let carrier = Carrier { transport, shared: Arc::clone(shared), outbox, limits };
         runtime.spawn(Box::pin(Arc::new(carrier).run()));
     }
     Ok(())

@@ -17,9 +17,11 @@ use crate::handle::Handle;
 use crate::io::{Binding, Io, Progress, SourcesVersion};
 use crate::limits::Options;
 use crate::lock::Guard;
+use crate::outbox::Request;
 use crate::sockets::Sockets;
 use crate::state::{Phase, Runtime, Shared, State};
 use crate::streams::Stream;
+use crate::transport::Sender;
 
 /// Maximum time to leave after the runtime has ended. Other members confirm within two or three rounds of gossip.
 const LEAVE_MAX: Duration = Duration::from_secs(3);
@@ -142,8 +144,8 @@ impl<M: Machine> Driving<M> {
     }
 
     /// Makes a machine leave that still runs although its runtime has ended, and drives it for as long as other members
-    /// respond.
-    fn leave(&self) {
+    /// respond. Over a transport it only sends datagrams, because everything else needs the runtime.
+    fn leave(&self, sender: Option<&Sender>) {
         // Without a turn, no other member knows it.
         let is_known = self.shared.lock().stats().turns > 0 && !thread::panicking();
         let Some(farewell) = self.farewell.filter(|_| is_known) else { return };
@@ -159,6 +161,11 @@ impl<M: Machine> Driving<M> {
             for source in sources {
                 let _ = (turn.write(source), turn.read(source));
             }
+            let outbox = turn.io().and_then(Io::outbox).cloned();
+            // The machine would wait for its links to close.
+            for stream in outbox.as_ref().map(|outbox| outbox.lock().streams()).unwrap_or_default() {
+                turn.fail(Source::Stream(stream));
+            }
             let has_left = turn.settle().is_none();
             silence.until = monotonic();
             // What the first turn has received is no response.
@@ -168,6 +175,13 @@ impl<M: Machine> Driving<M> {
             }
             received = Some(count);
             drop(turn);
+            if let (Some(send), Some(outbox)) = (sender, &outbox) {
+                while let Some(request) = outbox.next_request(Waker::noop()) {
+                    if let Request::Send(to, datagram) = request {
+                        send(to, &datagram);
+                    }
+                }
+            }
             if has_left || silence.until - silence.since > SILENCE_MAX || silence.until - started > LEAVE_MAX
             {
                 break;
@@ -194,8 +208,12 @@ thread_local! {
 impl<M: Machine> Drop for Driving<M> {
     /// Completes the shutdown of a machine, after the adapter has closed its descriptors.
     fn drop(&mut self) {
-        self.leave();
-        self.shared.lock().close();
+        if !self.shared.process.is_forked() {
+            // Bound first, so that the transport is dropped without the lock.
+            let sender = self.shared.lock().last_sender.take();
+            self.leave(sender.as_ref());
+            self.shared.lock().close();
+        }
     }
 }
 

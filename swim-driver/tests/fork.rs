@@ -2,29 +2,66 @@
 #![cfg(all(unix, feature = "talk"))]
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::panic::catch_unwind;
+use std::os::unix::ffi::OsStrExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::process::exit;
+use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Waker};
 
 use fork::{Fork, fork, waitpid};
-use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node};
-use swim_driver::{Handle, Sockets, start, talk};
-use swim_talk::{Bytes, Dest, Raw, Talk, TalkConfig, Topic};
+use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node};
+use swim_driver::{Driving, Events, Handle, Sockets, start, talk};
+use swim_talk::{Ask, Bytes, Dest, Inbox, Raw, Talk, TalkConfig, Topic};
 
 const TOPIC: Topic<Bytes, Bytes, Raw> = Topic::new("fork");
 
 type Command = fn(&Handle<Talk>);
 
-#[test]
-fn a_handle_refuses_to_work_in_a_forked_process() {
-    let sockets = Sockets::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
+/// Held by the test that runs.
+static ALONE: Mutex<()> = Mutex::new(());
+
+fn member(addr: impl Into<Addr>) -> (Handle<Talk>, Events<Talk>, Driving<Talk>) {
+    let sockets = Sockets::bind(addr).unwrap();
     let (cluster, name) = (ClusterId::from_name("fork"), Name::new("a").unwrap());
     let local = Local { cluster, name, addr: sockets.local_addr().clone(), epoch: Epoch::default() };
     let node = Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).unwrap();
     let machine = Talk::new(node, TalkConfig::default()).unwrap();
-    let (handle, _events, _driving) = start(machine, sockets, talk::options());
-    let commands: [(&str, Command); 5] = [
+    start(machine, sockets, talk::options())
+}
+
+#[test]
+fn a_forked_process_that_drops_a_member_locks_and_removes_nothing() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let path = std::env::temp_dir().join(format!("swim-fork-{}", std::process::id()));
+    for is_locked in [false, true] {
+        let (handle, events, driving) = member(Addr::unix_path(path.as_os_str().as_bytes()).unwrap());
+        let subscription = handle.subscribe(&[&TOPIC], Inbox::new()).unwrap();
+        let call = handle.ask_many(Dest::Any, &TOPIC, &Bytes::new(), Ask::new());
+        let watch = handle.watch();
+        let turn = is_locked.then(|| driving.turn(Waker::noop()));
+        match fork().unwrap() {
+            Fork::Child => {
+                // The lock is never released, like that of another thread. Taking it again panics.
+                std::mem::forget(turn);
+                let all = (subscription, call, watch, events, handle, driving);
+                exit(catch_unwind(AssertUnwindSafe(|| drop(all))).is_err().into());
+            }
+            Fork::Parent(child) => {
+                drop(turn);
+                assert_eq!((waitpid(child).unwrap(), path.exists()), (0, true), "locked: {is_locked}");
+            }
+        }
+    }
+    assert!(!path.exists());
+}
+
+#[test]
+fn a_handle_refuses_to_work_in_a_forked_process() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let (handle, _events, _driving) = member(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let commands: [(&str, Command); 6] = [
+        ("look", |handle| handle.look(|_| ())),
         ("set", |handle| handle.set("role", "db").unwrap()),
         ("tell", |handle| assert!(handle.tell(Dest::All, &TOPIC, &Bytes::new()).is_ok())),
         ("broadcast", |handle| assert!(handle.broadcast(&TOPIC, &Bytes::new()).is_ok())),
@@ -45,4 +82,27 @@ fn a_handle_refuses_to_work_in_a_forked_process() {
         }
         command(&handle);
     }
+}
+
+/// A forked process has copies of the descriptors, so closing one does not end its connection.
+#[cfg(target_os = "linux")]
+#[test]
+fn an_aborted_stream_ends_for_the_peer_while_a_copy_of_its_socket_is_open() {
+    use std::io::{ErrorKind, Read};
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    use swim_driver::Source;
+
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let (handle, _events, driving) = member(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    handle.join(&[listener.local_addr().unwrap()]);
+    let mut turn = driving.turn(Waker::noop()).unwrap();
+    let (stream, socket) = turn.sources().find(|(source, _)| matches!(source, Source::Stream(_))).unwrap();
+    let _copy = socket.try_clone().unwrap();
+    let (mut peer, _) = listener.accept().unwrap();
+    turn.fail(stream);
+    peer.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    assert_eq!(peer.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
 }

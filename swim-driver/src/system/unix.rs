@@ -6,6 +6,7 @@ pub(crate) use server::*;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
+use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -16,6 +17,8 @@ use rustix::io::Errno;
 use rustix::net::{SendFlags, SocketAddrAny, SocketAddrUnix};
 use socket2::{Domain, SockAddr, Socket, Type};
 use swim_core::Addr;
+
+use crate::io::Process;
 
 /// Whether there are Unix sockets for datagrams.
 pub(crate) const HAS_UNIX_SOCKETS: bool = true;
@@ -48,6 +51,17 @@ pub(crate) fn limit_segments(socket: &Socket, datagram_limit: u16) {
     /// Difference between the headers of TCP, 20 bytes, and UDP, 8 bytes.
     const LONGER_HEADER: u32 = 12;
     let _ = socket.set_tcp_mss(u32::from(datagram_limit).saturating_sub(LONGER_HEADER));
+}
+
+/// Ends a connection now. Closing the socket does not, while a forked process has a copy of it. Only Linux can reset a
+/// TCP connection in this way, and the FIN of a shutdown would tell the peer that the stream is complete.
+pub(crate) fn disconnect(socket: &Socket) {
+    if socket.local_addr().is_ok_and(|addr| addr.is_unix()) {
+        let _ended = socket.shutdown(Shutdown::Both);
+    } else {
+        #[cfg(target_os = "linux")]
+        let _ended = rustix::net::connect_unspec(socket);
+    }
 }
 
 /// Returns whether binding to another port may succeed.
@@ -106,11 +120,13 @@ pub(crate) fn is_out_of_resources(error: Errno) -> bool {
     matches!(error, Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM)
 }
 
-/// The file of a Unix socket. Dropping it removes the file, unless another process has replaced it.
+/// The file of a Unix socket. Dropping it removes the file, unless another process has replaced it,
+/// or this one is a forked process.
 #[derive(Debug)]
 pub(crate) struct SocketFile {
     path: PathBuf,
     inode: Inode,
+    process: Process,
 }
 
 /// Device and number of an inode.
@@ -131,7 +147,7 @@ impl SocketFile {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => replace_stale(socket, path, &addr)?,
             bound => bound?,
         }
-        let file = Self { path: path.into(), inode: inode(path)? };
+        let file = Self { path: path.into(), inode: inode(path)?, process: Process::default() };
         if let Some(mode) = mode {
             fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
         }
@@ -141,7 +157,7 @@ impl SocketFile {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if inode(&self.path).is_ok_and(|inode| inode == self.inode) {
+        if !self.process.is_forked() && inode(&self.path).is_ok_and(|inode| inode == self.inode) {
             // Another process may have removed the file since then.
             let _ = fs::remove_file(&self.path);
         }

@@ -48,6 +48,9 @@ pub(crate) fn reuse_port(_: &Socket) -> io::Result<()> {
 /// Does nothing: Windows detects which packets a path drops.
 pub(crate) fn limit_segments(_: &Socket, _: u16) {}
 
+/// Does nothing: there is no fork, so closing a socket ends its connection.
+pub(crate) fn disconnect(_: &Socket) {}
+
 /// Returns whether binding to another port may succeed. Windows reserves some ports for itself and for exclusive use.
 pub(crate) fn is_taken(error: io::ErrorKind) -> bool {
     matches!(error, io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied)

@@ -103,7 +103,7 @@ impl Drop for OpenCall {
     fn drop(&mut self) {
         if let Some((shared, call)) = self.call.take() {
             shared.while_lent(|talk, now| talk.cancel(now, call));
-            shared.lock().stop_waiting(call.number());
+            shared.stop_waiting(call.number());
         }
     }
 }

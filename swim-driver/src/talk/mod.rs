@@ -316,7 +316,7 @@ impl Handle<Talk> {
 
         impl Drop for Waiting<'_> {
             fn drop(&mut self) {
-                self.0.lock().stop_waiting(self.1);
+                self.0.stop_waiting(self.1);
             }
         }
 
@@ -344,7 +344,7 @@ impl Shared<Talk> {
     /// Executes a command that sends a message. The message is written immediately, or with others in the driver's next
     /// turn. Returns `None` if the machine has ended.
     fn send<T>(&self, command: impl FnOnce(&mut State<Talk>, Instant) -> T) -> Option<T> {
-        let mut state = self.lock_for_command();
+        let mut state = self.lock();
         if state.has_ended() {
             return None;
         }
@@ -376,7 +376,7 @@ impl Shared<Talk> {
         cx: &mut Context<'_>,
         next: impl FnOnce(&mut Talk, Instant) -> Option<T>,
     ) -> Poll<Option<T>> {
-        let mut state = self.lock_for_command();
+        let mut state = self.lock();
         let now = self.clock.now();
         if let Some(next) = next(&mut state.machine, now) {
             state.batching.taken += 1;

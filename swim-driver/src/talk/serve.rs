@@ -312,7 +312,7 @@ impl<A, F> Drop for PendingRequest<A, F> {
             self.shared.while_lent(|talk, now| talk.answer(now, self.request.id(), Answer::Fault(fault)));
         }
         // Removes the waker of `cancelled`, because the machine may never report the number.
-        self.shared.lock().stop_waiting(self.request.id().number());
+        self.shared.stop_waiting(self.request.id().number());
     }
 }
 

@@ -68,7 +68,7 @@ impl Handle<Talk> {
     /// limit, and [`StoreError::Register`] if this member ends first.
     pub async fn stores_ready(&self) -> Result<(), StoreError> {
         poll_fn(|cx| {
-            let mut state = self.shared().lock_for_command();
+            let mut state = self.shared().lock();
             match state.machine.wait_for_stores()? {
                 None => Poll::Ready(Ok(())),
                 Some(_) if state.has_ended() => {
@@ -259,7 +259,7 @@ impl Stream for StoreChanges {
 impl Drop for StoreChanges {
     fn drop(&mut self) {
         self.shared.while_lent(|talk, _| talk.unwatch_store(self.watch));
-        self.shared.lock().stop_waiting(self.watch.number());
+        self.shared.stop_waiting(self.watch.number());
     }
 }
 

@@ -34,7 +34,7 @@ impl OpenInbox {
 impl Drop for OpenInbox {
     fn drop(&mut self) {
         self.shared.while_lent(|talk, now| talk.close(now, self.inbox));
-        self.shared.lock().stop_waiting(self.inbox.number());
+        self.shared.stop_waiting(self.inbox.number());
     }
 }
 
