@@ -27,7 +27,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::blocking;
-use crate::member::ForkGuard;
+use crate::fork::ForkGuard;
 
 /// Time after which tasks whose futures are always ready yield to others.
 const TIME_SLICE: Duration = Duration::from_millis(1);

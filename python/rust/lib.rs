@@ -4,6 +4,7 @@
 mod blocking;
 mod error;
 mod event_loop;
+mod fork;
 mod member;
 mod messages;
 mod store;
@@ -19,7 +20,9 @@ mod _swim {
     #[pymodule_export]
     use crate::event_loop::{Awaitable, Notifier};
     #[pymodule_export]
-    use crate::member::{Member, record_fork};
+    use crate::fork::{after_fork_in_child, after_fork_in_parent, before_fork};
+    #[pymodule_export]
+    use crate::member::Member;
     #[pymodule_export]
     use crate::messages::{Messages, Request, topic_keys};
     #[pymodule_export]

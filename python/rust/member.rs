@@ -1,10 +1,8 @@
-//! A running member: its registers, the other members, bans, leaving, and its protection in a forked process.
+//! A running member: its registers, the other members, bans, and leaving.
 
-use std::mem;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use adapter_std::talk::{Bytes, Talk, TalkConfig, is_reserved, member_for_tasks};
@@ -12,13 +10,14 @@ use adapter_std::{
     Addr, Ban, BanOutcome, Config, Event, Fact, Identity, Key, Keyring, RegisterError, Roster, State,
     epoch_now,
 };
-use pyo3::exceptions::{PyRuntimeError, PyValueError};
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use swim_driver::{Handle, needs_operator};
 
 use crate::error::{error, register};
 use crate::event_loop::{Awaitable, EventLoop, Notifier};
+use crate::fork::{ForkGuard, register_member};
 use crate::messages::Messages;
 use crate::store::Store;
 use crate::stream::Source;
@@ -94,6 +93,7 @@ impl Member {
         let builder = join.into_iter().fold(builder, |builder, member| builder.join(member));
         let event_loop = Arc::new(EventLoop::running(py, notifier)?);
         let (handle, events) = builder.spawn().map_err(error)?;
+        register_member(&handle);
         let events = Py::new(py, Source::new(&event_loop, events, |event| fact(&event)))?;
         let messages = Py::new(py, Messages::new(&handle, &event_loop))?;
         Ok(Self { handle: ForkGuard::new(handle), event_loop, events, messages })
@@ -319,57 +319,4 @@ fn fact(event: &Event) -> Option<EventRecord> {
     };
     let member = event.fact.member().map(ToString::to_string);
     Some((needs_operator(&event.fact), event.fact.kind(), event.to_string(), member, key, value))
-}
-
-/// Number of forks between the first process and this one.
-static FORKS: AtomicU32 = AtomicU32::new(0);
-
-/// Called by Python in the child after each fork.
-#[pyfunction]
-pub(crate) fn record_fork() {
-    FORKS.fetch_add(1, Ordering::Relaxed);
-}
-
-/// Keeps an object of a running member from being used in a forked process.
-///
-/// That process has a copy of it, but not the thread of the member, and a lock that the thread held is never
-/// released. So the copy must not be used, and not even dropped.
-pub(crate) struct ForkGuard<T> {
-    forks: u32,
-    /// `None` only while it is dropped.
-    value: Option<T>,
-}
-
-impl<T> ForkGuard<T> {
-    pub(crate) fn new(value: T) -> Self {
-        Self { forks: FORKS.load(Ordering::Relaxed), value: Some(value) }
-    }
-
-    pub(crate) fn get(&self) -> PyResult<&T> {
-        self.value.as_ref().filter(|_| self.is_same_process()).ok_or_else(forked)
-    }
-
-    pub(crate) fn get_mut(&mut self) -> PyResult<&mut T> {
-        let is_same_process = self.is_same_process();
-        self.value.as_mut().filter(|_| is_same_process).ok_or_else(forked)
-    }
-
-    fn is_same_process(&self) -> bool {
-        self.forks == FORKS.load(Ordering::Relaxed)
-    }
-}
-
-impl<T> Drop for ForkGuard<T> {
-    fn drop(&mut self) {
-        if !self.is_same_process() {
-            mem::forget(self.value.take());
-        }
-    }
-}
-
-fn forked() -> PyErr {
-    PyRuntimeError::new_err(
-        "this process was forked after the member was started, and cannot use it: start another member here, with another \
-         name",
-    )
 }

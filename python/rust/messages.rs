@@ -20,7 +20,8 @@ use swim_driver::talk::{Incoming, Requests, Subscription};
 
 use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered};
 use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock};
-use crate::member::{ForkGuard, Octets, duration};
+use crate::fork::ForkGuard;
+use crate::member::{Octets, duration};
 use crate::stream::Source;
 
 /// The extension does not decode bodies, whatever their format.

@@ -11,7 +11,8 @@ use swim_driver::Handle;
 
 use crate::error::{register, store_error};
 use crate::event_loop::{Awaitable, EventLoop};
-use crate::member::{ForkGuard, Octets, duration};
+use crate::fork::ForkGuard;
+use crate::member::{Octets, duration};
 use crate::messages::shared;
 use crate::stream::Source;
 

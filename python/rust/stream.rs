@@ -12,7 +12,7 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 
 use crate::event_loop::{Awaitable, EventLoop, lock};
-use crate::member::ForkGuard;
+use crate::fork::ForkGuard;
 
 /// A stream of events, members, messages, requests or responses. Only one task at a time can read it. Dropping it ends
 /// it.

@@ -130,6 +130,39 @@ asyncio.run(main())
     assert told == f"exits 3\nwaits -{int(signal.SIGTERM)}\n"
 
 
+def test_a_forked_child_holds_no_socket_of_a_member(run_python):
+    told = run_python("""
+import os, socket, swim.blocking
+
+def internet_sockets():
+    count = 0
+    for descriptor in range(3, 256):
+        try:
+            found = socket.socket(fileno=descriptor)
+        except OSError:
+            continue
+        count += found.family == socket.AF_INET
+        found.detach()
+    return count
+
+options = {"key": None, "bind": "127.0.0.1:0"}
+with swim.blocking.member("tests", "alice", **options) as alice:
+    alice.serve("echo", lambda value: value)
+    with swim.blocking.member("tests", "bob", join=alice.address, **options) as bob:
+        bob.ask("echo", 1, timeout=100)
+        print("parent", internet_sockets() >= 6, flush=True)
+        # A connection that a member opens during the fork is inherited, so one of a few children is enough.
+        for _ in range(5):
+            child = os.fork()
+            if not child:
+                os._exit(internet_sockets())
+            if not (held := os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])):
+                break
+        print("child", held, bob.ask("echo", "still answered", timeout=100))
+""")
+    assert told == "parent True\nchild 0 still answered\n"
+
+
 async def until_event(cluster, kind, member):
     async for event in cluster.events():
         if (event.kind, event.member) == (kind, member):

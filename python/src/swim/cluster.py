@@ -38,7 +38,15 @@ A = TypeVar("A")
 Q = TypeVar("Q")
 T = TypeVar("T")
 
-os.register_at_fork(after_in_child=_swim.record_fork)
+
+def _close_sockets_of_parent() -> None:
+    for descriptor in _swim.after_fork_in_child():
+        os.close(descriptor)
+
+
+os.register_at_fork(
+    before=_swim.before_fork, after_in_parent=_swim.after_fork_in_parent, after_in_child=_close_sockets_of_parent
+)
 
 
 def member(

@@ -40,10 +40,9 @@ def exit_if_terminated() -> None:
 
 
 def listen(member: Running) -> None:
-    """Terminate this member at the signal. Only the main thread can install the handler."""
+    """Terminate this member at the signal."""
     _running.add(member)
-    if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        signal.signal(signal.SIGTERM, _terminate)
+    _replace_handler(signal.SIG_DFL, _terminate)
 
 
 def forget(member: Running) -> None:
@@ -51,13 +50,12 @@ def forget(member: Running) -> None:
     _running.discard(member)
     # Once the program is exiting, another signal must not change its status.
     if not _running and not _is_terminated:
-        _stop()
+        _replace_handler(_terminate, signal.SIG_DFL)
 
 
 def ignore() -> None:
     """Ignore the signal from now on, unless the program handles it. For a process that is exiting already."""
-    if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == _terminate:
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    _replace_handler(_terminate, signal.SIG_IGN)
 
 
 def running() -> list[Running]:
@@ -120,16 +118,20 @@ def _terminate(_number: int, _frame: FrameType | None) -> None:
         exit_program()
 
 
-def _stop() -> None:
-    if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == _terminate:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+_Handler = signal.Handlers | Callable[[int, FrameType | None], None]
+
+
+def _replace_handler(old: _Handler, new: _Handler) -> None:
+    """Install a handler, unless the program has its own. Only the main thread can."""
+    if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == old:
+        signal.signal(signal.SIGTERM, new)
 
 
 def _reset_after_fork() -> None:
     global _is_terminated, _is_exiting
     _is_terminated = _is_exiting = False
     _running.clear()
-    _stop()
+    _replace_handler(_terminate, signal.SIG_DFL)
 
 
 os.register_at_fork(after_in_child=_reset_after_fork)
