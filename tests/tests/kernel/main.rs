@@ -8,6 +8,7 @@
 //! SWIM_KERNEL=all cargo test -p tests --test kernel                       # all, in two minutes
 //! SWIM_KERNEL=all cargo test -p tests --test kernel std::link_flapping    # some
 //! SWIM_KERNEL_SECONDS=300 SWIM_KERNEL=all cargo test -p tests --test kernel messages   # members that talk, for longer
+//! SWIM_CHURN_SECONDS=300 cargo test -p tests --test kernel churn::twelve   # exists only with this variable
 //! ```
 //!
 //! `SWIM_KERNEL_SEED` repeats the run of a printed seed.
@@ -19,6 +20,7 @@
 #[path = "../../support/adapter.rs"]
 mod adapter;
 mod addresses;
+mod churn;
 mod cluster;
 mod link;
 mod messages;
@@ -34,6 +36,7 @@ mod talker;
 
 use std::process::ExitCode;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use rustix::process::Signal;
@@ -121,6 +124,21 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
     for (name, signal) in [("moves", Signal::TERM), ("crashes_and_moves", Signal::KILL)] {
         trials.push(trial(format!("swim::a_cluster_{name}_host_by_host"), all, move || {
             moving::a_cluster_moves_host_by_host(Rig::new(seed)?, signal);
+            Ok(())
+        }));
+    }
+    trials.push(trial(
+        "churn::events_and_queries_reach_a_host_whose_address_was_replaced".into(),
+        all,
+        || {
+            churn::events_and_queries_reach_a_host_whose_address_was_replaced();
+            Ok(())
+        },
+    ));
+    if let Ok(seconds) = std::env::var("SWIM_CHURN_SECONDS") {
+        let time = Duration::from_secs(seconds.parse().expect("SWIM_CHURN_SECONDS is a number"));
+        trials.push(trial("churn::twelve_nodes_talk_while_their_network_changes".into(), true, move || {
+            churn::twelve_nodes_talk_while_their_network_changes(time, seed);
             Ok(())
         }));
     }
