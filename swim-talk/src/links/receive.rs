@@ -127,7 +127,7 @@ impl FrameReader<'_> {
                     self.arrived.is_probe |= is_probe;
                 }
                 Ok(LinkMessage::Resume { link, received }) => {
-                    self.arrived.resume = Some(Resume { link, received })
+                    self.arrived.resume = Some(Resume { link, received });
                 }
                 Ok(_) => {}
                 Err(_) => return false,

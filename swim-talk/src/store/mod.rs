@@ -442,8 +442,7 @@ impl Store {
         let mut holders = 0_u64;
         for member in cx.node.members().skip(1).filter(StoreView::is_published_by) {
             let id = u64::from_be_bytes(*member.name().id().as_bytes());
-            let state = member.epoch().get()
-                ^ mix(u64::from(member.incarnation().get()) << 2 | member.state() as u64);
+            let state = member.epoch().get() ^ mix(member.incarnation().get() << 2 | member.state() as u64);
             holders = holders.wrapping_add(mix(id ^ mix(state)));
             if self.copies.is_behind(&member) {
                 self.fetcher.expect(cx.now, member.name().id());

@@ -337,14 +337,19 @@ mod tests {
     use super::*;
 
     fn change(number: u64, key: &str, value: Option<&'static str>) -> Change {
-        Change { number, key: key.into(), value: value.map(|value| Bytes::from_static(value.as_bytes())) }
+        Change {
+            number,
+            key: key.into(),
+            value: value.map(|value| Bytes::from_static(value.as_bytes())),
+            expires: None,
+        }
     }
 
     fn write(replica: &mut Replica, key: &str, value: Option<&'static str>) {
         let from = replica.version.number;
         let to = Version { number: from + 1, ..replica.version };
         let changed = replica.apply(Update { from, to, changes: alloc::vec![change(to.number, key, value)] });
-        assert_eq!(changed, (from > 0).then(|| alloc::vec![Key::from(key)]));
+        assert!(changed.replaces == (from == 0) && changed.keys.iter().all(|changed| **changed == *key));
     }
 
     fn values(replica: &Replica) -> Vec<(Key, Bytes)> {
@@ -382,7 +387,7 @@ mod tests {
         assert_eq!((owner.len(), owner.bytes()), (1, 5 + ENTRY_OVERHEAD));
         let update = owner.update_since(Some(copy.version));
         assert_eq!((update.from, update.changes.len()), (0, 1));
-        assert_eq!(copy.apply(update), None);
+        assert!(copy.apply(update).replaces);
         assert_eq!(values(&copy), values(&owner));
     }
 

@@ -7,7 +7,7 @@ use swim_core::{MemberId, Name};
 
 use crate::context::Context;
 use crate::store::copies::Copies;
-use crate::store::replica::{Changed, Key};
+use crate::store::replica::{Changed, Key, Replica};
 use crate::store::types::StoreChange;
 
 /// A reader gets all values of a member in place of the changes once more keys are unread than this, and than the
@@ -91,7 +91,7 @@ impl Watches {
 
     /// Records a change of a member's values for each reader.
     pub(super) fn notify(&mut self, cx: &mut Context, copies: &Copies, member: MemberId, changed: &Changed) {
-        let unread_max = UNREAD_MIN.max(copies.get(member).map_or(0, |replica| replica.len()));
+        let unread_max = UNREAD_MIN.max(copies.get(member).map_or(0, Replica::len));
         for (&id, watch) in &mut self.0 {
             let prefix = Key::clone(&watch.prefix);
             let mut matching = changed.keys.iter().filter(|key| key.starts_with(&*prefix)).peekable();

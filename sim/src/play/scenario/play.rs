@@ -496,7 +496,7 @@ impl<M: Participant> Stage<M> {
         match act {
             Act::Passing { time, .. } => self.longest_fault = self.longest_fault.max(*time),
             Act::Flap { .. } | Act::TakeOver(_) | Act::Lie { .. } | Act::LeaveWithJob { .. } => {
-                self.trouble.may_stall()
+                self.trouble.may_stall();
             }
             Act::Faults(faults) | Act::OneByOne { faults, .. } => {
                 let is_lasting =
