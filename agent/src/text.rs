@@ -107,6 +107,9 @@ impl Line {
                 Self::new(Label::good("zone back"), printable(zone), "its members respond again")
             }
             Fact::Banned { member } => Self::new(Label::bad("banned"), show(member), "by the operator"),
+            Fact::Exited { member } => {
+                Self::new(Label::bad("exited"), show(member), "its process has ended; its host responds")
+            }
             Fact::HasLeft => Self::new(Label::gone("left"), "", fact.to_string()),
             Fact::Lagged { .. } => Self::new(Label::bad("lagged"), "", fact.to_string()),
             // `Fact` may get new variants.

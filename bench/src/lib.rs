@@ -5,6 +5,7 @@
 mod attacks;
 mod calls;
 mod cluster;
+mod exits;
 mod figures;
 mod foca;
 mod instructions;
@@ -16,6 +17,7 @@ mod swim;
 mod talk;
 
 use std::ffi::OsStr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, ExitCode};
 use std::{env, fs, thread};
@@ -84,6 +86,9 @@ enum Command {
         #[arg(default_value_t = 200)]
         nodes: u32,
     },
+    /// Run one member for the part `exits` until it is killed
+    #[command(hide = true)]
+    Member { name: String, addr: SocketAddr, seed: SocketAddr },
 }
 
 /// Runs the program with the arguments of the process.
@@ -94,6 +99,7 @@ pub fn run() -> ExitCode {
             instructions::repeat(library, case, members, rounds);
         }
         Command::Host { cluster, nodes } => processes::host(cluster, nodes),
+        Command::Member { name, addr, seed } => exits::member(&name, addr, seed),
         Command::Instructions { base } => return instructions::gate(&base),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),
         Command::Report { quick, only } => return write_report(Effort::new(quick), &only),
@@ -154,6 +160,8 @@ pub(crate) enum Part {
     Stores,
     /// Idle clusters of two hundred nodes on real sockets, also of other libraries; needs `unshare` and `ip`
     Real,
+    /// `kill -9` of one of sixteen processes, compared with the Debian packages serf and erlang-base; takes eight minutes
+    Exits,
 }
 
 /// The result of a part.
@@ -183,6 +191,7 @@ impl Part {
                 | Self::Talk
                 | Self::Stores
                 | Self::Real
+                | Self::Exits
         )
     }
 
@@ -203,6 +212,7 @@ impl Part {
             Self::Talk => talk::measure(effort).into(),
             Self::Stores => stores::measure(effort).into(),
             Self::Real => processes::measure(effort).into(),
+            Self::Exits => exits::measure(effort).into(),
         }
     }
 }

@@ -38,6 +38,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let udp = UdpSocket::bind(listener.local_addr()?)?;
     let node = new_node("alice", &udp.local_addr()?.into())?;
     let mut driver = Driver { node, started: std::time::Instant::now(), streams: BTreeMap::new() };
+    // This loop keeps streams open and reports refusals, so the node can learn at once when a process ends.
+    driver.node.watch_exits();
     driver.node.join(driver.now(), std::slice::from_ref(bob.local_addr()));
 
     let (mut datagram, mut bytes, mut accepted) = (vec![0; 65_535], Vec::new(), 0);
@@ -93,8 +95,13 @@ impl Driver {
             Transmit::Connect { stream, to } => {
                 let connected = to.as_ip().ok_or_else(|| io::Error::from(ErrorKind::Unsupported));
                 let connected = connected.and_then(|to| TcpStream::connect_timeout(&to, CONNECT_TIMEOUT));
-                let opened = connected.and_then(|socket| self.open(*stream, socket));
-                self.handle_stream(*stream, opened.map_or(StreamInput::Failed, |()| StreamInput::Connected));
+                match connected.and_then(|socket| self.open(*stream, socket)) {
+                    Ok(()) => self.handle_stream(*stream, StreamInput::Connected),
+                    Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+                        self.node.handle_refusal(self.now(), *stream)
+                    }
+                    Err(_) => self.handle_stream(*stream, StreamInput::Failed),
+                }
             }
             Transmit::Write { stream } => {
                 let Some(mut socket) = self.streams.get(stream) else { return };

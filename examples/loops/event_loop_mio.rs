@@ -103,5 +103,8 @@ fn new_node(name: &str) -> Result<(Node, Sockets), Box<dyn Error>> {
         addr: sockets.local_addr().clone(),
         epoch: epoch_now(),
     };
-    Ok((Node::new(Config::local(), local, Keyring::plain(), seed()?, Instant::ZERO)?, sockets))
+    let mut node = Node::new(Config::local(), local, Keyring::plain(), seed()?, Instant::ZERO)?;
+    // The driver reports refused connections, so the node can learn at once when a process ends.
+    node.watch_exits();
+    Ok((node, sockets))
 }

@@ -97,7 +97,9 @@ fn new_member(name: &str) -> Result<Member, Box<dyn Error>> {
         addr: sockets.local_addr().clone(),
         epoch: epoch_now(),
     };
-    let node = Node::new(Config::local(), local, Keyring::plain(), seed()?, Instant::ZERO)?;
+    let mut node = Node::new(Config::local(), local, Keyring::plain(), seed()?, Instant::ZERO)?;
+    // The driver reports refused connections, so the node can learn at once when a process ends.
+    node.watch_exits();
     let (handle, events, driving) = start(node, sockets, Options::default());
     Ok(Member { handle, events, driving })
 }

@@ -53,7 +53,7 @@ impl<'py> IntoPyObject<'py> for Octets {
 #[pymethods]
 impl Member {
     #[new]
-    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, max_message))]
+    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, watch_exits, max_message))]
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     fn new(
         py: Python<'_>,
@@ -68,13 +68,18 @@ impl Member {
         join: Vec<String>,
         zone: Option<String>,
         preset: &str,
+        watch_exits: bool,
         max_message: usize,
     ) -> PyResult<Self> {
         let mut keyring = keys.first().map(key).transpose()?.map_or(Keyring::plain(), Keyring::from);
         replace_keys(&mut keyring, &keys)?;
         let mut messages = TalkConfig::default();
         (messages.max_message, messages.long_messages) = (max_message, true);
-        let mut builder = member_for_tasks(cluster, name, keyring).config(config(preset)?).messages(messages);
+        let mut config = config(preset)?;
+        if !watch_exits {
+            config.watched_members = 0;
+        }
+        let mut builder = member_for_tasks(cluster, name, keyring).config(config).messages(messages);
         if let Some(file) = identity {
             builder = builder.identity(Identity::from_file(file).map_err(error)?);
         }

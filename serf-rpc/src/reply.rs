@@ -80,6 +80,9 @@ pub struct Member {
     /// has banned the member. Sent by agents of swim only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
+    /// Whether the member has failed because its process ended while its host responded. Sent by agents of swim only.
+    #[serde(default, skip_serializing_if = "wire::is_false")]
+    pub exited: bool,
 }
 
 impl Member {
@@ -103,6 +106,7 @@ impl Member {
             version: None,
             datagrams_blocked: false,
             identity: None,
+            exited: false,
         }
     }
 

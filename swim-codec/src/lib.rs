@@ -124,6 +124,7 @@ mod seal;
 mod sequence;
 mod snapshot;
 mod trust;
+mod watch;
 mod wire;
 
 pub use addr::{Addr, AddrRef, InvalidUnixAddr};
@@ -147,3 +148,4 @@ pub use replay::{Challenger, Cookie, Freshness, Windows};
 pub use sequence::{Epoch, EpochTooLarge, Headers, Incarnation, Sequence};
 pub use snapshot::{Origin, Record, Snapshot, SnapshotError, SnapshotWriter};
 pub use trust::{BanOutcome, CertificateOutcome};
+pub use watch::{WatchMessage, WatchMessages};

@@ -119,6 +119,10 @@ pub struct Config {
     /// Maximum number of events that wait for the application. More are lost, except the node's last one, and an event
     /// reports their number. 16 to 1 048 576.
     pub max_events: u32,
+    /// Number of members to which a node keeps an idle stream, so that all learn within some round trips when a process
+    /// ends. It applies once the driver has called [`Node::watch_exits`](crate::Node::watch_exits), as the builders of
+    /// all adapters do. 0 to 2; 0 leaves the detection of all failures to probes.
+    pub watched_members: u8,
 }
 
 impl Default for Config {
@@ -180,6 +184,7 @@ impl Config {
             newcomers_per_minute: 4_096,
             max_members: 16_384,
             max_events: 4_096,
+            watched_members: 2,
         }
     }
 
@@ -225,6 +230,7 @@ impl Config {
         count("streams_per_source", self.streams_per_source, 1, 64)?;
         count("newcomers_per_minute", self.newcomers_per_minute, 1, 1 << 20)?;
         count("max_members", self.max_members, 2, MEMBERS_MAX)?;
+        count("watched_members", self.watched_members, 0, 2)?;
         count("max_events", self.max_events, 16, 1 << 20)
     }
 

@@ -67,7 +67,7 @@ pub enum Fact {
         /// The previous address.
         from: Addr,
     },
-    /// A member did not refute a suspicion in time. It counts as dead.
+    /// A member did not refute a suspicion in time, or its process has [ended](Self::Exited). It counts as dead.
     Failed {
         /// Its last record.
         member: Peer,
@@ -171,6 +171,12 @@ pub enum Fact {
         /// The member's name.
         member: Name,
     },
+    /// The process of a member has ended while its host still responds: it crashed, was killed, or exited without
+    /// leaving. [`Failed`](Self::Failed) follows at once. See [`Node::watch_exits`](crate::Node::watch_exits).
+    Exited {
+        /// The member's name.
+        member: Name,
+    },
 }
 
 /// Defines `KINDS` and `kind`.
@@ -215,6 +221,7 @@ kinds! {
     Banned = "banned",
     HasLeft = "has_left",
     Lagged = "lagged",
+    Exited = "exited",
 }
 
 impl Fact {
@@ -244,6 +251,7 @@ impl Fact {
             Self::Updated { member, .. }
             | Self::Forgotten { member }
             | Self::KeyMismatch { member, .. }
+            | Self::Exited { member }
             | Self::Banned { member } => (Some(member), None),
             Self::HasJoined { .. }
             | Self::JoinFailed { .. }
@@ -359,6 +367,9 @@ impl fmt::Display for Fact {
             }
             Self::Failed { member, by } => {
                 write!(f, "{} failed: declared dead by {}", At(member), Accuser(by))
+            }
+            Self::Exited { member } => {
+                write!(f, "the process of {} has ended; its host responds", Text(member.as_str()))
             }
             Self::Left { member } => write!(f, "{} left the cluster", At(member)),
             Self::Updated { member, key, value } if is_reserved(key) => {

@@ -83,6 +83,10 @@
 //! there was none before, so that the member can refute. This also holds when a partition heals whose sides have
 //! declared each other dead.
 //!
+//! **Exits.** With [`Node::watch_exits`], a node keeps idle streams to two members. If the kernel closes one, the
+//! member's address refuses connections, and pings get no response, its process has ended, and it is declared dead at
+//! once. A hint makes all other nodes check the same.
+//!
 //! **Gossip.** Updates travel on the datagrams of failure detection, and on a few others while there are updates to
 //! send. Each node sends an update a number of times that grows with the logarithm of the cluster.
 //!

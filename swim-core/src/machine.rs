@@ -33,6 +33,13 @@ pub trait Machine {
     /// and [`StreamInput::Failed`] during its flush, so a machine must not retry at once, but after a deadline.
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>);
 
+    /// Handles a [connection](Transmit::Connect) that the peer's host has refused (`ECONNREFUSED`), in place of
+    /// [`StreamInput::Failed`]. A driver that cannot tell a refusal from other failures never calls this. A machine
+    /// around a [`Node`](crate::Node) forwards it.
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        self.handle_stream(now, stream, StreamInput::Failed);
+    }
+
     /// Handles all expired deadlines. Before [`poll_timeout`](Self::poll_timeout), this only updates the time.
     fn handle_timeout(&mut self, now: Instant);
 
@@ -81,8 +88,8 @@ pub enum StreamId {
 /// Input of a stream.
 ///
 /// A stream of a node is one exchange: the acceptor sends a challenge, the dialer writes frames and finishes, and the
-/// acceptor responds and finishes. A [link](crate::Link) stays open until neither side has more to write. A stream ends
-/// when both sides have finished, or when it fails or is aborted. Neither side refers to it afterwards.
+/// acceptor responds and finishes. A [link](crate::Link) stays open until neither side has more to write, and a
+/// [watch](crate::Node::watch_exits) until one side aborts it. A stream ends when both sides have finished, or when it fails or is aborted. Neither side refers to it afterwards.
 #[derive(Debug, PartialEq, Eq)]
 pub enum StreamInput<'a> {
     /// The driver accepted a connection from this address.

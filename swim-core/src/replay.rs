@@ -124,10 +124,8 @@ impl ReplayProtection {
     /// not answer one.
     pub(crate) fn on_hello_ack(&mut self, cx: &mut Context, sender: MemberId, nonce: Nonce) -> bool {
         for pending in &self.pending {
-            if let Query::Hello { about } = pending.query
-                && pending.nonce == nonce
-            {
-                if let Some(about) = about {
+            if pending.nonce == nonce && matches!(pending.query, Query::Hello { .. } | Query::Hint { .. }) {
+                if let Query::Hello { about: Some(about) } = pending.query {
                     let to = Recipient { addr: pending.to.clone(), id: sender };
                     cx.send(Outgoing::Correction { to, about });
                 }
@@ -173,20 +171,21 @@ impl ReplayProtection {
     /// Decides whether to accept a frame of `len` bytes. If not, it is counted, and its sender may be challenged.
     #[inline]
     pub(crate) fn check(&mut self, cx: &mut Context, from: &Addr, frame: &Frame<'_>, len: usize) -> Verdict {
-        if frame.key.is_none() {
-            return Verdict::Accept;
+        if frame.key.is_none() { Verdict::Accept } else { self.check_sealed(cx, from, frame, len) }
+    }
+
+    /// Records an accepted frame with an ack, a nack or a challenge, so that a recording of it proves nothing.
+    #[inline]
+    pub(crate) fn record_response(&mut self, frame: &Frame<'_>) {
+        let response = (frame.header.sender, frame.header.epoch, frame.header.sequence);
+        // A frame with many responses takes one entry, so that it cannot displace those of others.
+        if frame.key.is_none() || self.responses.back() == Some(&response) {
+            return;
         }
-        let verdict = self.check_sealed(cx, from, frame, len);
-        if matches!(verdict, Verdict::Accept)
-            && let Some(Ok(Message::Ack(_) | Message::Nack(_) | Message::Challenge(_))) =
-                frame.messages().next()
-        {
-            if self.responses.len() == RESPONSES_MAX {
-                self.responses.pop_front();
-            }
-            self.responses.push_back((frame.header.sender, frame.header.epoch, frame.header.sequence));
+        if self.responses.len() == RESPONSES_MAX {
+            self.responses.pop_front();
         }
-        verdict
+        self.responses.push_back(response);
     }
 
     fn check_sealed(&mut self, cx: &mut Context, from: &Addr, frame: &Frame<'_>, len: usize) -> Verdict {

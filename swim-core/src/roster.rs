@@ -123,6 +123,7 @@ impl Roster {
             | Fact::ZoneUnreachable { .. }
             | Fact::ZoneReachable { .. }
             | Fact::HasLeft
+            | Fact::Exited { .. }
             | Fact::Lagged { .. } => {}
         }
     }

@@ -244,6 +244,8 @@ drop_reasons! {
     /// A frame of this node came back to it. The address that it was sent to, see [`Stats::dropped_from`], leads to
     /// this node, so the member that advertises it cannot be reached there.
     LoopedBack = "looped back",
+    /// A sign that a process has ended, while too many others are being checked. Probes detect that failure.
+    TooManyExits = "too many exits",
 }
 
 // The former names stay the variants: programs import them with `use`, which does not work for constants. In
@@ -287,7 +289,7 @@ pub struct Load {
     pub streams: usize,
     /// Relayed pings without an ack: at most 64.
     pub relays: usize,
-    /// Deadlines: one for each suspected, dead or left member, each stream and each relay, and up to nine others.
+    /// Deadlines: one for each suspected, dead or left member, each stream, relay and check of an exit, and up to nine others.
     pub deadlines: usize,
 }
 

@@ -32,6 +32,8 @@ pub(crate) enum Timer {
     Stream(u8),
     /// Timeout of a check of a claim, by its slot.
     Conflict(u8),
+    /// Next step of a check whether a process has ended, by its slot.
+    Exit(u8),
     /// Starts or ends the check of a zone that may be unreachable.
     Zone(ZoneIndex),
     /// Deadline of a member's suspicion or, after it has failed or left, of its tombstone.
@@ -43,7 +45,8 @@ const SINGLES: usize = FIRST_RELAY as usize;
 const FIRST_RELAY: u32 = 9;
 const FIRST_STREAM: u32 = FIRST_RELAY + 256;
 const FIRST_CONFLICT: u32 = FIRST_STREAM + 256;
-const FIRST_ZONE: u32 = FIRST_CONFLICT + 256;
+const FIRST_EXIT: u32 = FIRST_CONFLICT + 256;
+const FIRST_ZONE: u32 = FIRST_EXIT + 256;
 const FIRST_MEMBER: u32 = FIRST_ZONE + 256;
 
 impl Timer {
@@ -62,6 +65,7 @@ impl Timer {
             Self::Relay(slot) => FIRST_RELAY + u32::from(slot),
             Self::Stream(slot) => FIRST_STREAM + u32::from(slot),
             Self::Conflict(slot) => FIRST_CONFLICT + u32::from(slot),
+            Self::Exit(slot) => FIRST_EXIT + u32::from(slot),
             Self::Zone(zone) => FIRST_ZONE + u32::from(zone.get()),
             Self::Member(index) => FIRST_MEMBER + index.subject(),
         }
@@ -81,7 +85,8 @@ impl Timer {
             8 => Self::LostAddresses,
             FIRST_RELAY..FIRST_STREAM => Self::Relay((number - FIRST_RELAY) as u8),
             FIRST_STREAM..FIRST_CONFLICT => Self::Stream((number - FIRST_STREAM) as u8),
-            FIRST_CONFLICT..FIRST_ZONE => Self::Conflict((number - FIRST_CONFLICT) as u8),
+            FIRST_CONFLICT..FIRST_EXIT => Self::Conflict((number - FIRST_CONFLICT) as u8),
+            FIRST_EXIT..FIRST_ZONE => Self::Exit((number - FIRST_EXIT) as u8),
             FIRST_ZONE..FIRST_MEMBER => Self::Zone(ZoneIndex::new((number - FIRST_ZONE) as u8)),
             FIRST_MEMBER.. => Self::Member(MemberIndex::new(number - FIRST_MEMBER)),
         }
@@ -172,8 +177,8 @@ impl Timers {
 struct Heap {
     heap: Vec<Due>,
     /// Heap position plus 1 of each timer, and 0 if it is not set, in separate lists for relays, streams, conflicts,
-    /// zones and members.
-    slots: [Vec<u32>; 5],
+    /// exits, zones and members.
+    slots: [Vec<u32>; 6],
 }
 
 /// Returns the list and index for the heap position of a timer.
@@ -181,9 +186,10 @@ fn place(number: u32) -> (usize, usize) {
     let (kind, first) = match number {
         ..FIRST_STREAM => (0, FIRST_RELAY),
         FIRST_STREAM..FIRST_CONFLICT => (1, FIRST_STREAM),
-        FIRST_CONFLICT..FIRST_ZONE => (2, FIRST_CONFLICT),
-        FIRST_ZONE..FIRST_MEMBER => (3, FIRST_ZONE),
-        FIRST_MEMBER.. => (4, FIRST_MEMBER),
+        FIRST_CONFLICT..FIRST_EXIT => (2, FIRST_CONFLICT),
+        FIRST_EXIT..FIRST_ZONE => (3, FIRST_EXIT),
+        FIRST_ZONE..FIRST_MEMBER => (4, FIRST_ZONE),
+        FIRST_MEMBER.. => (5, FIRST_MEMBER),
     };
     (kind, (number - first) as usize)
 }

@@ -23,7 +23,7 @@ use crate::events::Events;
 use crate::handle::{Handle, unexpected_end};
 use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
-use crate::limits::Options;
+use crate::limits::{Limits, Options};
 use crate::outbox::Outbox;
 use crate::routes::{SystemRoutes, ipv4_fallback};
 use crate::sockets::Sockets;
@@ -335,6 +335,7 @@ impl<S> Builder<S> {
                 warn!("ignored the ban of {}: it was not signed by the operator of this member", ban.name());
             }
         }
+        node.watch_exits();
         node.join(Instant::ZERO, &seeds);
 
         let launch = Launch {
@@ -348,7 +349,9 @@ impl<S> Builder<S> {
         };
         match self.kind {
             Kind::Node(run, carry) => {
-                let options = Options { farewell: Some(Node::leave), ..Options::default() };
+                // Watches stay open, and the node limits the time of all other streams.
+                let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
+                let options = Options { limits, farewell: Some(Node::leave) };
                 launch.start(node, options, run, carry)
             }
             #[cfg(feature = "talk")]

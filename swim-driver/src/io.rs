@@ -209,6 +209,17 @@ impl Io {
 
     /// Drops a stream and notifies the machine.
     pub(crate) fn fail<M: Machine>(&mut self, machine: &mut M, now: Instant, stream: StreamId) {
+        self.drop_stream(stream);
+        machine.handle_stream(now, stream, StreamInput::Failed);
+    }
+
+    /// Drops a stream whose connection was refused, and notifies the machine.
+    pub(crate) fn refuse<M: Machine>(&mut self, machine: &mut M, now: Instant, stream: StreamId) {
+        self.drop_stream(stream);
+        machine.handle_refusal(now, stream);
+    }
+
+    fn drop_stream(&mut self, stream: StreamId) {
         match &self.binding {
             Binding::Carried(outbox) => self.wakes.extend(outbox.lock().remove(stream)),
             Binding::Bound(_) | Binding::Lost { .. } => {
@@ -216,7 +227,6 @@ impl Io {
                 self.sources_changed = true; // there may be room for a waiting connection
             }
         }
-        machine.handle_stream(now, stream, StreamInput::Failed);
     }
 }
 
@@ -338,6 +348,10 @@ impl Io {
             Step::Written => StreamInput::Written,
             Step::Data(len) => StreamInput::Data(&mut self.buffer[..len]),
             Step::Finished => StreamInput::Finished,
+            Step::Refused => {
+                self.refuse(machine, now, stream);
+                return Progress::More;
+            }
             Step::TooLong | Step::Failed => {
                 self.stats.streams_oversized += u64::from(matches!(step, Step::TooLong));
                 self.fail(machine, now, stream);
@@ -387,7 +401,14 @@ impl Io {
                     Ok(())
                 }
                 Transmit::Write { stream } => self.start_write(machine, now, stream),
-                Transmit::Connect { stream, to } => self.dial(now, stream, &to),
+                Transmit::Connect { stream, to } => match self.dial(now, stream, &to) {
+                    // Unix sockets refuse at once.
+                    Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                        self.refuse(machine, now, stream);
+                        Ok(())
+                    }
+                    dialled => dialled.map_err(|_| stream),
+                },
                 Transmit::Finish { stream } => self.streams.finish(stream),
                 Transmit::Abort { stream } => {
                     self.streams.reset(stream);
@@ -449,14 +470,12 @@ impl Io {
         }
     }
 
-    /// Returns the stream as an error if it cannot be dialled.
-    fn dial(&mut self, now: Instant, stream: StreamId, to: &Addr) -> Result<(), StreamId> {
+    fn dial(&mut self, now: Instant, stream: StreamId, to: &Addr) -> io::Result<()> {
         let to = sockets::with_own_scope(&self.bind_params.addr, to);
         let connect = || connect(&to, self.datagram_limit);
-        if self.streams.dial(&self.limits, now, stream, connect).is_err() {
-            self.stats.streams_refused += 1;
-            return Err(stream);
-        }
+        self.streams
+            .dial(&self.limits, now, stream, connect)
+            .inspect_err(|_| self.stats.streams_refused += 1)?;
         self.stats.streams_opened += 1;
         Ok(())
     }

@@ -74,6 +74,8 @@ pub(crate) enum Step {
     Finished,
     /// The peer has sent more than [`Limits::stream_bytes`].
     TooLong,
+    /// The peer's host has refused the connection.
+    Refused,
     Failed,
 }
 
@@ -274,6 +276,7 @@ impl Stream {
                     self.sending = SendState::Idle;
                     Step::Connected
                 }
+                Ok(Some(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Step::Refused,
                 Ok(Some(_)) | Err(_) => Step::Failed,
             },
             SendState::Writing { bytes, done, finish } => {

@@ -53,6 +53,9 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Opens a stream to a member. That one has to accept it before anything is written, because it writes first. Over QUIC
     /// this takes a byte that [`accept`](Self::accept) reads.
+    ///
+    /// Return [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) only if no process listens at the address. Members
+    /// then learn at once [when a process ends](swim_core::Node::watch_exits).
     fn connect(
         &self,
         to: SocketAddr,
@@ -94,6 +97,8 @@ enum StreamError {
     Expired,
     /// The peer has sent more than [`Limits::stream_bytes`].
     TooLong,
+    /// The peer's host has refused the connection.
+    Refused,
     Transport,
 }
 
@@ -221,6 +226,7 @@ impl<T: Transport, M: Machine<Event: Send> + Send + 'static> Carrier<T, M> {
                     Ok(()) | Err(StreamError::Dropped) => return,
                     Err(StreamError::Expired) => io.stats.streams_expired += 1,
                     Err(StreamError::TooLong) => io.stats.streams_oversized += 1,
+                    Err(StreamError::Refused) => return io.refuse(machine, now, stream),
                     Err(StreamError::Transport) => {}
                 }
                 io.fail(machine, now, stream);
@@ -236,7 +242,10 @@ impl<T: Transport, M: Machine<Event: Send> + Send + 'static> Carrier<T, M> {
     ) -> Result<(), StreamError> {
         let mut expiry = self.shared.runtime().sleep(self.limits.stream_time);
         let mut carrying = pin!(async {
-            let (writer, mut reader) = opening.await?;
+            let (writer, mut reader) = opening.await.map_err(|error| match error.kind() {
+                io::ErrorKind::ConnectionRefused => StreamError::Refused,
+                _ => StreamError::Transport,
+            })?;
             let writer = open_writer.insert(writer);
             if matches!(stream, StreamId::Dialed(_)) {
                 self.feed(|machine, _, now| machine.handle_stream(now, stream, StreamInput::Connected));

@@ -66,6 +66,9 @@ pub(crate) enum Kind<'a> {
     Ban(#[serde(with = "encoding::ban")] Ban),
     // Since format 5.
     Advertise(#[serde(with = "encoding::addr")] Addr),
+    // Since format 6.
+    WatchExits,
+    Refusal(#[serde(with = "StreamEncoding")] StreamId),
 }
 
 impl<'a> Kind<'a> {
@@ -90,6 +93,8 @@ impl<'a> Kind<'a> {
             }
             Told::Ban(ban) => Self::Ban(ban.clone()),
             Told::Advertise(addr) => Self::Advertise(addr.clone()),
+            Told::WatchExits => Self::WatchExits,
+            Told::Refusal(stream) => Self::Refusal(stream),
             _ => return None,
         })
     }
@@ -172,6 +177,8 @@ impl Call<'_> {
             }
             Kind::Ban(ban) => drop(node.ban(now, ban)),
             Kind::Advertise(addr) => drop(node.advertise(now, addr)),
+            Kind::WatchExits => node.watch_exits(),
+            Kind::Refusal(stream) => node.handle_refusal(now, *stream),
         }
         Ok(())
     }
@@ -210,6 +217,8 @@ impl fmt::Display for Call<'_> {
             }
             Kind::Ban(ban) => write!(f, "the command to ban {}", ban.name()),
             Kind::Advertise(addr) => write!(f, "the command to advertise {addr}"),
+            Kind::WatchExits => f.write_str("the command to watch for exits"),
+            Kind::Refusal(stream) => write!(f, "{}: refused", Stream(*stream)),
         }
     }
 }

@@ -115,6 +115,10 @@ impl Machine for Recorder {
         self.node.handle_stream(now, stream, input);
     }
 
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        self.node.handle_refusal(now, stream);
+    }
+
     fn handle_timeout(&mut self, now: Instant) {
         self.node.handle_timeout(now);
     }

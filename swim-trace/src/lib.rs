@@ -52,8 +52,8 @@
 //! idle cluster writes about 300 bytes per second.
 //!
 //! Settings are encoded by name, as JSON. Missing settings have their defaults, and unknown ones are ignored. Older
-//! formats can be read, too: format 4 lacks changes of the address, format 3 also identities and bans, format 2 also
-//! links, and format 1 encodes the settings by position.
+//! formats can be read, too: format 5 lacks watches, format 4 also changes of the address, format 3 also identities
+//! and bans, format 2 also links, and format 1 encodes the settings by position.
 //!
 //! Each input is in the file before the node handles it. So after a crash, the last input of the trace is the one that
 //! caused it. If the file ends within a frame, it is replayed up to there. When the file has reached its maximum size,

@@ -112,10 +112,11 @@ pub(super) fn list(node: &mut Connection, filter: &MembersFiltered) -> Result<Ve
     Ok(members)
 }
 
-/// Formats members as a table. The columns for zones and identities exist only if a member has one.
+/// Formats members as a table. The columns for zones, identities and causes exist only if a member has one.
 pub(super) fn text(members: &[Member]) -> String {
     let has_zones = members.iter().any(|member| zone(member).is_some());
     let has_identities = members.iter().any(|member| member.identity.is_some());
+    let has_exits = members.iter().any(|member| member.exited);
     let row = |member: &Member| {
         let tags = member.tags.iter().filter(|(key, _)| *key != ZONE || zone(member).is_none());
         let tags = tags.map(|(key, value)| format!("{}={}", printable(key), printable(value)));
@@ -128,11 +129,13 @@ pub(super) fn text(members: &[Member]) -> String {
             vec![name, addr, status_word(member).into(), since, tags.collect::<Vec<_>>().join(","), version];
         row.extend(has_zones.then(|| zone(member).map_or_else(String::new, printable)));
         row.extend(has_identities.then(|| member.identity.as_deref().map_or_else(String::new, printable)));
+        row.extend(has_exits.then(|| if member.exited { "process ended" } else { "" }.into()));
         row
     };
     let mut titles = vec!["NAME", "ADDRESS", "STATUS", "FOR", "TAGS", "VERSION"];
     titles.extend(has_zones.then_some("ZONE"));
     titles.extend(has_identities.then_some("IDENTITY"));
+    titles.extend(has_exits.then_some("CAUSE"));
     table(&titles, &members.iter().map(row).collect::<Vec<_>>())
 }
 

@@ -701,6 +701,11 @@ const PROTOCOL: &[Setting] = &[
     protocol!(newcomers_per_minute, u32, "Maximum new members that one member can introduce per minute"),
     protocol!(max_members, u32, "Maximum number of remembered members, including failed and left ones"),
     protocol!(max_events, u32, "Maximum number of undelivered events"),
+    protocol!(
+        watched_members,
+        u8,
+        "Members to which a node keeps an idle connection, so that all know at once when a process ends; 0 turns that off"
+    ),
 ];
 
 /// Reads a number of MiB, and returns the bytes.

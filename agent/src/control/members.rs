@@ -32,6 +32,7 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         listed.suspected = member.state() == State::Suspect;
         listed.version = member.register(VERSION).map(|version| String::from_utf8_lossy(version).into());
         listed.datagrams_blocked = member.datagrams_blocked();
+        listed.exited = status == Status::Failed && member.has_exited();
         listed.identity = match node.keyring().is_banned(member.name().id()) {
             true => Some("banned".into()),
             // In release 0.1.0, users could set this register to any text.
@@ -117,6 +118,7 @@ pub(crate) fn object(member: &Member) -> Value {
         "zone": zone(member),
         "identity": member.identity,
         "tags": tags,
+        "exited": member.exited,
     })
 }
 

@@ -262,6 +262,7 @@ impl Agent {
                 ("datagrams_received", stats.datagrams_received),
                 ("probes", stats.probes),
                 ("probes_failed", stats.probes_failed),
+                ("watches", node.watches().count() as u64),
                 ("refutations", stats.refutations),
                 ("syncs", stats.syncs),
                 ("dropped", stats.drops().map(|(_, count)| count).sum()),

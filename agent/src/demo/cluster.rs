@@ -11,7 +11,8 @@ use adapter_std::talk::{Talk, TalkConfig};
 use adapter_std::{BindError, Sockets, epoch_now, seed};
 use smol::future::block_on;
 use swim_core::{
-    Addr, ClusterId, Config, Event, Fact, Instant, Key, KeyId, Keyring, Local, Name, Node, Roster, Suite,
+    Addr, ClusterId, Config, Event, Fact, Instant, Key, KeyId, Keyring, Local, Name, Node, Roster, StreamId,
+    Suite,
 };
 
 use crate::adapter::{Events, Handle};
@@ -99,6 +100,7 @@ impl Cluster {
 
     /// Starts a node, at its previous address if it has one. A busy node responds slowly to messages.
     pub(crate) fn start(&mut self, name: &Name, is_busy: bool) -> Result<(), Problem> {
+        self.running.values().for_each(|node| node.handle.cut_off([]));
         let any = Addr::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let previous = self.addr(name).unwrap_or(&any);
         // Another program may use the previous port by now.
@@ -115,7 +117,8 @@ impl Cluster {
         let seed = seed().map_err(|error| failed(name, error))?;
         let keyring = Keyring::sealed(self.key.clone());
         let node = Node::new(self.config.clone(), local, keyring, seed, Instant::ZERO);
-        let node = node.map_err(|error| failed(name, error))?;
+        let mut node = node.map_err(|error| failed(name, error))?;
+        node.watch_exits();
         let talk = Talk::new(node, TalkConfig::default()).map_err(|error| failed(name, error))?;
 
         self.started += 1;
@@ -191,6 +194,29 @@ impl Cluster {
     pub(crate) fn kill(&mut self, name: &Name) {
         if let Some(node) = self.running.remove(name) {
             block_on(node.handle.shutdown());
+        }
+    }
+
+    /// Ends a node as if its host had lost power: until it starts again, nothing passes between it and the others.
+    pub(crate) fn unplug(&mut self, name: &Name) {
+        for (other, node) in &self.running {
+            let is_cut = |(peer, _): &(&Name, &Addr)| (*peer == name) != (other == name);
+            node.handle.cut_off(self.addrs.iter().filter(is_cut).map(|(_, addr)| addr.clone()));
+        }
+        self.kill(name);
+    }
+
+    /// Waits until each node watches two members and has measured a round trip, at most until the deadline.
+    pub(crate) fn wait_for_watches(&self, deadline: Duration) {
+        let is_ready = |talk: &Talk| {
+            let node = talk.node();
+            let outbound = node.watches().filter(|(stream, _)| matches!(stream, StreamId::Dialed(_)));
+            outbound.count() == 2 && node.stats().round_trips.count() > 0
+        };
+        while self.clock.now() < deadline
+            && !self.running.values().all(|node| node.handle.with(|talk, _| is_ready(talk)))
+        {
+            thread::park_timeout(Duration::from_millis(20));
         }
     }
 

@@ -85,6 +85,9 @@ impl Demo {
     /// Runs a step, and waits until all running nodes have reached its goal.
     fn run(&mut self, step: &Step) -> Result<(), Problem> {
         let heading = &step.heading;
+        if heading.id == EXIT {
+            self.cluster.wait_for_watches(self.clock.now() + heading.limit);
+        }
         self.report.begin(heading, self.clock.now())?;
         let began = self.clock.now();
         (step.run)(&mut self.cluster, &self.roles)?;
@@ -124,6 +127,8 @@ const SLACK: u32 = 2;
 
 /// The ID of the step in which a node returns.
 const RESTART: &str = "restart";
+/// The ID of the step in which a process ends.
+const EXIT: &str = "exit";
 
 /// The nodes, named n1, n2 and so on, by their role.
 struct Roles {
@@ -132,7 +137,7 @@ struct Roles {
     /// Sets a register, and calls the others.
     setter: Name,
     others: Vec<Name>,
-    /// Is killed, and returns.
+    /// Fails in both ways, and returns.
     victim: Name,
 }
 
@@ -198,7 +203,7 @@ struct Step {
 }
 
 /// Returns all steps.
-fn steps(roles: &Roles, config: &Config) -> [Step; 5] {
+fn steps(roles: &Roles, config: &Config) -> [Step; 7] {
     let Roles { seed, setter, victim, .. } = roles;
     let (nodes, others) = (roles.len(), roles.len() - 1);
     // The order of probes is shuffled in each round, so up to two rounds pass between two probes of the same member.
@@ -209,6 +214,27 @@ fn steps(roles: &Roles, config: &Config) -> [Step; 5] {
     let join = SLACK * (config.stream_timeout + config.heal_interval + gossip);
     let suspicion = config.suspicion_time(nodes, 0);
     let failure = SLACK * (probe + 2 * config.probe_interval + suspicion + gossip);
+    let has_failed = |observation: &Observation, roles: &Roles| matches!(&observation.fact, Fact::Failed { member, .. } if member.name == roles.victim);
+    let restart = || Step {
+        heading: Heading {
+            id: RESTART,
+            title: format!("{victim} starts again under the same name"),
+            about: wrap(&format!(
+                "A later start of a node overrides the failure of the earlier one, so {victim} is a member again \
+                     immediately. It receives the updates that it has missed."
+            )),
+            action: Some((victim.clone(), format!("starts again, and joins through {seed}"))),
+            goal: format!("all {nodes} nodes know all {nodes} members again"),
+            limit: join,
+        },
+        measure: "rejoin_s",
+        run: |cluster, roles| {
+            cluster.start(&roles.victim, false)?;
+            cluster.join(&roles.victim, &roles.seed);
+            Ok(())
+        },
+        is_reached: |observation, roles| observation.members == roles.len(),
+    };
     [
         Step {
             heading: Heading {
@@ -251,42 +277,43 @@ fn steps(roles: &Roles, config: &Config) -> [Step; 5] {
         Step {
             heading: Heading {
                 id: "crash",
-                title: format!("{victim} crashes without informing the other nodes"),
+                title: format!("the host of {victim} loses power"),
                 about: wrap(
                     "Every node pings one other node per interval. If there is no response, it asks other nodes to probe \
                      the target, and then suspects it. A suspect that does not refute in time is declared failed.",
                 ),
-                action: Some((victim.clone(), "is killed".into())),
+                action: Some((victim.clone(), "falls silent".into())),
                 goal: format!("all {others} survivors know that {victim} failed"),
                 limit: failure,
             },
             measure: "all_informed_s",
             run: |cluster, roles| {
+                cluster.unplug(&roles.victim);
+                Ok(())
+            },
+            is_reached: has_failed,
+        },
+        restart(),
+        Step {
+            heading: Heading {
+                id: EXIT,
+                title: format!("the process of {victim} is killed, and its host continues"),
+                about: wrap(
+                    "Every node keeps idle connections to two members. The kernel closes those of a process that ends, \
+                     and refuses new ones. Each node checks that itself, so no suspicion is needed.",
+                ),
+                action: Some((victim.clone(), "is killed".into())),
+                goal: format!("all {others} survivors know that {victim} failed"),
+                limit: failure,
+            },
+            measure: "exit_known_s",
+            run: |cluster, roles| {
                 cluster.kill(&roles.victim);
                 Ok(())
             },
-            is_reached: |observation, roles| matches!(&observation.fact, Fact::Failed { member, .. } if member.name == roles.victim),
+            is_reached: has_failed,
         },
-        Step {
-            heading: Heading {
-                id: RESTART,
-                title: format!("{victim} starts again under the same name"),
-                about: wrap(&format!(
-                    "A later start of a node overrides the failure of the earlier one, so {victim} is a member again \
-                     immediately. It receives the updates that it has missed."
-                )),
-                action: Some((victim.clone(), format!("starts again, and joins through {seed}"))),
-                goal: format!("all {nodes} nodes know all {nodes} members again"),
-                limit: join,
-            },
-            measure: "rejoin_s",
-            run: |cluster, roles| {
-                cluster.start(&roles.victim, false)?;
-                cluster.join(&roles.victim, &roles.seed);
-                Ok(())
-            },
-            is_reached: |observation, roles| observation.members == roles.len(),
-        },
+        restart(),
         Step {
             heading: Heading {
                 id: "leave",

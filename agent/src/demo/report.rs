@@ -10,7 +10,7 @@ use swim_core::{Fact, Name};
 
 use crate::clock::Clock;
 use crate::demo::cluster::{Cluster, Observation};
-use crate::demo::{Heading, RESTART, Roles};
+use crate::demo::{EXIT, Heading, RESTART, Roles};
 use crate::json::{self, seconds};
 use crate::problem::{Problem, StandardOutput};
 use crate::text::{Line, assignment, count, readable};
@@ -25,16 +25,17 @@ const BOLD: Style = Style::new().bold();
 const DIM: Style = Style::new().dimmed();
 
 /// Returns the measured times: name in JSON, what was reached, and since when.
-fn measures(Roles { seed, setter, victim, .. }: &Roles) -> [(&'static str, &'static str, String); 7] {
-    let killed = || format!("after {victim} was killed");
+fn measures(Roles { seed, setter, victim, .. }: &Roles) -> [(&'static str, &'static str, String); 8] {
+    let unplugged = || format!("after {victim} lost power");
     [
         ("full_membership_s", "all nodes knew all members", format!("after the others contacted {seed}")),
         ("register_everywhere_s", "tag known everywhere", format!("after {setter} set it")),
-        ("suspected_s", "crash suspected", killed()),
-        ("detection_s", "crash declared", killed()),
-        ("all_informed_s", "crash known everywhere", killed()),
+        ("suspected_s", "crash suspected", unplugged()),
+        ("detection_s", "crash declared", unplugged()),
+        ("all_informed_s", "crash known everywhere", unplugged()),
         ("rejoin_s", "return known everywhere", format!("after {victim} started again")),
         ("leave_s", "leave known everywhere", format!("after {seed} began to leave")),
+        ("exit_known_s", "exit known everywhere", format!("after {victim} was killed")),
     ]
 }
 
@@ -147,8 +148,7 @@ impl DemoReport {
             object.extend(json::fact(fact));
             return self.object(*at, Value::Object(json::with(object, "members", json!(members))));
         }
-        let is_return = heading.id == RESTART;
-        let Some((color, text)) = describe(is_return, observation, roles, self.helpers) else {
+        let Some((color, text)) = describe(heading.id, observation, roles, self.helpers) else {
             return Ok(());
         };
         let kind = discriminant(fact);
@@ -234,17 +234,16 @@ impl DemoReport {
     }
 }
 
-/// Describes an event; `None` if it adds nothing to the others. `is_return` is whether the victim starts again in this
-/// step.
+/// Describes an event; `None` if it adds nothing to the others. `step` is the ID of the current step.
 fn describe(
-    is_return: bool,
+    step: &str,
     Observation { observer, fact, members, .. }: &Observation,
     roles: &Roles,
     helpers: usize,
 ) -> Option<(AnsiColor, String)> {
     let victim = &roles.victim;
     Some(match fact {
-        Fact::Joined { member } if is_return && member.name == *victim && observer != victim => {
+        Fact::Joined { member } if step == RESTART && member.name == *victim && observer != victim => {
             (AnsiColor::Green, format!("learns that {victim} is alive again"))
         }
         Fact::Joined { .. } if *members == roles.len() => {
@@ -271,6 +270,8 @@ fn describe(
         }
         Fact::Refuted { member } => (AnsiColor::Green, format!("learns that {} is alive", member.name)),
         Fact::SelfRefuted { .. } => (AnsiColor::Yellow, "is suspected, and refutes".into()),
+        Fact::Exited { member } => (AnsiColor::Red, format!("finds that the process of {member} has ended")),
+        Fact::Failed { by: Some(by), .. } if step == EXIT && by == observer => return None,
         Fact::Failed { member, by } => {
             let member = &member.name;
             let text = match by {

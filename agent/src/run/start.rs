@@ -126,13 +126,14 @@ fn create_node(
         let line = || Line::new(Label::warning("alone"), "", reason);
         output.queue(line, || json::object(json!({"event": "alone", "reason": reason})));
     }
-    let (node, recording) = match &settings.record {
+    let (mut node, recording) = match &settings.record {
         Some(file) => make_folder(file)
             .map_err(RecordError::File)
             .and_then(|()| record(file, u64::from(settings.record_limit) << 20, &initial))
             .map_err(|error| record_error(file, &error))?,
         None => (node, Recording::default()),
     };
+    node.watch_exits();
     let (mut talk, now) = (Talk::without_messages(node), Instant::ZERO);
     let configured = settings.all_registers();
     if let Err(error) = registers::apply(&mut talk, now, &tags.apply(configured.clone())) {

@@ -38,6 +38,7 @@ class Member:
         join: list[str],
         zone: str | None,
         preset: str,
+        watch_exits: bool,
         max_message: int,
     ) -> Member: ...
     @property

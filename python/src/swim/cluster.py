@@ -61,6 +61,7 @@ def member(
     join: Names = (),
     zone: str | None = None,
     preset: Literal["local", "lan", "wan"] = "lan",
+    watch_exits: bool = True,
     max_value: int = 1 << 30,
     leave_within: float | None = None,
 ) -> "Start":
@@ -82,6 +83,7 @@ def member(
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
     `preset`: the network for which timeouts are configured. All members of a cluster should use the same one.
+    `watch_exits`: keep idle connections to two members, so that all know at once when a process ends.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
 
@@ -125,6 +127,7 @@ def member(
                 join=[place for place in names_of(join) if place],  # a setting may be empty for the first member
                 zone=zone,
                 preset=preset,
+                watch_exits=watch_exits,
                 max_message=int(max_value) + 64,  # with the marks of its format
             )
         except OSError as error:

@@ -184,7 +184,7 @@ class Event(NamedTuple):
     """An event of the cluster. `str(event)` describes it."""
 
     kind: str
-    """`joined`, `suspected`, `refuted`, `failed`, `left`, `banned`, `updated`, `has_joined`, …
+    """`joined`, `suspected`, `refuted`, `exited`, `failed`, `left`, `banned`, `updated`, `has_joined`, …
 
     Before `lagged`, events were lost because the program read too slowly. Read `members()` again.
     """

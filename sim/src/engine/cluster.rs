@@ -155,13 +155,19 @@ impl<M: Machine> Cluster<M> {
         self.machines.push(addr)
     }
 
-    /// Stops a node as if it lost power, and returns its machine. Datagrams to it are lost from now on, its streams fail at
-    /// the peers, and its deadlines never come.
+    /// Kills the process of a node, and returns its machine. Datagrams to it are lost from now on, its host closes its
+    /// streams and refuses new ones, and its deadlines never come. For a host that loses power, see [`vanish`](Self::vanish).
     pub fn crash(&mut self, node: NodeId) -> Option<M> {
-        let now = self.now();
-        self.streams.crash(now, node, &mut self.network);
+        self.streams.crash(self.calendar.now(), node, &mut self.network);
         self.schedule_streams();
+        self.stop(node)
+    }
+
+    /// Stops the machine of a node, without closing its streams.
+    fn stop(&mut self, node: NodeId) -> Option<M> {
+        let now = self.now();
         let slot = self.machines.slot_mut(node);
+        slot.host.lingers = false;
         slot.wake = None;
         slot.host.busy_until = Instant::ZERO;
         let machine = slot.machine.take();

@@ -301,7 +301,7 @@ impl Rule for Eavesdropper {
     }
 }
 
-/// Drops either datagrams or streams, and passes the others.
+/// Drops datagrams, drops streams, or rejects new streams, and passes the rest.
 #[derive(Debug)]
 pub struct Firewall {
     paths: Paths,
@@ -312,6 +312,8 @@ pub struct Firewall {
 enum Transport {
     Datagrams,
     Streams,
+    /// New streams, with a refusal.
+    Connections,
 }
 
 impl Firewall {
@@ -332,6 +334,12 @@ impl Firewall {
     pub fn datagrams_only(paths: Paths) -> Self {
         Self { paths, drops: Transport::Streams }
     }
+
+    /// Refuses new streams, like `iptables -j REJECT`. Datagrams and open streams pass.
+    #[must_use]
+    pub fn rejecting(paths: Paths) -> Self {
+        Self { paths, drops: Transport::Connections }
+    }
 }
 
 impl Rule for Firewall {
@@ -342,6 +350,10 @@ impl Rule for Firewall {
 
     fn passes_streams(&self, from: NodeId, to: NodeId) -> bool {
         self.drops != Transport::Streams || !self.paths.contain(from, to)
+    }
+
+    fn rejects_streams(&self, from: NodeId, to: NodeId) -> bool {
+        self.drops == Transport::Connections && self.paths.contain(from, to)
     }
 }
 

@@ -241,6 +241,11 @@ impl Network {
         self.kernel
     }
 
+    /// Whether a rule refuses new streams from one node to another.
+    pub(crate) fn rejects_streams(&self, from: NodeId, to: NodeId) -> bool {
+        self.rules.iter().any(|rule| rule.rejects_streams(from, to))
+    }
+
     /// Whether a partition or a rule stalls streams from one node to another.
     pub(crate) fn stalls_streams(&self, from: NodeId, to: NodeId) -> bool {
         self.is_cut(from, to) || self.rules.iter().any(|rule| !rule.passes_streams(from, to))
@@ -450,6 +455,11 @@ pub trait Rule {
     /// partition.
     fn passes_streams(&self, _from: NodeId, _to: NodeId) -> bool {
         true
+    }
+
+    /// Whether new streams from one node to the other are refused, as if no process listened there; by default none is.
+    fn rejects_streams(&self, _from: NodeId, _to: NodeId) -> bool {
+        false
     }
 }
 

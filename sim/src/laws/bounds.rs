@@ -16,6 +16,8 @@ pub(super) fn tables_are_bounded(highest: &mut usize, step: &NodeStep<'_>) -> Re
 
 /// Streams open at a time.
 const STREAMS_MAX: usize = 255;
+/// Watches at a time: two outbound and six inbound ones, and as many that are being closed.
+const WATCHES_MAX: usize = 16;
 /// Indirect probes for other members in progress at a time.
 const RELAYS_MAX: usize = 64;
 
@@ -24,7 +26,7 @@ const RELAYS_MAX: usize = 64;
 pub(super) fn work_is_bounded(step: &NodeStep<'_>) -> Result<(), String> {
     let (rows, load) = (step.table.len(), step.load);
     let exceeds_table = load.claims > rows || load.registers > rows * REGISTERS_MAX;
-    if exceeds_table || load.streams > STREAMS_MAX || load.relays > RELAYS_MAX {
+    if exceeds_table || load.streams > STREAMS_MAX || load.relays > RELAYS_MAX || step.watches > WATCHES_MAX {
         return Err(format!("has {load:?} in progress and knows {rows} members"));
     }
     Ok(())
@@ -118,6 +120,9 @@ pub(super) fn events_are_bounded(highest: &mut usize, step: &NodeStep<'_>) -> Re
 const SYNC_RESPONSES_MAX: usize = 8 + 2;
 /// Members that a node probes in a probe interval because an update gives them an implausibly late epoch.
 const EPOCH_CHECKS_MAX: usize = 8;
+/// Checks of exits at a time, and the hints in one round of each.
+const EXIT_CHECKS_MAX: usize = 32;
+const HINTS_MAX: usize = 16;
 /// Streams to other seeds that a node aborts once one seed has responded.
 const OTHER_SEEDS: usize = 2;
 
@@ -137,11 +142,14 @@ pub(super) fn outputs_for_one_input_are_bounded(step: &NodeStep<'_>) -> Result<(
         Input::Start | Input::Timeout | Input::Command => 2 + helpers + fanout + 3,
     };
     let bound = if step.attacker == Attacker::None { bound } else { bound + EPOCH_CHECKS_MAX };
+    // A node that leaves closes its watches.
+    let bound = bound + step.watches;
     let count = step.sent.len();
     // After a pause of the process, or a datagram that suspects several members, the last attempts to reach all of them
     // are due together, with the nacks for all relayed probes.
     let last_attempts = step.table.len().saturating_sub(1) * (2 + helpers);
-    let due_together = last_attempts + RELAYS_MAX;
+    let hints = step.table.len().min(EXIT_CHECKS_MAX) * step.table.len().min(HINTS_MAX);
+    let due_together = last_attempts + hints + RELAYS_MAX;
     if count > bound && (step.input != Input::Timeout || count > bound + due_together) {
         return Err(format!("answers one {:?} with {count} outputs, the bound is {bound}", step.input));
     }

@@ -28,6 +28,7 @@
 //! | S18 | registers of a member that was never announced are not passed on |
 //! | S19 | no node reports a name conflict with a member of another name, or counts its own pings as those of a duplicate |
 //! | S20 | a frame for another member does not count as one of another cluster or key |
+//! | S21 | a node reports that a process has ended only if it has |
 //! | S-BYZ | an attacker with the cluster key cannot make a member that responds appear left or moved |
 //! | B1, B2 | members in a table; registers of a member |
 //! | B3, B7 | work under way; none is left in a quiet cluster |
@@ -43,6 +44,7 @@
 //! | L8 | a node's own registers are sent soon, whatever else is queued |
 //! | L10 | a member that is reachable only through others is not declared dead |
 //! | L11 | no member flaps for ever under constant conditions |
+//! | L12 | if nodes watch each other, all learn within some round trips that a process has ended |
 //!
 //! The engine checks S15. `expect recovery` of a scenario checks the other laws of liveness, each with a deadline.
 
@@ -50,6 +52,7 @@ mod bounds;
 mod claims;
 mod datagrams;
 mod events;
+mod exits;
 mod marks;
 #[cfg(feature = "scenarios")]
 pub(crate) mod messages;
@@ -190,6 +193,7 @@ fn laws() -> Vec<Law> {
         law("S4b", ALWAYS, each_run(claims::departed_members_are_remembered)),
         law("S10", ALWAYS, each_run(probes::each_interval_has_a_probe)),
         law("S10", ALWAYS, all_nodes(probes::suspicions_follow_indirect_probes)),
+        law("S21", ALWAYS, exits::exits_are_real),
         law("S10", ALWAYS, each_run(probes::suspects_have_time_to_refute)),
         law("S13", ALWAYS, each_run(datagrams::updates_are_gossiped_a_bounded_number_of_times)),
         law("B1", ALWAYS, each_run(bounds::tables_are_bounded)),
@@ -267,6 +271,9 @@ impl<M: HasNode> Checker<M> for Judge {
         }
         let received_on_stream = self.reader.receive(step.node, step.call, &mut self.keyring, cluster);
 
+        let is_imitated = self.lies.0.borrow().can_imitate_exits();
+        let exits = exits::find(node, view.changes(), step.machines, is_imitated);
+
         let step = NodeStep {
             now,
             latest: view.latest(),
@@ -308,6 +315,11 @@ impl<M: HasNode> Checker<M> for Judge {
             cluster_of: &*self.cluster_of,
             quiet_since: self.quiet.0.get(),
             steady_since: self.steady.0.get(),
+            exits: &exits,
+            is_watch: &|stream| {
+                node.dials_for_watch(stream) || node.watches().any(|(open, _)| open == stream)
+            },
+            watches: node.watches().count(),
             attacker,
         };
         self.marks.update(&step);

@@ -218,7 +218,13 @@ pub(super) fn suspects_have_time_to_refute(
                 // The member may have left in this call, before it was declared dead. Without events that is unknown.
                 let leaves =
                     |fact: &Fact| matches!(fact, Fact::Left { member } if member.name == change.subject);
-                if !had_time && step.takes_events && !step.events.iter().any(|event| leaves(&event.fact)) {
+                // S21 judges those.
+                let has_exited = step.exits.iter().any(|exit| exit.member == change.subject);
+                if !had_time
+                    && !has_exited
+                    && step.takes_events
+                    && !step.events.iter().any(|event| leaves(&event.fact))
+                {
                     return Err(format!("declares {} dead, which had no time to refute", change.subject));
                 }
             }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use swim_core::{Addr, ClusterId, Config, Event, Instant, Load, Local, Name, State, Stats, StreamId};
 
+use super::exits::Exit;
 use super::view::{Change, GroundTruth, Row, Table};
 use super::wire::WireMessage;
 use crate::{Arrival, Call, NodeId, Sent};
@@ -73,6 +74,12 @@ pub(super) struct NodeStep<'a> {
     pub(super) quiet_since: Option<Instant>,
     /// See [`Steady`].
     pub(super) steady_since: Option<Instant>,
+    /// Members that the node has declared dead in this call because their processes have ended.
+    pub(super) exits: &'a [Exit],
+    /// Whether a stream is a watch, or is being connected for one or for the check of an exit.
+    pub(super) is_watch: &'a dyn Fn(StreamId) -> bool,
+    /// Number of open watches.
+    pub(super) watches: usize,
     pub(super) attacker: Attacker,
 }
 
@@ -179,6 +186,17 @@ pub(super) struct Announced {
     pub(super) attacker: Attacker,
     /// Members that the attacker plays, with their addresses.
     pub(super) members: Vec<(Name, Addr)>,
+    /// Set once a firewall has rejected connections.
+    has_firewall: bool,
+    /// Set once a proxy has closed watches.
+    has_proxy: bool,
+}
+
+impl Announced {
+    /// Whether a live member may show all signs of an exit: a FIN or a hint, a refusal, and silence.
+    pub(super) fn can_imitate_exits(&self) -> bool {
+        self.has_firewall && (self.has_proxy || self.attacker != Attacker::None)
+    }
 }
 
 impl Lies {
@@ -186,6 +204,24 @@ impl Lies {
     /// must not do lasting harm.
     pub fn begin(&self, alone: bool) {
         self.0.borrow_mut().attacker = if alone { Attacker::Alone } else { Attacker::WithFaults };
+    }
+
+    /// A firewall starts to reject connections.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn note_firewall(&self) {
+        self.0.borrow_mut().has_firewall = true;
+    }
+
+    /// Whether a firewall has rejected connections in this run.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn had_firewall(&self) -> bool {
+        self.0.borrow().has_firewall
+    }
+
+    /// A proxy closes watches.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn note_proxy(&self) {
+        self.0.borrow_mut().has_proxy = true;
     }
 
     /// The attacker takes part as this member, which is not a node.

@@ -29,7 +29,7 @@ struct OpenStream {
     peer_has_finished: bool,
 }
 
-/// B5: a stream ends within [`stream_timeout`](swim_core::Config::stream_timeout).
+/// B5: a stream ends within [`stream_timeout`](swim_core::Config::stream_timeout), unless it is a watch.
 pub(super) fn streams_end(
     OpenStreams { open, due }: &mut OpenStreams,
     step: &NodeStep<'_>,
@@ -77,7 +77,10 @@ pub(super) fn streams_end(
     if step.input != Input::Timeout || !step.is_flushed {
         return Ok(());
     }
-    match open.iter().find(|(_, stream)| step.now.since(stream.since) > stream.limit) {
+    match open
+        .iter()
+        .find(|(id, stream)| step.now.since(stream.since) > stream.limit && !(step.is_watch)(**id))
+    {
         Some((id, stream)) => Err(format!("keeps {id:?} since {}", stream.since)),
         None => Ok(()),
     }

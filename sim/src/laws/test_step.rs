@@ -6,6 +6,7 @@ use swim_core::{
     StreamId, Transmit,
 };
 
+use super::exits::Exit;
 use super::step::{Attacker, Input, NodeStep};
 use super::view::{Change, GroundTruth, Row, Table, Version};
 use super::wire::{self, WireMessage};
@@ -41,6 +42,7 @@ pub(super) struct TestStep {
     pub(super) config: Config,
     pub(super) load: Load,
     pub(super) attacker: Attacker,
+    pub(super) exits: Vec<Exit>,
     pub(super) me: Name,
 }
 
@@ -78,6 +80,7 @@ impl TestStep {
             config: Config::lan(),
             load: Load::default(),
             attacker: Attacker::None,
+            exits: Vec::new(),
             me,
         }
     }
@@ -162,6 +165,9 @@ impl TestStep {
             quiet_since: self.quiet_since,
             steady_since: self.steady_since,
             attacker: self.attacker,
+            exits: &self.exits,
+            is_watch: &|_| false,
+            watches: 0,
         })
     }
 

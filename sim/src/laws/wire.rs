@@ -6,7 +6,7 @@ use std::hash::Hasher as _;
 use siphasher::sip::SipHasher13;
 use swim_codec::{
     ClusterId, Cookie, Keyring, LinkMessages, MemberId, Message, Nonce, STREAM_PREFIX_LEN, Status,
-    StreamDecoder, limits,
+    StreamDecoder, WatchMessages, limits,
 };
 use swim_core::{Addr, Epoch, Name, StreamId};
 
@@ -42,6 +42,8 @@ pub(super) enum WireMessage {
     Echo(Cookie),
     /// A message between applications.
     Payload,
+    /// A hint, or the end of a watch.
+    Watch,
 }
 
 /// Decodes the messages of a frame; `None` if it is not a valid frame of this cluster.
@@ -53,6 +55,7 @@ pub(super) fn read(keyring: &mut Keyring, cluster: ClusterId, bytes: &[u8]) -> O
     if messages.is_empty() {
         let payloads = LinkMessages::new(frame.body).filter_map(Result::ok);
         messages.extend(payloads.map(|_| WireMessage::Payload));
+        messages.extend(WatchMessages::new(frame.body).filter_map(Result::ok).map(|_| WireMessage::Watch));
     }
     Some(messages)
 }

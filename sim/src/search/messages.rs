@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 pub use crate::laws::messages::{Asked, Ended, MemberRun, Note, Rules};
 pub use crate::play::scenario::Outcome;
 use crate::play::scenario::{Scenario, Size, Time};
+use crate::search::swarm::WATCHED;
 pub use crate::world::program::Program;
 use crate::world::program::{PUBLISHED, Reader};
 use crate::{NodeId, Rng, Seed};
@@ -62,9 +63,10 @@ pub fn text(seed: u64) -> String {
     let sealed = if rng.chance(0.2) { " sealed" } else { "" };
     let latency = if is_large && rng.chance(0.4) { Time(rng.scaled(1..=100)) } else { Time(1) };
     let loss = if rng.chance(0.3) { rng.number(1..=10) } else { 0 };
+    let watches = if rng.chance(WATCHED) { ", watches" } else { "" };
     format!(
         "# seed {seed}: {members} members that exchange messages\n\n\
-         cluster {members}{sealed} with seed {seed}{settings}, links {latency} loss {loss} %\nrun 10 s\n{lines}expect recovery\n"
+         cluster {members}{sealed} with seed {seed}{settings}{watches}, links {latency} loss {loss} %\nrun 10 s\n{lines}expect recovery\n"
     )
 }
 

@@ -33,6 +33,8 @@ const BOOT_LOSS_MAX: u64 = 30;
 const INSIDERS: f64 = 0.1;
 /// Minimum size of clusters with zones. In smaller ones, zones have too few members for their rules to apply.
 const ZONED_MIN: u32 = 24;
+/// Share of the runs in which nodes watch for exits. The others stand for event loops that do not ask for it.
+pub(crate) const WATCHED: f64 = 0.7;
 /// Share of runs with any switches, and share of the switches that are on in such a run.
 const SWITCHED: f64 = 0.75;
 const SWITCHES_ON: f64 = 0.25;
@@ -130,6 +132,7 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     if count >= ZONED_MIN && rng.chance(0.25) {
         settings.push(format!("zones {}", [2, 3, 9][rng.index(3)]));
     }
+    settings.extend(rng.chance(WATCHED).then(|| "watches".into()));
     settings.extend(draw_addresses(rng));
     let tweaks = if rng.chance(0.3) { rng.index(3) + 1 } else { 0 };
     let tweaks = (0..tweaks).map(|_| draw_setting(rng, count)).collect::<Vec<_>>();
@@ -173,6 +176,7 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
 fn insider(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let (shortest, longest) = (rng.number(0..=5), rng.number(5..=20));
     let mut settings = vec![format!("seed {seed}"), format!("links {shortest} ms to {longest} ms")];
+    settings.extend(rng.chance(WATCHED).then(|| "watches".into()));
     settings.extend(draw_addresses(rng));
     let tweaks = if rng.chance(0.3) { rng.index(3) + 1 } else { 0 };
     settings.extend(

@@ -13,7 +13,7 @@ use super::Participant;
 use super::participant::turn_on;
 use super::program::ProgramConfig;
 use crate::laws::Judge;
-use crate::{Cluster, NodeId};
+use crate::{Cluster, Kernel, NodeId};
 
 /// Time in which [`Nodes::start`] starts all nodes.
 const START: Duration = Duration::from_secs(1);
@@ -74,6 +74,15 @@ impl Nodes {
     #[must_use]
     pub fn sealed(mut self, suite: Suite) -> Self {
         self.population.keyring = Keyring::sealed(Key::new(suite, [7; 32]));
+        self
+    }
+
+    /// Lets nodes that start from now on [watch for exits](Node::watch_exits), as on all adapters. The kernel becomes
+    /// [`Kernel::Linux`], which closes the streams of a killed process without a reset.
+    #[must_use]
+    pub fn watching(mut self) -> Self {
+        self.population.has_watches = true;
+        self.cluster.network.set_kernel(Kernel::Linux);
         self
     }
 
@@ -157,6 +166,8 @@ pub(crate) struct Population {
     pub(crate) keyring: Keyring,
     /// Whether each member needs an identity.
     pub(crate) has_identities: bool,
+    /// Whether nodes watch for exits.
+    pub(crate) has_watches: bool,
     /// Switches that are on in the nodes.
     pub(crate) switches: Vec<String>,
     /// Number of zones; 0 if nodes have none.
@@ -188,6 +199,7 @@ impl Population {
             seeds,
             keyring: Keyring::plain(),
             has_identities: false,
+            has_watches: false,
             switches: Vec::new(),
             zones: 0,
             programs: Rc::default(),
@@ -315,6 +327,9 @@ impl Population {
         turn_on(&mut node, seed, &self.switches);
         if let Some(zone) = node.local().name().id().as_bytes()[0].checked_rem(self.zones) {
             node.set(now, ZONE, format!("z{zone}").as_bytes()).expect("it has room");
+        }
+        if self.has_watches {
+            node.watch_exits();
         }
         node.join(now, seeds);
         M::around(node, &self.programs, now)

@@ -423,6 +423,11 @@ impl Machine for Program {
         self.step(now);
     }
 
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        self.talk.handle_refusal(now, stream);
+        self.step(now);
+    }
+
     fn handle_timeout(&mut self, now: Instant) {
         let rests = self.rests && now.since(self.version.1) > COMPARISON;
         if rests && self.talk.poll_timeout() < self.talk.node().poll_timeout() {

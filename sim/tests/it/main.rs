@@ -3,6 +3,7 @@
 mod attack;
 mod cluster;
 mod command_line;
+mod exits;
 mod hosts;
 mod interrupts;
 mod laws;

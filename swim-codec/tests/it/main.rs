@@ -11,3 +11,4 @@ mod samples;
 mod seals;
 mod snapshots;
 mod streams;
+mod watches;

@@ -1,4 +1,5 @@
-//! Failure detection (SWIM and Lifeguard): probes, suspicions, and the state of each member that follows from them.
+//! Failure detection (SWIM and Lifeguard): probes, suspicions, watches for processes that end, and the state of each
+//! member that follows from them.
 
 use core::cmp::Ordering;
 use core::time::Duration;
@@ -6,6 +7,7 @@ use core::time::Duration;
 use swim_codec::{MemberId, State, Status};
 
 use crate::context::{Before, Context};
+use crate::detector::exit::ExitChecks;
 use crate::detector::probe::{Probe, RelayedPings};
 use crate::detector::suspicion::{FalseAlarms, Suspicions, ZoneChecks};
 use crate::event::Fact;
@@ -18,8 +20,10 @@ use crate::stats::add;
 use crate::timers::Timer;
 use crate::transport::Recipient;
 
+pub(crate) mod exit;
 mod probe;
 pub(crate) mod suspicion;
+pub(crate) mod watch;
 
 #[derive(Default)]
 pub(crate) struct Detector {
@@ -29,6 +33,7 @@ pub(crate) struct Detector {
     false_alarms: FalseAlarms,
     relayed: RelayedPings,
     zone_checks: ZoneChecks,
+    exits: ExitChecks,
     /// This node's network coordinate.
     position: Position,
     /// Round trip of the last ack, until the coordinate that follows it has been read, or the next datagram arrives.

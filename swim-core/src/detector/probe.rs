@@ -315,7 +315,10 @@ impl Detector {
                 helper.has_nacked |= helper.id == sender;
             }
             self.conclude_if_decided(cx);
-        } else if !self.suspicions.has_final_probe(nack.nonce) {
+        } else if !self.suspicions.has_final_probe(nack.nonce)
+ // The check of an exit ends long before its helpers give up.
+ && PingPurpose::of(nack.nonce) != Some(PingPurpose::Exit)
+        {
             cx.stats.drop(DropReason::UnexpectedAnswer);
         }
     }

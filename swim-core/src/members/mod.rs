@@ -15,7 +15,7 @@ use crate::members::containers::{IndexSet, Pages, Slab, push_tightly};
 use crate::members::coordinate::Neighbour;
 use crate::members::departed::RecentlyDeparted;
 use crate::members::registers::{Owned, Register, Registers};
-use crate::members::row::{Belief, Extra, Row, RowRef, is_live, row_sum};
+use crate::members::row::{Belief, Extra, Refusal, Row, RowRef, is_live, row_sum};
 use crate::members::zones::{Moved, ZoneIndex, Zones};
 use crate::rng::Rng;
 
@@ -280,6 +280,12 @@ impl Table {
     pub(crate) fn set_datagrams_blocked(&mut self, index: MemberIndex, blocked: bool) {
         if let Some(extra) = self.extra_mut(index) {
             extra.datagrams_blocked = blocked;
+        }
+    }
+
+    pub(crate) fn set_refusal(&mut self, index: MemberIndex, refusal: Refusal) {
+        if let Some(extra) = self.extra_mut(index) {
+            extra.refusal = Some(refusal);
         }
     }
 

@@ -77,6 +77,10 @@ impl Row {
     }
 
     pub(super) fn set_belief(&mut self, belief: Belief, extras: &mut Slab<Extra>) {
+        if let Some(extra) = extras.get_mut(self.extra) {
+            let is_back = extra.refusal == Some(Refusal::Exit) && is_live(belief.status.state());
+            extra.refusal.take_if(|_| is_back || belief.epoch != self.epoch);
+        }
         self.epoch = belief.epoch;
         self.incarnation = belief.incarnation;
         self.set_addr(belief.addr, extras);
@@ -123,13 +127,31 @@ pub(super) struct Extra {
     pub(super) datagrams_blocked: bool,
     /// Number of consecutive probes that were answered only through helpers.
     pub(super) detours: u8,
+    pub(super) refusal: Option<Refusal>,
     pub(super) zone: ZoneIndex,
     pub(super) registers: Option<Box<Owned>>,
 }
 
+/// Reason for which the address of a member has refused a connection in this epoch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The process has ended.
+    Exit,
+    /// The member responded afterwards.
+    Firewall,
+}
+
 impl Extra {
     const fn new(by: MemberId) -> Self {
-        Self { addr: None, by, datagrams_blocked: false, detours: 0, zone: ZoneIndex::NONE, registers: None }
+        Self {
+            addr: None,
+            by,
+            datagrams_blocked: false,
+            detours: 0,
+            refusal: None,
+            zone: ZoneIndex::NONE,
+            registers: None,
+        }
     }
 }
 
@@ -198,6 +220,10 @@ impl<'a> RowRef<'a> {
 
     pub(super) fn zone(&self) -> ZoneIndex {
         self.extra.map_or(ZoneIndex::NONE, |extra| extra.zone)
+    }
+
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        self.extra?.refusal
     }
 
     pub(crate) fn detours(&self) -> u8 {

@@ -6,7 +6,7 @@ use swim_codec::{Addr, AddrRef, Epoch, Incarnation, Name, State};
 
 use crate::machine::Instant;
 use crate::members::registers::{IDENTITY, Registers, ZONE, read_zone};
-use crate::members::row::RowRef;
+use crate::members::row::{Refusal, RowRef};
 use crate::members::zones::ZoneIndex;
 use crate::members::{MemberIndex, Table};
 
@@ -80,6 +80,13 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn is_reached_by_others_only(&self) -> bool {
         self.row.detours() >= DETOURS_MIN
+    }
+
+    /// Returns whether the member is dead because its process has ended while its host responded, see
+    /// [`Exited`](crate::Fact::Exited).
+    #[must_use]
+    pub fn has_exited(&self) -> bool {
+        self.state() == State::Dead && self.row.refusal() == Some(Refusal::Exit)
     }
 
     /// Returns the value of a register.

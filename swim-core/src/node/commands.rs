@@ -204,6 +204,8 @@ pub enum Told<'a> {
     KeyMismatch { sender: MemberId, key: Option<KeyId> },
     Ban(&'a Ban),
     Advertise(&'a Addr),
+    WatchExits,
+    Refusal(StreamId),
 }
 
 /// A machine that is a member of a cluster: a [`Node`], or a machine around a node.

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{
     Ack, Addr, Buckets, Claim, Digest, Echo, Fingerprint, FrameWriter, Header, Keyring, LinkOpen, Message,
-    Nack, Nonce, Ping, PingReq, Proof, State,
+    Nack, Nonce, Ping, PingReq, Proof, State, WatchMessage,
 };
 
 use crate::context::{Context, Lifecycle, all_bans, own_certificate};
@@ -214,6 +214,29 @@ impl Node {
                     frame.push_payload(&[&payload])
                 })
             }
+            Outgoing::Hint { to, member, epoch } => {
+                let to = self.cx.recipient(to)?;
+                // A member that does not know this node challenges the ping, and the echo repeats the hint.
+                let (to, ping) = if self.replay.is_accepted_by(&self.cx, to.id) {
+                    (to, None)
+                } else {
+                    let (to, nonce) =
+                        (Recipient::unknown(to.addr), PingPurpose::Hello.nonce(&mut self.cx.rng));
+                    let ping = self.replay.ping(&mut self.cx, &to, nonce, Query::Hint { member, epoch });
+                    (to, Some(ping))
+                };
+                self.write_datagram(self.request_key(&to), to, Piggyback::Forbidden, buf, |_, frame| {
+                    ping.is_none_or(|ping| frame.push(&ping))
+                        && frame.push_watch(WatchMessage::Exit { member, epoch })
+                })
+            }
+            Outgoing::Unwatch { stream } => {
+                let header = self.cx.headers.next(self.watches.peer(stream)?.destination())?;
+                let mut frame = self.cx.keyring.stream_frame(&header, WRITE_MAX, buf);
+                frame.push_watch(WatchMessage::Unwatch).then_some(())?;
+                frame.seal();
+                Some(Transmit::Write { stream })
+            }
             Outgoing::Connect { stream, to } => Some(Transmit::Connect { stream, to }),
             Outgoing::Write { stream } => self.write_stream(stream, buf),
             Outgoing::Finish { stream } => Some(Transmit::Finish { stream }),
@@ -357,6 +380,7 @@ impl Node {
     /// Writes the next frame of a stream: a part of the handshake, the request or response, and as many records as fit.
     fn write_stream(&mut self, stream: StreamId, buf: &mut Vec<u8>) -> Option<Transmit> {
         let slot = self.cx.exchanges.find(stream)?;
+        let offers_watch = self.watches.is_active(&self.cx);
         let Context { keyring, table, registers, exchanges, stats, headers, switches, .. } = &mut self.cx;
         let exchange = exchanges.get_mut(slot)?;
         let (peer, destination) = (exchange.handshake.peer(), exchange.destination());
@@ -391,6 +415,7 @@ impl Node {
             let _fits = certificate.is_some_and(|certificate| frame.push_proof(&certificate));
             // The dialer of a link then waits until this node has accepted it.
             let _fits = self.has_links && frame.push_link(LinkOpen::new(0, 0));
+            let _fits = offers_watch && frame.push_watch(WatchMessage::Watch);
         }
         frame.seal();
         self.extend_stream(slot, buf.len());

@@ -14,6 +14,7 @@ use swim_codec::{
 use crate::config::{Config, ConfigError, Local, validate_addr};
 use crate::context::Context;
 use crate::detector::Detector;
+use crate::detector::watch::Watches;
 use crate::event::{Event, Fact};
 use crate::limits::{BadSignatureLimit, BadTagLimit, IntroductionLimit, RateLimit};
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
@@ -36,6 +37,7 @@ use crate::verify::Verify;
 mod claims;
 pub(crate) mod commands;
 mod compose;
+mod exits;
 mod identities;
 mod leave;
 pub(crate) mod links;
@@ -60,6 +62,7 @@ const FANOUT_MAX: usize = 16;
 pub struct Node {
     cx: Context,
     detector: Detector,
+    watches: Watches,
     sync: Sync,
     verify: Verify,
     refutation: Refutation,
@@ -120,6 +123,7 @@ impl Node {
         let mut node = Self {
             cx,
             detector: Detector::default(),
+            watches: Watches::default(),
             sync: Sync::new(),
             verify: Verify::default(),
             refutation: Refutation::default(),
@@ -169,6 +173,17 @@ impl Machine for Node {
         self.cx.outbox.on_stream(stream, &input);
         if !self.cx.has_left() {
             self.on_stream(stream, input);
+            self.verify.check_unconfirmed_claims(&mut self.cx);
+        }
+    }
+
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        self.record(now, &Told::Refusal(stream));
+        self.advance(now);
+        self.cx.outbox.on_stream(stream, &StreamInput::Failed);
+        if !self.cx.has_left() {
+            self.detector.on_refusal(&mut self.cx, stream);
+            self.on_stream(stream, StreamInput::Failed);
             self.verify.check_unconfirmed_claims(&mut self.cx);
         }
     }
@@ -247,7 +262,12 @@ impl Node {
 
     fn on_timer(&mut self, deadline: Instant, timer: Timer) {
         match timer {
-            Timer::Probe => self.detector.on_probe_interval(&mut self.cx, deadline),
+            Timer::Probe => {
+                self.detector.on_probe_interval(&mut self.cx, deadline);
+                if self.watches.is_enabled {
+                    self.watches.on_probe_interval(&mut self.cx);
+                }
+            }
             Timer::ProbeTimeout => self.detector.on_probe_timeout(&mut self.cx),
             Timer::Gossip => self.on_gossip_round(),
             Timer::Join => self.sync.start_join_round(&mut self.cx),
@@ -263,6 +283,7 @@ impl Node {
                     self.refutation.raise_epoch_above(&mut self.cx, epoch);
                 }
             }
+            Timer::Exit(slot) => self.detector.continue_exit_check(&mut self.cx, slot),
             Timer::Zone(zone) => self.detector.on_zone_timeout(&mut self.cx, zone),
             Timer::Member(index) => self.detector.on_member_timeout(&mut self.cx, index),
         }

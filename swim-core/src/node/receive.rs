@@ -47,6 +47,7 @@ impl Node {
         if sender == local {
             return self.verify.on_duplicate(&mut self.cx, from, &frame);
         }
+        self.detector.on_datagram_from(&mut self.cx, sender);
         let verdict = if is_paired || !self.cx.keyring.requires_identity() {
             self.replay.check(&mut self.cx, from, &frame, len)
         } else {
@@ -69,6 +70,9 @@ impl Node {
             self.keep_payloads(&frame);
         }
         self.on_messages(from, &frame, len);
+        if self.watches.has_connected {
+            self.read_hint(&frame);
+        }
     }
 
     /// Handles the messages of a valid frame from a datagram of `len` bytes.
@@ -98,6 +102,7 @@ impl Node {
                     self.sync.on_fingerprint(&mut self.cx, sender, ping.fingerprint.get());
                 }
                 Message::Ack(ack) => {
+                    self.replay.record_response(frame);
                     source = self.on_ack(frame, &ack);
                     self.sync.on_fingerprint(&mut self.cx, sender, ack.fingerprint.get());
                 }
@@ -107,7 +112,10 @@ impl Node {
                 Message::PingReq(ping_req) => {
                     self.detector.on_ping_req(&mut self.cx, Recipient::new(sender, from), &ping_req);
                 }
-                Message::Nack(nack) => self.detector.on_nack(&mut self.cx, sender, &nack),
+                Message::Nack(nack) => {
+                    self.replay.record_response(frame);
+                    self.detector.on_nack(&mut self.cx, sender, &nack);
+                }
                 Message::Claim(claim) => {
                     let outdated = self.on_claim(sender, &claim, Relay::Forward, source);
                     // One correction for each datagram, so that the response has few datagrams, too.
@@ -127,6 +135,7 @@ impl Node {
                     self.sync.on_want(&mut self.cx, &Recipient::new(sender, from), &want);
                 }
                 Message::Challenge(challenge) => {
+                    self.replay.record_response(frame);
                     self.on_challenge(Recipient::new(sender, from), &challenge, len);
                 }
                 // Replay protection has verified it.
@@ -163,6 +172,7 @@ impl Node {
             Some(PingPurpose::Poll) => self.verify.poll.record_ack(sender, nonce),
             Some(PingPurpose::Reconnect) => self.sync.on_reconnect_ack(cx, sender, nonce),
             Some(PingPurpose::Hello) => self.replay.on_hello_ack(cx, sender, nonce),
+            Some(PingPurpose::Exit) => self.detector.on_exit_ack(cx, nonce),
             None => false,
         };
         if !is_expected {

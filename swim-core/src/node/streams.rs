@@ -3,12 +3,14 @@
 
 use swim_codec::{Addr, Buckets, Frame, Header, LinkMessage, LinkMessages, Message, Proof, Proofs};
 
+use crate::detector::watch::WatchState;
 use crate::event::JoinFailure;
 use crate::gossip::Relay;
 use crate::limits::Inbound;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::row::Source;
 use crate::node::Node;
+use crate::node::exits::has_watch;
 use crate::stats::{DropReason, add};
 use crate::timers::Timer;
 use crate::transport::Outgoing;
@@ -26,8 +28,9 @@ impl Node {
             StreamInput::Accepted { from } => return self.on_accepted(stream, from),
             input => input,
         };
-        // The driver may still report a stream that this node has aborted.
-        let Some((slot, mut exchange)) = self.cx.exchanges.take_by_stream(stream) else { return };
+        let Some((slot, mut exchange)) = self.cx.exchanges.take_by_stream(stream) else {
+            return self.on_watch_input(stream, &input);
+        };
         match input {
             StreamInput::Accepted { .. } => self.cx.exchanges.put_back(slot, exchange),
             StreamInput::Connected => {
@@ -116,6 +119,15 @@ impl Node {
     fn send_request(&mut self, slot: u8, mut exchange: Exchange) {
         let peer = exchange.handshake.peer();
         match exchange.phase {
+            Phase::Connected(Purpose::Watch { member, .. })
+                if peer.is_some_and(|peer| peer != member || !exchange.handshake.offers_watch) =>
+            {
+                if peer == Some(member) {
+                    self.watches.has_connected = true;
+                    self.watches.on_declined(exchange.stream);
+                }
+                self.abort_exchange(slot, exchange, JoinFailure::Refused);
+            }
             Phase::Connected(purpose) if peer.is_some() => {
                 if let Purpose::Probe { nonce, .. } = purpose {
                     self.detector.on_stream_handshake(nonce, peer);
@@ -134,6 +146,11 @@ impl Node {
         exchange.is_writing = false;
         let is_done = exchange.writing().map(|writing| writing.is_done(&self.cx.table));
         match exchange.phase {
+            Phase::Requesting { purpose: Purpose::Watch { member, epoch }, .. } if is_done == Some(true) => {
+                self.cx.timers.clear(Timer::Stream(slot));
+                self.watches.has_connected = true;
+                self.watches.add(&mut self.cx, stream, (member, epoch), WatchState::Idle);
+            }
             Phase::Requesting { purpose, .. } if is_done == Some(true) => {
                 exchange.phase = Phase::AwaitingResponse { purpose, responder: None };
                 self.cx.exchanges.put_back(slot, exchange);
@@ -167,7 +184,7 @@ impl Node {
                     }
                     Purpose::Leave { .. } => self.on_leave_stream_closed(Some(member)),
                     Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(false),
-                    Purpose::Probe { .. } => {}
+                    Purpose::Probe { .. } | Purpose::Watch { .. } => {}
                 };
             }
             Phase::AwaitingRequest(Request::Records(sums)) if is_complete => {
@@ -222,6 +239,8 @@ impl Node {
                 Purpose::Probe { nonce, .. } => self.detector.on_stream_probe_failed(&mut self.cx, nonce),
                 Purpose::Leave { .. } => self.on_leave_stream_closed(None),
                 Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(true),
+                // The next probe interval finds that the stream is gone.
+                Purpose::Watch { .. } => {}
             },
             Phase::AwaitingRequest(_) | Phase::Responding(_) => {}
         }
@@ -247,9 +266,19 @@ impl Node {
         }
         exchange.decoder.push(bytes);
         match self.read_frames(&mut exchange) {
-            Ok(()) if matches!(exchange.phase, Phase::AwaitingRequest(Request::Link { .. })) => {
+            Ok(()) if exchange.phase.is_converted() => {
                 self.cx.timers.clear(Timer::Stream(slot));
-                self.hand_over_link(exchange);
+                match exchange.phase {
+                    // The dialer has closed the watch already.
+                    Phase::AwaitingRequest(Request::Watch(..)) if exchange.decoder.buffered() > 0 => {
+                        self.cx.abort(&exchange)
+                    }
+                    Phase::AwaitingRequest(Request::Watch(member, epoch)) => {
+                        let state = if exchange.is_writing { WatchState::Greeting } else { WatchState::Idle };
+                        self.watches.add(&mut self.cx, exchange.stream, (member, epoch), state);
+                    }
+                    _ => self.hand_over_link(exchange),
+                }
             }
             Ok(()) => self.send_request(slot, exchange),
             Err(reason) => self.abort_exchange(slot, exchange, reason),
@@ -258,8 +287,8 @@ impl Node {
 
     fn read_frames(&mut self, exchange: &mut Exchange) -> Result<(), JoinFailure> {
         let Exchange { decoder, phase, handshake, inbound, .. } = exchange;
-        // The frames after the first one of a link are for its new owner.
-        while !matches!(phase, Phase::AwaitingRequest(Request::Link { .. })) {
+        // The frames after the first one of a link or watch are for its new owner.
+        while !phase.is_converted() {
             match decoder.next_frame() {
                 Ok(Some(frame)) => self.on_stream_frame(phase, handshake, inbound.as_ref(), frame)?,
                 Ok(None) => return Ok(()),
@@ -314,6 +343,14 @@ impl Node {
         }
         let read = handshake.read(&frame).or_else(|reason| self.reject(reason))?;
         if !handshake.is_done() {
+            handshake.offers_watch = has_watch(&frame);
+            return Ok(());
+        }
+        if self.watches.is_enabled
+            && let Phase::AwaitingRequest(request @ Request::None) = phase
+            && has_watch(&frame)
+        {
+            *request = Request::Watch(frame.header.sender, frame.header.epoch);
             return Ok(());
         }
         // Without links, a frame that requests one is handled like any other.

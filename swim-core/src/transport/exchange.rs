@@ -26,7 +26,7 @@ use core::net::IpAddr;
 
 use swim_codec::{
     Ack, Addr, Bucket, Buckets, Challenge, Cookie, Destination, Echo, Epoch, Fingerprint, Frame, FrameWriter,
-    Header, MemberId, Message, Nonce, Ping, StreamDecoder, Sync, Want,
+    Header, MemberId, Message, Nonce, Ping, StreamDecoder, Sync, Want, WatchMessage,
 };
 
 use crate::limits::Inbound;
@@ -93,6 +93,15 @@ pub(crate) enum Request {
         epoch: Epoch,
         opening: Vec<u8>,
     },
+    /// Turns the stream into a watch of the dialer in this epoch.
+    Watch(MemberId, Epoch),
+}
+
+impl Phase {
+    /// Returns whether the peer has turned the stream into a link or a watch, so that it is no longer an exchange.
+    pub(crate) fn is_converted(&self) -> bool {
+        matches!(self, Self::AwaitingRequest(Request::Link { .. } | Request::Watch(..)))
+    }
 }
 
 /// Progress of this node's direction.
@@ -110,6 +119,7 @@ pub(crate) enum Opening {
     SyncAndWant(Buckets),
     Ping(Nonce),
     Ack(Nonce),
+    Watch,
 }
 
 impl Writing {
@@ -123,6 +133,7 @@ impl Writing {
             Purpose::Repair { buckets } => (Opening::SyncAndWant(buckets), buckets),
             Purpose::Pull => (Opening::SyncAndWant(Buckets::ALL), Buckets::default()),
             Purpose::Leave { local } => (Opening::SyncAndWant(Buckets::default()), local),
+            Purpose::Watch { .. } => (Opening::Watch, Buckets::default()),
             Purpose::Probe { nonce, .. } => (Opening::Ping(nonce), Buckets::default()),
         };
         Self::new(opening, buckets)
@@ -151,6 +162,11 @@ pub(crate) enum Purpose {
     Probe {
         target: MemberId,
         nonce: Nonce,
+    },
+    /// Becomes a watch once the request is written. There is no response.
+    Watch {
+        member: MemberId,
+        epoch: Epoch,
     },
 }
 
@@ -289,6 +305,7 @@ impl Opening {
                 frame.push(&sync) && frame.push(&Message::Want(Want { buckets, sums: sums.bytes() }))
             }
             Self::Ping(nonce) => frame.push(&Message::Ping(Ping { nonce, fingerprint })),
+            Self::Watch => frame.push_watch(WatchMessage::Watch),
             Self::Ack(nonce) => frame.push(&Message::Ack(Ack { nonce, fingerprint })),
         }
     }
@@ -319,6 +336,8 @@ pub(crate) struct Handshake {
     pub(crate) is_paired: bool,
     /// Set if the peer has an identity and this node, which dialed it, has none.
     pub(crate) lacks_identity: bool,
+    /// Set if the acceptor has offered a watch.
+    pub(crate) offers_watch: bool,
 }
 
 pub(crate) enum Step {
@@ -335,7 +354,7 @@ pub(crate) enum Step {
 impl Handshake {
     pub(crate) fn new(step: Step, rng: &mut Rng) -> Self {
         let ours = Cookie::from_bytes(rng.u64().to_be_bytes());
-        Self { ours, step, is_paired: false, lacks_identity: false }
+        Self { ours, step, is_paired: false, lacks_identity: false, offers_watch: false }
     }
 
     /// The peer's id, once a frame of it has arrived.

@@ -4,8 +4,8 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
 use swim_codec::{
-    Addr, AddrRef, Ban, Buckets, Challenge, Cookie, Fingerprint, FrameWriter, MemberId, Message, Nonce, Ping,
-    PingReq, Want,
+    Addr, AddrRef, Ban, Buckets, Challenge, Cookie, Epoch, Fingerprint, FrameWriter, MemberId, Message,
+    Nonce, Ping, PingReq, Want, WatchMessage,
 };
 
 use crate::config::Config;
@@ -129,6 +129,16 @@ pub(crate) enum Outgoing {
         to: MemberIndex,
         payload: Box<[u8]>,
     },
+    /// A hint that the process of a member has ended.
+    Hint {
+        to: MemberIndex,
+        member: MemberId,
+        epoch: Epoch,
+    },
+    /// The last write on a watch.
+    Unwatch {
+        stream: StreamId,
+    },
     Connect {
         stream: StreamId,
         to: Addr,
@@ -185,6 +195,11 @@ pub(crate) enum Query {
     Hello {
         about: Option<MemberIndex>,
     },
+    /// The same, so that the peer accepts a hint.
+    Hint {
+        member: MemberId,
+        epoch: Epoch,
+    },
 }
 
 impl Query {
@@ -199,6 +214,7 @@ impl Query {
         match self {
             Self::Ping => frame.push(&Message::Ping(Ping { nonce, fingerprint })),
             Self::PingReq { target } => frame.push(&Message::PingReq(PingReq { nonce, target })),
+            Self::Hint { member, epoch } => frame.push_watch(WatchMessage::Exit { member, epoch }),
             Self::Hello { about } => {
                 let row = about.and_then(|about| table.get(about));
                 row.is_some_and(|row| frame.push(&Message::Claim(claim_of(&row))))
@@ -224,12 +240,22 @@ pub(crate) enum PingPurpose {
     Reconnect,
     /// Introduces this node.
     Hello,
+    /// Checks whether a member responds whose address refuses connections.
+    Exit,
 }
 
 impl PingPurpose {
     /// In the order of the discriminants.
-    const ALL: [Self; 7] =
-        [Self::Probe, Self::FinalProbe, Self::Relay, Self::Check, Self::Poll, Self::Reconnect, Self::Hello];
+    const ALL: [Self; 8] = [
+        Self::Probe,
+        Self::FinalProbe,
+        Self::Relay,
+        Self::Check,
+        Self::Poll,
+        Self::Reconnect,
+        Self::Hello,
+        Self::Exit,
+    ];
     /// Bits of the nonce that hold the purpose. The others are random.
     const MASK: u64 = 7;
 
@@ -314,6 +340,7 @@ impl Outgoing {
             | Self::Register(_)
             | Self::Bans { .. }
             | Self::BanOfRecipient { .. }
+            | Self::Hint { .. }
             | Self::Records(_) => RESPONSES_MAX,
             Self::Payload { .. } => PAYLOADS_MAX,
             _ => OUTBOX_MAX,
@@ -343,6 +370,7 @@ impl Outgoing {
             | Self::Gossip { to }
             | Self::ClaimAboutRecipient { to, .. }
             | Self::Digest { to }
+            | Self::Hint { to, .. }
             | Self::Payload { to, .. } => Some(to),
             Self::Introduction { about, .. } | Self::Correction { about, .. } => Some(about),
             Self::Register(ref register) => Some(register.owner),
@@ -355,6 +383,7 @@ impl Outgoing {
         match *self {
             Self::Connect { stream, .. }
             | Self::Write { stream }
+            | Self::Unwatch { stream }
             | Self::Finish { stream }
             | Self::Abort { stream, .. } => Some(stream),
             _ => None,

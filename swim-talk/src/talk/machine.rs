@@ -261,6 +261,15 @@ impl Machine for Talk {
         self.process(now);
     }
 
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        if self.cx.links.owns(stream) {
+            return self.handle_stream(now, stream, StreamInput::Failed);
+        }
+        self.begin(now);
+        self.cx.node.handle_refusal(now, stream);
+        self.process(now);
+    }
+
     fn handle_timeout(&mut self, now: Instant) {
         self.begin(now);
         self.cx.node.handle_timeout(now);

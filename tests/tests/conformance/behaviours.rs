@@ -1,12 +1,15 @@
 //! Behaviours of nodes, by name. Comments cite the capability of an earlier system that swim replaces.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
+use smol::Timer;
 use swim_core::{Fact, Key, Keyring, Node, RegisterError};
 use swim_driver::Error;
 
 use crate::log;
 use crate::page::list;
+use crate::timeout::with_timeout;
 use crate::world::{Member, Settings, World, bind_free};
 
 pub(crate) type Behaviour = fn(&World);
@@ -15,6 +18,7 @@ pub(crate) const BEHAVIOURS: &[(&str, Behaviour)] = list![
     nodes_that_join_through_one_find_each_other,
     a_register_reaches_all_watchers,
     a_member_that_is_shut_down_is_detected_as_failed,
+    a_member_whose_sockets_close_is_reported_as_exited,
     a_member_that_leaves_is_reported_as_left,
     a_member_that_restarts_at_its_address_returns_with_a_later_epoch,
     a_member_that_has_left_can_return_at_another_address,
@@ -63,6 +67,25 @@ fn a_member_that_is_shut_down_is_detected_as_failed(world: &World) {
     for member in [&mut b, &mut c] {
         let fact = member.wait_for(|fact| matches!(fact, Fact::Failed { .. } | Fact::Left { .. }));
         assert!(matches!(fact, Fact::Failed { .. }), "{fact:?}");
+    }
+}
+
+fn a_member_whose_sockets_close_is_reported_as_exited(world: &World) {
+    let [ended, mut b, mut c] = world.cluster(["a", "b", "c"]);
+    for member in [&ended, &b, &c] {
+        member.handle.with(Node::watch_exits);
+    }
+    // Two outbound and two inbound ones. No event reports them.
+    with_timeout(async {
+        while [&ended, &b, &c].iter().any(|member| member.handle.with(|node| node.watches().count()) < 4) {
+            Timer::after(Duration::from_millis(10)).await;
+        }
+    });
+    ended.handle.shutdown();
+    for member in [&mut b, &mut c] {
+        let fact = member.wait_for(|fact| matches!(fact, Fact::Exited { .. } | Fact::Failed { .. }));
+        // Windows may reset the streams, and reports a refusal only after its retries.
+        assert!(matches!(fact, Fact::Exited { .. }) || cfg!(windows), "{fact:?}");
     }
 }
 

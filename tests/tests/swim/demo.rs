@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use crate::process::Swim;
 
 /// Times in the summary, in seconds.
-const MEASURES: [&str; 7] = [
+const MEASURES: [&str; 8] = [
     "full_membership_s",
     "register_everywhere_s",
     "suspected_s",
@@ -13,6 +13,7 @@ const MEASURES: [&str; 7] = [
     "all_informed_s",
     "rejoin_s",
     "leave_s",
+    "exit_known_s",
 ];
 
 #[test]
@@ -38,13 +39,15 @@ fn the_demo_prints_every_step() {
         "all 3 nodes know all 3 members",
         "2. n2 sets a tag",
         "knows role = database of n2",
-        "3. n3 crashes",
+        "3. the host of n3 loses power",
         "suspects n3",
         "declare",
         "4. n3 starts again",
-        "5. n1 leaves the cluster",
+        "5. the process of n3 is killed",
+        "the process of n3 has ended",
+        "7. n1 leaves the cluster",
         "learns that n1 left",
-        "6. n2 sends messages",
+        "8. n2 sends messages",
         "receives \"version 2 is out\"",
         "is killed while it works on job",
         "all calls have ended",

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 
-use crate::process::{Swim, has};
+use crate::process::{Swim, eventually, has};
 use crate::scratch::Scratch;
 
 /// Three nodes with a key that know each other. No other test uses carol's address while she is away.
@@ -12,9 +12,9 @@ fn trio(key: &str) -> [Swim; 3] {
 }
 
 #[test]
-fn a_killed_node_is_suspected_then_reported_as_failed_and_can_return() {
+fn without_watches_a_killed_node_is_suspected_then_reported_as_failed_and_can_return() {
     let scratch = Scratch::new();
-    let key = scratch.key("key");
+    let key = format!("{} --watched-members 0", scratch.key("key"));
     let [mut alice, mut bob, mut carol] = trio(&key);
     let (alice_addr, carol_addr) = (alice.addr(), carol.addr());
     let first_life = alice.wait_for_member("joined", "carol");
@@ -33,6 +33,22 @@ fn a_killed_node_is_suspected_then_reported_as_failed_and_can_return() {
     }
     carol.wait_for_member("joined", "alice");
     carol.wait_for_member("joined", "bob");
+}
+
+#[test]
+fn a_killed_node_is_reported_as_exited_and_listed_with_that_cause() {
+    let scratch = Scratch::new();
+    let [mut alice, mut bob, carol] = trio(&scratch.key("key"));
+    for node in [&alice, &bob, &carol] {
+        assert!(eventually(|| node.output("info").contains("watches = 4")));
+    }
+    carol.crash();
+    for node in [&mut alice, &mut bob] {
+        node.wait_for_member("exited", "carol");
+        node.wait_for_member("failed", "carol");
+    }
+    assert!(alice.output("members --name carol").contains("process ended"));
+    assert_eq!(alice.command("members --name carol --json").json()["members"][0]["exited"], true);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
-use swim_core::{Addr, Instant, Machine, Transmit};
+use swim_core::{Addr, Instant, Machine, StreamInput, Transmit};
 
 use super::{Cluster, Happened, Outputs, Task, child, notify};
 use crate::engine::checker::{CallKind, PastCall};
@@ -108,6 +108,7 @@ impl<M: Machine> Cluster<M> {
 
     fn deliver_segment(&mut self, flow: Flow) {
         let port = self.streams.connecting_to(flow).and_then(|(end, addr)| self.accepting_port(end, addr));
+        let is_refusal = self.streams.is_refusal(flow);
         let delivery = self.streams.arrive(self.calendar.now(), flow, &mut self.network, port);
         if let Some((end, stream, arrival)) = delivery {
             if let Some(peer) = self.external_peer(end) {
@@ -116,7 +117,10 @@ impl<M: Machine> Cluster<M> {
                 let mut scratch = self.pool.take();
                 let input = arrival.input(&mut scratch);
                 let call = Call::Stream { stream, arrival: &arrival };
-                self.call(end, &call, |machine, now| machine.handle_stream(now, stream, input));
+                self.call(end, &call, |machine, now| match input {
+                    StreamInput::Failed if is_refusal => machine.handle_refusal(now, stream),
+                    input => machine.handle_stream(now, stream, input),
+                });
                 self.pool.give(scratch);
                 if let Arrival::Data(bytes) = arrival {
                     self.pool.give(bytes);

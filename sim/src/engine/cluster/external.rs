@@ -160,7 +160,7 @@ impl<M: Machine> Cluster<M> {
         if self.external_peer(end).is_some() {
             return Some(0);
         }
-        if !self.machines.is_running(end) {
+        if !self.machines.is_running(end) && !self.machines.slot(end).host.lingers {
             return None;
         }
         if self.listener(end, addr).is_some_and(|(_, node)| node == end) {

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use swim_core::{Addr, Instant, Machine};
+use swim_core::{Addr, Instant, Machine, StreamId};
 
 use super::{Cluster, Task};
 use crate::engine::network::Held;
@@ -27,6 +27,8 @@ pub(crate) struct Host {
     pub(crate) flush: Flush,
     pub(crate) paused: bool,
     pub(super) busy_until: Instant,
+    /// The process has ended, and its listener still accepts connections.
+    pub(super) lingers: bool,
 }
 
 /// The clock of one host, which may be wrong.
@@ -176,6 +178,33 @@ impl<M: Machine> Cluster<M> {
     pub fn vanish(&mut self, node: NodeId) -> Option<M> {
         self.network.isolate(node);
         self.crash(node)
+    }
+
+    /// Stops a node whose listener still accepts connections for this time. The kernel closes the sockets of a process one
+    /// after the other. With `keeps_streams`, its streams stay open as long, because a forked child has all sockets.
+    pub fn linger(&mut self, node: NodeId, time: Duration, keeps_streams: bool) -> Option<M> {
+        let machine = if keeps_streams { self.stop(node) } else { self.crash(node) }?;
+        let slot = self.machines.slot_mut(node);
+        slot.host.lingers = true;
+        let starts = slot.starts;
+        self.at(self.now() + time, move |cluster| {
+            if cluster.machines.slot(node).starts == starts {
+                cluster.crash(node);
+            }
+        });
+        Some(machine)
+    }
+
+    /// Resets all streams of a node at both ends, like a firewall or a NAT that has lost its state.
+    pub fn reset_streams(&mut self, node: NodeId) {
+        self.streams.sever(self.calendar.now(), node, &mut self.network);
+        self.schedule_streams();
+    }
+
+    /// Sends a FIN to both ends of an idle stream, like a proxy that closes it.
+    pub(crate) fn finish_stream(&mut self, node: NodeId, stream: StreamId) {
+        self.streams.finish_both(self.calendar.now(), (node, stream), &mut self.network);
+        self.schedule_streams();
     }
 
     /// Crashes a node, and runs another machine on it after a while.

@@ -5,7 +5,7 @@
 //! * A partition stalls a direction. If it lasts too long the stream fails, and so does a connection attempt.
 //! * A black hole stalls both directions of one connection for good.
 //! * Streams from one node to another share the bandwidth of that path, if it is limited.
-//! * A connection to an unused address, or to a node that is down, is refused after one round trip.
+//! * A connection to a node that is down is refused after one round trip. One to an unused address fails without a refusal.
 //! * A crash ends the process, not its host, whose [`Kernel`] closes the streams.
 
 mod pair;
@@ -188,12 +188,15 @@ impl Streams {
         let flow = Flow { pair: self.opened, from: Side::Dialer };
         self.opened += 1;
         self.ends.insert((node, stream), flow);
+        let is_rejected = to.is_some_and(|(acceptor, _)| network.rejects_streams(node, acceptor));
+        let to = to.filter(|_| !is_rejected);
         self.pairs.insert(flow.pair, Pair::new(node, stream, to.map_or(node, |(acceptor, _)| acceptor)));
         match to {
             Some((_, to)) => {
                 let segment = Segment::Connect { from: source(from, flow.pair), to: to.clone() };
                 self.send(now, flow, segment, network);
             }
+            None if is_rejected => self.send(now, flow.back(), Segment::Refusal, network),
             None => self.send(now, flow.back(), Segment::Reset, network),
         }
         Ok(())
@@ -310,6 +313,14 @@ impl Streams {
         }
     }
 
+    /// Sends a FIN to both ends of an idle stream, like a proxy that closes it.
+    pub(crate) fn finish_both(&mut self, now: Instant, end: (NodeId, StreamId), network: &mut Network) {
+        let Ok(flow) = self.flow(end) else { return };
+        for flow in [flow, flow.back()] {
+            self.send(now, flow, Segment::Finish, network);
+        }
+    }
+
     /// Returns the outgoing direction of each stream of a node.
     pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = Flow> {
         let of_node = (node, StreamId::Dialed(0))..=(node, StreamId::Accepted(u64::MAX));
@@ -340,7 +351,7 @@ impl Streams {
         match segment {
             Segment::Connect { from, .. } => {
                 let Some(port) = port else {
-                    self.send(now, here, Segment::Reset, network);
+                    self.send(now, here, Segment::Refusal, network);
                     return None;
                 };
                 let stream = StreamId::Accepted(u64::from(port) << PORT_SHIFT | here.pair);
@@ -373,7 +384,7 @@ impl Streams {
             }
             Segment::Acknowledge => self.deliver(here, Arrival::Written),
             Segment::Finish => self.deliver(here, Arrival::Finished),
-            Segment::Reset | Segment::Abort | Segment::Break => {
+            Segment::Reset | Segment::Refusal | Segment::Abort | Segment::Break => {
                 let end = self.end_mut(here)?;
                 let node = end.node;
                 if network.kernel() != Kernel::Kind
@@ -392,6 +403,12 @@ impl Streams {
     /// Returns the node that receives the next segment of a flow.
     pub(crate) fn destination(&self, flow: Flow) -> Option<NodeId> {
         self.pairs.get(&flow.pair).map(|pair| pair[flow.from.other()].node)
+    }
+
+    /// Returns whether the next segment of a flow refuses a connection.
+    pub(crate) fn is_refusal(&self, flow: Flow) -> bool {
+        let next = self.pairs.get(&flow.pair).and_then(|pair| pair[flow.from].in_flight.front());
+        matches!(next, Some((_, Segment::Refusal)))
     }
 
     /// Returns the node and the address to which a flow is about to connect.

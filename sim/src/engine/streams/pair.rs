@@ -195,6 +195,8 @@ pub(super) enum Segment {
     Acknowledge,
     Finish,
     Reset,
+    /// The reset with which a host or a firewall rejects a new connection.
+    Refusal,
     /// A reset that is sent once, so that a partition drops it.
     Abort,
     /// The kernel of the receiving end reports that the connection is broken; partitions do not stall it.

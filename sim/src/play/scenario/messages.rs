@@ -119,11 +119,12 @@ pub(super) fn recover<M: Participant>(stage: &mut Stage<M>) -> Result<String, St
     Ok(format!("true after {}", report::time(stage.now().since(begin))))
 }
 
-/// Lets all members act, with the number of streams of their hosts.
+/// Lets all members act, with the number of streams of their hosts other than watches.
 fn perform_all<M: Participant>(stage: &mut Stage<M>, command: fn(usize) -> ProgramCommand) {
     let cluster = &mut stage.world.cluster;
     for node in cluster.machines().nodes() {
-        let streams = cluster.streams(node);
+        let watches = cluster.machines().get(node).map_or(0, |machine| machine.node().watches().count());
+        let streams = cluster.streams(node).saturating_sub(watches);
         cluster.with(node, |machine, now| machine.perform(now, &command(streams)));
     }
 }

@@ -397,6 +397,7 @@ impl<M: Participant> Stage<M> {
             named_latecomers,
             links,
             identities,
+            watches,
             ..
         } = settings.setup.clone();
         let population = |name| Population {
@@ -407,8 +408,12 @@ impl<M: Participant> Stage<M> {
             name_bytes: name_bytes.into(),
             ..Population::plain(name, settings.config.clone(), Vec::new())
         };
-        let ours = Population { zones, has_identities: identities, ..population("n") };
+        let ours = Population { zones, has_identities: identities, has_watches: watches, ..population("n") };
         let mut world = World::new(seed, CHANCE, ours, settings.reader(), watchers);
+        if watches {
+            // The other kernel resets the streams of a killed process.
+            world.cluster.network.set_kernel(Kernel::Linux);
+        }
         let links = links.unwrap_or_default();
         if links.loss > 0.0 {
             trouble.fault(Instant::ZERO + FOR_EVER);

@@ -8,6 +8,7 @@
 //! | updates | a node sets a register, with and without loss; one is killed and restarted while others set many registers; one crashes; one leaves | all nodes learn of each change in time (L2, L7, L8, L5, L1, L6) |
 //! | partly reachable | one node does not receive what another sends, or reaches the others by way of one only | no member is dead at any node (L10) |
 //! | quiet | nothing | the nodes continue to agree, and only probe (S12, B7) |
+//! | exit | if nodes watch each other, a process is killed | all know it within a few probe timeouts (L12) |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -149,6 +150,28 @@ impl<M: Participant> Recovery<'_, M> {
         self.world.cluster.run_for(QUIET);
         self.stay(CALM, &self.all.clone(), Duration::ZERO);
         self.world.quiet.set(None);
+        self.exit();
+    }
+
+    /// Kills a process whose watches had time to recover from the faults.
+    fn exit(&mut self) {
+        let (config, running) = (&self.world.population.config, self.running());
+        // A node does not believe the refusals of a member behind a firewall, a stream may still hang, and few hints
+        // miss a member.
+        let is_promised = self.world.population.has_watches
+            && !self.world.lies.had_firewall()
+            && config.stream_timeout <= SETTLE
+            && config.retransmit_multiplier >= Config::lan().retransmit_multiplier;
+        let Some(&victim) = self.rng(CHANGES).pick(&running).filter(|_| is_promised) else { return };
+        let health = self.world.cluster.machines().iter().map(|(_, machine)| machine.node().health()).max();
+        // Three rounds of pings, each at most a probe timeout, and the time for the hints.
+        let bound = config.probe_timeout * 4 * (u32::from(health.unwrap_or(0)) + 1);
+        let begin = self.world.cluster.now();
+        self.world.cluster.crash(victim);
+        self.world.cluster.run_for(bound);
+        if let Err(disagreement) = self.group(&running).disagreement(knows_no_others, &mut 0) {
+            self.object("L12", begin, &disagreement);
+        }
     }
 
     fn end_faults(&mut self) {

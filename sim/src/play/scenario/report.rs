@@ -222,6 +222,7 @@ fn subject_of(fact: &Fact, observer: NodeId) -> Option<(NewsKind, NodeId)> {
         Fact::ZoneUnreachable { .. } => return Some((ZONE_LOST, observer)),
         Fact::ZoneReachable { .. } => return Some((ZONE_FOUND, observer)),
         Fact::Lagged { .. } => return Some(((14, "events lost"), observer)),
+        Fact::Exited { member } => ((15, "exited"), member),
         _ => return None,
     };
     node_of(name.as_str()).filter(|subject| *subject != observer).map(|subject| (kind, subject))

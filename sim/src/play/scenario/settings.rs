@@ -47,6 +47,8 @@ pub(super) struct Setup {
     pub(super) named_latecomers: NodeSet,
     /// Whether members need identities.
     pub(super) identities: bool,
+    /// Whether members watch for exits.
+    pub(super) watches: bool,
     /// How links behave until a fault changes them.
     pub(super) links: Option<Link>,
 }
@@ -67,6 +69,7 @@ enum Setting {
     Latecomers,
     Links,
     Identities,
+    Watches,
 }
 
 const SETTINGS: &[(&str, Setting)] = &[
@@ -99,6 +102,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("latecomers", Setting::Latecomers),
     ("links", Setting::Links),
     ("identities", Setting::Identities),
+    ("watches", Setting::Watches),
 ];
 
 /// Settings that seeds draw, with two ranges: for the whole cluster, where no value may violate a law by itself, and for a
@@ -183,6 +187,7 @@ impl Settings {
                     return Err(Problem::Setting { text: "only a sealed cluster has identities".into() });
                 }
                 Setting::Identities => setup.identities = true,
+                Setting::Watches => setup.watches = true,
                 Setting::Links => setup.links = Some(words.link()?),
             }
             if !words.eat(",") {

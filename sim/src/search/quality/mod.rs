@@ -5,6 +5,7 @@
 
 mod designs;
 mod detection;
+mod exits;
 mod false_positives;
 mod gossip;
 mod heal;
@@ -65,6 +66,12 @@ pub const MEASURES: &[Measure] = &[
                 A probe fails sooner than its timeout if all helpers say that they have no answer and the stream is refused. With streams\n\
                 cut, the figures must agree with theory within 20 %.",
         run: detection::run,
+    },
+    Measure {
+        name: "exits",
+        about: "processes end while their hosts respond: dead everywhere\n\
+                Only in this section do nodes watch each other, as on all adapters. They have a key.",
+        run: exits::run,
     },
     Measure {
         name: "boot",

@@ -21,7 +21,8 @@ const NO_VERSION: u8 = 0x0f;
 const PING_REQS: usize = 8;
 
 /// Sends a false update each time it acts, with a claim that it is alive itself. It responds only to challenges, since no
-/// node believes an unverified sender. It needs no node.
+/// node believes an unverified sender. It needs no node. Each lie about a member with watches comes with a
+/// false hint that its process has ended.
 pub struct Liar {
     forger: Forger,
     local: Local,
@@ -70,7 +71,11 @@ impl Liar {
         } else {
             self.forger.header(self.local.name.id(), self.local.epoch, self.sequence)
         };
-        let mut bytes = self.forger.frame(&header, &messages);
+        let mut bytes = if about.watches().next().is_some() {
+            self.forger.frame_with_hint(&header, &messages, about)
+        } else {
+            self.forger.frame(&header, &messages)
+        };
         if lie == Lie::Version {
             bytes[VERSION_AT] &= NO_VERSION;
         }

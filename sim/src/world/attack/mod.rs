@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use swim_codec::limits::{BUCKETS, SUM_LEN};
 use swim_codec::{
     Ack, Bucket, Buckets, Claim, Destination, Digest, Fingerprint, Frame, FrameWriter, Header, Message, Nack,
-    Nonce, Ping, PingReq, Sequence, Status, Want,
+    Nonce, Ping, PingReq, Sequence, Status, Want, WatchMessage,
 };
 use swim_core::{Addr, ClusterId, Epoch, Incarnation, Instant, Key, Keyring, Local, MemberId, Node};
 
@@ -296,6 +296,16 @@ impl Forger {
     fn frame(&mut self, header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
         let mut bytes = Vec::new();
         fill(self.keyring.frame(header, FRAME_MAX, &mut bytes), messages);
+        bytes
+    }
+
+    /// Returns a frame that also has the hint that the process of a member has ended.
+    fn frame_with_hint(&mut self, header: &Header, messages: &[Message<'_>], about: &Node) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut writer = self.keyring.frame(header, FRAME_MAX, &mut bytes);
+        let (member, epoch) = (about.local().name().id(), about.local().epoch());
+        let _fits = writer.push_watch(WatchMessage::Exit { member, epoch });
+        fill(writer, messages);
         bytes
     }
 

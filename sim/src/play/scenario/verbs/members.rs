@@ -18,8 +18,12 @@ use crate::{Cluster, NodeId};
 
 #[derive(Clone, Debug)]
 pub(in super::super) enum MemberFault {
-    /// Cuts the power of the host.
+    /// Kills the process.
     Crash(NodeId),
+    /// Kills the process, whose listener closes a little later than its streams.
+    Linger(NodeId),
+    /// Kills the process, while a forked child keeps its sockets.
+    Orphan(NodeId),
     /// Unplugs the host: its peers see no end of their streams.
     Vanish(NodeId),
     /// Starts the node again, which crashes first if it runs. By default it joins through the seeds of the cluster.
@@ -117,10 +121,15 @@ pub(in super::super) enum Value {
     },
 }
 
+/// Maximum time by which the listener of a killed process outlasts its streams.
+const LINGER_MAX: Duration = Duration::from_millis(50);
+/// Time for which a child outlasts its killed parent.
+const ORPHAN_TIME: Duration = Duration::from_secs(60);
+
 pub(super) const VERBS: &[Verb] = &[
     Verb::new(
         "crash NODES [unless last] [every TIME]",
-        "cuts their power, one after the other; `unless last` spares the last node that runs",
+        "kills their processes, one after the other, and their hosts refuse connections; `unless last` spares the last node that runs",
         |words| {
             let nodes = words.nodes()?;
             stop(words, &nodes, MemberFault::Crash)
@@ -184,6 +193,22 @@ pub(super) const VERBS: &[Verb] = &[
             let nodes = words.nodes()?;
             let down = words.duration_after("down")?;
             one_by_one(words, &nodes, |node| MemberFault::Bounce { node, down })
+        },
+    ),
+    Verb::new(
+        "linger NODES [unless last] [every TIME]",
+        "like `crash`, but their listeners accept connections for up to 50 ms more",
+        |words| {
+            let nodes = words.nodes()?;
+            stop(words, &nodes, MemberFault::Linger)
+        },
+    ),
+    Verb::new(
+        "orphan NODES [unless last] [every TIME]",
+        "like `crash`, but forked children keep their sockets open for a minute, or until they restart",
+        |words| {
+            let nodes = words.nodes()?;
+            stop(words, &nodes, MemberFault::Orphan)
         },
     ),
     Verb::new(
@@ -400,6 +425,13 @@ impl MemberFault {
     pub(in super::super) fn apply<M: Participant>(&self, world: &mut World<M>) -> Result<(), String> {
         match self {
             Self::Crash(node) => world.stop(*node, Cluster::crash)?,
+            Self::Linger(node) => {
+                let time = world.rng.duration(&(Duration::ZERO..=LINGER_MAX));
+                world.stop(*node, |cluster, node| cluster.linger(node, time, false))?;
+            }
+            Self::Orphan(node) => {
+                world.stop(*node, |cluster, node| cluster.linger(node, ORPHAN_TIME, true))?
+            }
             Self::Vanish(node) => {
                 world.unplugged.insert(*node);
                 world.stop(*node, Cluster::vanish)?;
@@ -556,6 +588,10 @@ pub(super) const DRAWS: &[DrawnFault] = &[
     harmless(0.25, |it| {
         let node = it.running_node()?;
         it.stop(0, "vanish", node)
+    }),
+    harmless(0.25, |it| {
+        let (node, verb) = (it.running_node()?, ["linger", "orphan"][it.rng.index(2)]);
+        it.stop(0, verb, node)
     }),
     harmless(0.5, |it| {
         let node = it.running_node()?;

@@ -52,6 +52,12 @@ pub(in super::super) enum NetworkFault {
     StreamsOnly(Paths),
     /// Breaks streams on these paths.
     DatagramsOnly(Paths),
+    /// Refuses new streams on these paths.
+    Reject(Paths),
+    /// Resets all streams of the node.
+    Reset(NodeId),
+    /// Sends a FIN to both ends of the node's watches.
+    HangUp(NodeId),
     /// Drops longer IP packets.
     Mtu { bytes: usize, paths: Paths },
     /// Only responses reach these nodes, for as long as the NAT remembers the request.
@@ -151,6 +157,19 @@ pub(super) const VERBS: &[Verb] = &[
             ])?;
             Ok(Command::fault(only(words.paths()?)))
         },
+    ),
+    Verb::new(
+        "reject [between NODES [| NODES …]]",
+        "a firewall refuses new streams as if no process listened, until `repair`; datagrams and open streams pass",
+        |words| Ok(Command::fault(NetworkFault::Reject(words.paths()?))),
+    ),
+    Verb::new("reset NODES", "all their streams are reset, also idle ones", |words| {
+        Ok(Command::all(&words.nodes()?, NetworkFault::Reset))
+    }),
+    Verb::new(
+        "hangup NODES",
+        "a proxy closes their watches at both ends, as the kernel does after an exit",
+        |words| Ok(Command::all(&words.nodes()?, NetworkFault::HangUp)),
     ),
     Verb::new(
         "mtu BYTES [between NODES [| NODES …]]",
@@ -344,6 +363,19 @@ impl NetworkFault {
             Self::Throttle(rate) => network.set_stream_bandwidth(Some(rate)),
             Self::StreamsOnly(paths) => network.add_rule(Firewall::streams_only(paths)),
             Self::DatagramsOnly(paths) => network.add_rule(Firewall::datagrams_only(paths)),
+            Self::Reject(paths) => {
+                world.lies.note_firewall();
+                network.add_rule(Firewall::rejecting(paths));
+            }
+            Self::Reset(node) => world.cluster.reset_streams(node),
+            Self::HangUp(node) => {
+                world.lies.note_proxy();
+                let machine = world.cluster.machines().get(node);
+                let watches: Vec<_> = machine.iter().flat_map(|machine| machine.node().watches()).collect();
+                for (stream, _) in watches {
+                    world.cluster.finish_stream(node, stream);
+                }
+            }
             Self::Mtu { bytes, paths } => network.add_rule(Mtu::new(bytes, paths)),
             Self::Nat { nodes, memory } => world.set_rule("nat".into(), Nat::new(&nodes, memory)),
             Self::Mute { kind, share } => {
@@ -476,6 +508,20 @@ pub(super) const DRAWS: &[DrawnFault] = &[
     separates(0.25, |it| {
         let (some, memory) = (it.some(), Time(it.rng.number(1..=60_000)));
         it.now(format!("nat {} for {memory}", nodes(&some)))
+    }),
+    // Signs of an exit, often while the member is silent.
+    separates(0.5, |it| {
+        let (node, verb) = (it.running_node()?, ["reset", "hangup"][it.rng.index(2)]);
+        if it.rng.chance(0.5) {
+            let paused = it.rng.scaled(10..=3_000);
+            it.after(paused, format!("resume {node}"));
+            it.now(format!("pause {node}"));
+        }
+        it.now(format!("{verb} {node}"))
+    }),
+    separates(0.15, |it| {
+        let groups = it.groups()?;
+        it.now(format!("reject between {groups}"))
     }),
 ];
 

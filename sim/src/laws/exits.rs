@@ -1,0 +1,65 @@
+//! The law of exits: a node reports that a process has ended only if it has.
+
+use swim_core::{Name, Node, State};
+
+use super::HasNode;
+use super::step::NodeStep;
+use super::view::Change;
+use crate::Machines;
+
+/// A member that a node has declared dead in this call because its process has ended.
+pub(super) struct Exit {
+    pub(super) member: Name,
+    /// The process still runs at the address that the node knows, and the faults of the run do not excuse the mistake.
+    pub(super) is_false: bool,
+}
+
+/// Returns the exits among the changes of a node's table. With `is_imitated`, faults may cause all signs of an exit.
+pub(super) fn find<M: HasNode>(
+    node: &Node,
+    changes: &[Change],
+    machines: &Machines<M>,
+    is_imitated: bool,
+) -> Vec<Exit> {
+    let is_death = |change: &&Change| {
+        change.before.as_ref().is_some_and(|row| row.is_live())
+            && change.after.as_ref().is_some_and(|row| row.state == State::Dead)
+    };
+    let mut exits = Vec::new();
+    for change in changes.iter().filter(is_death) {
+        let Some(member) = node.member(change.subject.as_str()).filter(|member| member.has_exited()) else {
+            continue;
+        };
+        let process = machines.at(&member.addr()).and_then(|host| machines.get(host)).map(M::node);
+        let runs = process.is_some_and(|process| {
+            let local = process.local();
+            !process.has_left() && (local.name(), local.epoch()) == (member.name(), member.epoch())
+        });
+        exits.push(Exit { member: change.subject.clone(), is_false: runs && !is_imitated });
+    }
+    exits
+}
+
+/// S21: a node declares a member dead without a suspicion only if its process has ended, whatever pauses, partitions,
+/// resets and losses there are. Only a firewall that rejects, together with a proxy or an attacker that imitates the end
+/// of a watch, can deceive it.
+pub(super) fn exits_are_real(step: &NodeStep<'_>) -> Result<(), String> {
+    match step.exits.iter().find(|exit| exit.is_false) {
+        Some(exit) => Err(format!("reports that the process of {} has ended, which runs", exit.member)),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::test_step::{TestStep, name};
+    use super::*;
+
+    #[test]
+    fn a_process_that_runs_is_not_reported_as_ended() {
+        let step =
+            |is_false| TestStep { exits: vec![Exit { member: name("x"), is_false }], ..TestStep::new() };
+        step(false).obeys(&mut exits_are_real);
+        step(true).violates(&mut exits_are_real, "the process of x has ended, which runs");
+    }
+}

@@ -1,0 +1,192 @@
+//! Processes that end while their hosts respond. The scenarios with `watches` show the faults that resemble that.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use sim::{Cluster, Kernel, NodeId, Nodes};
+use swim_core::{
+    Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, MemberId, Name, Node, OperatorKey, State,
+    StreamId, Suite, ZONE,
+};
+use swim_talk::{Ask, Bytes, Delivery, Dest, Inbox, Talk, TalkConfig, TopicId};
+
+const SECOND: Duration = Duration::from_secs(1);
+const SOON: Duration = Duration::from_millis(200);
+
+fn watching(count: u32) -> Nodes {
+    let mut nodes = Nodes::new(1).sealed(Suite::HmacSha256).watching().judged().start(count);
+    nodes.run_for(SECOND * 10);
+    nodes
+}
+
+fn watched_by(node: &Node) -> impl Iterator<Item = MemberId> {
+    node.watches().filter(|(stream, _)| matches!(stream, StreamId::Dialed(_))).map(|(_, member)| member)
+}
+
+/// Returns the kinds of the events of a node about a member.
+fn kinds(nodes: &Nodes, observer: u32, member: &str) -> Vec<&'static str> {
+    let facts = nodes.events().iter().filter(|it| it.node == NodeId(observer)).map(|it| &it.event.fact);
+    facts.filter(|fact| fact.member().is_some_and(|name| name.as_str() == member)).map(Fact::kind).collect()
+}
+
+#[test]
+fn each_member_watches_two_others_and_is_watched_by_two() {
+    let nodes = watching(40);
+    for (id, node) in nodes.machines().iter() {
+        assert_eq!(watched_by(node).collect::<BTreeSet<_>>().len(), 2);
+        assert_eq!((node.watches().count(), nodes.streams(id)), (4, 4));
+    }
+}
+
+#[test]
+fn watches_stay_in_the_zone() {
+    let mut nodes = watching(12);
+    for id in 0..12 {
+        let zone = [b"a", b"b", b"c"][id as usize % 3];
+        nodes.with(NodeId(id), |node, now| node.set(now, ZONE, zone).unwrap());
+    }
+    nodes.run_for(SECOND * 10);
+    for (_, node) in nodes.machines().iter() {
+        let zones: Vec<_> = node.watches().map(|(_, peer)| node.member_by_id(peer).unwrap().zone()).collect();
+        assert_eq!(zones, [node.local().zone(); 4]);
+    }
+    assert_eq!(nodes.explain(), None);
+}
+
+#[test]
+fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
+    let mut nodes = watching(8);
+    let has_exited =
+        |nodes: &Nodes| nodes.machines().get(NodeId(0)).unwrap().member("n5").unwrap().has_exited();
+    nodes.crash(NodeId(5));
+    nodes.run_for(SOON);
+    assert!(has_exited(&nodes));
+    nodes.restart(NodeId(5));
+    nodes.until_agreed(SECOND * 5).unwrap();
+    assert!(!has_exited(&nodes));
+    assert_eq!(kinds(&nodes, 0, "n5"), ["joined", "exited", "failed", "joined"]);
+}
+
+#[test]
+fn watches_cost_an_idle_cluster_no_datagram_and_no_call() {
+    let cost = |nodes: Nodes| {
+        let mut nodes = nodes.start(8);
+        nodes.run_for(SECOND * 30);
+        let (sent, calls) = (nodes.network.traffic().sent, nodes.calls());
+        nodes.run_for(SECOND * 600);
+        [nodes.network.traffic().sent - sent, nodes.calls() - calls]
+    };
+    for (with, without) in cost(Nodes::new(1).watching()).into_iter().zip(cost(Nodes::new(1))) {
+        assert!(with.abs_diff(without) < without / 50, "{with} with watches, {without} without");
+    }
+}
+
+#[test]
+fn a_node_whose_setting_is_zero_closes_its_watches_and_its_end_takes_a_suspicion() {
+    let mut nodes = watching(4);
+    let off = Config::lan().with(|config| config.watched_members = 0);
+    nodes.with(NodeId(3), |node, now| node.reconfigure(now, off).unwrap());
+    nodes.run_for(SECOND * 10);
+    assert_eq!(nodes.streams(NodeId(3)), 0);
+    nodes.crash(NodeId(3));
+    nodes.until_agreed(SECOND * 60).unwrap();
+    assert_eq!(kinds(&nodes, 0, "n3"), ["joined", "suspected", "failed"]);
+}
+
+#[test]
+fn a_leave_is_no_exit_for_a_watcher_that_was_paused_meanwhile() {
+    let mut nodes = watching(3);
+    nodes.pause(NodeId(0));
+    nodes.with(NodeId(2), Node::leave);
+    nodes.run_for(SECOND * 4);
+    assert!(nodes.machines().get(NodeId(2)).unwrap().has_left());
+    nodes.resume(NodeId(0));
+    nodes.run_for(SECOND * 10);
+    assert_eq!(kinds(&nodes, 0, "n2"), ["joined", "left"]);
+}
+
+#[test]
+fn watches_return_after_a_reset_and_after_a_partition() {
+    let mut nodes = watching(3);
+    nodes.reset_streams(NodeId(1));
+    nodes.run_for(SECOND * 5);
+    nodes.network.isolate(NodeId(1));
+    nodes.run_for(SECOND * 20);
+    nodes.network.repair();
+    nodes.run_for(SECOND * 90);
+    nodes.crash(NodeId(1));
+    nodes.until_agreed(SOON).unwrap();
+}
+
+/// Starts members with identities that exchange messages. Those that are not `is_watching` stand for earlier releases.
+fn talkers(count: u8, is_watching: fn(u8) -> bool) -> Cluster<Talk> {
+    let mut cluster = Cluster::new(1);
+    cluster.network.set_kernel(Kernel::Linux);
+    let addr = |number| Addr::from(SocketAddr::from(([10, 0, 0, number + 1], 7946)));
+    for number in 0..count {
+        let name = Name::new(&format!("n{number}")).unwrap();
+        let mut keyring = Keyring::sealed(Key::from_bytes([7; 32]));
+        keyring
+            .set_identity(OperatorKey::new([9; 32], 0).identity(name.clone(), [number; 32], 1), true)
+            .unwrap();
+        let local = Local::new(ClusterId::from_name("n"), name, addr(number), Epoch::new(1).unwrap());
+        cluster.add(addr(number), |seed, now| {
+            let mut node = Node::new(Config::lan(), local, keyring, seed, now).unwrap();
+            if is_watching(number) {
+                node.watch_exits();
+            }
+            node.join(now, &[addr(0)]);
+            Talk::new(node, TalkConfig::default()).unwrap()
+        });
+    }
+    cluster.run_for(SECOND * 10);
+    cluster
+}
+
+#[test]
+fn a_node_that_does_not_watch_keeps_no_stream_and_learns_of_the_failure_by_gossip() {
+    let mut cluster = talkers(4, |number| number > 0);
+    assert_eq!(cluster.streams(NodeId(0)), 0);
+    cluster.crash(NodeId(3));
+    let state = |cluster: &Cluster<Talk>, at| {
+        cluster.machines().get(NodeId(at)).unwrap().node().member("n3").unwrap().state()
+    };
+    cluster.run_for(SOON);
+    assert_eq!([1, 2].map(|at| state(&cluster, at)), [State::Dead; 2]);
+    assert_ne!(state(&cluster, 0), State::Dead);
+    cluster.run_for(SECOND * 5);
+    assert_eq!(state(&cluster, 0), State::Dead);
+}
+
+#[test]
+fn a_call_to_the_owner_of_a_key_reaches_the_next_owner_at_once() {
+    const TOPIC: TopicId = TopicId::new("keys", "");
+    let mut cluster = talkers(16, |_| true);
+    let inboxes: Vec<_> = (1..16)
+        .map(|id| {
+            (
+                NodeId(id),
+                cluster
+                    .with(NodeId(id), |talk, now| talk.open(now, &[TOPIC], Inbox::new()).unwrap())
+                    .unwrap(),
+            )
+        })
+        .collect();
+    cluster.run_for(SECOND * 5);
+    let call = |cluster: &mut Cluster<Talk>| {
+        let ask = Ask::new().may_repeat();
+        cluster.with(NodeId(0), |talk, now| {
+            talk.ask(now, Dest::owner("alice"), TOPIC, Bytes::new(), ask).unwrap()
+        });
+        cluster.run_for(SOON);
+        let has_request = |&(id, inbox): &(NodeId, _)| {
+            let delivery = cluster.with(id, |talk, now| talk.next_delivery(now, inbox));
+            matches!(delivery, Some(Some(Delivery::Message(_))))
+        };
+        inboxes.iter().copied().find(has_request).map(|(id, _)| id)
+    };
+    let owner = call(&mut cluster).expect("the key has an owner");
+    cluster.crash(owner);
+    assert!(call(&mut cluster).is_some_and(|next| next != owner));
+}

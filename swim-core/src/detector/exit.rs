@@ -1,0 +1,287 @@
+//! Exits: a member whose process has ended is declared dead within a few round trips, without a suspicion.
+//!
+//! ```text
+//!  member's host              watcher                        any other node
+//!  │ FIN of the watch ───────► │                                │
+//!  │ ◄──────────────── connect │                                │  accepted: again, because listeners close later
+//!  │ refused ────────────────► │                                │
+//!  │ ◄── ping, through helpers │ hint ────────────────────────► │  three rounds; the receiver connects, and so on
+//!  │                           │ no response: dead              │
+//! ```
+//!
+//! Each of the three signs has other causes: a proxy closes streams, a firewall refuses connections, and a paused
+//! process is silent. Only all of them together count. Without them nothing changes, and probes detect a failure as
+//! usual.
+//!
+//! A hint stands in for the FIN alone. Each node connects and pings itself, and forwards the hint only after its own
+//! refusal. So a forged hint costs one connection, and a node behind a firewall convinces no other.
+//!
+//! The pings follow the refusal, so a response proves that a firewall refuses. Refusals of that member then count for
+//! nothing until it restarts, so that repeated hints cannot wait for its next pause.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use swim_codec::{Addr, Epoch, MemberId, Nonce, Status};
+
+use crate::context::{Context, Lifecycle};
+use crate::detector::Detector;
+use crate::detector::probe::Helpers;
+use crate::event::Fact;
+use crate::machine::{StreamId, StreamInput};
+use crate::members::MemberIndex;
+use crate::members::row::Refusal;
+use crate::stats::DropReason;
+use crate::timers::Timer;
+use crate::transport::{Outgoing, Piggyback, PingPurpose};
+
+/// Maximum number of checks at a time. Each may have a connection, and a driver has 64.
+const CHECKS_MAX: u8 = 32;
+/// Maximum number of connections of a check. TCP repeats a lost SYN only after a second, so a new connection replaces
+/// it. With 10 % loss, all eight fail at one node in half a million.
+const CONNECTS_MAX: u8 = 8;
+/// Number of rounds of pings and hints.
+const ROUNDS: u8 = 3;
+/// The shortest round is the probe timeout divided by this: 16 ms in a data centre, a few time slices of a busy host.
+const ROUND_MIN_DIVISOR: u32 = 32;
+/// Maximum number of hints in a round.
+const HINTS_MAX: usize = 16;
+
+/// Checks in progress. Each keeps its slot, which also identifies its timer.
+#[derive(Default)]
+pub(super) struct ExitChecks(Vec<Option<Check>>);
+
+struct Check {
+    member: MemberId,
+    epoch: Epoch,
+    addr: Addr,
+    nonce: Nonce,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    Connecting {
+        sign: Sign,
+        /// The connection that has no result yet.
+        stream: Option<StreamId>,
+        connects: u8,
+    },
+    /// A connection was refused.
+    Pinging { rounds: u8 },
+    /// The process has not ended, as far as this node can tell. Hints are ignored for a probe interval.
+    Resting,
+}
+
+/// Cause of a check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sign {
+    /// The member's end of a watch was closed.
+    Fin,
+    Hint,
+}
+
+impl ExitChecks {
+    fn find(&self, is_it: impl Fn(&Check) -> bool) -> Option<u8> {
+        (0..CHECKS_MAX)
+            .zip(&self.0)
+            .find(|(_, check)| check.as_ref().is_some_and(&is_it))
+            .map(|(slot, _)| slot)
+    }
+
+    fn get_mut(&mut self, slot: u8) -> Option<&mut Check> {
+        self.0.get_mut(usize::from(slot))?.as_mut()
+    }
+
+    fn free_slot(&mut self) -> Option<u8> {
+        if self.0.len() < usize::from(CHECKS_MAX) && self.0.iter().all(Option::is_some) {
+            self.0.push(None);
+        }
+        (0..CHECKS_MAX).zip(&self.0).find(|(_, check)| check.is_none()).map(|(slot, _)| slot)
+    }
+
+    fn remove(&mut self, slot: u8) {
+        self.0[usize::from(slot)] = None;
+        // Each datagram searches the list, so it is empty again after the last check.
+        while self.0.last().is_some_and(Option::is_none) {
+            self.0.pop();
+        }
+    }
+}
+
+impl Check {
+    /// Returns the member, unless it has failed, left, restarted or moved since the check began.
+    fn subject(&self, cx: &Context) -> Option<MemberIndex> {
+        let index = cx.table.find_id(self.member)?;
+        let row = cx.table.get(index)?;
+        (row.is_live() && row.epoch == self.epoch && row.addr_ref() == self.addr.as_ref()).then_some(index)
+    }
+
+    fn stream(&self) -> Option<StreamId> {
+        match self.stage {
+            Stage::Connecting { stream, .. } => stream,
+            Stage::Pinging { .. } | Stage::Resting => None,
+        }
+    }
+
+    fn rest(&mut self, cx: &mut Context, slot: u8) {
+        self.stage = Stage::Resting;
+        cx.timers.set(Timer::Exit(slot), cx.now + cx.config.probe_interval);
+    }
+}
+
+impl Detector {
+    /// Starts to check whether the process of a member has ended.
+    #[cold]
+    pub(crate) fn check_exit(&mut self, cx: &mut Context, member: MemberId, epoch: Epoch, sign: Sign) {
+        let index = cx.table.find_id(member).filter(|&index| index != MemberIndex::LOCAL);
+        let Some(row) = index.and_then(|index| cx.table.get(index)) else { return };
+        if !row.is_live() || row.epoch != epoch || row.refusal() == Some(Refusal::Firewall) {
+            return;
+        }
+        let addr = row.addr();
+        let slot = match self.exits.find(|check| check.member == member && check.epoch == epoch) {
+            Some(slot) => {
+                let is_resting =
+                    self.exits.get_mut(slot).is_some_and(|it| matches!(it.stage, Stage::Resting));
+                if !is_resting || sign == Sign::Hint {
+                    return;
+                }
+                slot
+            }
+            None => match self.exits.free_slot() {
+                Some(slot) => slot,
+                None => return cx.stats.drop(DropReason::TooManyExits),
+            },
+        };
+        let nonce = PingPurpose::Exit.nonce(&mut cx.rng);
+        let stage = Stage::Connecting { sign, stream: None, connects: 0 };
+        self.exits.0[usize::from(slot)] = Some(Check { member, epoch, addr, nonce, stage });
+        self.continue_exit_check(cx, slot);
+    }
+
+    /// Takes the next step of a check: at its start, after a refusal, and when its timer expires.
+    pub(crate) fn continue_exit_check(&mut self, cx: &mut Context, slot: u8) {
+        let Some(check) = self.exits.get_mut(slot) else {
+            return violated!("the timer of a check ends with it");
+        };
+        if let Some(stream) = check.stream() {
+            cx.outbox.push(Outgoing::Abort { stream, finished: false });
+        }
+        let Some(index) = check.subject(cx).filter(|_| cx.lifecycle == Lifecycle::Running) else {
+            cx.timers.clear(Timer::Exit(slot));
+            return self.exits.remove(slot);
+        };
+        let round_trips = cx.table.neighbour(index).map(|neighbour| &neighbour.round_trips);
+        let round = round_time(cx, round_trips.or(self.first_round_trips.as_ref()).map(|trips| trips.late()));
+        let &mut Check { member, epoch, nonce, .. } = check;
+        match check.stage {
+            Stage::Connecting { connects: CONNECTS_MAX, .. } => check.rest(cx, slot),
+            Stage::Connecting { sign, connects, .. } => {
+                let (stream, connects) = (cx.exchanges.next_stream_id(), connects + 1);
+                cx.outbox.push(Outgoing::Connect { stream, to: check.addr.clone() });
+                check.stage = Stage::Connecting { sign, stream: Some(stream), connects };
+                let wait = (round * u32::from(connects)).min(cx.config.stream_timeout);
+                cx.timers.set(Timer::Exit(slot), cx.now + wait);
+            }
+            // The member was not silent if the driver has not sent the pings.
+            Stage::Pinging { rounds } if cx.outbox.holds_query(nonce) => {
+                check.stage = Stage::Pinging { rounds: rounds.min(ROUNDS - 1) };
+                cx.timers.set(Timer::Exit(slot), cx.now + round);
+            }
+            Stage::Pinging { rounds: ROUNDS } => {
+                self.exits.remove(slot);
+                let Some(name) = cx.table.row(index).map(|row| row.name.clone()) else { return };
+                cx.events.push(Fact::Exited { member: name });
+                self.declare(cx, index, Status::Dead { by: cx.id() });
+                cx.table.set_refusal(index, Refusal::Exit);
+            }
+            Stage::Pinging { rounds } => {
+                if cx.send(Outgoing::Ping { to: index, nonce, piggyback: Piggyback::Forbidden }) {
+                    check.stage = Stage::Pinging { rounds: rounds + 1 };
+                    cx.ping_with_cluster_key(index, nonce);
+                    let _helpers = Helpers::ask(cx, index, member, nonce);
+                    send_hints(cx, index, member, epoch);
+                }
+                cx.timers.set(Timer::Exit(slot), cx.now + round);
+            }
+            Stage::Resting => self.exits.remove(slot),
+        }
+    }
+
+    /// Returns the connections of checks.
+    pub(crate) fn exit_streams(&self) -> impl Iterator<Item = StreamId> {
+        self.exits.0.iter().flatten().filter_map(Check::stream)
+    }
+
+    /// Handles a refused connection. It has no effect unless it belongs to a check.
+    pub(crate) fn on_refusal(&mut self, cx: &mut Context, stream: StreamId) {
+        if let Some(slot) = self.exits.find(|check| check.stream() == Some(stream))
+            && let Some(check) = self.exits.get_mut(slot)
+        {
+            check.stage = Stage::Pinging { rounds: 0 };
+            self.continue_exit_check(cx, slot);
+        }
+    }
+
+    /// Handles any other result of a connection. It has no effect unless it belongs to a check.
+    pub(crate) fn on_exit_stream(&mut self, cx: &mut Context, stream: StreamId, input: &StreamInput<'_>) {
+        let Some(slot) = self.exits.find(|check| check.stream() == Some(stream)) else { return };
+        let Some(check) = self.exits.get_mut(slot) else { return };
+        let Stage::Connecting { sign, connects, .. } = check.stage else { return };
+        check.stage = Stage::Connecting { sign, stream: None, connects };
+        if *input != StreamInput::Failed {
+            cx.outbox.push(Outgoing::Abort { stream, finished: false });
+            // A true hint follows a refusal, so the listener would have closed by now.
+            if sign == Sign::Hint {
+                check.rest(cx, slot);
+            }
+        }
+    }
+
+    /// Handles any authentic datagram. Even a challenge or a possible replay counts as a response: a mistake here only
+    /// leaves the detection to probes.
+    #[inline]
+    pub(crate) fn on_datagram_from(&mut self, cx: &mut Context, sender: MemberId) {
+        if !self.exits.0.is_empty() {
+            self.end_pings(cx, |check| check.member == sender);
+        }
+    }
+
+    /// Handles an ack, which a helper may have forwarded. Returns `false` if it answers no check.
+    pub(crate) fn on_exit_ack(&mut self, cx: &mut Context, nonce: Nonce) -> bool {
+        self.end_pings(cx, |check| check.nonce == nonce);
+        self.exits.find(|check| check.nonce == nonce).is_some()
+    }
+
+    /// Ends the check of a member that responds although its address refuses connections.
+    #[cold]
+    fn end_pings(&mut self, cx: &mut Context, is_it: impl Fn(&Check) -> bool) {
+        while let Some(slot) =
+            self.exits.find(|check| is_it(check) && matches!(check.stage, Stage::Pinging { .. }))
+            && let Some(check) = self.exits.get_mut(slot)
+        {
+            check.rest(cx, slot);
+            if let Some(index) = check.subject(cx) {
+                cx.table.set_refusal(index, Refusal::Firewall);
+            }
+        }
+    }
+}
+
+/// Returns the length of a round, from the time after which the member's acks are late, if that is known.
+fn round_time(cx: &Context, late: Option<Duration>) -> Duration {
+    let timeout = cx.config.probe_timeout;
+    cx.stretch(late.map_or(timeout, |late| late.clamp(timeout / ROUND_MIN_DIVISOR, timeout)))
+}
+
+/// Sends the hints of one round. All rounds together send as many as gossip sends an update, so they miss a member as
+/// rarely.
+fn send_hints(cx: &mut Context, index: MemberIndex, member: MemberId, epoch: Epoch) {
+    let wanted = usize::from(cx.config.retransmit_limit(cx.table.live()).div_ceil(ROUNDS.into()));
+    let mut picked = [MemberIndex::LOCAL; HINTS_MAX];
+    let count = cx.pick_members(&mut picked[..wanted.min(HINTS_MAX)], |other| other != index);
+    for &to in &picked[..count] {
+        cx.send(Outgoing::Hint { to, member, epoch });
+    }
+}
