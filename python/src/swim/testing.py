@@ -54,7 +54,7 @@ class Network:
         return [self._members[name] for name in names]
 
     async def crash(self, *names: str) -> None:
-        """End members without notice. After about five seconds, the others declare them dead."""
+        """End members without notice. The others declare them dead at once, or after five seconds in a new cluster."""
         self._check(names)
         for name in names:
             self._members[name]._member.crash()

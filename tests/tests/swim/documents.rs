@@ -25,9 +25,11 @@ fn the_tutorial_shows_what_happens() {
             cluster.run_until(command, &output);
         }
         for event in output.iter().filter(|line| has_date_and_time(line)) {
-            // Its kind and member. Either of the others may be the first to suspect a member.
+            // Its kind and member. Unlike a reader, this test may kill a node before it is watched.
             let words: Vec<_> = event.split_whitespace().skip(2).take(2).collect();
-            cluster.nodes[0].wait_for(&words);
+            if words[0] != "exited" {
+                cluster.nodes[0].wait_for(&words);
+            }
         }
     }
 }

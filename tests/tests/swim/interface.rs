@@ -41,7 +41,9 @@ fn the_public_interface_is_unchanged() {
     let scratch = Scratch::new();
     let key = scratch.encrypting_key("key");
     let mut alice = Swim::node("alice", &format!("{key} --http 0 --serve-dns 0 --set role=web"));
-    let mut bob = Swim::node("bob", &format!("{key} --set role=db --join {}", alice.addr()));
+    // Without watches, so that its crash causes a suspicion.
+    let mut bob =
+        Swim::node("bob", &format!("{key} --watched-members 0 --set role=db --join {}", alice.addr()));
     alice.wait_for("updated", |event| event["name"] == "bob");
     bob.wait_for("has_joined", |_| true);
     // A member is listed before its first round trip is measured.

@@ -38,7 +38,7 @@ fn without_watches_a_killed_node_is_suspected_then_reported_as_failed_and_can_re
 #[test]
 fn a_killed_node_is_reported_as_exited_and_listed_with_that_cause() {
     let scratch = Scratch::new();
-    let [mut alice, mut bob, carol] = trio(&scratch.key("key"));
+    let [mut alice, mut bob, carol] = trio(&format!("{} --suspicion-multiplier 100", scratch.key("key")));
     for node in [&alice, &bob, &carol] {
         assert!(eventually(|| node.output("info").contains("watches = 4")));
     }

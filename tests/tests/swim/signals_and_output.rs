@@ -90,12 +90,15 @@ fn a_node_continues_when_its_output_socket_is_closed() {
     BufReader::new(journal).read_line(&mut first).expect("a line");
     let listening: Value = serde_json::from_str(&first).expect("JSON");
     let addr = listening["addr"].as_str().expect("an address");
+    // They keep running, so that they confirm the leave.
+    let mut newcomers = Vec::new();
     for number in 0..5 {
         // Each one joins through alice, who then prints more lines.
         let mut newcomer = Swim::node(&format!("newcomer-{number}"), &format!("--plain --join {addr}"));
         newcomer.wait_for("has_joined", |_| true);
+        newcomers.push(newcomer);
     }
-    assert_eq!(alice.leave().code(), Some(0));
+    alice.leave().success();
 }
 
 /// A script that starts a program with `&` has it ignore some signals.

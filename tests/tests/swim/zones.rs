@@ -7,6 +7,9 @@ use crate::http::{object, site, troubles};
 use crate::process::Swim;
 use crate::scratch::Scratch;
 
+/// Members without watches, so that the others cannot tell their crash from the loss of their zone.
+const THERE: &str = "--plain --preset lan --zone us-1 --watched-members 0";
+
 #[test]
 fn a_zone_is_shown_with_its_member_and_changes_with_a_reload() {
     let scratch = Scratch::new();
@@ -64,7 +67,7 @@ fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
     let _carol = Swim::node("carol", &format!("{here} --join {join}"));
     alice.wait_for_member("joined", "carol");
     let lost = LOST.map(|name| {
-        let node = Swim::node(name, &format!("--plain --preset lan --zone us-1 --join {join}"));
+        let node = Swim::node(name, &format!("{THERE} --join {join}"));
         alice.wait_for("updated", |reported| reported["name"] == name && reported["key"] == "swim/zone");
         bob.wait_for_text("swim/zone = us-1");
         node
@@ -90,8 +93,7 @@ fn a_zone_may_fail_while_all_its_members_are_in_maintenance() {
     let mut alice = Swim::node("alice", &format!("{here} --http 0"));
     let (join, addr) = (alice.addr(), site(&mut alice));
     let _bob = Swim::node("bob", &format!("{here} --join {join}"));
-    let there =
-        format!("--plain --preset lan --zone us-1 --set maintenance=2999-12-31T00:00:00Z --join {join}");
+    let there = format!("{THERE} --set maintenance=2999-12-31T00:00:00Z --join {join}");
     let lost = ["u1", "u2", "u3"].map(|name| {
         let node = Swim::node(name, &there);
         alice.wait_for("updated", |reported| reported["name"] == name && reported["key"] == "maintenance");
