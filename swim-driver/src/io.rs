@@ -402,8 +402,13 @@ impl Io {
                 }
                 Transmit::Write { stream } => self.start_write(machine, now, stream),
                 Transmit::Connect { stream, to } => match self.dial(now, stream, &to) {
-                    // Unix sockets refuse at once.
-                    Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                    // Unix sockets refuse at once. A process that unwinds also removes their files.
+                    Err(error)
+                        if matches!(
+                            error.kind(),
+                            io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound
+                        ) =>
+                    {
                         self.refuse(machine, now, stream);
                         Ok(())
                     }
