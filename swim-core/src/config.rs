@@ -585,6 +585,7 @@ mod tests {
             newcomers_per_minute: 1, 1 << 20;
             max_members: 2, MEMBERS_MAX;
             max_events: 16, 1 << 20;
+            watched_members: 0, 2;
         }
     }
 

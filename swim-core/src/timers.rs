@@ -343,6 +343,8 @@ mod tests {
             Timer::Stream(255),
             Timer::Conflict(0),
             Timer::Conflict(255),
+            Timer::Exit(0),
+            Timer::Exit(255),
             Timer::Zone(ZoneIndex::new(1)),
             Timer::Zone(ZoneIndex::new(255)),
             Timer::Member(MemberIndex::LOCAL),

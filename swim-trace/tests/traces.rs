@@ -444,9 +444,14 @@ fn a_node_restored_from_a_snapshot_can_be_replayed() {
 #[test]
 fn traces_are_distinguished_from_other_files() {
     assert_eq!(Trace::parse(b"version = \"0.1.0\"\n").err(), Some(TraceError::NoTrace));
-    for torn in
-        [b"swim trace 1\n", b"swim trace 2\n", b"swim trace 3\n", b"swim trace 4\n", b"swim trace 5\n"]
-    {
+    for torn in [
+        b"swim trace 1\n",
+        b"swim trace 2\n",
+        b"swim trace 3\n",
+        b"swim trace 4\n",
+        b"swim trace 5\n",
+        b"swim trace 6\n",
+    ] {
         assert_eq!(Trace::parse(torn).err(), Some(TraceError::Header { version: None }));
     }
     assert!(!Trace::recognise(b"swim") && Trace::recognise(b"swim trace 9\n"));
@@ -454,7 +459,7 @@ fn traces_are_distinguished_from_other_files() {
 
 #[test]
 fn a_trace_of_a_newer_format_is_rejected_with_a_hint_to_use_a_newer_version() {
-    let refused = Trace::parse(b"swim trace 6\n...").expect_err("no release writes it yet");
+    let refused = Trace::parse(b"swim trace 7\n...").expect_err("no release writes it yet");
     assert_eq!(refused, TraceError::OtherFormat);
     let text = refused.to_string();
     assert!(text.contains("newer") && !text.contains('\n'), "{text}");

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     /// Drops that also occur in a healthy cluster, for any length of time.
-    const HARMLESS: [DropReason; 18] = [
+    const HARMLESS: [DropReason; 19] = [
         DropReason::WrongDestination,
         DropReason::Replayed,
         DropReason::TooOld,
@@ -274,6 +274,7 @@ mod tests {
         DropReason::TooManyDigests,
         DropReason::FalseLeave,
         DropReason::FalseAccusation,
+        DropReason::TooManyExits,
     ];
 
     #[test]

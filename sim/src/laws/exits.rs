@@ -1,10 +1,10 @@
 //! The law of exits: a node reports that a process has ended only if it has.
 
-use swim_core::{Name, Node, State};
+use swim_core::{Member, Name, Node, State};
 
 use super::HasNode;
 use super::step::NodeStep;
-use super::view::Change;
+use super::view::{Change, Row};
 use crate::Machines;
 
 /// A member that a node has declared dead in this call because its process has ended.
@@ -22,12 +22,12 @@ pub(super) fn find<M: HasNode>(
     is_imitated: bool,
 ) -> Vec<Exit> {
     let is_death = |change: &&Change| {
-        change.before.as_ref().is_some_and(|row| row.is_live())
+        change.before.as_ref().is_some_and(Row::is_live)
             && change.after.as_ref().is_some_and(|row| row.state == State::Dead)
     };
     let mut exits = Vec::new();
     for change in changes.iter().filter(is_death) {
-        let Some(member) = node.member(change.subject.as_str()).filter(|member| member.has_exited()) else {
+        let Some(member) = node.member(change.subject.as_str()).filter(Member::has_exited) else {
             continue;
         };
         let process = machines.at(&member.addr()).and_then(|host| machines.get(host)).map(M::node);

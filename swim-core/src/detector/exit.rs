@@ -30,6 +30,7 @@ use crate::detector::probe::Helpers;
 use crate::event::Fact;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::MemberIndex;
+use crate::members::coordinate::RoundTrips;
 use crate::members::row::Refusal;
 use crate::stats::DropReason;
 use crate::timers::Timer;
@@ -173,7 +174,7 @@ impl Detector {
             return self.exits.remove(slot);
         };
         let round_trips = cx.table.neighbour(index).map(|neighbour| &neighbour.round_trips);
-        let round = round_time(cx, round_trips.or(self.first_round_trips.as_ref()).map(|trips| trips.late()));
+        let round = round_time(cx, round_trips.or(self.first_round_trips.as_ref()).map(RoundTrips::late));
         let &mut Check { member, epoch, nonce, .. } = check;
         match check.stage {
             Stage::Connecting { connects: CONNECTS_MAX, .. } => check.rest(cx, slot),

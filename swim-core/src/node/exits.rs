@@ -56,7 +56,7 @@ impl Node {
             }
             // Unless the whole body is malformed, which is counted already.
             Some(Err(_)) if frame.messages().all(|message| message.is_ok()) => {
-                self.cx.stats.drop(DropReason::Malformed)
+                self.cx.stats.drop(DropReason::Malformed);
             }
             _ => {}
         }

@@ -271,7 +271,7 @@ impl Node {
                 match exchange.phase {
                     // The dialer has closed the watch already.
                     Phase::AwaitingRequest(Request::Watch(..)) if exchange.decoder.buffered() > 0 => {
-                        self.cx.abort(&exchange)
+                        self.cx.abort(&exchange);
                     }
                     Phase::AwaitingRequest(Request::Watch(member, epoch)) => {
                         let state = if exchange.is_writing { WatchState::Greeting } else { WatchState::Idle };

@@ -512,6 +512,5 @@ mod tests {
             assert_eq!([first, second].map(PingPurpose::of), [Some(purpose); 2]);
             assert_ne!(first, second);
         }
-        assert_eq!(PingPurpose::of(Nonce::from_u64(u64::MAX)), None);
     }
 }

@@ -17,6 +17,7 @@ fn least() -> Config {
     (config.heal_interval, config.leave_timeout, config.stream_timeout) = (MS * 10, MS * 10, MS * 10);
     (config.datagram_limit, config.streams_per_source, config.newcomers_per_minute) = (1_024, 1, 1);
     (config.max_members, config.max_events) = (2, 16);
+    config.watched_members = 0;
     config
 }
 

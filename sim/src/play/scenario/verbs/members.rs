@@ -430,7 +430,7 @@ impl MemberFault {
                 world.stop(*node, |cluster, node| cluster.linger(node, time, false))?;
             }
             Self::Orphan(node) => {
-                world.stop(*node, |cluster, node| cluster.linger(node, ORPHAN_TIME, true))?
+                world.stop(*node, |cluster, node| cluster.linger(node, ORPHAN_TIME, true))?;
             }
             Self::Vanish(node) => {
                 world.unplugged.insert(*node);
