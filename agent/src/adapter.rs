@@ -68,10 +68,12 @@ fn tokio_runtime() -> io::Result<runtime::Handle> {
     Ok(running.insert(handle).clone())
 }
 
-/// Leaves the cluster and ends the node, after `timeout` at the latest.
+/// Leaves the cluster and ends the node. Open requests and queued messages get `timeout`.
 pub(crate) fn leave<M: Membership>(handle: &Handle<M>, timeout: Duration) {
+    // The announcement follows them, and needs its own time.
+    let limit = timeout + handle.look(|node| node.config().leave_timeout);
     let late = async {
-        Timer::after(timeout).await;
+        Timer::after(limit).await;
         false
     };
     block_on(handle.leave_within(timeout).or(late));

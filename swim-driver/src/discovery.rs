@@ -245,6 +245,10 @@ impl<T: Resolve> Discovery<T> {
 fn advertise_one<M: Membership>(shared: &Shared<M>, mut addrs: Vec<SocketAddr>) {
     let Some(own) = shared.lock().machine.node().local().addr().as_ip() else { return };
     addrs.retain(|addr| can_reach(&shared.local_addr, &(*addr).into()));
+    // The hosts file of Debian gives the host's own name such an address.
+    if !own.ip().is_loopback() {
+        addrs.retain(|addr| !addr.ip().is_loopback());
+    }
     if let Some(first) = addrs.first().filter(|_| addrs.iter().all(|addr| addr.ip() != own.ip())) {
         let addr = SocketAddr::new(first.ip(), own.port()).into();
         if let Some(Err(error)) = shared.while_running(|member, now| member.advertise(now, &addr)) {

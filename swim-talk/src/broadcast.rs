@@ -264,7 +264,11 @@ impl Broadcasts {
         while let Ok(((origin, last), rest)) = postcard::take_from_bytes::<(Origin, u64)>(entries) {
             entries = rest;
             remote.insert(origin, last);
-            if let Some(first) = self.store.first_missing(origin, last) {
+            let Some(first) = self.store.first_missing(origin, last) else { continue };
+            if self.store.is_arriving(cx.now, origin) {
+                // The others are probably queued on a slow link. If not, a later round finds them.
+                self.start_sync(cx);
+            } else {
                 self.fetch(cx, from, origin, first, last);
             }
         }
@@ -303,7 +307,16 @@ impl Broadcasts {
         first: u64,
         last: u64,
     ) {
-        for payload in self.store.payloads(cx.now, origin, first, last) {
+        // On a slow link, each request would otherwise add another copy of what is still on its way.
+        let number = |payload: &Payload| match payload.header {
+            Header::Broadcast(header) if header.origin == origin => Some(header.number),
+            _ => None,
+        };
+        let pending: BTreeSet<u64> = cx.links.pending((from, Lane::Quick)).filter_map(number).collect();
+        let payloads = self.store.payloads(cx.now, origin, first, last).into_iter();
+        for payload in
+            payloads.filter(|payload| number(payload).is_none_or(|number| !pending.contains(&number)))
+        {
             // Stop at a full queue: the member fetches the rest later.
             if cx.send(from, Lane::Quick, payload).is_err() {
                 return;
@@ -334,6 +347,8 @@ const RETENTION: Duration = Duration::from_secs(600);
 /// Maximum time that a broadcast waits for those before it. After a short network failure, TCP can take as long again
 /// to resume; a longer failure ends the connections, and the broadcasts are fetched.
 const GAP_TIMEOUT: Duration = Duration::from_secs(12);
+/// Time after a broadcast in which the next ones are not fetched: a frame takes 2 s at 256 kbit/s.
+const ARRIVING_FOR: Duration = Duration::from_millis(2_500);
 /// Maximum number of broadcasts.
 const COUNT_MAX: usize = 1_024;
 /// Maximum number of bytes of all broadcasts.
@@ -499,6 +514,12 @@ impl Store {
     fn payloads(&self, now: Instant, origin: Origin, first: u64, last: u64) -> Vec<Payload> {
         let range = if first <= last { (origin, first)..=(origin, last) } else { return Vec::new() };
         self.all.range(range).map(|(_, stored)| self.payload(now, stored)).collect()
+    }
+
+    /// Returns whether broadcasts of an origin have just arrived, without a gap.
+    fn is_arriving(&self, now: Instant, origin: Origin) -> bool {
+        let progress = self.origins.get(&origin);
+        progress.is_some_and(|it| it.waits_until.is_none() && now.since(it.last_received) < ARRIVING_FOR)
     }
 
     /// Returns the first broadcast up to `last` that was not delivered yet.

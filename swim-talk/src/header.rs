@@ -135,7 +135,10 @@ pub(crate) enum Header {
         ids: Ids,
     },
     /// The versions of the sender's copies of departed members' key-values. Travels by datagram.
-    Offers,
+    Offers {
+        /// Set in a response, which gets no response itself.
+        is_answer: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,7 +245,7 @@ impl Header {
             | Self::Trace { .. }
             | Self::WantForm { .. }
             | Self::Form { .. }
-            | Self::Offers
+            | Self::Offers { .. }
             | Self::Misfit { .. } => 0,
         }
     }

@@ -32,7 +32,7 @@ use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput, Transmit};
 use self::opening::{Attempts, DialState};
 use self::progress::{Handover, Inbound, Outbound, RECEIPTS_VERSION, Resume};
 pub(crate) use self::queue::{Lane, QueueError};
-use self::queue::{LaneKey, LaneState, Lanes};
+use self::queue::{LaneKey, LaneState, Lanes, Queued};
 use self::receive::{Arrived, Buffers, FrameReader, Reassembly};
 use crate::config::TalkConfig;
 use crate::header::{Payload, Received, VERSION};
@@ -422,6 +422,13 @@ impl Links {
     /// Returns the last time at which bytes of a message have arrived from a member.
     pub(crate) fn last_received(&self, from: MemberId) -> Option<Instant> {
         self.links.values().filter(|link| link.wire.peer() == from).filter_map(|link| link.received).max()
+    }
+
+    /// Returns the messages of a lane that are queued, or written and not confirmed, except for those in bursts.
+    pub(crate) fn pending(&self, key: LaneKey) -> impl Iterator<Item = &Payload> {
+        let lane = self.lanes.get(key);
+        let written = lane.and_then(|lane| self.links.get(&lane.link?)).map(|link| link.outbound.messages());
+        written.into_iter().chain(lane.map(LaneState::messages)).flatten().filter_map(Queued::payload)
     }
 
     /// Returns a peer that matches, chosen by `random`.

@@ -105,6 +105,10 @@ impl Outbound {
         self.awaits_byte || !self.messages.is_empty()
     }
 
+    pub(super) fn messages(&self) -> &VecDeque<Queued> {
+        &self.messages
+    }
+
     pub(super) fn progress(&self) -> Instant {
         self.progress
     }

@@ -74,6 +74,10 @@ impl LaneState {
         self.queue.messages.is_empty()
     }
 
+    pub(super) fn messages(&self) -> &VecDeque<Queued> {
+        &self.queue.messages
+    }
+
     /// Returns whether the first message is partly sent.
     pub(super) fn has_partial(&self) -> bool {
         self.queue.sent > 0
@@ -276,8 +280,12 @@ impl Queued {
         }
     }
 
+    pub(super) fn payload(&self) -> Option<&Payload> {
+        if let Self::One(payload) | Self::Long(payload) = self { Some(payload) } else { None }
+    }
+
     fn request(&self) -> Option<u32> {
-        if let Self::One(payload) | Self::Long(payload) = self { payload.request() } else { None }
+        self.payload()?.request()
     }
 }
 

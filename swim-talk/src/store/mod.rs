@@ -399,8 +399,8 @@ impl Store {
     }
 
     /// Handles the [offers] in a datagram.
-    pub(crate) fn on_offers(&mut self, cx: &Context, from: MemberId, body: &[u8]) {
-        offers::receive(cx, &mut self.copies, &mut self.fetcher, from, body);
+    pub(crate) fn on_offers(&mut self, cx: &mut Context, from: MemberId, body: &[u8], is_answer: bool) {
+        offers::receive(cx, &mut self.copies, &mut self.fetcher, from, body, is_answer);
     }
 
     fn on_update(&mut self, cx: &mut Context, part: Part, is_correction: bool) {
@@ -448,8 +448,11 @@ impl Store {
                 self.fetcher.expect(cx.now, member.name().id());
             }
         }
-        if mem::replace(&mut self.compared.holders, holders) != holders && !self.copies.departed().is_empty()
-        {
+        let has_departed = || {
+            !self.copies.departed().is_empty()
+                || cx.node.departed().any(|member| StoreView::is_published_by(&member))
+        };
+        if mem::replace(&mut self.compared.holders, holders) != holders && has_departed() {
             self.offers.start(cx);
         }
     }

@@ -1,7 +1,8 @@
 //! Anti-entropy for the values of members that have left or failed, whose registers no longer say what is missing.
 //!
 //! After a change of the members or of such a copy, a holder sends its versions to one random member in each of the
-//! next gossip rounds, by datagram. The receiver fetches what is newer. Without changes, nothing is sent.
+//! next gossip rounds, by datagram. The receiver fetches what is newer, and responds with its own versions where those
+//! are ahead: the sender may have ignored them while it took their owner for alive. Without changes, nothing is sent.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -52,43 +53,58 @@ impl Offers {
         if self.next_round.take_if(|at| *at <= cx.now).is_none() || !cx.is_running() || cx.node.has_left() {
             return;
         }
-        let mut owners = copies.departed();
-        let Some(to) = random_holder(cx).filter(|_| !owners.is_empty()) else { return };
+        let Some(to) = random_holder(cx) else { return };
         self.rounds -= 1;
         self.next_round = (self.rounds > 0).then(|| cx.now + cx.node.config().gossip_interval);
+        let mut owners = copies.departed();
         // Every second round has the latest departures, which differ most often.
-        let is_latest = self.rounds % 2 == 1;
-        let first = if is_latest { 0 } else { self.next_copy % owners.len() };
-        owners.rotate_left(first);
-        let room = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED + OFFER_MAX);
-        let mut payload = Vec::from(Payload::new(Header::Offers, Bytes::new()).encode());
-        for (owner, replica) in owners.into_iter().filter_map(|owner| Some((owner, copies.get(owner)?))) {
-            let Provenance { epoch, age } = copies.provenance(cx.now, owner);
-            let age = age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-            let (version, bytes) = (replica.version, replica.bytes() as u64);
-            let offer = Offer { owner: *owner.as_bytes(), version, epoch, age, bytes };
-            payload.extend(postcard::to_allocvec(&offer).unwrap_or_default());
-            self.next_copy = self.next_copy.wrapping_add(usize::from(!is_latest));
-            if payload.len() > room {
-                break;
-            }
+        if self.rounds % 2 == 1 {
+            send(cx, copies, to, &owners, false);
+        } else {
+            let first = self.next_copy.checked_rem(owners.len()).unwrap_or(0);
+            owners.rotate_left(first);
+            self.next_copy = first + send(cx, copies, to, &owners, false);
         }
-        cx.node.send_payload(to, &payload);
     }
+}
+
+/// Offers the copies of as many of these owners as fit a datagram, and returns their number.
+fn send(cx: &mut Context, copies: &Copies, to: MemberId, owners: &[MemberId], is_answer: bool) -> usize {
+    let room = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED + OFFER_MAX);
+    let mut payload = Vec::from(Payload::new(Header::Offers { is_answer }, Bytes::new()).encode());
+    let mut count = 0;
+    for (owner, replica) in owners.iter().filter_map(|&owner| Some((owner, copies.get(owner)?))) {
+        let Provenance { epoch, age } = copies.provenance(cx.now, owner);
+        let age = age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let (version, bytes) = (replica.version, replica.bytes() as u64);
+        let offer = Offer { owner: *owner.as_bytes(), version, epoch, age, bytes };
+        payload.extend(postcard::to_allocvec(&offer).unwrap_or_default());
+        count += 1;
+        if payload.len() > room {
+            break;
+        }
+    }
+    cx.node.send_payload(to, &payload);
+    count
 }
 
 /// Handles the offers of a member.
 pub(super) fn receive(
-    cx: &Context,
+    cx: &mut Context,
     copies: &mut Copies,
     fetcher: &mut Fetcher,
     from: MemberId,
     mut offers: &[u8],
+    is_answer: bool,
 ) {
+    let mut ahead = copies.departed();
     while let Ok((Offer { owner, version, epoch, age, bytes }, rest)) = postcard::take_from_bytes(offers) {
         offers = rest;
         let (owner, of) =
             (MemberId::from_bytes(owner), Provenance { epoch, age: Some(Duration::from_millis(age)) });
+        if copies.version(owner).is_some_and(|own| own.run == version.run && own.number <= version.number) {
+            ahead.retain(|&other| other != owner);
+        }
         if cx.is_live(owner) {
             continue;
         }
@@ -97,5 +113,8 @@ pub(super) fn receive(
         if copies.wants(cx, owner, version, of) && copies.has_room(cx, owner, version.run, of, bytes) {
             fetcher.request(cx.now, owner, version, Some(from));
         }
+    }
+    if !is_answer && !ahead.is_empty() && cx.is_live(from) && !cx.node.has_left() {
+        send(cx, copies, from, &ahead, true);
     }
 }

@@ -181,7 +181,7 @@ impl Talk {
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.
-            Header::Frontier { .. } | Header::Offers => {}
+            Header::Frontier { .. } | Header::Offers { .. } => {}
             Header::WantForm { form } => cx.on_want_form(from, form),
             Header::Form { form } => cx.on_form(form, &received.body),
             Header::Misfit { topic } => cx.on_misfit(from, topic, &received.body),
@@ -234,7 +234,9 @@ impl Machine for Talk {
         self.begin(now);
         while let Some((from, payload)) = self.cx.node.next_payload() {
             match (postcard::take_from_bytes(&payload), &mut self.store) {
-                (Ok((Header::Offers, offers)), Some(store)) => store.on_offers(&self.cx, from, offers),
+                (Ok((Header::Offers { is_answer }, offers)), Some(store)) => {
+                    store.on_offers(&mut self.cx, from, offers, is_answer)
+                }
                 _ => self.broadcasts.on_payload(&mut self.cx, from, &payload),
             }
         }

@@ -493,3 +493,17 @@ fn messages_take_a_relay_after_their_link_has_stalled_and_no_other_can_be_opened
     assert_eq!(reader.bodies(), ["before", "after"]);
     assert!(matches!(reader.delivered[1].1, swim_talk::Delivery::Missed { count: 1, .. }));
 }
+
+#[test]
+fn a_burst_of_broadcasts_crosses_a_slow_link_about_once() {
+    let (mut cluster, nodes, _) = cluster(5, 3);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.network.set_stream_bandwidth(Some(32_000));
+    for _ in 0..30 {
+        cluster.with(nodes[0], |app, now| app.talk.broadcast(now, NEWS, vec![1; 8_000].into()).unwrap());
+    }
+    run(&mut cluster, ms(60_000));
+    assert_eq!([1, 2].map(|node| cluster.app(nodes[node]).bodies().len()), [30, 30]);
+    let sent: usize = nodes.iter().map(|&node| cluster.app(node).bytes_sent).sum();
+    assert!(sent < 2 * 30 * 8_000 * 3 / 2, "{sent} bytes");
+}
