@@ -247,7 +247,8 @@ impl Links {
         };
         let key = link.lane_key();
         match stalls_at {
-            None => link.outbound.is_watched = false,
+            // Also for a probe of a link that carries nothing, which is closed when it is idle.
+            None => (link.outbound.is_watched, link.outbound.awaits_byte) = (false, false),
             Some(at) if at > cx.now => drop(self.deadlines.insert((at, LinkDeadline::Stalled(stream)))),
             Some(_) => {
                 self.deadlines.insert((cx.now + REDIAL_DELAY, LinkDeadline::Stalled(stream)));

@@ -31,6 +31,8 @@ use crate::store::types::{StoreConfig, StoreUsage};
 /// Time after which a register that does not fit a copy is believed. It is missing for a moment after a restart, and may
 /// arrive later than the changes.
 const REGISTER_DELAY_MAX: Duration = Duration::from_secs(10);
+/// Time within which the failure of a member is detected, with any preset.
+const DETECTION_MAX: Duration = Duration::from_secs(120);
 /// Number of bytes that a departed copy counts besides its values, which bounds the number of such copies.
 const COPY_OVERHEAD: usize = 1_024;
 /// Maximum number of ended copies that are remembered.
@@ -59,6 +61,10 @@ struct Copy {
     /// An epoch of the owner in the run of the replica; 0 if none is known.
     epoch: u64,
     life: Life,
+    /// Set if later values were refused, until an update is applied.
+    is_refused: bool,
+    /// If the owner departs before this time, the copy ends at once.
+    pruned_until: Option<Instant>,
     /// Time since which the owner's register contradicts the copy, and that register.
     doubted: Option<(Instant, Option<Version>)>,
 }
@@ -140,6 +146,18 @@ impl Copies {
 
     pub(super) fn version(&self, owner: MemberId) -> Option<Version> {
         self.get(owner).map(|replica| replica.version)
+    }
+
+    /// Returns whether this version of an owner's values has ended here.
+    pub(super) fn has_ended(&self, owner: MemberId, version: Version) -> bool {
+        self.all
+            .get(&owner)
+            .is_some_and(|copy| matches!(copy.life, Life::Ended(_)) && copy.replica.version == version)
+    }
+
+    /// Returns the replica of an owner, which has no values if it has ended.
+    pub(super) fn last_known(&self, owner: MemberId) -> Option<&Replica> {
+        self.all.get(&owner).map(|copy| &copy.replica)
     }
 
     pub(super) fn name(&self, owner: MemberId) -> Option<&Name> {
@@ -319,7 +337,7 @@ impl Copies {
         let is_same_run = copy.replica.version.run == update.to.run;
         copy.epoch = if is_same_run { copy.epoch.max(of.epoch) } else { of.epoch };
         copy.name = copy.name.take().or(name).or_else(|| member.map(|member| member.name().clone()));
-        (copy.has_values, copy.life) = (true, life);
+        (copy.has_values, copy.is_refused, copy.life) = (true, false, life);
         self.changes.push((owner, copy.replica.apply(update)));
         self.bytes = self.bytes - before + copy.replica.bytes();
         self.next_expiry = earliest(self.next_expiry, copy.replica.next_expiry());
@@ -341,10 +359,26 @@ impl Copies {
         }
     }
 
-    /// Ends the values of an owner that is not alive, also if they have not arrived yet.
+    pub(super) fn mark_refused(&mut self, owner: MemberId) {
+        if let Some(copy) = self.all.get_mut(&owner) {
+            copy.is_refused = true;
+        }
+    }
+
+    pub(super) fn is_refused(&self, owner: MemberId) -> bool {
+        self.all.get(&owner).is_some_and(|copy| copy.is_refused)
+    }
+
+    /// Ends the values of a departed owner, also if they have not arrived yet, or of one whose failure is detected soon.
     pub(super) fn prune(&mut self, cx: &Context, owner: MemberId) {
         let member = cx.node.member_by_id(owner);
-        if member.as_ref().is_some_and(is_live) || member.is_none() && !self.all.contains_key(&owner) {
+        if member.as_ref().is_some_and(is_live) {
+            if let Some(copy) = self.all.get_mut(&owner) {
+                copy.pruned_until = Some(cx.now + DETECTION_MAX);
+            }
+            return;
+        }
+        if member.is_none() && !self.all.contains_key(&owner) {
             return;
         }
         self.all.entry(owner).or_default().life = Life::Ended(Departure::before(cx.now, Duration::ZERO));
@@ -422,6 +456,10 @@ impl Copies {
                 Departure::before(cx.now, record.map(|it| cx.now.since(it.since())).unwrap_or_default());
             copy.life = match copy.life {
                 _ if is_alive => Life::Live,
+                Life::Live if copy.pruned_until.take().is_some_and(|until| cx.now < until) => {
+                    ended.push(owner);
+                    Life::Ended(seen)
+                }
                 Life::Live => Life::Departed(seen),
                 Life::Departed(at) => Life::Departed(at.min(seen)),
                 Life::Ended(at) => Life::Ended(at),

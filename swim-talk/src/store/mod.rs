@@ -216,6 +216,7 @@ impl Store {
                 false if StoreView::is_published_by(&member) => StoreStatus::Current,
                 false => StoreStatus::NoStore,
             },
+            _ if has_copy && self.copies.is_refused(owner) => StoreStatus::Refused,
             _ if has_copy => StoreStatus::Departed,
             Some(_) => StoreStatus::Gone,
             None => StoreStatus::UnknownMember,
@@ -267,7 +268,8 @@ impl Store {
     /// Returns whether a member that leaves need not wait for a copy of its last change.
     pub(crate) fn is_handed_off(&self, cx: &Context) -> bool {
         let has_others = cx.node.members().skip(1).any(|member| StoreView::is_published_by(&member));
-        !has_others || self.handoff.confirmed == self.own_version(cx).number
+        let is_joining = cx.node.members().len() == 1 && cx.node.load().streams > 0;
+        !(has_others || is_joining) || self.handoff.confirmed == self.own_version(cx).number
     }
 
     /// Warns if this member leaves now, and its last change may be lost.
@@ -430,6 +432,7 @@ impl Store {
                 "the key-values of {name:?} are not copied: they exceed `{limit}` of {max} bytes; raise it"
             ));
         }
+        self.copies.mark_refused(owner);
         self.fetcher.refuse(cx.now, owner, run);
     }
 

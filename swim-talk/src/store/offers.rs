@@ -73,7 +73,7 @@ fn send(cx: &mut Context, copies: &Copies, to: MemberId, owners: &[MemberId], is
     let room = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED + OFFER_MAX);
     let mut payload = Vec::from(Payload::new(Header::Offers { is_answer }, Bytes::new()).encode());
     let mut count = 0;
-    for (owner, replica) in owners.iter().filter_map(|&owner| Some((owner, copies.get(owner)?))) {
+    for (owner, replica) in owners.iter().filter_map(|&owner| Some((owner, copies.last_known(owner)?))) {
         let Provenance { epoch, age } = copies.provenance(cx.now, owner);
         let age = age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let (version, bytes) = (replica.version, replica.bytes() as u64);
@@ -104,6 +104,10 @@ pub(super) fn receive(
             (MemberId::from_bytes(owner), Provenance { epoch, age: Some(Duration::from_millis(age)) });
         if copies.version(owner).is_some_and(|own| own.run == version.run && own.number <= version.number) {
             ahead.retain(|&other| other != owner);
+        }
+        // A sender that was paused or cut off has noticed the departure late, and learns its time.
+        if copies.has_ended(owner, version) {
+            ahead.insert(0, owner);
         }
         if cx.is_live(owner) {
             continue;

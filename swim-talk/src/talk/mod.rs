@@ -575,6 +575,7 @@ impl Talk {
     }
 
     /// Ends the key-values of a member that has left or failed, on all members. This one needs no open store.
+    /// Those of a member that still counts as alive end if it departs within two minutes.
     ///
     /// # Errors
     ///

@@ -189,3 +189,47 @@ fn a_member_that_leaves_waits_for_one_copy_of_a_long_write_or_warns() {
         assert_eq!(warning.is_some_and(|warning| warning.contains("leave_within")), copied == 0);
     }
 }
+
+#[test]
+fn pruning_a_member_before_its_failure_is_detected_ends_its_values_then() {
+    let (mut cluster, nodes, _) = with_config(8, 3, StoreConfig::new());
+    cluster.crash(nodes[2]);
+    cluster.with(nodes[0], |app, now| app.talk.prune_store(now, id(2))).unwrap().unwrap();
+    run(&mut cluster, ms(20_000));
+    assert_eq!([0, 1].map(|node| status(&cluster, nodes[node], 2)), [StoreStatus::Gone; 2]);
+}
+
+#[test]
+fn a_member_that_was_paused_does_not_keep_values_that_have_ended() {
+    let (mut cluster, nodes, _) = with_config(9, 3, StoreConfig::new().keep_departed(ms(20_000)));
+    cluster.pause(nodes[1]);
+    cluster.with(nodes[2], |app, now| app.talk.leave(now));
+    run(&mut cluster, ms(30_000));
+    cluster.resume(nodes[1]);
+    run(&mut cluster, ms(15_000));
+    assert_eq!([0, 1].map(|node| status(&cluster, nodes[node], 2)), [StoreStatus::Gone; 2]);
+}
+
+#[test]
+fn a_job_that_leaves_while_it_joins_hands_off_its_write() {
+    for seed in 0..10 {
+        let (mut cluster, nodes, runs) = with_stores(seed, 2);
+        let job = add(&mut cluster, &runs, 2, StoreConfig::new(), StoreWrite::new().set("result", "42"));
+        cluster.with(job, |app, now| app.talk.leave_within(now, ms(3_000)));
+        run(&mut cluster, ms(10_000));
+        assert_eq!(values(&cluster, nodes[0], id(2)).len(), 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_copy_that_was_refused_stays_marked_after_its_owner_has_left() {
+    let (mut cluster, nodes, _) = with_config(10, 2, StoreConfig::new());
+    cluster
+        .with(nodes[0], |app, now| app.talk.configure_store(now, |config| config.max_bytes(1_000)))
+        .unwrap()
+        .unwrap();
+    write(&mut cluster, nodes[1], StoreWrite::new().set("a", vec![1; 2_000]));
+    cluster.with(nodes[1], |app, now| app.talk.leave(now));
+    run(&mut cluster, ms(100_000));
+    assert_eq!(status(&cluster, nodes[0], 1), StoreStatus::Refused);
+}
