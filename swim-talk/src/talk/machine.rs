@@ -235,7 +235,7 @@ impl Machine for Talk {
         while let Some((from, payload)) = self.cx.node.next_payload() {
             match (postcard::take_from_bytes(&payload), &mut self.store) {
                 (Ok((Header::Offers { is_answer }, offers)), Some(store)) => {
-                    store.on_offers(&mut self.cx, from, offers, is_answer)
+                    store.on_offers(&mut self.cx, from, offers, is_answer);
                 }
                 _ => self.broadcasts.on_payload(&mut self.cx, from, &payload),
             }
