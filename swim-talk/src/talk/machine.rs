@@ -38,7 +38,9 @@ impl Talk {
         // Other members had declared this one dead, so they have dropped their links to it.
         if self.heard_deaths != self.cx.node.heard_deaths() {
             self.heard_deaths = self.cx.node.heard_deaths();
-            self.cx.relays.clear();
+            // The links to their relays are replaced, too, and may have lost their messages.
+            let relayed = core::mem::take(&mut self.cx.relays).into_keys();
+            self.cx.links.events.extend(relayed.map(LinkEvent::MaybeLost));
             let (links, mut cx) = self.cx.split_links();
             links.replace_all(&mut cx);
         }

@@ -192,10 +192,10 @@ pub(super) fn order(step: &MessageStep<'_>) -> Result<(), String> {
 pub(super) fn count(step: &MessageStep<'_>) -> Result<(), String> {
     for gap in step.gaps {
         let (lowest, highest) = gap.bounds();
-        let first = gap.messages.first().map(|message| message.position).or(gap.between[1]);
-        // The message before the gap is of the same run of the sender.
+        let last = gap.messages.last().map(|message| message.position).or(gap.between[1]);
+        // The message before the gap is of the same run of the sender as all in it.
         let is_within_run =
-            gap.between[0].is_some_and(|(before, _)| first.is_none_or(|(run, _)| run == before));
+            gap.between[0].is_some_and(|(before, _)| last.is_none_or(|(run, _)| run == before));
         let is_visible = !step.has_relays || is_within_run;
         if is_visible && !(lowest..=highest).contains(&gap.missed) {
             return Err(gap.to_string());
