@@ -24,6 +24,8 @@ pub use messages::{Reader, To};
 const WAKE_DELAY: Duration = Duration::from_micros(1);
 /// Time after a membership event in which members compare their broadcasts.
 const COMPARISON: Duration = Duration::from_secs(4);
+/// Time after which a broadcast expires, which is a deadline even at rest.
+const RETENTION: Duration = Duration::from_secs(600);
 
 /// All topics. A topic is identified by its index.
 pub(super) const TOPICS: [TopicId; 13] = [
@@ -430,7 +432,11 @@ impl Machine for Program {
 
     fn handle_timeout(&mut self, now: Instant) {
         let rests = self.rests && now.since(self.version.1) > COMPARISON;
-        if rests && self.talk.poll_timeout() < self.talk.node().poll_timeout() {
+        let may_expire = || {
+            now >= Instant::ZERO + RETENTION
+                && self.notes.iter().any(|note| matches!(note, Note::Heard { .. }))
+        };
+        if rests && self.talk.poll_timeout() < self.talk.node().poll_timeout() && !may_expire() {
             self.note(Note::Rested { streams: 0, has_deadline: true });
         }
         self.talk.handle_timeout(now);

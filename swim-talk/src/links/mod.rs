@@ -356,7 +356,9 @@ impl Links {
         link.write = WriteState::Idle;
         let key = link.lane_key();
         let carries = |lane: &LaneState| lane.link == Some(stream) && !lane.is_empty();
-        let has_messages = link.can_carry() && self.lanes.get(key).is_some_and(carries);
+        // The dialer sends no receipt before it has the whole first frame, so that stays short.
+        let is_first = link.announce == Announce::Now && matches!(stream, StreamId::Accepted(_));
+        let has_messages = !is_first && link.can_carry() && self.lanes.get(key).is_some_and(carries);
         let must_announce = matches!(link.announce, Announce::Now | Announce::Again);
         let is_probe = mem::take(&mut link.outbound.must_probe);
         if !link.can_write() || !(has_messages || must_announce || is_probe || link.inbound.is_due) {
