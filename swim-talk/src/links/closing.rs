@@ -7,12 +7,14 @@ use swim_core::{Epoch, Instant, MemberId, StreamId};
 
 use super::opening::{Attempts, DialState};
 use super::queue::{Lane, LaneKey};
-use super::{Command, DELIVERED_AFTER, Link, LinkContext, LinkDeadline, LinkEvent, Links, Phase, WriteState};
+use super::{
+    Announce, Command, DELIVERED_AFTER, Link, LinkContext, LinkDeadline, LinkEvent, Links, Phase, WriteState,
+};
 use crate::stats::count;
 
-/// Times after the peer's FIN at which a frame is written, to test whether the peer still has the link. If it has not,
+/// Times after the peer's FIN at which a frame is written again, to test whether the peer still has the link. If it has not,
 /// the first write causes a reset, and a later one reports it.
-const TEST_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(100), Duration::from_millis(500)];
+const TEST_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
 /// Time after which the link has passed that test, and is closed.
 const TEST_TIME: Duration = Duration::from_secs(1);
 
@@ -60,6 +62,18 @@ impl Links {
     fn test(&mut self, now: Instant, stream: StreamId) {
         self.deadlines.extend(TEST_DELAYS.map(|delay| (now + delay, LinkDeadline::Test(stream))));
         self.deadlines.insert((now + TEST_TIME, LinkDeadline::TestPassed(stream)));
+        self.write_test(stream);
+    }
+
+    pub(super) fn write_test(&mut self, stream: StreamId) {
+        let Some(link) = self.links.get_mut(&stream) else {
+            return violated!("deadlines end with their link");
+        };
+        link.announce = match link.announce {
+            Announce::WithFirstMessage | Announce::Now => Announce::Now,
+            Announce::Done | Announce::Again => Announce::Again,
+        };
+        self.schedule_write(stream);
     }
 
     /// Moves the messages of a lane from a link that may lead nowhere to another one.

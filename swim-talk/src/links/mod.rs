@@ -122,7 +122,7 @@ struct Link {
     announce: Announce,
     /// Time of the dial, and later of the end of the handshake.
     opened: Instant,
-    /// Time by which receipts may be late, judged by the handshake.
+    /// Time by which receipts may be late, judged by the handshake and by earlier ones.
     patience: Duration,
     /// Time of the last frame in either direction, other than a receipt.
     used: Instant,
@@ -577,15 +577,7 @@ impl Links {
             match deadline {
                 LinkDeadline::Established(stream) => self.on_dial_timeout(cx, stream),
                 LinkDeadline::Idle(stream) => self.on_idle_deadline(cx, stream, &owes),
-                LinkDeadline::Test(stream) => {
-                    if let Some(link) = self.links.get_mut(&stream) {
-                        link.announce = match link.announce {
-                            Announce::WithFirstMessage | Announce::Now => Announce::Now,
-                            Announce::Done | Announce::Again => Announce::Again,
-                        };
-                        self.schedule_write(stream);
-                    }
-                }
+                LinkDeadline::Test(stream) => self.write_test(stream),
                 LinkDeadline::TestPassed(stream) => self.finish(cx.now, stream),
                 LinkDeadline::Receipt(stream) => self.on_receipt_deadline(stream),
                 LinkDeadline::Stalled(stream) => self.on_stall_deadline(cx, stream),

@@ -45,8 +45,11 @@ const RECEIPT_BYTES: usize = 1 << 20;
 const STALLED_AFTER: Duration = Duration::from_millis(1_250);
 /// The same while a long message is partly sent, because a replacement starts it again.
 const STALLED_AFTER_IF_PARTIAL: Duration = Duration::from_secs(5);
-/// Maximum time that is added for a member whose handshake was slow, because it is busy.
+/// The same while the dialer may still wait for the first frame, and could not resume the link yet.
+const STALLED_AFTER_IF_NEW: Duration = Duration::from_secs(8);
+/// Maximum time that is added for a member whose handshake or receipts were late, and what each prompt input takes off.
 pub(super) const PATIENCE_MAX: Duration = Duration::from_secs(4);
+const PATIENCE_DECAY: Duration = Duration::from_millis(20);
 /// Time between two dials for a stalled link.
 const REDIAL_DELAY: Duration = Duration::from_millis(500);
 /// Time after which a stalled link is given up if none can replace it, so that relays take its messages.
@@ -119,6 +122,8 @@ impl Outbound {
 pub(super) struct Inbound {
     /// Number of complete messages.
     received: u64,
+    /// Number of inputs, up to 255. The first one of an accepted link is its opening.
+    inputs: u8,
     /// Number of bytes since the last receipt.
     bytes: usize,
     has_data: bool,
@@ -138,7 +143,12 @@ impl Inbound {
     /// Returns the count for the receipt in a frame that is written now, if it needs one.
     pub(super) fn take_receipt(&mut self, is_probe: bool) -> Option<u64> {
         let is_needed = is_probe || self.is_due || self.needs_receipt();
-        *self = Self { received: self.received, is_scheduled: self.is_scheduled, ..Self::default() };
+        *self = Self {
+            received: self.received,
+            inputs: self.inputs,
+            is_scheduled: self.is_scheduled,
+            ..Self::default()
+        };
         is_needed.then_some(self.received)
     }
 }
@@ -157,7 +167,15 @@ impl Links {
     /// Handles an input of this length, in bytes, on a link with receipts.
     pub(super) fn on_arrived(&mut self, now: Instant, stream: StreamId, len: usize, arrived: &Arrived) {
         let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
-        let Link { outbound, inbound, .. } = link;
+        let Link { outbound, inbound, patience, .. } = link;
+        // Late receipts show a lossy path, on which a new link would do no better.
+        let waited = if outbound.is_waiting() { now.since(outbound.progress) } else { Duration::ZERO };
+        if waited > 2 * RECEIPT_DELAY {
+            *patience = (2 * waited).clamp(*patience, PATIENCE_MAX);
+        } else if !patience.is_zero() {
+            *patience = patience.saturating_sub(PATIENCE_DECAY);
+        }
+        inbound.inputs = inbound.inputs.saturating_add(1);
         outbound.awaits_byte = false;
         outbound.progress = now;
         if let Some(received) = arrived.receipt {
@@ -229,7 +247,11 @@ impl Links {
     pub(super) fn stalls_at(&self, cx: &LinkContext<'_>, stream: StreamId) -> Option<Instant> {
         let link = self.links.get(&stream).filter(|link| link.has_receipts && link.can_carry())?;
         let lane = self.lanes.get(link.lane_key()).filter(|lane| lane.link == Some(stream))?;
-        let timeout = if lane.has_partial() { STALLED_AFTER_IF_PARTIAL } else { STALLED_AFTER };
+        let timeout = match stream {
+            StreamId::Accepted(_) if link.inbound.inputs < 2 => STALLED_AFTER_IF_NEW,
+            _ if lane.has_partial() => STALLED_AFTER_IF_PARTIAL,
+            _ => STALLED_AFTER,
+        };
         let round_trip = cx.node.round_trip(link.wire.peer()).unwrap_or_default();
         let is_waiting =
             link.outbound.is_waiting() || lane.has_partial() && link.write == WriteState::Writing;
@@ -249,7 +271,10 @@ impl Links {
         match stalls_at {
             // Also for a probe of a link that carries nothing, which is closed when it is idle.
             None => (link.outbound.is_watched, link.outbound.awaits_byte) = (false, false),
-            Some(at) if at > cx.now => drop(self.deadlines.insert((at, LinkDeadline::Stalled(stream)))),
+            // Not later than the shortest timeout, which may apply by then.
+            Some(at) if at > cx.now => {
+                self.deadlines.insert((at.min(cx.now + STALLED_AFTER), LinkDeadline::Stalled(stream)));
+            }
             Some(_) => {
                 self.deadlines.insert((cx.now + REDIAL_DELAY, LinkDeadline::Stalled(stream)));
                 let is_dialling =
