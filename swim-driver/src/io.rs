@@ -16,6 +16,7 @@ use swim_core::{Addr, Instant, Machine, StreamId, StreamInput, Transmit};
 
 use crate::limits::{IoStats, Limits};
 use crate::outbox::Outbox;
+use crate::process::Process;
 use crate::sockets::{self, BindParams, Sockets};
 use crate::streams::{Step, Stream, Streams};
 use crate::system;
@@ -65,18 +66,6 @@ pub(crate) struct Io {
     /// The frame that the machine wants to transmit.
     scratch: Vec<u8>,
     process: Process,
-}
-
-/// The process in which this value was created.
-#[derive(Debug, Default)]
-pub(crate) struct Process(forkguard::Guard);
-
-impl Process {
-    /// Returns whether this is a child of that process. Takes no system call.
-    pub(crate) fn is_forked(&self) -> bool {
-        // A guard reports a fork only once.
-        self.0.clone().detected_fork()
-    }
 }
 
 /// Identifies a set of sources: see [`Io::sources_version`].

@@ -59,6 +59,7 @@ mod key;
 mod limits;
 mod lock;
 mod outbox;
+mod process;
 mod reactor;
 mod routes;
 #[cfg(feature = "server")]

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::thread;
 
-use crate::io::Process;
+use crate::process::Process;
 
 /// State protected by a [`Lock`].
 pub(crate) trait Locked {

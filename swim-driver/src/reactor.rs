@@ -14,7 +14,8 @@ use socket2::Socket;
 use swim_core::{Instant, Machine};
 
 use crate::clock::Clock;
-use crate::io::{Process, Progress, SourcesVersion};
+use crate::io::{Progress, SourcesVersion};
+use crate::process::Process;
 use crate::state::Runtime;
 use crate::turn::{Driving, Source, Turn};
 

@@ -15,10 +15,11 @@ use swim_core::{Addr, Instant, Machine, Roster};
 
 use crate::address::OwnAddress;
 use crate::clock::Time;
-use crate::io::{Io, Process};
+use crate::io::Io;
 use crate::limits::IoStats;
 use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiter, Waiters};
-use crate::transport::Sender;
+use crate::outbox::Sender;
+use crate::process::Process;
 
 /// Runs tasks and timers: tokio, smol, or a simulator. An adapter passes it to
 /// [`Driving::run_on`](crate::Driving::run_on).

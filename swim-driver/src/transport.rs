@@ -78,9 +78,6 @@ pub trait Transport: Send + Sync + 'static {
     fn abort(writer: Self::Writer);
 }
 
-/// [`Transport::send`] of any transport.
-pub(crate) type Sender = Box<dyn Fn(SocketAddr, &[u8]) + Send>;
-
 /// Connects a machine with a transport.
 struct Carrier<T, M: Machine> {
     transport: Arc<T>,

@@ -18,10 +18,10 @@ use crate::io::{Binding, Io, Progress, SourcesVersion};
 use crate::limits::Options;
 use crate::lock::Guard;
 use crate::outbox::Request;
+use crate::outbox::Sender;
 use crate::sockets::Sockets;
 use crate::state::{Phase, Runtime, Shared, State};
 use crate::streams::Stream;
-use crate::transport::Sender;
 
 /// Maximum time to leave after the runtime has ended. Other members confirm within two or three rounds of gossip.
 const LEAVE_MAX: Duration = Duration::from_secs(3);

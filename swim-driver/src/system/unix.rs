@@ -18,7 +18,7 @@ use rustix::net::{SendFlags, SocketAddrAny, SocketAddrUnix};
 use socket2::{Domain, SockAddr, Socket, Type};
 use swim_core::Addr;
 
-use crate::io::Process;
+use crate::process::Process;
 
 /// Whether there are Unix sockets for datagrams.
 pub(crate) const HAS_UNIX_SOCKETS: bool = true;
