@@ -110,7 +110,7 @@
 //!
 //! # Scope
 //!
-//! This crate does not depend on the protocol, and runs any [`Machine`]. It does not start an executor: [`smol::spawn`]
+//! Besides a member, this crate runs any other [`Machine`]. It does not start an executor: [`smol::spawn`]
 //! decides on which thread a machine runs.
 
 #[cfg(feature = "talk")]

@@ -123,7 +123,7 @@
 //!
 //! # Scope
 //!
-//! This crate does not depend on the protocol, and runs any [`Machine`]. For async programs, see the other adapters.
+//! Besides a member, this crate runs any other [`Machine`]. For async programs, see the other adapters.
 
 #[cfg(feature = "talk")]
 mod deprecated;

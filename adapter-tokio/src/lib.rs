@@ -112,7 +112,7 @@
 //!
 //! # Scope
 //!
-//! This crate does not depend on the protocol, and runs any [`Machine`]. It does not start a runtime: [`tokio::spawn`]
+//! Besides a member, this crate runs any other [`Machine`]. It does not start a runtime: [`tokio::spawn`]
 //! decides on which thread a machine runs.
 
 #[cfg(feature = "talk")]

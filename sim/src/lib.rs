@@ -117,7 +117,8 @@
 //!
 //! # Limits
 //!
-//! There is no model of TCP, of the kernel or of CPU time: a stream is ordered bytes with latency, and calls take no time.
+//! There is no model of TCP segments or of CPU time: a stream is ordered bytes with latency, and calls take no time.
+//! [`Kernel::Linux`] adds send buffers, and the ways in which streams stall and fail on Linux.
 
 #![forbid(unsafe_code)]
 

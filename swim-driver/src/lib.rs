@@ -41,7 +41,7 @@
 //!
 //! # Scope
 //!
-//! This crate does not depend on the protocol, and drives any [`Machine`]. It has no runtime: adapters provide a
+//! Besides a member, this crate drives any other [`Machine`]. It has no runtime: adapters provide a
 //! [`Runtime`]. It starts threads only for [`drive_on_thread`], to resolve the host names of members to join, because
 //! the system's resolver blocks, to notice a new address of the host, and to save the state.
 
