@@ -496,7 +496,7 @@ fn a_slow_reader_gets_the_values_of_each_member_in_turns() {
     for round in 0..48 {
         if round % 5 == 0 {
             nodes.iter().for_each(|&node| {
-                write(&mut cluster, node, StoreWrite::new().set("round", format!("{round}")))
+                write(&mut cluster, node, StoreWrite::new().set("round", format!("{round}")));
             });
         }
         run(&mut cluster, ms(200));
