@@ -98,7 +98,7 @@ impl Driver {
                 match connected.and_then(|socket| self.open(*stream, socket)) {
                     Ok(()) => self.handle_stream(*stream, StreamInput::Connected),
                     Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
-                        self.node.handle_refusal(self.now(), *stream)
+                        self.node.handle_refusal(self.now(), *stream);
                     }
                     Err(_) => self.handle_stream(*stream, StreamInput::Failed),
                 }
