@@ -35,7 +35,9 @@ _running = WeakSet[Running]()
 
 def exit_if_terminated() -> None:
     """Exit after the signal. A loop that catches the cancellation would otherwise start its member again."""
+    global _is_exiting
     if _is_terminated and threading.current_thread() is threading.main_thread():
+        _is_exiting = True
         exit_program()
 
 
