@@ -296,6 +296,21 @@ impl Awaitable {
             }
         }
     }
+
+    /// Drops the future, and raises the exception of the task. A traceback may keep this object for much longer.
+    #[pyo3(signature = (kind, value = None, _traceback = None))]
+    fn throw<'py>(
+        &mut self,
+        kind: Bound<'py, PyAny>,
+        value: Option<Bound<'py, PyAny>>,
+        _traceback: Option<Bound<'py, PyAny>>,
+    ) -> PyResult<()> {
+        self.handle.clear();
+        let cancelled =
+            std::future::poll_fn(|_| Poll::Ready(Err(PyRuntimeError::new_err("it was cancelled"))));
+        self.future = ForkGuard::new(Mutex::new(Box::pin(cancelled)));
+        Err(PyErr::from_value(value.unwrap_or(kind)))
+    }
 }
 
 impl Drop for Awaitable {

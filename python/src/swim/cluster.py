@@ -399,10 +399,8 @@ class Cluster(Running):
             raise self._gone()
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
-            # Dropping the awaitable cancels the call. A variable would keep it in the traceback of a cancellation.
-            is_json, answer = await self._messages.ask(
-                topic.name, is_json, body, names, key, timeout, may_repeat, keep_trying
-            )
+            call = self._messages.ask(topic.name, is_json, body, names, key, timeout, may_repeat, keep_trying)
+            is_json, answer = await call
         except Refused as refused:
             if KEPT not in refused.context:
                 raise
