@@ -35,9 +35,7 @@ _running = WeakSet[Running]()
 
 def exit_if_terminated() -> None:
     """Exit after the signal. A loop that catches the cancellation would otherwise start its member again."""
-    global _is_exiting
     if _is_terminated and threading.current_thread() is threading.main_thread():
-        _is_exiting = True
         exit_program()
 
 
@@ -65,16 +63,16 @@ def running() -> list[Running]:
     return list(_running)
 
 
-def exit_program(_: object = None) -> None:
+def exit_program() -> None:
     """Exit with the status for the signal."""
+    global _is_exiting
+    _is_exiting = True
     raise SystemExit(STATUS)
 
 
 def exit_once(_: object = None) -> None:
     """Exit from an event loop, unless that has begun: a second exception would interrupt the cleanup of its tasks."""
-    global _is_exiting
     if not _is_exiting:
-        _is_exiting = True
         # `asyncio.run` cancels all tasks now. A task group would then cancel its tasks again, during their cleanup.
         for task in asyncio.all_tasks():
             for group, *_ in _waiting_for(task):
