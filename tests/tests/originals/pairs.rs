@@ -122,13 +122,14 @@ pub(crate) fn handover() {
     for (name, _) in &clusters.theirs {
         clusters.alice.wait_for_member("joined", name);
     }
-    let (mut second, _) = clusters.bridge("second", "");
-    let Clusters { bridge, mut alice, theirs, .. } = clusters;
+    let (mut second, _) = clusters.bridge("second", "-v");
+    let Clusters { mut bridge, mut alice, theirs, .. } = clusters;
     for (name, _) in &theirs {
-        second.wait_for_member("joined", name);
+        second.wait_for("updated", |event| event["name"] == *name && event["key"] == "bridge/by");
     }
+    second.wait_for_warning("ready to take over 3 of the Python members");
     alice.wait_for_member("joined", "second");
-    second.wait_for("updated", |event| event["name"] == "bridge" && event["key"] == "bridge/swim-protocol");
+    bridge.wait_for("updated", |event| event["name"] == "second" && event["key"] == "bridge/swim-protocol");
     assert_eq!(bridge.leave().code(), Some(0));
     for (name, _) in &theirs {
         alice.wait_for_member("restarted", name);

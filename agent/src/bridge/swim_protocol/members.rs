@@ -84,11 +84,7 @@ impl ImportedMembers {
         if self.version.replace(theirs.version()) == Some(theirs.version()) {
             return;
         }
-        for member in theirs.members() {
-            // A member without metadata may have been exported by another bridge.
-            if member.metadata.is_none_or(|values| values.contains_key(NAME)) {
-                continue;
-            }
+        for member in importable(theirs) {
             let Ok(name) = Name::new(member.name) else { continue };
             if member.status == Status::Offline {
                 if let Some(node) = self.nodes.remove(&name) {
@@ -150,16 +146,12 @@ impl ImportedMembers {
     }
 
     /// Ends all imported members. If there is another bridge, it continues with their names, so they do not leave.
-    pub(super) async fn leave(self) {
-        let sees_other_bridge = |node: &NodeHandle| {
-            node.look(|node| {
-                let own = node.local().register(IMPORTED_BY).map(<[u8]>::to_vec);
-                let is_other =
-                    |member: &Member<'_>| own.as_deref() != Some(member.name().as_str().as_bytes());
-                node.members().any(|member| member.register(BRIDGE).is_some() && is_other(&member))
-            })
-        };
-        if self.nodes.values().any(sees_other_bridge) {
+    pub(super) async fn leave(self, ours: &Handle) {
+        let has_other_bridge = ours.look(|node| {
+            let mut others = node.members().filter(|member| member.name() != node.local().name());
+            others.any(|member| member.register(BRIDGE).is_some())
+        });
+        if has_other_bridge {
             return self.nodes.values().for_each(NodeHandle::end);
         }
         let timeout = self.config.leave_timeout + Duration::from_millis(500);
@@ -171,6 +163,11 @@ impl ImportedMembers {
         };
         let _timed_out = within(Some(timeout), left).await;
     }
+}
+
+/// Returns the Python members. One without metadata may have been exported by another bridge.
+pub(super) fn importable(theirs: &swim_protocol::Node) -> impl Iterator<Item = swim_protocol::Member<'_>> {
+    theirs.members().filter(|member| member.metadata.is_some_and(|values| !values.contains_key(NAME)))
 }
 
 /// Returns the shared keys of the cluster. Imported members have no identity.

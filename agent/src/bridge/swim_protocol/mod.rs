@@ -18,7 +18,7 @@ use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::TcpListener;
 use smol::{Async, Task, Timer};
 
-use self::members::{ExportedMembers, ImportedMembers, ORIGIN};
+use self::members::{ExportedMembers, ImportedMembers, ORIGIN, importable};
 use crate::adapter::Handle;
 use crate::bridge::{self, OTHER_SYSTEM};
 use crate::clock::Clock;
@@ -83,6 +83,8 @@ struct SwimProtocolBridge {
     is_oldest: bool,
     /// Versions of both systems from which `is_oldest` was determined.
     versions: Option<(u64, u64)>,
+    /// Number of Python members that the log last named as ready for a takeover.
+    standby: usize,
     last_warning: Option<(Duration, Stats)>,
     /// Configured peers, until one responds or the user was warned.
     silent_peers: Vec<String>,
@@ -113,6 +115,7 @@ pub(crate) fn start(options: &Args, settings: &Settings, ours: &Handle) -> Resul
         next_sync: Duration::ZERO,
         is_oldest: true,
         versions: None,
+        standby: 0,
         last_warning: None,
         silent_peers: options.peer.iter().map(ToString::to_string).collect(),
     };
@@ -148,7 +151,7 @@ impl SwimProtocolBridge {
                 self.theirs.handle_packet(self.clock.now(), &to, &bytes);
             }
             if stop.is_set() {
-                return self.imported.leave().await;
+                return self.imported.leave(&self.ours).await;
             }
         }
     }
@@ -164,6 +167,7 @@ impl SwimProtocolBridge {
         let versions = (self.ours.look(swim_core::Node::version), self.theirs.version());
         if self.versions.replace(versions) != Some(versions) {
             self.is_oldest = self.is_oldest();
+            self.log_standby();
         }
         self.imported.update(&self.ours, &self.theirs, self.is_oldest);
         self.exported.update(now, &self.ours, &mut self.theirs, &self.imported, self.is_oldest);
@@ -186,6 +190,15 @@ impl SwimProtocolBridge {
             });
             bridge::is_oldest(member.node(), BRIDGE, |name| has_other_bridge || is_online(name))
         })
+    }
+
+    /// Logs how many members a passive bridge could import. Their metadata arrives by gossip, within seconds.
+    fn log_standby(&mut self) {
+        let online = importable(&self.theirs).filter(|member| member.status != Status::Offline);
+        let count = if self.is_oldest { 0 } else { online.count() };
+        if std::mem::replace(&mut self.standby, count) != count && count > 0 {
+            tracing::info!("ready to take over {count} of the Python members");
+        }
     }
 
     /// Warns if no Python member has responded. Members with another secret do not respond either.
