@@ -1,4 +1,4 @@
-//! The commands and scenarios of `docs/simulator.md` do what the page says.
+//! The commands and scenarios of `docs/simulator.md` and the README do what the pages say.
 
 use std::fs;
 
@@ -33,6 +33,13 @@ fn each_command_succeeds() {
     for written in ["split.html", "split.jsonl", "seed.html"] {
         assert!(fs::metadata(folder.join(written)).is_ok_and(|file| file.len() > 0), "no {written}");
     }
+}
+
+#[test]
+fn the_command_of_the_readme_succeeds() {
+    let mut spans = include_str!("../../../README.md").split('`');
+    let command = spans.find_map(|span| span.strip_prefix("cargo run -p sim -- ")).expect("a command");
+    assert_ne!(Ended::of(program().args(command.split_whitespace())).printed(0), "", "{command}");
 }
 
 #[test]

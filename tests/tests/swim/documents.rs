@@ -13,6 +13,70 @@ use std::time::Duration;
 
 use crate::process::{PROGRAM, TIMEOUT, free_addr};
 
+/// The commands of the README that need a build, each with the file that runs it and a text that this file must have.
+const RUN_ELSEWHERE: [(&str, &str, &str); 7] = [
+    ("cargo run -p agent -- demo", ".ci/run", "target/debug/swim demo"),
+    ("cargo test --workspace", ".ci/run", "workspace test --no-fail-fast"),
+    ("cargo run -p sim -- run split_in_half", "sim/tests/it/manual.rs", "README.md"),
+    ("cargo install cargo-fuzz", ".ci/run", "cargo_tool fuzz"),
+    // The step runs each target that `cargo fuzz list` names, from one program for all of them.
+    ("cargo fuzz run -s none frame", "fuzz/Cargo.toml", "name = \"frame\""),
+    ("pip install ./python", ".ci/run", "wheel -q --no-deps -w \"$venv\" ./python"),
+    ("cargo install --path agent --locked", ".ci/operate", "cargo install --path agent --locked"),
+];
+
+#[test]
+fn each_command_of_the_readme_is_run_by_a_test() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
+    let has =
+        |file: &str, text: &str| fs::read_to_string(root.join(file)).is_ok_and(|all| all.contains(text));
+    for command in readme_commands() {
+        let is_run = if let Some(example) = command.strip_prefix("cargo run --example ") {
+            // With these lines, `cargo test` runs the `main` of an example.
+            let entry = format!("path = \"{example}.rs\"\ntest = true\nharness = false");
+            has("examples/Cargo.toml", &entry) || has("examples/loops/Cargo.toml", &entry)
+        } else {
+            // The next two tests run the commands of `swim` and `openssl`.
+            command.starts_with("swim ")
+                || command.starts_with("openssl ")
+                || RUN_ELSEWHERE.iter().any(|(known, file, text)| *known == command && has(file, text))
+        };
+        assert!(is_run, "no test runs `{command}` of the README");
+    }
+}
+
+#[test]
+fn the_nodes_of_the_readme_find_each_other_and_notice_a_kill() {
+    let mut cluster = Cluster::new("readme", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
+    for command in readme_commands().iter().filter(|command| command.starts_with("swim ")) {
+        if command.starts_with("swim run ") {
+            cluster.start(command);
+        } else if command.starts_with("swim members ") {
+            let both = ["alice 127.0.0.1:7001 alive 1s 0.5.0", "bob 127.0.0.1:7002 alive 1s role=db 0.5.0"];
+            cluster.run_until(command, &both);
+        } else {
+            let output = cluster.command(command).output().expect("the program starts");
+            assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+        }
+    }
+    cluster.nodes[0].wait_for(&["joined", "bob"]);
+    cluster.nodes[1].kill();
+    cluster.nodes[0].wait_for(&["failed", "bob"]);
+}
+
+#[test]
+fn a_node_accepts_the_key_that_the_readme_creates_with_openssl() {
+    if Command::new("openssl").arg("version").output().is_err() {
+        tests::cannot_run("openssl is not installed");
+    }
+    let mut cluster = Cluster::new("openssl", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
+    for command in readme_commands().iter().filter(|command| command.starts_with("openssl ")) {
+        let status = Command::new("sh").args(["-c", command]).current_dir(&cluster.folder).status();
+        assert!(status.expect("a shell").success(), "{command}");
+    }
+    cluster.start("swim run --name alice --bind 127.0.0.1:7001 --key-file cluster.key");
+}
+
 #[test]
 fn the_tutorial_shows_what_happens() {
     let mut cluster = Cluster::new("tutorial", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
@@ -129,6 +193,28 @@ fn the_program_accepts_each_settings_file_of_the_documents() {
         }
     }
     fs::remove_file(&file).expect("the file exists");
+}
+
+/// Returns the commands of the README in order: each line for a shell, and each code span with a program and arguments.
+fn readme_commands() -> Vec<String> {
+    let mut commands = Vec::new();
+    for (index, part) in include_str!("../../../README.md").split("```").enumerate() {
+        if index % 2 == 0 {
+            // A span that begins with a dash is an option. The two exceptions are names, without their arguments.
+            let spans = part.split('`').skip(1).step_by(2);
+            commands.extend(spans.filter(|span| {
+                span.starts_with(|first: char| first.is_alphabetic() || first == '.')
+                    && span.contains(char::is_whitespace)
+                    && !["kill -9", "swim run"].contains(span)
+            }));
+        } else if let Some(script) = part.strip_prefix("sh\n") {
+            commands.extend(script.lines().filter_map(|line| line.split('#').next()));
+        } else if let Some(session) = part.strip_prefix("console\n") {
+            commands.extend(session.lines().filter_map(|line| line.strip_prefix("$ ")));
+        }
+    }
+    let commands = commands.iter().map(|command| command.split_whitespace().collect::<Vec<_>>().join(" "));
+    commands.filter(|command| !command.is_empty()).collect()
 }
 
 /// The command of the first host, for another one.
