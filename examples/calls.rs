@@ -8,7 +8,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use adapter_tokio::talk::{Ask, Dest, Inbox, Topic, TypedDelivery, member};
+use adapter_tokio::talk::{CallOptions, Dest, SubscribeOptions, Topic, TypedDelivery, member};
 use adapter_tokio::{Error, Key};
 
 /// Squares a number. The response also names the member that did it.
@@ -21,7 +21,7 @@ static HAS_CRASHED: AtomicBool = AtomicBool::new(false);
 async fn main() -> Result<(), Error> {
     let key = Key::from_bytes([7; 32]); // a service has Key::from_file("cluster.key")?
     let (alice, _) = member("example", "alice", key.clone()).bind("127.0.0.1:0").spawn()?;
-    let mut news = alice.subscribe(&[&NEWS], Inbox::new())?;
+    let mut news = alice.subscribe(&[&NEWS], SubscribeOptions::new())?;
 
     let mut workers = Vec::new();
     for name in ["bob", "carol"] {
@@ -46,7 +46,7 @@ async fn main() -> Result<(), Error> {
 
     for number in 1..=5 {
         // A request whose member is lost may have run. Squaring a number twice does no harm, so it is sent again.
-        let ask = Ask::new().may_repeat();
+        let ask = CallOptions::new().may_repeat();
         let (square, name) = alice.ask_with(Dest::Any, &SQUARE, &number, ask).await?;
         println!("{name} squares {number}: {square}");
     }

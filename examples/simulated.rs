@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use adapter_tokio::talk::{Ask, Dest, Talk, Topic, member};
+use adapter_tokio::talk::{CallOptions, Dest, Talk, Topic, member};
 use adapter_tokio::{Error, Handle, Key};
 
 const ADD: Topic<(u32, u32), u32> = Topic::new("math/add");
@@ -23,7 +23,7 @@ async fn sum(cluster: Handle<Talk>, last: u32) -> Result<u32, Error> {
     let mut sum = 0;
     for number in 1..=last {
         // Longer than it takes to detect a crash, and than a partition lasts in the test.
-        let ask = Ask::keep_trying(Duration::from_secs(300));
+        let ask = CallOptions::keep_trying(Duration::from_secs(300));
         sum = cluster.ask_with(Dest::Any, &ADD, &(sum, number), ask).await?;
         cluster.sleep(Duration::from_millis(100)).await;
     }

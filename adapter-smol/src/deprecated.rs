@@ -6,8 +6,8 @@ use std::sync::Arc;
 use smol::Task;
 use swim_core::RegisterError;
 use swim_driver::Handle;
-use swim_driver::talk::Answers;
-use swim_talk::{Fault, Format, Inbox, Request, Talk, Topic};
+use swim_driver::talk::ResponseSender;
+use swim_talk::{CallError, Format, Request, SubscribeOptions, Talk, Topic};
 
 /// Serves the requests on a topic, like [`Handle::serve`]. Dropping the returned task ends the service.
 ///
@@ -26,9 +26,9 @@ where
     A: Send + 'static,
     F: Format<Q> + Format<A> + 'static,
     H: Fn(Q, Request) -> R + Send + Sync + 'static,
-    R: Future<Output = Result<A, Fault>> + Send + 'static,
+    R: Future<Output = Result<A, CallError>> + Send + 'static,
 {
-    let mut requests = member.requests(topic, Inbox::new().max_active(max_active))?;
+    let mut requests = member.requests(topic, SubscribeOptions::new().max_active(max_active))?;
     let handler = Arc::new(handler);
     Ok(smol::spawn(async move {
         while let Some(request) = requests.next().await {
@@ -55,10 +55,10 @@ where
     Q: Send + 'static,
     A: Send + 'static,
     F: Format<Q> + Format<A> + 'static,
-    H: Fn(Q, Answers<A, F>) -> R + Send + Sync + 'static,
-    R: Future<Output = Result<(), Fault>> + Send + 'static,
+    H: Fn(Q, ResponseSender<A, F>) -> R + Send + Sync + 'static,
+    R: Future<Output = Result<(), CallError>> + Send + 'static,
 {
-    let mut requests = member.requests(topic, Inbox::new().max_active(max_active))?;
+    let mut requests = member.requests(topic, SubscribeOptions::new().max_active(max_active))?;
     let handler = Arc::new(handler);
     Ok(smol::spawn(async move {
         while let Some(request) = requests.next().await {

@@ -1,8 +1,8 @@
 //! Functions with a better replacement.
 
-use swim_talk::{Fault, Format, Request, Talk, Topic};
+use swim_talk::{CallError, Format, Request, Talk, Topic};
 
-use crate::talk::Answers;
+use crate::talk::ResponseSender;
 use crate::{Error, Handle};
 
 /// Calls [`Handle::serve`].
@@ -21,7 +21,7 @@ where
     Q: Send + 'static,
     A: Send + 'static,
     F: Format<Q> + Format<A> + 'static,
-    H: Fn(Q, Request) -> Result<A, Fault> + Send + Sync + 'static,
+    H: Fn(Q, Request) -> Result<A, CallError> + Send + Sync + 'static,
 {
     member.serve(topic, threads, handler)
 }
@@ -42,7 +42,7 @@ where
     Q: Send + 'static,
     A: Send + 'static,
     F: Format<Q> + Format<A> + 'static,
-    H: Fn(Q, Answers<A, F>) -> Result<(), Fault> + Send + Sync + 'static,
+    H: Fn(Q, ResponseSender<A, F>) -> Result<(), CallError> + Send + Sync + 'static,
 {
     member.serve_many(topic, threads, handler)
 }

@@ -30,7 +30,8 @@ use std::time::Duration;
 
 use swim_core::{Keyring, MemberId, RegisterError};
 pub use swim_driver::talk::{
-    Answered, Incoming, Loss, MemberStore, OwnStore, Received, TellError, TypedDelivery, TypedReply, options,
+    Incoming, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent, TypedDelivery,
+    options,
 };
 pub use swim_talk::*;
 
@@ -39,6 +40,17 @@ pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Events, Handle};
+
+// Names of earlier releases. Unlike type aliases, these let programs import variants.
+#[doc(hidden)]
+#[deprecated(note = "use `ResponseSender`")]
+pub use self::ResponseSender as Answers;
+#[doc(hidden)]
+#[deprecated(note = "use `Response`")]
+pub use swim_driver::talk::Response as Answered;
+#[doc(hidden)]
+#[deprecated(note = "use `TypedCallEvent`")]
+pub use swim_driver::talk::TypedCallEvent as TypedReply;
 
 /// Configures a member; see [`member`].
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
@@ -110,13 +122,13 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`Fault`], which also says whether the request may have been executed.
+    /// [`CallError`], which also says whether the request may have been executed.
     pub fn ask<Q, A, F: Format<Q> + Format<A>>(
         &self,
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<A, Fault> {
+    ) -> Result<A, CallError> {
         block_on(self.inner().ask(to, topic, value))
     }
 
@@ -130,8 +142,8 @@ impl Handle<Talk> {
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
-    ) -> Result<A, Fault> {
+        ask: CallOptions,
+    ) -> Result<A, CallError> {
         block_on(self.inner().ask_with(to, topic, value, ask))
     }
 
@@ -139,14 +151,14 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// See [`ask`](Self::ask). [`Fault::member`] returns the member that has not responded.
+    /// See [`ask`](Self::ask). [`CallError::member`] returns the member that has not responded.
     pub fn ask_one<Q, A, F: Format<Q> + Format<A>>(
         &self,
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
-    ) -> Result<Answered<A>, Fault> {
+        ask: CallOptions,
+    ) -> Result<Response<A>, CallError> {
         block_on(self.inner().ask_one(to, topic, value, ask))
     }
 
@@ -157,8 +169,8 @@ impl Handle<Talk> {
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
-    ) -> impl Iterator<Item = TypedReply<A>> + use<Q, A, F> {
+        ask: CallOptions,
+    ) -> impl Iterator<Item = TypedCallEvent<A>> + use<Q, A, F> {
         let mut replies = self.inner().ask_many(to, topic, value, ask);
         std::iter::from_fn(move || block_on(replies.next()))
     }
@@ -197,7 +209,7 @@ impl Handle<Talk> {
     pub fn subscribe<Q, A, F: Format<Q>>(
         &self,
         topics: &[&Topic<Q, A, F>],
-        rules: Inbox,
+        rules: SubscribeOptions,
     ) -> Result<Subscription<Q, F>, RegisterError> {
         self.inner().subscribe(topics, rules).map(Subscription)
     }
@@ -210,15 +222,15 @@ impl Handle<Talk> {
     /// use std::time::Duration;
     ///
     /// use adapter_std::Key;
-    /// use adapter_std::talk::{Ask, Dest, Inbox, Topic, member};
+    /// use adapter_std::talk::{CallOptions, Dest, SubscribeOptions, Topic, member};
     ///
     /// const COUNT: Topic<u32, u32> = Topic::new("count");
     ///
     /// # fn main() -> Result<(), adapter_std::Error> {
     /// let minute = Duration::from_secs(60);
     /// let (alice, _) = member("docs", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0").spawn()?;
-    /// let mut requests = alice.requests(&COUNT, Inbox::new())?;
-    /// let caller = thread::spawn(move || alice.ask_with(Dest::Any, &COUNT, &2, Ask::new().timeout(minute)));
+    /// let mut requests = alice.requests(&COUNT, SubscribeOptions::new())?;
+    /// let caller = thread::spawn(move || alice.ask_with(Dest::Any, &COUNT, &2, CallOptions::new().timeout(minute)));
     ///
     /// let mut total = 40;
     /// if let Some(request) = requests.next_timeout(minute) {
@@ -236,7 +248,7 @@ impl Handle<Talk> {
     pub fn requests<Q, A, F: Format<Q> + Format<A>>(
         &self,
         topic: &Topic<Q, A, F>,
-        rules: Inbox,
+        rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
         self.inner().requests(topic, rules).map(Requests)
     }
@@ -326,13 +338,13 @@ impl Handle<Talk> {
         Q: Send + 'static,
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
-        H: Fn(Q, Request) -> Result<A, Fault> + Send + Sync + 'static,
+        H: Fn(Q, Request) -> Result<A, CallError> + Send + Sync + 'static,
     {
         self.serve_each(topic, threads, move |request| request.handle(&handler))
     }
 
     /// Like [`serve`](Self::serve), for requests with any number of responses, such as the rows of a search. `handler`
-    /// [sends](Answers::send) them as fast as the caller reads, and returns after the last one. The caller uses
+    /// [sends](ResponseSender::send) them as fast as the caller reads, and returns after the last one. The caller uses
     /// [`ask_many`](Self::ask_many).
     ///
     /// # Errors
@@ -348,10 +360,13 @@ impl Handle<Talk> {
         Q: Send + 'static,
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
-        H: Fn(Q, Answers<A, F>) -> Result<(), Fault> + Send + Sync + 'static,
+        H: Fn(Q, ResponseSender<A, F>) -> Result<(), CallError> + Send + Sync + 'static,
     {
         self.serve_each(topic, threads, move |request| {
-            block_on(request.run_many(|value, answers| std::future::ready(handler(value, Answers(answers)))));
+            block_on(
+                request
+                    .run_many(|value, answers| std::future::ready(handler(value, ResponseSender(answers)))),
+            );
         })
     }
 
@@ -366,7 +381,7 @@ impl Handle<Talk> {
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
     {
-        let requests = self.requests(topic, Inbox::new().max_active(threads))?;
+        let requests = self.requests(topic, SubscribeOptions::new().max_active(threads))?;
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));
@@ -385,19 +400,19 @@ impl Handle<Talk> {
 
 /// Sends any number of responses to a request.
 #[derive(Debug)]
-pub struct Answers<A, F = Postcard>(swim_driver::talk::Answers<A, F>);
+pub struct ResponseSender<A, F = Postcard>(swim_driver::talk::ResponseSender<A, F>);
 
-impl<A, F: Format<A>> Answers<A, F> {
+impl<A, F: Format<A>> ResponseSender<A, F> {
     /// Sends a response. Blocks while the caller has more than 1 MiB to read.
     ///
     /// # Errors
     ///
-    /// [`Fault`], if the caller no longer waits or the response cannot be sent. The handler should return then.
-    pub fn send(&mut self, value: &A) -> Result<(), Fault> {
+    /// [`CallError`], if the caller no longer waits or the response cannot be sent. The handler should return then.
+    pub fn send(&mut self, value: &A) -> Result<(), CallError> {
         block_on(self.0.send(value))
     }
 
-    /// Returns the id and the deadline of the request: see [`Ask::within`].
+    /// Returns the id and the deadline of the request: see [`CallOptions::within`].
     #[must_use]
     pub fn request(&self) -> Request {
         self.0.request()

@@ -5,7 +5,7 @@ mod own_thread;
 
 use std::time::Duration;
 
-use adapter_tokio::talk::{Ask, Dest, Fault, Talk, To, Topic, member};
+use adapter_tokio::talk::{CallError, CallOptions, Dest, OwnedDest, Talk, Topic, member};
 use adapter_tokio::{Fact, Handle, Key};
 
 const WORK: Topic<(), bool> = Topic::new("work");
@@ -18,7 +18,7 @@ async fn a_member_with_its_own_thread_responds_while_a_handler_blocks() {
     own_thread::responds_while_a_handler_blocks(member).await;
 }
 
-async fn double(cluster: Handle<Talk>, text: String) -> Result<u32, Fault> {
+async fn double(cluster: Handle<Talk>, text: String) -> Result<u32, CallError> {
     let number: u32 = text.parse()?;
     cluster.set("last", &text)?;
     cluster.tell(Dest::All, &WORK, &())?;
@@ -31,21 +31,21 @@ async fn tasks_can_store_destinations_and_handlers_can_return_any_error() {
         member("tasks", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0").spawn().expect("it starts");
     let handle = cluster.clone();
     cluster.serve(&DOUBLE, 1, move |text, _| double(handle.clone(), text)).expect("it serves");
-    let ask = |to: To, text: &str| {
+    let ask = |to: OwnedDest, text: &str| {
         let (cluster, text) = (cluster.clone(), text.to_owned());
         tokio::spawn(async move {
-            let ask = Ask::keep_trying(TIMEOUT);
+            let ask = CallOptions::keep_trying(TIMEOUT);
             let first = cluster.ask_with(to.dest(), &DOUBLE, &text, ask).await;
             // The destination lives as long as the task.
             assert_eq!(cluster.ask_with(to.dest(), &DOUBLE, &text, ask).await, first);
             first
         })
     };
-    assert_eq!(ask(To::owner("key"), "21").await.expect("no panic"), Ok(42));
-    assert_eq!(ask(To::owner(7_u64), "21").await.expect("no panic"), Ok(42));
+    assert_eq!(ask(OwnedDest::owner("key"), "21").await.expect("no panic"), Ok(42));
+    assert_eq!(ask(OwnedDest::owner(7_u64), "21").await.expect("no panic"), Ok(42));
     for (text, why) in [("x", "invalid digit found in string"), ("4294967295", "it is too large")] {
-        let fault = ask(To::Any, text).await.expect("no panic").expect_err("no number");
-        assert_eq!(fault, Fault::refused(why));
+        let fault = ask(OwnedDest::Any, text).await.expect("no panic").expect_err("no number");
+        assert_eq!(fault, CallError::refused(why));
     }
     let unknown = Topic::<(), ()>::new("shop/unknown");
     let fault = cluster.ask(Dest::Any, &unknown, &()).await.expect_err("there is none");

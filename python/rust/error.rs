@@ -2,7 +2,7 @@
 
 use std::io;
 
-use adapter_std::talk::{Fault, FaultKind, SendError, StoreError, TellError};
+use adapter_std::talk::{CallError, CallErrorKind, SendError, StoreError, TellError};
 use adapter_std::{DocumentFileError, Error, IdentityError, KeyFileError, RegisterError};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
@@ -91,16 +91,16 @@ pub(crate) fn unanswered(text: &str) -> PyErr {
 }
 
 /// Converts the error of a call to an exception of `swim.faults`.
-pub(crate) fn fault(fault: &Fault) -> PyErr {
+pub(crate) fn fault(fault: &CallError) -> PyErr {
     let class = match fault.kind() {
-        FaultKind::TooLong => return PyValueError::new_err(fault.to_string()),
-        FaultKind::TimedOut => "TimedOut",
-        FaultKind::NoHandler | FaultKind::Busy | FaultKind::Unreachable | FaultKind::Lost => "Unanswered",
+        CallErrorKind::TooLong => return PyValueError::new_err(fault.to_string()),
+        CallErrorKind::TimedOut => "TimedOut",
+        CallErrorKind::NoHandler | CallErrorKind::Busy | CallErrorKind::Unreachable | CallErrorKind::Lost => "Unanswered",
         _ => "Refused",
     };
     // The message of a handler is not changed.
     let text = match (fault.kind(), fault.message()) {
-        (FaultKind::Refused, message) if !message.is_empty() => message.into(),
+        (CallErrorKind::Refused, message) if !message.is_empty() => message.into(),
         (kind, "") => kind.to_string(),
         (kind, message) => format!("{kind}: {message}"),
     };

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use adapter_std::talk::{
-    Ask, Bytes, Dest, Fault, FaultKind, FormatName as _, Inbox, Json, Loss, Postcard, Raw, Received, Talk,
-    Topic, TopicId, TypedReply, WhenFull,
+    CallOptions, Bytes, Dest, CallError, CallErrorKind, FormatName as _, SubscribeOptions, Json, Loss, Postcard, Raw, Received, Talk,
+    Topic, TopicId, TypedCallEvent, WhenFull,
 };
 use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
@@ -107,7 +107,7 @@ impl Messages {
         let (topic, body) = (called(name, is_json), shared(body));
         // The next owner is known only after a while.
         let ask = match keep_trying || may_repeat && owner.is_some() {
-            true => Ask::keep_trying(duration(timeout)?),
+            true => CallOptions::keep_trying(duration(timeout)?),
             false => options(timeout, may_repeat)?,
         };
         let handle = self.handle.get()?;
@@ -203,7 +203,7 @@ impl Messages {
 
     /// Subscribes to a topic and those below it, in both formats with a common order.
     fn subscribe(&self, name: &str, waits: bool, coalesce: bool, replay: bool) -> PyResult<Source> {
-        let mut rules = Inbox::new().max_bytes(INBOX_BYTES);
+        let mut rules = SubscribeOptions::new().max_bytes(INBOX_BYTES);
         if waits {
             rules = rules.when_full(WhenFull::Wait);
         }
@@ -231,7 +231,7 @@ impl Messages {
     /// Returns the requests on a topic, in both formats.
     fn requests(&self, name: &str, at_once: usize) -> PyResult<Source> {
         let (handle, rules) =
-            (self.handle.get()?.clone(), Inbox::new().max_bytes(INBOX_BYTES).max_active(at_once));
+            (self.handle.get()?.clone(), SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once));
         let ask = |is_json| handle.requests(&topic(name, is_json), rules).map_err(|why| register(&why));
         let both = BothFormats([(true, ask(true)?), (false, ask(false)?)]);
         let event_loop = Arc::clone(&self.event_loop);
@@ -274,13 +274,13 @@ struct CallInfo {
 }
 
 impl CallInfo {
-    fn fault(&self, handle: &Handle<Talk>, why: &Fault) -> PyErr {
+    fn fault(&self, handle: &Handle<Talk>, why: &CallError) -> PyErr {
         match why.kind() {
-            FaultKind::NoHandler | FaultKind::Unreachable => match self.unanswered(handle) {
+            CallErrorKind::NoHandler | CallErrorKind::Unreachable => match self.unanswered(handle) {
                 Some(text) => unanswered(&text),
                 None => fault(why),
             },
-            FaultKind::TimedOut => {
+            CallErrorKind::TimedOut => {
                 let member = why.member().and_then(|member| name_of(handle, member));
                 let member = member.map(|member| format!(" of {member:?}")).unwrap_or_default();
                 let text = format!("no response{member} on {:?} within {} s", self.topic, self.timeout);
@@ -348,8 +348,8 @@ fn among(names: &[String]) -> impl Fn(&Member<'_>) -> bool {
     |member| names.iter().any(|name| name == member.name().as_str())
 }
 
-fn options(timeout: f64, may_repeat: bool) -> PyResult<Ask> {
-    let ask = Ask::new().timeout(duration(timeout)?);
+fn options(timeout: f64, may_repeat: bool) -> PyResult<CallOptions> {
+    let ask = CallOptions::new().timeout(duration(timeout)?);
     Ok(if may_repeat { ask.may_repeat() } else { ask })
 }
 
@@ -363,14 +363,14 @@ fn names_of(handle: &Handle<Talk>, members: Vec<MemberId>) -> Vec<String> {
     names.into_iter().collect()
 }
 
-fn reply_of(handle: &Handle<Talk>, info: &CallInfo, reply: TypedReply<Bytes>) -> Option<Vec<Reply>> {
+fn reply_of(handle: &Handle<Talk>, info: &CallInfo, reply: TypedCallEvent<Bytes>) -> Option<Vec<Reply>> {
     let of = |member, body, why| (name_of(handle, member), body, why);
     match reply {
-        TypedReply::Answer { from, value } => Some(vec![of(from, Some(response(info.is_json, value)), None)]),
-        TypedReply::Fault(Some(from), why) => Some(vec![of(from, None, Some(fault(&why)))]),
-        TypedReply::Fault(None, why) => Some(vec![(None, None, Some(info.fault(handle, &why)))]),
-        TypedReply::Done { unanswered } => {
-            let late = |member| Some(info.fault(handle, &Fault::from(FaultKind::TimedOut).of(member)));
+        TypedCallEvent::Answer { from, value } => Some(vec![of(from, Some(response(info.is_json, value)), None)]),
+        TypedCallEvent::Fault(Some(from), why) => Some(vec![of(from, None, Some(fault(&why)))]),
+        TypedCallEvent::Fault(None, why) => Some(vec![(None, None, Some(info.fault(handle, &why)))]),
+        TypedCallEvent::Done { unanswered } => {
+            let late = |member| Some(info.fault(handle, &CallError::from(CallErrorKind::TimedOut).of(member)));
             Some(unanswered.into_iter().map(|member| of(member, None, late(member))).collect())
         }
         _ => None,
@@ -438,7 +438,7 @@ impl Request {
         self.event_loop.wait(py, async move {
             let Some(mut answers) = answers else { return Ok(false) };
             match answers.send(&body).await {
-                Err(why) if why.kind() != FaultKind::Cancelled => Err(fault(&why)),
+                Err(why) if why.kind() != CallErrorKind::Cancelled => Err(fault(&why)),
                 sent => Ok(sent.is_ok()),
             }
         })
@@ -461,18 +461,18 @@ impl Request {
 
     fn refuse(&self, message: &str, context: Vec<(String, String)>) -> PyResult<()> {
         let fault =
-            context.iter().fold(Fault::refused(message), |fault, (key, value)| fault.with(key, value));
+            context.iter().fold(CallError::refused(message), |fault, (key, value)| fault.with(key, value));
         self.answer_with(Err(fault))
     }
 
     /// Refuses the request without executing it, so that another member is called.
     fn decline(&self, why: &str) -> PyResult<()> {
-        self.answer_with(Err(Fault::new(FaultKind::Busy, why)))
+        self.answer_with(Err(CallError::new(CallErrorKind::Busy, why)))
     }
 }
 
 impl Request {
-    fn answer_with(&self, answer: Result<Bytes, Fault>) -> PyResult<()> {
+    fn answer_with(&self, answer: Result<Bytes, CallError>) -> PyResult<()> {
         if let Some(incoming) = self.take()? {
             incoming.answer(answer);
         }
@@ -491,6 +491,6 @@ impl Request {
 impl Drop for Request {
     fn drop(&mut self) {
         // Has an effect only if the handler was cancelled, or ended with an exception such as `KeyboardInterrupt`.
-        let _forked = self.answer_with(Err(Fault::refused("the handler ended without an answer")));
+        let _forked = self.answer_with(Err(CallError::refused("the handler ended without an answer")));
     }
 }

@@ -171,7 +171,10 @@ pub use members::registers::{
 };
 pub use members::view::{Member, Members, Peer};
 pub use node::Node;
-pub use node::commands::{Journal, Membership, SetRegisters, Told};
+#[doc(hidden)]
+#[deprecated(note = "use `JournalInput`")]
+pub use node::commands::JournalInput as Told;
+pub use node::commands::{Journal, JournalInput, Membership, SetRegisters};
 pub use node::links::{AcceptedLink, BrokenLink, Link};
 pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;

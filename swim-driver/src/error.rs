@@ -101,7 +101,7 @@ pub enum Error {
     /// A call failed.
     #[cfg(feature = "talk")]
     #[error(transparent)]
-    Call(#[from] swim_talk::Fault),
+    Call(#[from] swim_talk::CallError),
     /// The key-values of this member cannot be changed.
     #[cfg(feature = "talk")]
     #[error(transparent)]

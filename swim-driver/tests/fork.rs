@@ -12,7 +12,7 @@ use std::task::{Context, Waker};
 use fork::{Fork, fork, waitpid};
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node};
 use swim_driver::{Driving, Events, Handle, Sockets, start, talk};
-use swim_talk::{Ask, Bytes, Dest, Inbox, Raw, Talk, TalkConfig, Topic};
+use swim_talk::{Bytes, CallOptions, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic};
 
 const TOPIC: Topic<Bytes, Bytes, Raw> = Topic::new("fork");
 
@@ -36,8 +36,8 @@ fn a_forked_process_that_drops_a_member_locks_and_removes_nothing() {
     let path = std::env::temp_dir().join(format!("swim-fork-{}", std::process::id()));
     for is_locked in [false, true] {
         let (handle, events, driving) = member(Addr::unix_path(path.as_os_str().as_bytes()).unwrap());
-        let subscription = handle.subscribe(&[&TOPIC], Inbox::new()).unwrap();
-        let call = handle.ask_many(Dest::Any, &TOPIC, &Bytes::new(), Ask::new());
+        let subscription = handle.subscribe(&[&TOPIC], SubscribeOptions::new()).unwrap();
+        let call = handle.ask_many(Dest::Any, &TOPIC, &Bytes::new(), CallOptions::new());
         let watch = handle.watch();
         let turn = is_locked.then(|| driving.turn(Waker::noop()));
         match fork().unwrap() {

@@ -10,9 +10,9 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Compatibility, Context};
 use crate::dest::SendError;
-use crate::fault::{Fault, FaultKind};
 use crate::header::{Header, Payload, Received};
 use crate::links::{Lane, lane_for};
 use crate::message::{Delivery, InboxId, RequestId, TraceContext};
@@ -21,7 +21,7 @@ use crate::requests::{OpenRequest, Requests};
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
-/// Message of a `Busy` fault.
+/// Message of a `Busy` error.
 const OVERLOADED: &str = "it has too much to do";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -31,7 +31,7 @@ const TRACES_MAX: usize = 1_024;
 /// A response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum RawResponse {
     /// A part of the response. More parts follow.
     Part(Bytes),
     /// The whole response, or its last part.
@@ -39,7 +39,7 @@ pub enum Answer {
     /// The end of a response in parts.
     End,
     /// The request has failed.
-    Fault(Fault),
+    Fault(CallError),
 }
 
 #[derive(Default)]
@@ -50,14 +50,14 @@ pub(crate) struct Answers {
     /// Numbers for `poll_ready`, of parts that wait for room in a queue.
     waiting: VecDeque<u64>,
     /// Whole responses that wait for room in a queue, by caller, lane and request. Their requests stay active, so
-    /// [`max_active`](crate::Inbox::max_active) bounds their number.
+    /// [`max_active`](crate::SubscribeOptions::max_active) bounds their number.
     unsent: BTreeMap<(MemberId, Lane, u64), Payload>,
 }
 
 /// The program's side.
 impl Answers {
     pub(crate) fn next_delivery(&mut self, cx: &mut Context, inbox: InboxId) -> Option<Delivery> {
-        let delivery = match cx.forms.take_held(inbox.0) {
+        let delivery = match cx.schemas.take_held(inbox.0) {
             Some(message) => Delivery::Message(message),
             None => {
                 let queue = cx.inboxes.get_mut(inbox.0)?;
@@ -67,16 +67,16 @@ impl Answers {
             }
         };
         let Delivery::Message(message) = delivery else { return Some(delivery) };
-        match cx.check_form(inbox.0, &message) {
+        match cx.check_schema(inbox.0, &message) {
             Compatibility::Compatible => Some(Delivery::Message(message)),
             Compatibility::Unknown => {
-                cx.forms.held.insert(inbox.0, message);
+                cx.schemas.held.insert(inbox.0, message);
                 None
             }
             Compatibility::Incompatible(why) => {
                 if let Some(request) = message.request {
-                    let fault = Fault::new(FaultKind::CodecError, &why.to_string());
-                    let _answered = self.answer(cx, request.id, Answer::Fault(fault));
+                    let fault = CallError::new(CallErrorKind::CodecError, &why.to_string());
+                    let _answered = self.answer(cx, request.id, RawResponse::Fault(fault));
                 }
                 Some(Delivery::Misfit { from: message.from, topic: message.topic, why })
             }
@@ -87,29 +87,29 @@ impl Answers {
         &mut self,
         cx: &mut Context,
         request: RequestId,
-        answer: Answer,
-    ) -> Result<(), AnswerError> {
+        answer: RawResponse,
+    ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
         let Some(&OpenRequest { peer, call, ref parts, is_answered: false, .. }) =
             self.requests.get(request.0)
         else {
-            return Err(AnswerError::Closed);
+            return Err(ResponseError::Closed);
         };
-        let (is_last, number) = (!matches!(answer, Answer::Part(_)), parts.next_number());
+        let (is_last, number) = (!matches!(answer, RawResponse::Part(_)), parts.next_number());
         let is_in_parts = !is_last || !parts.is_empty();
         let payload = match answer {
-            Answer::Part(body) | Answer::Last(body) => {
+            RawResponse::Part(body) | RawResponse::Last(body) => {
                 let header = match number.filter(|_| is_in_parts) {
                     Some(part) => Header::Part { call, part, last: is_last, load },
                     None => Header::Answer { call, last: is_last, load },
                 };
                 Payload::new(header, body)
             }
-            Answer::End => match number {
+            RawResponse::End => match number {
                 Some(part) => Payload::new(Header::End { call, part, load }, Bytes::new()),
-                None => Payload::fault(call, &Fault::refused("the answer came in parts: ask for many")),
+                None => Payload::fault(call, &CallError::refused("the answer came in parts: ask for many")),
             },
-            Answer::Fault(fault) => Payload::fault(call, &fault),
+            RawResponse::Fault(fault) => Payload::fault(call, &fault),
         };
         let size = part_size(&payload.body);
         // Parts stay on one lane, so that none overtakes another.
@@ -128,10 +128,10 @@ impl Answers {
                 }
                 return Ok(());
             }
-            Err(SendError::Full) if number.is_some() => return Err(AnswerError::Full),
+            Err(SendError::Full) if number.is_some() => return Err(ResponseError::Full),
             _ => self.complete(cx, request.0, sent),
         }
-        sent.map_err(AnswerError::Send)
+        sent.map_err(ResponseError::Send)
     }
 
     /// Queues the responses that have waited for room, the oldest request of each lane first.
@@ -148,11 +148,11 @@ impl Answers {
         }
     }
 
-    /// Ends a request after its last response. If that was not sent, the caller receives a fault.
+    /// Ends a request after its last response. If that was not sent, the caller receives an error.
     fn complete(&mut self, cx: &mut Context, id: u64, sent: Result<(), SendError>) {
         if let (Some(request), Err(error)) = (self.end_request(cx, id), sent) {
             let _sent =
-                cx.send(request.peer, Lane::Quick, Payload::fault(request.call, &Fault::unsent(error)));
+                cx.send(request.peer, Lane::Quick, Payload::fault(request.call, &CallError::unsent(error)));
         }
     }
 
@@ -182,12 +182,12 @@ impl Answers {
 
     /// Rejects the requests of a closed inbox that were not delivered.
     pub(crate) fn on_inbox_closed(&mut self, cx: &mut Context, inbox: InboxId) {
-        if let Some(request) = cx.forms.take_held(inbox.0).and_then(|held| held.request) {
-            let _answered = self.answer(cx, request.id, Answer::Fault(FaultKind::NoHandler.into()));
+        if let Some(request) = cx.schemas.take_held(inbox.0).and_then(|held| held.request) {
+            let _answered = self.answer(cx, request.id, RawResponse::Fault(CallErrorKind::NoHandler.into()));
         }
         for id in self.requests.queued_in(inbox.0) {
             if let Some(request) = self.requests.remove(id) {
-                reject(cx, request.peer, request.call, &FaultKind::NoHandler.into());
+                reject(cx, request.peer, request.call, &CallErrorKind::NoHandler.into());
             }
         }
     }
@@ -224,27 +224,27 @@ impl Answers {
     ) {
         let Received { from, is_proven, peer, .. } = *received;
         let trace = self.traces.remove(&(peer, call));
-        let busy = |why| Fault::new(FaultKind::Busy, why);
+        let busy = |why| CallError::new(CallErrorKind::Busy, why);
         let inbox = cx.inboxes.serving(core::iter::once(topic).chain(received.parents()));
         if !cx.is_running() && (inbox.is_none() || inbox != cx.served_while_leaving) {
             return reject(cx, peer, call, &busy("it leaves the cluster"));
         }
-        let Some(inbox) = inbox else { return reject(cx, peer, call, &FaultKind::NoHandler.into()) };
+        let Some(inbox) = inbox else { return reject(cx, peer, call, &CallErrorKind::NoHandler.into()) };
         if !self.requests.has_room(peer, inbox, call) {
             return reject(cx, peer, call, &busy(OVERLOADED));
         }
         let id = cx.next_id();
         let queued = cx.inboxes.get_mut(inbox).and_then(|queue| queue.push_request(id, received.body.len()));
         let Some(is_awaited) = queued else { return reject(cx, peer, call, &busy(OVERLOADED)) };
-        let form = received.form(topic);
-        cx.request_form(from, form);
+        let schema = received.schema(topic);
+        cx.request_schema(from, schema);
         let request = OpenRequest {
             from,
             is_proven,
             peer,
             call,
             topic: TopicId::received(topic, received.parents()),
-            form,
+            schema,
             body: received.body.clone(),
             deadline: cx.now + timeout.min(TIMEOUT_MAX),
             trace,
@@ -319,7 +319,7 @@ impl Answers {
     }
 }
 
-fn reject(cx: &mut Context, to: MemberId, call: u32, why: &Fault) {
+fn reject(cx: &mut Context, to: MemberId, call: u32, why: &CallError) {
     count(&mut cx.stats.requests_refused);
     let _sent = cx.send(to, Lane::Quick, Payload::fault(call, why));
 }
@@ -327,17 +327,17 @@ fn reject(cx: &mut Context, to: MemberId, call: u32, why: &Fault) {
 /// The error when answering a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum AnswerError {
+pub enum ResponseError {
     /// The caller no longer waits, or the request was already answered.
     Closed,
     /// The queue for the caller is full: [wait](crate::Talk::wait_to_answer), and send the part again. Only for callers
-    /// that use flow control; see [`Ask::in_parts`](crate::Ask::in_parts).
+    /// that use flow control; see [`CallOptions::in_parts`](crate::CallOptions::in_parts).
     Full,
-    /// The response cannot be sent. The request has ended, and the caller receives a fault.
+    /// The response cannot be sent. The request has ended, and the caller receives an error.
     Send(SendError),
 }
 
-impl fmt::Display for AnswerError {
+impl fmt::Display for ResponseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Closed => f.write_str("the caller no longer waits, or the request was already answered"),
@@ -347,4 +347,4 @@ impl fmt::Display for AnswerError {
     }
 }
 
-impl core::error::Error for AnswerError {}
+impl core::error::Error for ResponseError {}

@@ -18,7 +18,6 @@ use swim_core::{Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::form::Mark;
 use crate::header::{
     BroadcastHeader, Header, Number, Origin, Payload, Received, decode_topics, encode_topics,
 };
@@ -26,6 +25,7 @@ use crate::inbox::{Audience, Incoming, Series};
 use crate::links::Lane;
 use crate::message::{Run, Stamp};
 use crate::names;
+use crate::schema::SchemaHash;
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
@@ -36,7 +36,7 @@ const TOPICS_MAX: usize = 65_536;
 pub(crate) struct Broadcasts {
     store: Store,
     /// Time at which this member started. Earlier broadcasts are only delivered to inboxes with
-    /// [`replay`](crate::Inbox::replay).
+    /// [`replay`](crate::SubscribeOptions::replay).
     started: Instant,
     /// Logical clock; see [`Stamp`].
     clock: u64,
@@ -149,7 +149,7 @@ impl Broadcasts {
         }
     }
 
-    /// Delivers stored broadcasts to a new inbox, if it has the option [`replay`](crate::Inbox::replay).
+    /// Delivers stored broadcasts to a new inbox, if it has the option [`replay`](crate::SubscribeOptions::replay).
     pub(crate) fn replay(&self, cx: &mut Context, inbox: u64) {
         if !cx.inboxes.replays(inbox) {
             return;
@@ -181,7 +181,7 @@ fn incoming(stored: &Stored) -> Incoming {
         // Any member may have forwarded, and changed, it.
         is_proven: false,
         parents: stored.ids.clone(),
-        form: Mark::find(topic, stored.topics()),
+        schema: SchemaHash::find(topic, stored.topics()),
         stamp: Some(Stamp(stamp)),
         body: stored.body.clone(),
         run: Run::default(),

@@ -1,8 +1,8 @@
 //! Names of earlier releases. Programs that use them still compile.
 
-use swim_core::{Instant, Node, RegisterError};
+use swim_core::{Instant, MemberId, Node, RegisterError};
 
-use crate::{ShardKey, Talk};
+use crate::{CodecError, Schema, ShardKey, Talk, TopicId};
 
 /// Former name of [`ShardKey`].
 #[deprecated(note = "use `ShardKey`")]
@@ -24,6 +24,23 @@ impl Talk {
     #[deprecated(note = "use `enable_messages`")]
     pub fn speak(&mut self, now: Instant) -> Result<(), RegisterError> {
         self.enable_messages(now)
+    }
+
+    /// Former name of [`next_schema_mismatch`](Self::next_schema_mismatch).
+    #[doc(hidden)]
+    #[deprecated(note = "use `next_schema_mismatch`")]
+    pub fn next_misfit(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
+        self.next_schema_mismatch()
+    }
+}
+
+impl TopicId {
+    /// Former name of [`with_schema`](Self::with_schema).
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_schema`")]
+    #[must_use]
+    pub fn with_form(self, schema: &'static Schema) -> Self {
+        self.with_schema(schema)
     }
 }
 

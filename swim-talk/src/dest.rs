@@ -56,7 +56,7 @@ type Condition = Arc<dyn Fn(&Member<'_>) -> bool + Send + Sync>;
 /// An owned [`Dest`], which a task can keep and send to other threads. Calls take [`dest`](Self::dest).
 #[derive(Clone)]
 #[non_exhaustive]
-pub enum To {
+pub enum OwnedDest {
     /// See [`Dest::One`].
     One(MemberId),
     /// See [`Dest::Any`].
@@ -73,7 +73,7 @@ pub enum To {
     Nearest(usize),
 }
 
-impl To {
+impl OwnedDest {
     /// Returns the member with this name, like [`Dest::named`].
     #[must_use]
     pub fn named(name: &str) -> Self {
@@ -101,7 +101,7 @@ impl To {
     }
 }
 
-impl fmt::Debug for To {
+impl fmt::Debug for OwnedDest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.dest().fmt(f)
     }

@@ -14,12 +14,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swim_core::{Epoch, MemberId};
 
-use crate::fault::Fault;
-use crate::form::Mark;
+use crate::call_error::CallError;
 use crate::message::{Run, TraceContext};
 use crate::names;
 use crate::owners::mix;
 use crate::parts::PartNumber;
+use crate::schema::SchemaHash;
 use crate::topic::{TopicId, TopicKey};
 
 /// Version of this protocol: 2 has receipts. A new header does not change it, because receivers skip unknown headers.
@@ -63,7 +63,7 @@ pub(crate) enum Header {
         /// Number of requests that are queued or active at the sender, at most 255.
         load: u8,
     },
-    /// The request has failed. The body is a [`Fault`].
+    /// The request has failed. The body is a [`CallError`].
     Fault { call: u32 },
     /// The request was received.
     Ack { call: u32 },
@@ -114,12 +114,12 @@ pub(crate) enum Header {
     },
     /// The trace of the request that follows.
     Trace { call: u32, trace: TraceContext },
-    /// Requests the form with this mark.
-    WantForm { form: Mark },
-    /// The body is the form with this mark.
-    Form { form: Mark },
+    /// Requests the schema with this hash.
+    WantSchema { schema: SchemaHash },
+    /// The body is the schema with this hash.
+    Schema { schema: SchemaHash },
     /// The sender cannot decode what this member sends on the topic. The body is the reason.
-    Misfit {
+    SchemaMismatch {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
     },
@@ -203,7 +203,7 @@ impl Number {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ids {
     /// Number of parent topics that follow the header. Other ids may be among them: see [`Payload::to_member`] and
-    /// [`Mark`].
+    /// [`SchemaHash`].
     pub(crate) parents: u8,
 }
 
@@ -243,10 +243,10 @@ impl Header {
             | Self::End { .. }
             | Self::SentAlone { .. }
             | Self::Trace { .. }
-            | Self::WantForm { .. }
-            | Self::Form { .. }
+            | Self::WantSchema { .. }
+            | Self::Schema { .. }
             | Self::Offers { .. }
-            | Self::Misfit { .. } => 0,
+            | Self::SchemaMismatch { .. } => 0,
         }
     }
 }
@@ -332,7 +332,7 @@ impl Payload {
         Self::with_ids(header, parents, Bytes::new())
     }
 
-    pub(crate) fn fault(call: u32, fault: &Fault) -> Self {
+    pub(crate) fn fault(call: u32, fault: &CallError) -> Self {
         Self::new(Header::Fault { call }, fault.encode())
     }
 
@@ -500,9 +500,9 @@ impl Received {
         decode_topics(&self.ids)
     }
 
-    /// Returns the mark of the form of the value, if its sender has added one.
-    pub(crate) fn form(&self, topic: TopicKey) -> Option<Mark> {
-        Mark::find(topic, self.parents())
+    /// Returns the hash of the schema of the value, if its sender has added one.
+    pub(crate) fn schema(&self, topic: TopicKey) -> Option<SchemaHash> {
+        SchemaHash::find(topic, self.parents())
     }
 
     /// Returns how many earlier messages of the series were sent to this member, if the message says so; see

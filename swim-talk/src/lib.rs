@@ -15,7 +15,7 @@
 //!
 //! * A message arrives at most once, and in the order of its sender. Receivers learn where messages are missing, and
 //!   how many.
-//! * A call ends exactly once, with a response or with a [`Fault`] that says whether the request may have run.
+//! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
 //! * A slow receiver loses only its own messages.
 //!
 //! # Features
@@ -37,13 +37,12 @@ macro_rules! violated {
 
 mod answers;
 mod broadcast;
+mod call_error;
 mod calls;
 mod config;
 mod context;
 mod deprecated;
 mod dest;
-mod fault;
-mod form;
 mod header;
 mod inbox;
 mod links;
@@ -53,6 +52,7 @@ mod owners;
 mod parts;
 mod publish;
 mod requests;
+mod schema;
 mod sha256;
 mod stats;
 mod store;
@@ -60,21 +60,21 @@ mod subscriptions;
 mod talk;
 mod topic;
 
-pub use answers::{Answer, AnswerError};
+pub use answers::{RawResponse, ResponseError};
 pub use bytes::Bytes;
-pub use calls::{Ask, Reply};
+pub use call_error::{CallError, CallErrorKind};
+pub use calls::{CallEvent, CallOptions};
 pub use config::{TalkConfig, TalkConfigError};
 #[allow(deprecated, reason = "former names stay available")]
 pub use deprecated::OwnedKey;
-pub use dest::{Dest, SendError, To};
-pub use fault::{Fault, FaultKind};
-pub use form::Form;
-pub use inbox::{Inbox, WhenFull};
+pub use dest::{Dest, OwnedDest, SendError};
+pub use inbox::{SubscribeOptions, WhenFull};
 pub use message::{
     CallId, Deliveries, Delivery, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext,
     WatchId,
 };
 pub use owners::ShardKey;
+pub use schema::Schema;
 pub use stats::TalkStats;
 pub use store::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite};
 pub use swim_core::is_reserved;
@@ -84,3 +84,32 @@ pub use topic::Json;
 #[cfg(feature = "postcard")]
 pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};
+
+// Names of earlier releases. Unlike type aliases, these let programs import variants.
+#[doc(hidden)]
+#[deprecated(note = "use `RawResponse`")]
+pub use answers::RawResponse as Answer;
+#[doc(hidden)]
+#[deprecated(note = "use `ResponseError`")]
+pub use answers::ResponseError as AnswerError;
+#[doc(hidden)]
+#[deprecated(note = "use `CallError`")]
+pub use call_error::CallError as Fault;
+#[doc(hidden)]
+#[deprecated(note = "use `CallErrorKind`")]
+pub use call_error::CallErrorKind as FaultKind;
+#[doc(hidden)]
+#[deprecated(note = "use `CallEvent`")]
+pub use calls::CallEvent as Reply;
+#[doc(hidden)]
+#[deprecated(note = "use `CallOptions`")]
+pub use calls::CallOptions as Ask;
+#[doc(hidden)]
+#[deprecated(note = "use `OwnedDest`")]
+pub use dest::OwnedDest as To;
+#[doc(hidden)]
+#[deprecated(note = "use `SubscribeOptions`")]
+pub use inbox::SubscribeOptions as Inbox;
+#[doc(hidden)]
+#[deprecated(note = "use `Schema`")]
+pub use schema::Schema as Form;

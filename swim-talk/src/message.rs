@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, MemberId};
 
-use crate::form::Mark;
+use crate::schema::SchemaHash;
 use crate::topic::{CodecError, TopicId};
 
 /// An item of an inbox, returned by [`Talk::next_delivery`](crate::Talk::next_delivery).
@@ -29,8 +29,8 @@ pub enum Delivery {
         /// Number of lost messages.
         count: u64,
     },
-    /// A message was rejected because its sender uses another type for the topic: the [forms](crate::Form) differ. If
-    /// it was a request, its caller has received a [`CodecError`](crate::FaultKind::CodecError).
+    /// A message was rejected because its sender uses another type for the topic: the [schemas](crate::Schema) differ. If
+    /// it was a request, its caller has received a [`CodecError`](crate::CallErrorKind::CodecError).
     Misfit {
         /// Sender of the message.
         from: MemberId,
@@ -49,8 +49,8 @@ pub struct Message {
     pub(crate) topic: TopicId,
     pub(crate) topic_name: Option<Arc<str>>,
     pub(crate) body: Bytes,
-    /// Sent along with the message if its topic has a form.
-    pub(crate) form: Option<Mark>,
+    /// Sent along with the message if its topic has a schema.
+    pub(crate) schema: Option<SchemaHash>,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) request: Option<Request>,
 }
@@ -251,7 +251,7 @@ impl Request {
         self.deadline
     }
 
-    /// Returns the trace of the caller, if it has [set](crate::Ask::trace) one.
+    /// Returns the trace of the caller, if it has [set](crate::CallOptions::trace) one.
     #[must_use]
     pub fn trace(&self) -> Option<TraceContext> {
         self.trace

@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::form::Mark;
 use crate::message::{Message, Request, RequestId, TraceContext};
 use crate::parts::SentParts;
+use crate::schema::SchemaHash;
 use crate::topic::TopicId;
 
 /// Maximum number of open requests from one member in one inbox, so that a busy topic blocks no other.
@@ -33,7 +33,7 @@ pub(crate) struct OpenRequest {
     /// Number chosen by the peer.
     pub(crate) call: u32,
     pub(crate) topic: TopicId,
-    pub(crate) form: Option<Mark>,
+    pub(crate) schema: Option<SchemaHash>,
     pub(crate) body: Bytes,
     pub(crate) deadline: Instant,
     pub(crate) trace: Option<TraceContext>,
@@ -76,7 +76,7 @@ impl Requests {
     pub(crate) fn start(&mut self, id: u64) -> Option<Message> {
         let open = self.get_mut(id)?;
         open.is_active = true;
-        let &mut OpenRequest { from, is_proven, topic, form, deadline, trace, .. } = open;
+        let &mut OpenRequest { from, is_proven, topic, schema, deadline, trace, .. } = open;
         let accepts_any_format = topic.has_any_format();
         let request = Request { id: RequestId(id), from, is_proven, deadline, trace, accepts_any_format };
         let body = core::mem::take(&mut open.body);
@@ -86,7 +86,7 @@ impl Requests {
             topic,
             topic_name: None,
             body,
-            form,
+            schema,
             stamp: None,
             request: Some(request),
         })

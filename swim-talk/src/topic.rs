@@ -8,8 +8,8 @@ use core::marker::PhantomData;
 
 use bytes::Bytes;
 
-use crate::fault::{Fault, FaultKind};
-use crate::form::Form;
+use crate::call_error::{CallError, CallErrorKind};
+use crate::schema::Schema;
 use crate::sha256::first_bits;
 
 /// Maximum number of levels of a name that have their own id: `a/b/c` has three.
@@ -27,11 +27,11 @@ const ANY_FORMAT: TopicKey = u64::from_be_bytes(*b"any form");
 #[derive(Clone, Copy)]
 pub struct TopicId {
     key: TopicKey,
-    /// Parent topics, followed by the mark of the form.
+    /// Parent topics, followed by the hash of the schema.
     parents: [TopicKey; LEVELS_MAX],
     /// Number of `parents` in use.
     levels: u8,
-    form: Option<&'static Form>,
+    schema: Option<&'static Schema>,
 }
 
 /// The id of a topic without its parents.
@@ -57,7 +57,7 @@ impl TopicId {
     /// Returns the id for a number that another system has assigned. Such a topic has no parents.
     #[must_use]
     pub const fn from_raw(key: u64) -> Self {
-        Self { key, parents: [0; LEVELS_MAX], levels: 0, form: None }
+        Self { key, parents: [0; LEVELS_MAX], levels: 0, schema: None }
     }
 
     /// Returns the number on the wire.
@@ -74,19 +74,19 @@ impl TopicId {
         self.key == topic.key || (topic.key != 0 && self.parents.contains(&topic.key))
     }
 
-    /// Adds the [form](Form) of the values, which the other side compares with its own.
+    /// Adds the [schema](Schema) of the values, which the other side compares with its own.
     #[must_use]
-    pub fn with_form(self, form: &'static Form) -> Self {
+    pub fn with_schema(self, schema: &'static Schema) -> Self {
         let mut id = self;
-        if let Some(mark) = id.parents.get_mut(usize::from(id.levels)).filter(|_| self.form.is_none()) {
-            *mark = form.mark().beside(self.key);
-            (id.levels, id.form) = (id.levels + 1, Some(form));
+        if let Some(hash) = id.parents.get_mut(usize::from(id.levels)).filter(|_| self.schema.is_none()) {
+            *hash = schema.hash().beside(self.key);
+            (id.levels, id.schema) = (id.levels + 1, Some(schema));
         }
         id
     }
 
     /// Marks requests whose caller [accepts](crate::Request::accepts_any_format) a response in another format. Has no
-    /// effect on a topic with eight levels and a form.
+    /// effect on a topic with eight levels and a schema.
     #[must_use]
     pub fn with_any_format(self) -> Self {
         let mut id = self;
@@ -101,10 +101,10 @@ impl TopicId {
         self.parents.contains(&ANY_FORMAT)
     }
 
-    /// Returns the form that was [added](Self::with_form).
+    /// Returns the schema that was [added](Self::with_schema).
     #[must_use]
-    pub fn form(&self) -> Option<&'static Form> {
-        self.form
+    pub fn schema(&self) -> Option<&'static Schema> {
+        self.schema
     }
 
     /// Returns the id for a topic and its parents, as another member has sent them.
@@ -272,19 +272,19 @@ pub trait Format<T>: FormatName {
     /// [`CodecError`] if the bytes are not a value of this type.
     fn decode(bytes: Bytes) -> Result<T, CodecError>;
 
-    /// Returns a description of the type, which members compare before they decode. Needed if bytes of another type
+    /// Returns the schema of the type, which members compare before they decode. Needed if bytes of another type
     /// could be decoded as this one; `None` disables the comparison.
     #[must_use]
-    fn form() -> Option<Form> {
+    fn form() -> Option<Schema> {
         None
     }
 
-    /// Encodes a value whose type has this [`form`](Self::form).
+    /// Encodes a value whose type has this [schema](Self::form).
     ///
     /// # Errors
     ///
     /// Those of [`encode`](Self::encode), and [`CodecError`] if the bytes would be decoded as another value.
-    fn encode_checked(value: &T, _form: &Form) -> Result<Bytes, CodecError> {
+    fn encode_checked(value: &T, _schema: &Schema) -> Result<Bytes, CodecError> {
         Self::encode(value)
     }
 }
@@ -341,13 +341,13 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
         }
     }
 
-    fn form() -> Option<Form> {
-        Form::of::<T>()
+    fn form() -> Option<Schema> {
+        Schema::of::<T>()
     }
 
-    fn encode_checked(value: &T, form: &Form) -> Result<Bytes, CodecError> {
+    fn encode_checked(value: &T, schema: &Schema) -> Result<Bytes, CodecError> {
         let bytes = Self::encode(value)?;
-        let Some(skip) = form.find_skip(value) else { return Ok(bytes) };
+        let Some(skip) = schema.find_skip(value) else { return Ok(bytes) };
         // Two enums may have the same name, and a field may be skipped in both directions.
         match <Self as Format<T>>::decode(bytes.clone()).and_then(|decoded| Self::encode(&decoded)) {
             Ok(again) if again.len() == bytes.len() && sum(&again) == sum(&bytes) => Ok(bytes),
@@ -403,9 +403,9 @@ impl fmt::Display for CodecError {
 
 impl core::error::Error for CodecError {}
 
-impl From<CodecError> for Fault {
+impl From<CodecError> for CallError {
     fn from(error: CodecError) -> Self {
-        Self::new(FaultKind::CodecError, &error.0)
+        Self::new(CallErrorKind::CodecError, &error.0)
     }
 }
 

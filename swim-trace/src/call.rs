@@ -7,7 +7,8 @@ use std::hash::Hasher as _;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 use swim_core::{
-    Addr, Ban, Event, Instant, KeyId, Machine as _, MemberId, Node, StreamId, StreamInput, Told, Transmit,
+    Addr, Ban, Event, Instant, JournalInput, KeyId, Machine as _, MemberId, Node, StreamId, StreamInput,
+    Transmit,
 };
 
 use crate::encoding::{self, Listed, Named, StreamEncoding};
@@ -73,28 +74,28 @@ pub(crate) enum Kind<'a> {
 
 impl<'a> Kind<'a> {
     /// Returns `None` for an input that this version does not know.
-    pub(crate) fn of(told: &Told<'a>) -> Option<Self> {
+    pub(crate) fn of(told: &JournalInput<'a>) -> Option<Self> {
         Some(match *told {
-            Told::Datagram { from, bytes } => Self::Datagram { from: from.clone(), bytes },
-            Told::Stream { stream, input } => Self::Stream { stream, input: Input::of(input) },
-            Told::Timeout => Self::Timeout,
-            Told::Join(seeds) => Self::Join(seeds.iter().cloned().map(Listed).collect()),
-            Told::Leave => Self::Leave,
-            Told::Set { key, value } => Self::Set { key, value },
-            Told::Remove { key } => Self::Remove { key },
-            Told::Reconfigure(config) => Self::Reconfigure(Box::new(Named(config.clone()))),
-            Told::SetKeyring(keyring) => Self::SetKeyring(Keys::of(keyring)),
-            Told::OpenLinks => Self::OpenLinks,
-            Told::DialLink(peer) => Self::DialLink(*peer.as_bytes()),
-            Told::SendPayload { to, payload } => Self::SendPayload { to: *to.as_bytes(), payload },
-            Told::Random => Self::Random,
-            Told::KeyMismatch { sender, key } => {
+            JournalInput::Datagram { from, bytes } => Self::Datagram { from: from.clone(), bytes },
+            JournalInput::Stream { stream, input } => Self::Stream { stream, input: Input::of(input) },
+            JournalInput::Timeout => Self::Timeout,
+            JournalInput::Join(seeds) => Self::Join(seeds.iter().cloned().map(Listed).collect()),
+            JournalInput::Leave => Self::Leave,
+            JournalInput::Set { key, value } => Self::Set { key, value },
+            JournalInput::Remove { key } => Self::Remove { key },
+            JournalInput::Reconfigure(config) => Self::Reconfigure(Box::new(Named(config.clone()))),
+            JournalInput::SetKeyring(keyring) => Self::SetKeyring(Keys::of(keyring)),
+            JournalInput::OpenLinks => Self::OpenLinks,
+            JournalInput::DialLink(peer) => Self::DialLink(*peer.as_bytes()),
+            JournalInput::SendPayload { to, payload } => Self::SendPayload { to: *to.as_bytes(), payload },
+            JournalInput::Random => Self::Random,
+            JournalInput::KeyMismatch { sender, key } => {
                 Self::KeyMismatch { sender: *sender.as_bytes(), key: key.map(KeyId::get) }
             }
-            Told::Ban(ban) => Self::Ban(ban.clone()),
-            Told::Advertise(addr) => Self::Advertise(addr.clone()),
-            Told::WatchExits => Self::WatchExits,
-            Told::Refusal(stream) => Self::Refusal(stream),
+            JournalInput::Ban(ban) => Self::Ban(ban.clone()),
+            JournalInput::Advertise(addr) => Self::Advertise(addr.clone()),
+            JournalInput::WatchExits => Self::WatchExits,
+            JournalInput::Refusal(stream) => Self::Refusal(stream),
             _ => return None,
         })
     }

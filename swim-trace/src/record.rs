@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
-use swim_core::{Event, Instant, Journal, Node, RestoreError, Told, Transmit};
+use swim_core::{Event, Instant, Journal, JournalInput, Node, RestoreError, Transmit};
 
 use crate::call::{Call, Kind, Output};
 use crate::encoding::Named;
@@ -166,7 +166,7 @@ impl TraceJournal {
 }
 
 impl Journal for TraceJournal {
-    fn told(&mut self, now: Instant, told: &Told<'_>) {
+    fn told(&mut self, now: Instant, told: &JournalInput<'_>) {
         self.write(|file| {
             let Some(call) = Kind::of(told) else { return Ok(()) };
             let after = now.as_nanos().wrapping_sub(file.nanos);

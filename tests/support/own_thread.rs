@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use swim_driver::{Builder, Events, Handle, Key};
-use swim_talk::{Ask, Dest, Talk, Topic};
+use swim_talk::{CallOptions, Dest, Talk, Topic};
 
 const WORK: Topic<(), bool> = Topic::new("work");
 /// Far longer than any step takes.
@@ -26,7 +26,7 @@ pub(crate) async fn responds_while_a_handler_blocks(member: fn(&str, &str, Key) 
         std::future::ready(Ok(have_met.is_ok()))
     });
     serve.expect("it serves");
-    let work = alice.ask_with(Dest::Any, &WORK, &(), Ask::keep_trying(2 * TIMEOUT));
+    let work = alice.ask_with(Dest::Any, &WORK, &(), CallOptions::keep_trying(2 * TIMEOUT));
     has_begun.recv_timeout(TIMEOUT).expect("the handler runs");
 
     // Bob can only learn of the other member from alice.

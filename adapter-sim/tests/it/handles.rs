@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use adapter_sim::talk::{Ask, Dest, Fault, FaultKind, Inbox, Loss, Stamp, Topic, TypedReply};
+use adapter_sim::talk::{
+    CallError, CallErrorKind, CallOptions, Dest, Loss, Stamp, SubscribeOptions, Topic, TypedCallEvent,
+};
 use adapter_sim::{Cluster, Name, Outcome};
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -33,7 +35,7 @@ fn caller_and_answering_member_know_each_other() {
         cluster.serve(&WHO, 4, move |(), request| {
             let caller = handle.peer(request.from()).expect("a member").name;
             async move {
-                if caller.as_str() == "bob" { Err(Fault::refused("no")) } else { Ok(caller.to_string()) }
+                if caller.as_str() == "bob" { Err(CallError::refused("no")) } else { Ok(caller.to_string()) }
             }
         })?;
         for_ever().await
@@ -43,7 +45,7 @@ fn caller_and_answering_member_know_each_other() {
             let members = cluster.wait_for(|members| members.len() == 3).await.expect("it runs");
             assert_eq!(members.len(), 3);
             let server = Name::new("server")?.id();
-            let answer = cluster.ask_one(Dest::Any, &WHO, &(), Ask::new()).await;
+            let answer = cluster.ask_one(Dest::Any, &WHO, &(), CallOptions::new()).await;
             assert_eq!(cluster.serving(&WHO), [server]);
             match answer {
                 Ok(answered) => {
@@ -51,9 +53,9 @@ fn caller_and_answering_member_know_each_other() {
                     seen.lock().expect("no panic").push(answered.value);
                 }
                 Err(fault) => {
-                    assert_eq!((fault.kind(), fault.member()), (FaultKind::Refused, Some(server)));
-                    let mut replies = cluster.ask_many(Dest::All, &WHO, &(), Ask::new());
-                    let Some(TypedReply::Fault(Some(_), fault)) = replies.next().await else {
+                    assert_eq!((fault.kind(), fault.member()), (CallErrorKind::Refused, Some(server)));
+                    let mut replies = cluster.ask_many(Dest::All, &WHO, &(), CallOptions::new());
+                    let Some(TypedCallEvent::Fault(Some(_), fault)) = replies.next().await else {
                         panic!("a fault")
                     };
                     assert_eq!(fault.member(), Some(server));
@@ -74,7 +76,7 @@ fn broadcasts_have_one_order_by_stamp_and_sender() {
     let mut cluster = Cluster::new(2);
     for number in 0..3 {
         cluster.spawn(&format!("m{number}"), move |cluster| async move {
-            let mut news = cluster.subscribe(&[&NEWS], Inbox::new())?;
+            let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
             cluster.sleep(Duration::from_secs(10)).await;
             for round in 0..5 {
                 cluster.broadcast(&NEWS, &format!("m{number}/{round}"))?;
@@ -107,9 +109,9 @@ fn a_topic_with_two_types_gives_errors_that_name_them_and_a_remedy() {
         for_ever().await
     });
     cluster.spawn("client", move |cluster| async move {
-        let mut lists = cluster.subscribe(&[&LISTS], Inbox::new())?;
+        let mut lists = cluster.subscribe(&[&LISTS], SubscribeOptions::new())?;
         let fault = cluster.ask(Dest::Any, &WHO, &()).await.expect_err("the types differ");
-        assert_eq!(fault.kind(), FaultKind::CodecError);
+        assert_eq!(fault.kind(), CallErrorKind::CodecError);
         seen.lock().expect("no panic").push(fault.to_string());
         cluster.broadcast(&NEWS, &"text".into())?;
         let Some(Err(Loss::Unreadable(error))) = lists.receive().await.map(|received| received.value) else {
@@ -202,8 +204,9 @@ fn the_first_topic_that_early_releases_do_not_see_is_a_warning() {
         let mut cluster = Cluster::new(7);
         cluster.spawn("alice", move |cluster| async move {
             let topics = (0..topics).map(|number| Topic::<String>::named(number.to_string()));
-            let _open: Vec<_> =
-                topics.map(|topic| cluster.subscribe(&[&topic], Inbox::new()).expect("room")).collect();
+            let _open: Vec<_> = topics
+                .map(|topic| cluster.subscribe(&[&topic], SubscribeOptions::new()).expect("room"))
+                .collect();
             for_ever().await
         });
         cluster.run_for(Duration::from_secs(1));

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use adapter_sim::net::{TcpListener, TcpStream};
-use adapter_sim::talk::{Dest, Inbox, Talk, Topic, TypedDelivery};
+use adapter_sim::talk::{Dest, SubscribeOptions, Talk, Topic, TypedDelivery};
 use adapter_sim::{Cluster, Error, Fact, Handle, Instant, Outcome, check, search, sweep};
 use tokio::io::AsyncWriteExt;
 
@@ -244,7 +244,7 @@ fn a_program_continues_after_its_member_has_left_or_ended() {
         let mut cluster = Cluster::new(1);
         let watcher = cluster.spawn("watcher", |_cluster| std::future::pending());
         cluster.spawn("m", move |cluster| async move {
-            let mut news = cluster.subscribe(&[&NEWS], Inbox::new())?;
+            let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
             cluster.sleep(secs(3)).await;
             if leaves {
                 assert!(cluster.leave().await);
@@ -286,7 +286,7 @@ fn a_test_wakes_a_task_through_a_channel_and_it_runs_at_once() {
 fn chatter(cluster: &mut Cluster) {
     for name in ["a", "b", "c"] {
         cluster.spawn(name, |cluster| async move {
-            let mut news = cluster.subscribe(&[&NEWS], Inbox::new())?;
+            let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
             let speaker = cluster.clone();
             cluster.spawn(async move {
                 for number in 0.. {
@@ -376,7 +376,7 @@ fn two_runs_that_send_other_values_name_the_topic() {
     let chance = Count::new();
     let failure = search([7], |cluster| {
         cluster.spawn("subscriber", |cluster| async move {
-            let mut news = cluster.subscribe(&[&NEWS], Inbox::new())?;
+            let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
             while news.next().await.is_some() {}
             Ok(())
         });

@@ -6,7 +6,7 @@ use std::future::ready;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use adapter_tokio::talk::{Dest, Fault, Talk, Topic};
+use adapter_tokio::talk::{CallError, Dest, Talk, Topic};
 use adapter_tokio::{Error, Handle};
 
 type Value = (u64, String); // with its version: of two, the larger one counts
@@ -16,11 +16,11 @@ const GET: Topic<String, Option<Value>> = Topic::new("cache/get");
 const PUT: Topic<(String, Value)> = Topic::new("cache/put");
 const COPY: Topic<(String, Value)> = Topic::new("cache/copy");
 
-pub(crate) async fn put(cluster: &Handle<Talk>, key: &str, value: Value) -> Result<(), Fault> {
+pub(crate) async fn put(cluster: &Handle<Talk>, key: &str, value: Value) -> Result<(), CallError> {
     cluster.ask(Dest::Owner(&key), &PUT, &(key.into(), value)).await
 }
 
-pub(crate) async fn get(cluster: &Handle<Talk>, key: &str) -> Result<Option<Value>, Fault> {
+pub(crate) async fn get(cluster: &Handle<Talk>, key: &str) -> Result<Option<Value>, CallError> {
     let found = cluster.ask(Dest::Owner(&key), &GET, &key.into()).await?;
     match cluster.owners(&GET, key, 2)[..] {
         // An owner that came a moment ago has no copy yet, and the next member has.
@@ -29,7 +29,7 @@ pub(crate) async fn get(cluster: &Handle<Talk>, key: &str) -> Result<Option<Valu
     }
 }
 
-async fn copy(cluster: Handle<Talk>, key: String, value: Value) -> Result<(), Fault> {
+async fn copy(cluster: Handle<Talk>, key: String, value: Value) -> Result<(), CallError> {
     for owner in cluster.owners(&COPY, &key, 2) {
         cluster.ask(Dest::One(owner), &COPY, &(key.clone(), value.clone())).await?;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use adapter_std::Key;
-use adapter_std::talk::{Ask, Dest, Fault, Inbox, Topic, member};
+use adapter_std::talk::{CallError, CallOptions, Dest, SubscribeOptions, Topic, member};
 
 const NAME: Topic<(), String> = Topic::new("name");
 const NEWS: Topic<u32> = Topic::new("news");
@@ -23,7 +23,11 @@ fn threads_can_wait_for_members_and_identify_owners_callers_and_responders() {
         let local = member.members()[0].name.clone();
         let own = local.clone();
         let served = member.serve(&NAME, 1, move |(), request| {
-            if request.from() == own.id() { Err(Fault::refused("ask others")) } else { Ok(own.to_string()) }
+            if request.from() == own.id() {
+                Err(CallError::refused("ask others"))
+            } else {
+                Ok(own.to_string())
+            }
         });
         served.expect("it serves");
         local.id()
@@ -35,7 +39,7 @@ fn threads_can_wait_for_members_and_identify_owners_callers_and_responders() {
     let owners = alice.owners(&NAME, "key", 2);
     assert_eq!(owners, bob.owners(&NAME, "key", 2));
     assert!(ids.iter().all(|id| owners.contains(id)));
-    let ask = Ask::new().timeout(TIMEOUT);
+    let ask = CallOptions::new().timeout(TIMEOUT);
     let answers = [&alice, &bob].map(|member| member.ask_one(Dest::Owner(&"key"), &NAME, &(), ask));
     for (id, answer) in ids.iter().zip(answers) {
         match answer {
@@ -44,7 +48,7 @@ fn threads_can_wait_for_members_and_identify_owners_callers_and_responders() {
         }
     }
 
-    let mut news = alice.subscribe(&[&NEWS], Inbox::new()).expect("a subscription");
+    let mut news = alice.subscribe(&[&NEWS], SubscribeOptions::new()).expect("a subscription");
     let stamp = alice.broadcast(&NEWS, &5).expect("it is sent");
     let received = news.receive_timeout(TIMEOUT).expect("the own broadcast");
     assert_eq!((received.from, received.stamp, received.value), (ids[0], Some(stamp), Ok(5)));

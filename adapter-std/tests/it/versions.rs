@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use adapter_std::Key;
 use adapter_std::talk::{
-    Ask, Bytes, CodecError, Dest, FaultKind, Format, FormatName, Inbox, Postcard, Talk, Topic, TypedDelivery,
-    member,
+    Bytes, CallErrorKind, CallOptions, CodecError, Dest, Format, FormatName, Postcard, SubscribeOptions,
+    Talk, Topic, TypedDelivery, member,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,7 +17,7 @@ type Member = adapter_std::Handle<Talk>;
 /// Far longer than any step of a test takes.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The format of members that do not send the forms of their types, as in version 0.2 and earlier.
+/// The format of members that do not send the schemas of their types, as in version 0.2 and earlier.
 enum Silent {}
 
 impl FormatName for Silent {
@@ -47,14 +47,14 @@ fn exchange<F: Format<Sent> + Format<()>, Sent: Value, Read: Value>(
 ) -> Result<Read, String> {
     let (topic, other) = (Topic::<Read>::named(name), Topic::<Sent, (), F>::named(name));
     server.serve(&topic, 1, |_, _| Ok(())).expect("it serves");
-    let mut read = server.subscribe(&[&topic], Inbox::new()).expect("it reads");
+    let mut read = server.subscribe(&[&topic], SubscribeOptions::new()).expect("it reads");
     caller.wait_for(TIMEOUT, |_| caller.serving(&other).len() == 1).expect("it knows the service");
-    let answer = caller.ask_with(Dest::Any, &other, sent, Ask::new().timeout(TIMEOUT));
+    let answer = caller.ask_with(Dest::Any, &other, sent, CallOptions::new().timeout(TIMEOUT));
     caller.publish(&other, sent).expect("it is sent");
     match (answer, read.next_timeout(TIMEOUT).expect("a message")) {
         (Ok(()), TypedDelivery::Message { value, .. }) => Ok(value),
         (Err(fault), TypedDelivery::Unreadable { error, .. }) => {
-            assert_eq!(fault.kind(), FaultKind::CodecError);
+            assert_eq!(fault.kind(), CallErrorKind::CodecError);
             Err(error.to_string())
         }
         other => panic!("the caller and the reader get different results: {other:?}"),

@@ -14,7 +14,7 @@ use smol::channel::{self, Sender};
 use smol::future::FutureExt;
 use smol::lock::Semaphore;
 use smol::{Async, Timer};
-use swim_talk::{Fault, FaultKind, FormatName, Raw, TopicId};
+use swim_talk::{CallError, CallErrorKind, FormatName, Raw, TopicId};
 
 use crate::adapter::Handle;
 use crate::bridge::{self, OTHER_SYSTEM, Subscription};
@@ -59,7 +59,7 @@ struct CborBridge {
 
 struct PendingCall {
     service: SocketAddr,
-    response: Sender<Result<Vec<u8>, Fault>>,
+    response: Sender<Result<Vec<u8>, CallError>>,
 }
 
 /// A method and the address of the service that has it.
@@ -148,12 +148,12 @@ impl CborBridge {
     ) {
         let response = match self.calls.try_acquire() {
             Some(_permit) => bridge::request(&self.ours, topic(&method), &arguments, TIMEOUT).await,
-            None => Err(FaultKind::Busy.into()),
+            None => Err(CallErrorKind::Busy.into()),
         };
         let is_valid =
             |body: &Vec<u8>| Item::read(body).is_some() && body.len() + id.len() + 8 <= DATAGRAM_MAX;
         let response = match response {
-            Ok(body) if !is_valid(&body) => Err(FaultKind::CodecError.into()),
+            Ok(body) if !is_valid(&body) => Err(CallErrorKind::CodecError.into()),
             response => response,
         };
         let Some(id) = Item::read(&id) else { return };
@@ -222,11 +222,11 @@ impl CborBridge {
             return;
         };
         let response = match (arguments, self.calls.try_acquire()) {
-            (None, _) => Err(Fault::new(FaultKind::CodecError, "the arguments are not a CBOR array")),
-            (_, None) => Err(FaultKind::Busy.into()),
+            (None, _) => Err(CallError::new(CallErrorKind::CodecError, "the arguments are not a CBOR array")),
+            (_, None) => Err(CallErrorKind::Busy.into()),
             (Some(arguments), Some(_place)) => self.call(&method, arguments, service, TIMEOUT).await,
         };
-        let has_timed_out = response.as_ref().is_err_and(|fault| fault.kind() == FaultKind::TimedOut);
+        let has_timed_out = response.as_ref().is_err_and(|fault| fault.kind() == CallErrorKind::TimedOut);
         bridge::respond(&self.ours, request.id(), response);
         if has_timed_out && !self.is_responsive(service).await {
             let _reported = report_timeout.try_send(());
@@ -237,7 +237,7 @@ impl CborBridge {
     async fn is_responsive(&self, service: SocketAddr) -> bool {
         let no_arguments = Item::read(&[0x80]).unwrap_or(Item::NULL);
         let response = self.call(NO_SUCH_METHOD, no_arguments, service, PROBE_TIMEOUT).await;
-        !response.is_err_and(|fault| fault.kind() == FaultKind::TimedOut)
+        !response.is_err_and(|fault| fault.kind() == CallErrorKind::TimedOut)
     }
 
     async fn call(
@@ -246,7 +246,7 @@ impl CborBridge {
         arguments: Item<'_>,
         service: SocketAddr,
         timeout: Duration,
-    ) -> Result<Vec<u8>, Fault> {
+    ) -> Result<Vec<u8>, CallError> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let (response, responses) = channel::bounded(1);
         self.pending.lock().insert(id, PendingCall { service, response });
@@ -258,8 +258,8 @@ impl CborBridge {
         let response = within(Some(timeout), responses.recv()).await;
         self.pending.lock().remove(&id);
         match response {
-            Some(response) => response.unwrap_or_else(|_| Err(FaultKind::Lost.into())),
-            None => Err(FaultKind::TimedOut.into()),
+            Some(response) => response.unwrap_or_else(|_| Err(CallErrorKind::Lost.into())),
+            None => Err(CallErrorKind::TimedOut.into()),
         }
     }
 
@@ -282,11 +282,11 @@ const NO_METHOD: &str = "no such method exists";
 const TIMED_OUT: &str = "method timed out";
 const FAILED: &str = "method produced an error";
 
-fn encode_fault(id: Item<'_>, fault: &Fault, method: &str) -> Vec<u8> {
+fn encode_fault(id: Item<'_>, fault: &CallError, method: &str) -> Vec<u8> {
     let timeout = TIMEOUT.as_secs().to_string();
     let (message, mut context) = match fault.kind() {
-        FaultKind::NoHandler => (NO_METHOD, vec![("method", method)]),
-        FaultKind::TimedOut => (TIMED_OUT, vec![("timeout", &*timeout)]),
+        CallErrorKind::NoHandler => (NO_METHOD, vec![("method", method)]),
+        CallErrorKind::TimedOut => (TIMED_OUT, vec![("timeout", &*timeout)]),
         kind if fault.message().is_empty() => (FAILED, vec![("reason", kind.as_str())]),
         _ => (fault.message(), Vec::new()),
     };
@@ -296,15 +296,15 @@ fn encode_fault(id: Item<'_>, fault: &Fault, method: &str) -> Vec<u8> {
     Message::Response { id, result: Err(fault) }.encode()
 }
 
-fn decode_fault(fault: &cbor::Fault<'_>) -> Fault {
+fn decode_fault(fault: &cbor::Fault<'_>) -> CallError {
     let kind = match fault.message {
-        NO_METHOD => FaultKind::NoHandler,
-        TIMED_OUT => FaultKind::TimedOut,
-        _ => FaultKind::Refused,
+        NO_METHOD => CallErrorKind::NoHandler,
+        TIMED_OUT => CallErrorKind::TimedOut,
+        _ => CallErrorKind::Refused,
     };
     fault
         .context()
-        .fold(Fault::new(kind, fault.message), |fault, (key, value)| fault.with(key, &value.to_string()))
+        .fold(CallError::new(kind, fault.message), |fault, (key, value)| fault.with(key, &value.to_string()))
 }
 
 #[cfg(test)]
@@ -314,14 +314,14 @@ mod tests {
     #[test]
     fn faults_have_the_texts_of_the_original() {
         let id = Item::read(&[1]).expect("a number");
-        let datagram = encode_fault(id, &FaultKind::NoHandler.into(), "nosuch");
+        let datagram = encode_fault(id, &CallErrorKind::NoHandler.into(), "nosuch");
         assert_eq!(datagram, b"\x84\x01\x01\x82\x75no such method exists\xa1\x66method\x66nosuch\xf6");
         let Some(Message::Response { result: Err(fault), .. }) = Message::read(&datagram) else {
             panic!("a fault")
         };
         assert_eq!(
             decode_fault(&fault),
-            Fault::new(FaultKind::NoHandler, NO_METHOD).with("method", "nosuch")
+            CallError::new(CallErrorKind::NoHandler, NO_METHOD).with("method", "nosuch")
         );
     }
 

@@ -12,7 +12,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use swim_core::{Member, Node};
 use swim_talk::{
-    Answer, Ask, Bytes, Delivery, Dest, Fault, Inbox, InboxId, Message, Raw, RequestId, Talk, Topic, TopicId,
+    Bytes, CallError, CallOptions, Delivery, Dest, InboxId, Message, Raw, RawResponse, RequestId,
+    SubscribeOptions, Talk, Topic, TopicId,
 };
 
 use crate::adapter::Handle;
@@ -106,8 +107,13 @@ fn is_oldest(ours: &Node, register: &str, is_connected: impl Fn(&[u8]) -> bool) 
 }
 
 /// Sends a request with raw bytes to any member that serves the topic.
-async fn request(ours: &Handle, topic: TopicId, body: &[u8], timeout: Duration) -> Result<Vec<u8>, Fault> {
-    let (ask, body) = (Ask::new().timeout(timeout), Bytes::copy_from_slice(body));
+async fn request(
+    ours: &Handle,
+    topic: TopicId,
+    body: &[u8],
+    timeout: Duration,
+) -> Result<Vec<u8>, CallError> {
+    let (ask, body) = (CallOptions::new().timeout(timeout), Bytes::copy_from_slice(body));
     let response = ours.ask_with(Dest::Any, &raw_topic(topic), &body, ask).await?;
     Ok(response.to_vec())
 }
@@ -123,8 +129,8 @@ fn raw_topic(topic: TopicId) -> Topic<Bytes, Bytes, Raw> {
     Topic::from_id(topic)
 }
 
-fn respond(ours: &Handle, request: RequestId, response: Result<Vec<u8>, Fault>) {
-    let response = response.map_or_else(Answer::Fault, |body| Answer::Last(body.into()));
+fn respond(ours: &Handle, request: RequestId, response: Result<Vec<u8>, CallError>) {
+    let response = response.map_or_else(RawResponse::Fault, |body| RawResponse::Last(body.into()));
     // Fails if the caller no longer waits.
     let _late = ours.with(|talk, now| talk.answer(now, request, response));
 }
@@ -137,7 +143,7 @@ struct Subscription {
 
 impl Subscription {
     fn new(ours: &Handle, topics: &[TopicId]) -> Result<Self, Problem> {
-        let inbox = ours.with(|talk, now| talk.open(now, topics, Inbox::new()));
+        let inbox = ours.with(|talk, now| talk.open(now, topics, SubscribeOptions::new()));
         let inbox = inbox.map_err(|error| Problem::usage(format!("cannot serve these names: {error}")))?;
         Ok(Self { ours: ours.clone(), inbox })
     }

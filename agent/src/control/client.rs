@@ -15,7 +15,7 @@ use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use smol::stream::{self, Stream, StreamExt};
 use smol::{Task, Timer};
 use swim_core::{Ban, Entry};
-use swim_talk::AnswerError;
+use swim_talk::ResponseError;
 
 use super::{Agent, members, stores};
 use crate::clock::{show_log_date, today};
@@ -283,7 +283,7 @@ impl PendingQueries {
         let query = self.lock().queries.get(&id).cloned();
         let query = query.ok_or("No pending queries matching ID")?;
         query.respond(payload).map_err(|error| match error {
-            AnswerError::Closed => "response already sent".into(),
+            ResponseError::Closed => "response already sent".into(),
             error => error.to_string(),
         })
     }

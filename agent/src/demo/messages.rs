@@ -8,7 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use adapter_smol::Error;
-use adapter_smol::talk::{Ask, Dest, Fault, Format, Inbox, Postcard, Topic, TypedDelivery, TypedReply};
+use adapter_smol::talk::{
+    CallError, CallOptions, Dest, Format, Postcard, SubscribeOptions, Topic, TypedCallEvent, TypedDelivery,
+};
 use anstyle::AnsiColor;
 use smol::Timer;
 use smol::future::block_on;
@@ -51,7 +53,7 @@ enum MessageEventKind {
     Received(String),
     JobStarted(u8),
     /// The call for a job has ended, with the name of the node that did it.
-    CallEnded(u8, Result<String, Fault>),
+    CallEnded(u8, Result<String, CallError>),
 }
 
 /// Records the events of a node.
@@ -88,7 +90,7 @@ pub(crate) fn serve(handle: &Handle, is_busy: bool, recorder: &Recorder) -> Resu
         }
     })?;
 
-    let (mut news, reader) = (handle.subscribe(&[&NEWS], Inbox::new())?, recorder.clone());
+    let (mut news, reader) = (handle.subscribe(&[&NEWS], SubscribeOptions::new())?, recorder.clone());
     smol::spawn(async move {
         while let Some(delivery) = news.next().await {
             if let TypedDelivery::Message { value, .. } = delivery {
@@ -109,10 +111,10 @@ fn handle_requests<Q, A, H>(
 where
     Q: Send + 'static,
     A: Send + 'static,
-    H: Future<Output = Result<A, Fault>> + Send + 'static,
+    H: Future<Output = Result<A, CallError>> + Send + 'static,
     Postcard: Format<Q> + Format<A>,
 {
-    let mut requests = handle.requests(topic, Inbox::new().max_active(ACTIVE_MAX))?;
+    let mut requests = handle.requests(topic, SubscribeOptions::new().max_active(ACTIVE_MAX))?;
     smol::spawn(async move {
         while let Some(request) = requests.next().await {
             let handler = handler.clone();
@@ -174,9 +176,9 @@ impl Demo {
 
     fn ask_for_load(&mut self, caller: &Name, handle: &Handle, began: Duration) -> Result<(), Problem> {
         self.print(began, self.clock.now(), caller, AnsiColor::Cyan, "asks all nodes for their load")?;
-        let mut replies = handle.ask_many(Dest::All, &LOAD, &(), Ask::new());
+        let mut replies = handle.ask_many(Dest::All, &LOAD, &(), CallOptions::new());
         while let Some(reply) = block_on(replies.next()) {
-            let TypedReply::Answer { from, value } = reply else { continue };
+            let TypedCallEvent::Answer { from, value } = reply else { continue };
             let name = self.roles.all().find(|name| name.id() == from).cloned();
             let Some(name) = name.filter(|name| name != caller) else { continue };
             self.print(began, self.clock.now(), &name, AnsiColor::Green, &format!("responds \"{value}\""))?;

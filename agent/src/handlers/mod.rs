@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use serf_rpc::{Change, LogLevel};
 use smol::future::block_on;
-use swim_talk::AnswerError;
+use swim_talk::ResponseError;
 
 use crate::adapter::Handle;
 use crate::clock::Clock;
@@ -231,7 +231,7 @@ fn respond(command: &str, query: &Query, result: &io::Result<CommandResult>, fai
         }
         (Ok(CommandResult { output, .. }), None) if !output.is_empty() => match query.respond(output) {
             Ok(()) => return,
-            Err(AnswerError::Closed) => {
+            Err(ResponseError::Closed) => {
                 "its response was dropped: the query has timed out, or another command has responded".into()
             }
             Err(error) => format!("its response was not sent: {error}"),

@@ -17,8 +17,8 @@ use serf_rpc::LogLevel;
 use smol::future::yield_now;
 use swim_core::{Instant, MemberId, Name};
 use swim_talk::{
-    Answer, AnswerError, Ask, CallId, Delivery, Dest, Fault, FaultKind, FormatName, Inbox, InboxId, Message,
-    Raw, Reply, RequestId, Stamp, Talk, TopicId,
+    CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, FormatName, InboxId, Message,
+    Raw, RawResponse, RequestId, ResponseError, Stamp, SubscribeOptions, Talk, TopicId,
 };
 
 use crate::adapter::Handle;
@@ -42,7 +42,7 @@ const COALESCES: u8 = 1;
 const REPORTED_MAX: usize = 1_024;
 /// Time in which a new member receives earlier events.
 const REPLAY_TIME: Duration = Duration::from_secs(3);
-/// Fault of a member without a response. It is part of the protocol.
+/// Error of a member without a response. It is part of the protocol.
 const NO_RESPONSE: &str = "no answer";
 /// Prefix of the events and queries that agents send to each other. Users do not see them.
 pub(crate) const INTERNAL: &str = "_serf_";
@@ -113,7 +113,7 @@ impl Messages {
         let reported = Arc::new(Mutex::new(Latest::new(REPORTED_MAX)));
         let mut messages = Self { handle, feed, output, internal, time, reported, is_disabled: false };
         let topics = [EVENTS, QUERIES].map(|name| TopicId::new(name, Raw::NAME));
-        let rules = Inbox::new().max_active(ACTIVE_MAX);
+        let rules = SubscribeOptions::new().max_active(ACTIVE_MAX);
         match messages.handle.with(|talk, now| talk.open(now, &topics, rules)) {
             Ok(inbox) => {
                 let reader = messages.clone();
@@ -142,7 +142,7 @@ impl Messages {
     ) -> Result<Answers, String> {
         let body = self.body(name, payload, 0)?;
         let topic = TopicId::new(&format!("{QUERIES}{name}"), Raw::NAME);
-        let ask = Ask::new().timeout(timeout).acks();
+        let ask = CallOptions::new().timeout(timeout).acks();
         let call =
             self.handle.with(|talk, now| talk.ask(now, Dest::Where(is_asked), topic, body.into(), ask));
         Ok(Answers { handle: self.handle.clone(), call: call.map_err(|error| error.to_string())? })
@@ -194,7 +194,7 @@ impl Messages {
 
     /// Reports events from before this node has joined, in their order.
     pub(crate) async fn replay(self) {
-        let rules = Inbox::new().replay().messages_only();
+        let rules = SubscribeOptions::new().replay().messages_only();
         let topic = [TopicId::new(EVENTS, Raw::NAME)];
         let Ok(inbox) = self.handle.with(|talk, now| talk.open(now, &topic, rules)) else { return };
         let mut earlier = Vec::new();
@@ -289,14 +289,14 @@ impl Answers {
         let next = |talk: &mut Talk, now| talk.next_reply(now, self.call);
         loop {
             let (from, reply) = match self.handle.read(self.call.number(), next).await? {
-                Reply::Ack(from) => (from, QueryReply::Received),
-                Reply::Answer { from, body, .. } => (from, QueryReply::Answer(body.to_vec())),
-                Reply::Fault(Some(from), fault)
-                    if fault.kind() == FaultKind::Refused && fault.message() != NO_RESPONSE =>
+                CallEvent::Ack(from) => (from, QueryReply::Received),
+                CallEvent::Answer { from, body, .. } => (from, QueryReply::Answer(body.to_vec())),
+                CallEvent::Fault(Some(from), fault)
+                    if fault.kind() == CallErrorKind::Refused && fault.message() != NO_RESPONSE =>
                 {
                     (from, QueryReply::Failed(fault.message().into()))
                 }
-                Reply::Done { .. } | Reply::Fault(None, _) => return None,
+                CallEvent::Done { .. } | CallEvent::Fault(None, _) => return None,
                 _ => continue,
             };
             if let Some(name) = name_of(&self.handle, from) {
@@ -314,8 +314,8 @@ impl Drop for Answers {
 
 impl Query {
     /// Sends a response. Only the first one is accepted.
-    pub(crate) fn respond(&self, payload: &[u8]) -> Result<(), AnswerError> {
-        self.answer(Answer::Last(payload.to_vec().into()))
+    pub(crate) fn respond(&self, payload: &[u8]) -> Result<(), ResponseError> {
+        self.answer(RawResponse::Last(payload.to_vec().into()))
     }
 
     /// Sets the reason that is sent if no reader responds.
@@ -328,7 +328,7 @@ impl Query {
         self.deadline.since(self.handle.now())
     }
 
-    fn answer(&self, answer: Answer) -> Result<(), AnswerError> {
+    fn answer(&self, answer: RawResponse) -> Result<(), ResponseError> {
         self.handle.with(|talk, now| talk.answer(now, self.request, answer))
     }
 }
@@ -337,7 +337,8 @@ impl Drop for Query {
     fn drop(&mut self) {
         let failure = self.failure.lock().take();
         // Has no effect after a response.
-        let _late = self.answer(Answer::Fault(Fault::refused(failure.as_deref().unwrap_or(NO_RESPONSE))));
+        let _late =
+            self.answer(RawResponse::Fault(CallError::refused(failure.as_deref().unwrap_or(NO_RESPONSE))));
     }
 }
 

@@ -4,7 +4,9 @@ use std::io;
 use std::sync::mpsc;
 use std::time::{Duration, Instant as Clock};
 
-use adapter_tokio::talk::{Bytes, Dest, Fault, Inbox, Raw, Talk, Topic, TypedDelivery, WhenFull, member};
+use adapter_tokio::talk::{
+    Bytes, CallError, Dest, Raw, SubscribeOptions, Talk, Topic, TypedDelivery, WhenFull, member,
+};
 use adapter_tokio::{Config, Handle, Keyring};
 use swim_codec::Suite;
 use tokio::runtime::{Builder, Runtime};
@@ -82,7 +84,7 @@ impl Drop for Side {
 fn publish(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Result<Figures> {
     let (mut readers, (connected, connections)) = (Vec::new(), mpsc::channel());
     for member in &receivers.members {
-        let rules = Inbox::new().when_full(WhenFull::Wait);
+        let rules = SubscribeOptions::new().when_full(WhenFull::Wait);
         let mut inbox = member.subscribe(&[&TOPIC], rules).map_err(io::Error::other)?;
         let connected = connected.clone();
         readers.push(receivers.runtime.spawn(async move {
@@ -123,7 +125,8 @@ fn publish(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Res
 
 #[allow(clippy::disallowed_methods, reason = "measures time")]
 fn call(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Result<Figures> {
-    let serving = receivers.members[0].serve(&TOPIC, AT_ONCE, |body, _| async move { Ok::<_, Fault>(body) });
+    let serving =
+        receivers.members[0].serve(&TOPIC, AT_ONCE, |body, _| async move { Ok::<_, CallError>(body) });
     drop(serving.map_err(io::Error::other)?);
     sender.await_subscribers(1)?;
     let at_once = if work == Work::Call { 1 } else { AT_ONCE };

@@ -9,7 +9,7 @@ use swim_core::{
     Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, MemberId, Name, Node, OperatorKey, State,
     StreamId, Suite, ZONE,
 };
-use swim_talk::{Ask, Bytes, Delivery, Dest, Inbox, Talk, TalkConfig, TopicId};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, SubscribeOptions, Talk, TalkConfig, TopicId};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_millis(200);
@@ -168,14 +168,14 @@ fn a_call_to_the_owner_of_a_key_reaches_the_next_owner_at_once() {
             (
                 NodeId(id),
                 cluster
-                    .with(NodeId(id), |talk, now| talk.open(now, &[TOPIC], Inbox::new()).unwrap())
+                    .with(NodeId(id), |talk, now| talk.open(now, &[TOPIC], SubscribeOptions::new()).unwrap())
                     .unwrap(),
             )
         })
         .collect();
     cluster.run_for(SECOND * 5);
     let call = |cluster: &mut Cluster<Talk>| {
-        let ask = Ask::new().may_repeat();
+        let ask = CallOptions::new().may_repeat();
         cluster.with(NodeId(0), |talk, now| {
             talk.ask(now, Dest::owner("alice"), TOPIC, Bytes::new(), ask).unwrap()
         });

@@ -29,7 +29,7 @@ impl Node {
     /// The last 256 addresses are kept: a node that has lost all other members tries them again. The node's own address
     /// is ignored.
     pub fn join(&mut self, now: Instant, seeds: &[Addr]) {
-        self.record(now, &Told::Join(seeds));
+        self.record(now, &JournalInput::Join(seeds));
         self.advance(now);
         if self.cx.lifecycle == Lifecycle::Running {
             self.sync.start_joining(&mut self.cx, seeds);
@@ -51,7 +51,7 @@ impl Node {
     /// [`leave_timeout`](Config::leave_timeout), or twice that time if the driver is so late that nothing was sent.
     /// Then the node has ended, and [`poll_timeout`](Machine::poll_timeout) returns `None`.
     pub fn leave(&mut self, now: Instant) {
-        self.record(now, &Told::Leave);
+        self.record(now, &JournalInput::Leave);
         self.advance(now);
         self.start_leaving();
     }
@@ -62,7 +62,7 @@ impl Node {
     ///
     /// [`RegisterError`] names the limit that the key, the value or all registers together would exceed.
     pub fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError> {
-        self.record(now, &Told::Set { key, value });
+        self.record(now, &JournalInput::Set { key, value });
         self.write_register(now, key, Some(value))
     }
 
@@ -72,7 +72,7 @@ impl Node {
     ///
     /// [`RegisterError`] if no register can have this key, or if the node is leaving.
     pub fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
-        self.record(now, &Told::Remove { key });
+        self.record(now, &JournalInput::Remove { key });
         if validate(key, None).is_ok() && self.local().register(key).is_none() {
             return Ok(());
         }
@@ -114,7 +114,7 @@ impl Node {
     ///
     /// [`ConfigError`] names the field that is out of range. The node then keeps its settings.
     pub fn reconfigure(&mut self, now: Instant, config: Config) -> Result<(), ConfigError> {
-        self.record(now, &Told::Reconfigure(&config));
+        self.record(now, &JournalInput::Reconfigure(&config));
         config.validate()?;
         self.advance(now);
         self.cx.reconfigure(config);
@@ -134,7 +134,7 @@ impl Node {
     ///
     /// [`ConfigError::UnusableAddress`] if nothing can be sent to `addr`. The node then keeps its address.
     pub fn advertise(&mut self, now: Instant, addr: &Addr) -> Result<(), ConfigError> {
-        self.record(now, &Told::Advertise(addr));
+        self.record(now, &JournalInput::Advertise(addr));
         let addr = addr.clone().canonical();
         validate_addr(&addr)?;
         self.advance(now);
@@ -153,7 +153,7 @@ impl Node {
     /// Replaces the keys. The change applies from the next datagram on, including queued ones. The node keeps its
     /// identity.
     pub fn set_keyring(&mut self, mut keyring: Keyring) {
-        self.record(self.cx.now, &Told::SetKeyring(&keyring));
+        self.record(self.cx.now, &JournalInput::SetKeyring(&keyring));
         keyring.inherit_identity(&mut self.cx.keyring);
         self.cx.keyring = keyring;
         self.publish_identity();
@@ -173,7 +173,7 @@ impl Node {
 /// for the same calls.
 pub trait Journal: Send + Sync {
     /// Records a call that may change the node.
-    fn told(&mut self, now: Instant, told: &Told<'_>);
+    fn told(&mut self, now: Instant, told: &JournalInput<'_>);
 
     /// Records the result of [`poll_transmit`](Machine::poll_transmit) with its data, and the node's next
     /// deadline.
@@ -187,7 +187,7 @@ pub trait Journal: Send + Sync {
 #[derive(Debug)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "they are those of the functions")]
-pub enum Told<'a> {
+pub enum JournalInput<'a> {
     Datagram { from: &'a Addr, bytes: &'a [u8] },
     Stream { stream: StreamId, input: &'a StreamInput<'a> },
     Timeout,

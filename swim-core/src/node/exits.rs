@@ -6,7 +6,7 @@ use swim_codec::{Frame, MemberId, WatchMessage, WatchMessages};
 use crate::detector::exit::Sign;
 use crate::machine::{StreamId, StreamInput};
 use crate::node::Node;
-use crate::node::commands::Told;
+use crate::node::commands::JournalInput;
 use crate::stats::DropReason;
 use crate::transport::exchange::{Phase, Purpose};
 
@@ -18,7 +18,7 @@ impl Node {
     /// this if the driver can keep streams open, passes the end of a stream as [`StreamInput::Finished`] and a reset as
     /// [`StreamInput::Failed`], and calls [`handle_refusal`](crate::Machine::handle_refusal).
     pub fn watch_exits(&mut self) {
-        self.record(self.cx.now, &Told::WatchExits);
+        self.record(self.cx.now, &JournalInput::WatchExits);
         self.watches.is_enabled = true;
     }
 

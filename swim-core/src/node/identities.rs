@@ -18,7 +18,7 @@ use crate::event::Fact;
 use crate::machine::Instant;
 use crate::members::registers::IDENTITY;
 use crate::node::Node;
-use crate::node::commands::Told;
+use crate::node::commands::JournalInput;
 use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::{Outgoing, Recipient};
@@ -30,7 +30,7 @@ impl Node {
     /// Until all members [require identities](crate::Member::requires_identity), the banned one can still pose as a
     /// member without an identity.
     pub fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
-        self.record(now, &Told::Ban(ban));
+        self.record(now, &JournalInput::Ban(ban));
         self.advance(now);
         if self.cx.has_left() { BanOutcome::Untrusted } else { self.on_ban(ban) }
     }

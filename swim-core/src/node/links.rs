@@ -24,7 +24,7 @@ use swim_codec::{
 
 use crate::machine::StreamId;
 use crate::node::Node;
-use crate::node::commands::Told;
+use crate::node::commands::JournalInput;
 use crate::node::compose::write_certificate;
 use crate::stats::DropReason;
 use crate::transport::exchange::{Exchange, Phase, Request};
@@ -198,7 +198,7 @@ impl Node {
     /// Sends a payload to a member in one datagram. Like any datagram, it may be lost; one that does not fit is
     /// dropped.
     pub fn send_payload(&mut self, to: MemberId, payload: &[u8]) {
-        self.record(self.cx.now, &Told::SendPayload { to, payload });
+        self.record(self.cx.now, &JournalInput::SendPayload { to, payload });
         if let Some(to) = self.cx.table.find_id(to) {
             self.cx.send(Outgoing::Payload { to, payload: payload.into() });
         }
@@ -227,7 +227,7 @@ impl Node {
 impl Node {
     /// Enables links. From now on, [`accept_link`](Self::accept_link) returns inbound ones.
     pub fn open_links(&mut self) {
-        self.record(self.cx.now, &Told::OpenLinks);
+        self.record(self.cx.now, &JournalInput::OpenLinks);
         if !mem::replace(&mut self.has_links, true) {
             self.cx.headers.begin_links(self.cx.rng.u64());
         }
@@ -236,7 +236,7 @@ impl Node {
     /// Returns a new link to a live member, with the address to [connect](crate::Transmit::Connect) its stream to. The
     /// caller owns the stream. Returns `None` if the member is not live.
     pub fn dial_link(&mut self, peer: MemberId) -> Option<(Link, Addr)> {
-        self.record(self.cx.now, &Told::DialLink(peer));
+        self.record(self.cx.now, &JournalInput::DialLink(peer));
         let row = self.cx.table.find_id(peer).and_then(|index| self.cx.table.get(index))?;
         let (addr, epoch) = row.is_live().then(|| (row.addr(), row.epoch))?;
         let stream = self.cx.exchanges.next_stream_id();
@@ -324,7 +324,7 @@ impl Node {
 
     /// Returns a random number for the machine around the node. It depends on the node's seed.
     pub fn random(&mut self) -> u64 {
-        self.record(self.cx.now, &Told::Random);
+        self.record(self.cx.now, &JournalInput::Random);
         self.cx.rng.u64()
     }
 }

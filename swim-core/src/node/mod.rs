@@ -23,7 +23,7 @@ use crate::members::row::Belief;
 use crate::members::view::{Member, Members};
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
-use crate::node::commands::{Journal, Told};
+use crate::node::commands::{Journal, JournalInput};
 use crate::node::links::AcceptedLink;
 use crate::refutation::Refutation;
 use crate::replay::ReplayProtection;
@@ -148,7 +148,7 @@ impl Node {
         self.journal = Some(AssertUnwindSafe(journal));
     }
 
-    pub(crate) fn record(&mut self, now: Instant, call: &Told<'_>) {
+    pub(crate) fn record(&mut self, now: Instant, call: &JournalInput<'_>) {
         if let Some(journal) = &mut self.journal {
             journal.told(now, call);
         }
@@ -159,7 +159,7 @@ impl Machine for Node {
     type Event = Event;
 
     fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
-        self.record(now, &Told::Datagram { from, bytes: datagram });
+        self.record(now, &JournalInput::Datagram { from, bytes: datagram });
         self.advance(now);
         if !self.cx.has_left() {
             self.on_datagram(from, datagram);
@@ -168,7 +168,7 @@ impl Machine for Node {
     }
 
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
-        self.record(now, &Told::Stream { stream, input: &input });
+        self.record(now, &JournalInput::Stream { stream, input: &input });
         self.advance(now);
         self.cx.outbox.on_stream(stream, &input);
         if !self.cx.has_left() {
@@ -178,7 +178,7 @@ impl Machine for Node {
     }
 
     fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
-        self.record(now, &Told::Refusal(stream));
+        self.record(now, &JournalInput::Refusal(stream));
         self.advance(now);
         self.cx.outbox.on_stream(stream, &StreamInput::Failed);
         if !self.cx.has_left() {
@@ -189,7 +189,7 @@ impl Machine for Node {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.record(now, &Told::Timeout);
+        self.record(now, &JournalInput::Timeout);
         self.advance(now);
         let mut was_due = false;
         while let Some((deadline, timer)) = self.cx.timers.pop_due(self.cx.now) {

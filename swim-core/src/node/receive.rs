@@ -9,7 +9,7 @@ use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::members::row::{Precedence, Source};
 use crate::node::Node;
-use crate::node::commands::Told;
+use crate::node::commands::JournalInput;
 use crate::replay::Verdict;
 use crate::stats::DropReason;
 use crate::transport::{Outgoing, Piggyback, PingPurpose, Recipient};
@@ -315,7 +315,7 @@ impl Node {
         let Some(member) = sender.filter(|row| row.is_live()).map(|row| row.name.clone()) else { return };
         if self.mismatches.should_report(self.cx.now.as_nanos(), MISMATCH_PERIOD, mismatch) {
             let KeyMismatch { sender, key } = mismatch;
-            self.record(self.cx.now, &Told::KeyMismatch { sender, key });
+            self.record(self.cx.now, &JournalInput::KeyMismatch { sender, key });
             self.cx.events.push(Fact::KeyMismatch { member, key });
         }
     }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use swim_core::MemberId;
-use swim_talk::{CallId, Fault, FaultKind, Format, Postcard, Reply, Talk};
+use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, Format, Postcard, Talk};
 
 use super::decode;
 use crate::handle::Handle;
@@ -24,7 +24,7 @@ pub struct Call<A, F = Postcard> {
 
 /// A call of several members, as a stream of their responses. Dropping it cancels the call.
 #[must_use = "dropping it cancels the call"]
-pub struct Replies<A, F = Postcard> {
+pub struct Responses<A, F = Postcard> {
     open: OpenCall,
     /// Set if only one member is called, so that its last reply ends the stream.
     is_one: bool,
@@ -34,18 +34,18 @@ pub struct Replies<A, F = Postcard> {
 /// The response of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Answered<A> {
+pub struct Response<A> {
     /// The member.
     pub from: MemberId,
     /// The response.
     pub value: A,
 }
 
-/// An item of [`Replies`].
+/// An item of [`Responses`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum TypedReply<A> {
-    /// The member has received the request. Only with [`Ask::acks`](swim_talk::Ask::acks).
+pub enum TypedCallEvent<A> {
+    /// The member has received the request. Only with [`CallOptions::acks`](swim_talk::CallOptions::acks).
     Ack(MemberId),
     /// A response.
     Answer {
@@ -54,10 +54,10 @@ pub enum TypedReply<A> {
         /// The response.
         value: A,
     },
-    /// The member has sent its last response. Only for handlers with [several](super::Answers).
+    /// The member has sent its last response. Only for handlers with [several](super::ResponseSender).
     End(MemberId),
     /// The member failed to respond, or to complete its responses.
-    Fault(Option<MemberId>, Fault),
+    Fault(Option<MemberId>, CallError),
     /// The last item of a call of several members.
     Done {
         /// Members that did not respond in time, except for those with a `Fault`.
@@ -71,24 +71,24 @@ struct OpenCall {
     call: Option<(Arc<Shared<Talk>>, CallId)>,
     topic: &'static str,
     /// Set if the call could not be started.
-    fault: Option<Fault>,
+    fault: Option<CallError>,
 }
 
 impl OpenCall {
-    fn new(handle: &Handle<Talk>, topic: &'static str, call: Result<CallId, Fault>) -> Self {
+    fn new(handle: &Handle<Talk>, topic: &'static str, call: Result<CallId, CallError>) -> Self {
         match call {
             Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), topic, fault: None },
             Err(fault) => Self { call: None, topic, fault: Some(fault) },
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Reply>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<CallEvent>> {
         let Some((shared, call)) = &self.call else {
-            return Poll::Ready(self.fault.take().map(|fault| Reply::Fault(None, fault)));
+            return Poll::Ready(self.fault.take().map(|fault| CallEvent::Fault(None, fault)));
         };
         let reply = shared.poll_next(call.number(), cx, |talk, now| talk.next_reply(now, *call));
         reply.map(|reply| match reply {
-            Some(Reply::Fault(member, fault)) => Some(Reply::Fault(member, fault.on(self.topic))),
+            Some(CallEvent::Fault(member, fault)) => Some(CallEvent::Fault(member, fault.on(self.topic))),
             reply => reply,
         })
     }
@@ -109,13 +109,13 @@ impl Drop for OpenCall {
 }
 
 impl<A, F> Call<A, F> {
-    pub(super) fn new(handle: &Handle<Talk>, topic: &'static str, call: Result<CallId, Fault>) -> Self {
+    pub(super) fn new(handle: &Handle<Talk>, topic: &'static str, call: Result<CallId, CallError>) -> Self {
         Self { open: OpenCall::new(handle, topic, call), types: PhantomData }
     }
 }
 
 impl<A, F: Format<A>> Future for Call<A, F> {
-    type Output = Result<A, Fault>;
+    type Output = Result<A, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         self.poll_answered(cx).map(|answer| answer.map(|answered| answered.value))
@@ -124,19 +124,21 @@ impl<A, F: Format<A>> Future for Call<A, F> {
 
 impl<A, F: Format<A>> Call<A, F> {
     /// Polls for the response and the member that sent it.
-    pub(super) fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<Result<Answered<A>, Fault>> {
+    pub(super) fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<A>, CallError>> {
         loop {
             let Poll::Ready(reply) = self.open.poll_next(cx) else { return Poll::Pending };
             let answer = match reply {
-                Some(Reply::Answer { from, body, last: true }) => match decode::<A, F>(body) {
-                    Ok(value) => Ok(Answered { from, value }),
-                    Err(error) => Err(Fault::from(error).of(from)),
+                Some(CallEvent::Answer { from, body, last: true }) => match decode::<A, F>(body) {
+                    Ok(value) => Ok(Response { from, value }),
+                    Err(error) => Err(CallError::from(error).of(from)),
                 },
-                Some(Reply::Fault(_, fault)) => Err(fault),
-                Some(Reply::Done { unanswered }) if unanswered.is_empty() => Err(FaultKind::NoHandler.into()),
-                Some(Reply::Done { .. }) => Err(FaultKind::TimedOut.into()),
-                Some(Reply::End(_)) => Err(Fault::refused("the answer came in parts: ask for many")),
-                None => Err(Fault::new(FaultKind::Lost, "this member has ended")),
+                Some(CallEvent::Fault(_, fault)) => Err(fault),
+                Some(CallEvent::Done { unanswered }) if unanswered.is_empty() => {
+                    Err(CallErrorKind::NoHandler.into())
+                }
+                Some(CallEvent::Done { .. }) => Err(CallErrorKind::TimedOut.into()),
+                Some(CallEvent::End(_)) => Err(CallError::refused("the answer came in parts: ask for many")),
+                None => Err(CallError::new(CallErrorKind::Lost, "this member has ended")),
                 Some(_) => continue,
             };
             self.open.end();
@@ -145,47 +147,47 @@ impl<A, F: Format<A>> Call<A, F> {
     }
 }
 
-impl<A, F> Replies<A, F> {
+impl<A, F> Responses<A, F> {
     pub(super) fn new(
         handle: &Handle<Talk>,
         topic: &'static str,
-        call: Result<CallId, Fault>,
+        call: Result<CallId, CallError>,
         is_one: bool,
     ) -> Self {
         Self { open: OpenCall::new(handle, topic, call), is_one, types: PhantomData }
     }
 }
 
-impl<A, F: Format<A>> Replies<A, F> {
+impl<A, F: Format<A>> Responses<A, F> {
     /// Returns the next reply, or `None` after the last one. Cancel safe.
-    pub async fn next(&mut self) -> Option<TypedReply<A>> {
+    pub async fn next(&mut self) -> Option<TypedCallEvent<A>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 }
 
-impl<A, F: Format<A>> Stream for Replies<A, F> {
-    type Item = TypedReply<A>;
+impl<A, F: Format<A>> Stream for Responses<A, F> {
+    type Item = TypedCallEvent<A>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Poll::Ready(reply) = self.open.poll_next(cx) else { return Poll::Pending };
         let is_last = match &reply {
-            Some(Reply::Answer { last, .. }) => self.is_one && *last,
-            Some(Reply::End(_) | Reply::Fault(..)) => self.is_one,
-            reply => matches!(reply, Some(Reply::Done { .. })),
+            Some(CallEvent::Answer { last, .. }) => self.is_one && *last,
+            Some(CallEvent::End(_) | CallEvent::Fault(..)) => self.is_one,
+            reply => matches!(reply, Some(CallEvent::Done { .. })),
         };
         if is_last {
             self.open.end();
         }
         Poll::Ready(reply.map(|reply| match reply {
-            Reply::Ack(member) => TypedReply::Ack(member),
-            Reply::End(member) => TypedReply::End(member),
-            Reply::Answer { from, body, .. } => match decode::<A, F>(body) {
-                Ok(value) => TypedReply::Answer { from, value },
-                Err(error) => TypedReply::Fault(Some(from), Fault::from(error).of(from)),
+            CallEvent::Ack(member) => TypedCallEvent::Ack(member),
+            CallEvent::End(member) => TypedCallEvent::End(member),
+            CallEvent::Answer { from, body, .. } => match decode::<A, F>(body) {
+                Ok(value) => TypedCallEvent::Answer { from, value },
+                Err(error) => TypedCallEvent::Fault(Some(from), CallError::from(error).of(from)),
             },
-            Reply::Done { unanswered } => TypedReply::Done { unanswered },
-            Reply::Fault(member, fault) => TypedReply::Fault(member, fault),
-            _ => TypedReply::Fault(None, FaultKind::CodecError.into()),
+            CallEvent::Done { unanswered } => TypedCallEvent::Done { unanswered },
+            CallEvent::Fault(member, fault) => TypedCallEvent::Fault(member, fault),
+            _ => TypedCallEvent::Fault(None, CallErrorKind::CodecError.into()),
         }))
     }
 }
@@ -196,8 +198,8 @@ impl<A, F> fmt::Debug for Call<A, F> {
     }
 }
 
-impl<A, F> fmt::Debug for Replies<A, F> {
+impl<A, F> fmt::Debug for Responses<A, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replies").finish_non_exhaustive()
+        f.debug_struct("Responses").finish_non_exhaustive()
     }
 }

@@ -4,7 +4,7 @@
 //! the machine. This module encodes values, and wakes the tasks that wait.
 
 mod call;
-mod forms;
+mod schemas;
 mod serve;
 mod store;
 mod subscription;
@@ -17,16 +17,30 @@ use std::task::{Context, Poll};
 
 use swim_core::{Fact, Instant, Machine, MemberId, Name, RegisterError};
 use swim_talk::{
-    Ask, Bytes, CallId, CodecError, Dest, Fault, FaultKind, Format, FormatName, Inbox, InboxId, Request,
-    SendError, Stamp, Talk, Topic, TopicId,
+    Bytes, CallError, CallErrorKind, CallId, CallOptions, CodecError, Dest, Format, FormatName, InboxId,
+    Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
 };
 
-pub use self::call::{Answered, Call, Replies, TypedReply};
-pub use self::serve::{Answers, Incoming, Requests};
+pub use self::call::{Call, Response, Responses, TypedCallEvent};
+pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
 
-use self::forms::{encode_for, message_topic, request_topic};
+// Names of earlier releases. Unlike type aliases, these let programs import variants.
+#[doc(hidden)]
+#[deprecated(note = "use `Response`")]
+pub use self::call::Response as Answered;
+#[doc(hidden)]
+#[deprecated(note = "use `Responses`")]
+pub use self::call::Responses as Replies;
+#[doc(hidden)]
+#[deprecated(note = "use `TypedCallEvent`")]
+pub use self::call::TypedCallEvent as TypedReply;
+#[doc(hidden)]
+#[deprecated(note = "use `ResponseSender`")]
+pub use self::serve::ResponseSender as Answers;
+
+use self::schemas::{encode_for, message_topic, request_topic};
 use crate::Error;
 use crate::handle::{Handle, unexpected_end};
 use crate::limits::{Limits, Options};
@@ -55,7 +69,7 @@ impl Handle<Talk> {
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{Ask, Dest, Fault, Inbox, Talk, Topic};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
     /// const NEWS: Topic<String> = Topic::new("news");
     /// let is_db = |member: &swim_core::Member<'_>| member.register("role") == Some(b"db");
@@ -74,7 +88,7 @@ impl Handle<Talk> {
         value: &Q,
     ) -> Result<usize, TellError> {
         let id = message_topic(topic);
-        let body = encode_for::<Q, F>(id.form(), value).map_err(TellError::Codec)?;
+        let body = encode_for::<Q, F>(id.schema(), value).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent =
             self.shared().send(|state, now| state.machine.tell_named(now, to, id, topic.as_str(), body));
@@ -98,7 +112,7 @@ impl Handle<Talk> {
             name => Cow::Borrowed(name),
         };
         let (shared, name, topic) = (Arc::clone(self.shared()), topic.name(), message_topic(topic));
-        let body = encode_for::<Q, F>(topic.form(), value);
+        let body = encode_for::<Q, F>(topic.schema(), value);
         async move {
             let body = body.map_err(TellError::Codec)?;
             trace_message(name, &body);
@@ -120,7 +134,7 @@ impl Handle<Talk> {
         value: &Q,
     ) -> Result<Stamp, TellError> {
         let id = message_topic(topic);
-        let body = encode_for::<Q, F>(id.form(), value).map_err(TellError::Codec)?;
+        let body = encode_for::<Q, F>(id.schema(), value).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent =
             self.shared().send(|state, now| state.machine.broadcast_named(now, id, topic.as_str(), body));
@@ -132,7 +146,7 @@ impl Handle<Talk> {
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{Ask, Dest, Fault, Inbox, Talk, Topic};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
     /// const PRICE: Topic<String, u32> = Topic::new("shop/price");
     /// let price = cluster.ask(Dest::Any, &PRICE, &"tea".into()).await?;
@@ -145,7 +159,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Call<A, F> {
-        self.ask_with(to, topic, value, Ask::default())
+        self.ask_with(to, topic, value, CallOptions::default())
     }
 
     /// Like [`ask`](Self::ask), with options.
@@ -154,20 +168,20 @@ impl Handle<Talk> {
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
+        ask: CallOptions,
     ) -> Call<A, F> {
         Call::new(self, topic.name(), self.start_call(to, topic, value, ask))
     }
 
     /// Like [`ask_with`](Self::ask_with), but also returns which member has responded. After an error,
-    /// [`Fault::member`] returns the member that has not.
+    /// [`CallError::member`] returns the member that has not.
     pub fn ask_one<Q, A, F: Format<Q> + Format<A>>(
         &self,
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
-    ) -> impl Future<Output = Result<Answered<A>, Fault>> + Send + Unpin + use<Q, A, F> {
+        ask: CallOptions,
+    ) -> impl Future<Output = Result<Response<A>, CallError>> + Send + Unpin + use<Q, A, F> {
         let mut call = self.ask_with(to, topic, value, ask);
         poll_fn(move |cx| call.poll_answered(cx))
     }
@@ -176,20 +190,20 @@ impl Handle<Talk> {
     /// can send any number of responses, as fast as the stream is read.
     ///
     /// Dropping the stream cancels the call, and the handlers that still run, except with
-    /// [`run_to_end`](Ask::run_to_end):
+    /// [`run_to_end`](CallOptions::run_to_end):
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{Ask, Dest, Fault, Inbox, Talk, Topic};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
-    /// use swim_driver::talk::TypedReply;
+    /// use swim_driver::talk::TypedCallEvent;
     ///
     /// const PRICE: Topic<String, u32> = Topic::new("shop/price");
-    /// let mut replies = cluster.ask_many(Dest::All, &PRICE, &"tea".into(), Ask::new().run_to_end());
+    /// let mut replies = cluster.ask_many(Dest::All, &PRICE, &"tea".into(), CallOptions::new().run_to_end());
     /// while let Some(reply) = replies.next().await {
     ///     match reply {
-    ///         TypedReply::Answer { from, value } => println!("{from:?}: {value}"),
-    ///         TypedReply::Fault(_, fault) => println!("{fault}"),
+    ///         TypedCallEvent::Answer { from, value } => println!("{from:?}: {value}"),
+    ///         TypedCallEvent::Fault(_, fault) => println!("{fault}"),
     ///         _ => {}
     ///     }
     /// }
@@ -201,10 +215,10 @@ impl Handle<Talk> {
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
-    ) -> Replies<A, F> {
+        ask: CallOptions,
+    ) -> Responses<A, F> {
         let is_one = !matches!(to, Dest::All | Dest::Where(_) | Dest::Nearest(_));
-        Replies::new(self, topic.name(), self.start_call(to, topic, value, ask.in_parts()), is_one)
+        Responses::new(self, topic.name(), self.start_call(to, topic, value, ask.in_parts()), is_one)
     }
 
     fn start_call<Q, A, F: Format<Q> + Format<A>>(
@@ -212,10 +226,10 @@ impl Handle<Talk> {
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-        ask: Ask,
-    ) -> Result<CallId, Fault> {
+        ask: CallOptions,
+    ) -> Result<CallId, CallError> {
         let (name, topic) = (topic.name(), request_topic(topic));
-        let body = encode_for::<Q, F>(topic.form(), value)?;
+        let body = encode_for::<Q, F>(topic.schema(), value)?;
         trace_message(name, &body);
         let call = self.shared().send(|state, now| state.machine.ask(now, to, topic, body, ask));
         call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())
@@ -233,7 +247,7 @@ impl Handle<Talk> {
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{Ask, Dest, Fault, Inbox, Talk, Topic};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
     /// const PRICE: Topic<String, u32> = Topic::new("shop/price");
     /// let replicas = cluster.owners(&PRICE, "tea", 2);
@@ -261,12 +275,12 @@ impl Handle<Talk> {
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{Ask, Dest, Fault, Inbox, Talk, Topic};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
     /// use swim_driver::talk::TypedDelivery;
     ///
     /// const NEWS: Topic<String> = Topic::new("news");
-    /// let mut news = cluster.subscribe(&[&NEWS], Inbox::new())?;
+    /// let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
     /// while let Some(delivery) = news.next().await {
     ///     match delivery {
     ///         TypedDelivery::Message { value, .. } => println!("{value}"),
@@ -284,7 +298,7 @@ impl Handle<Talk> {
     pub fn subscribe<Q, A, F: Format<Q>>(
         &self,
         topics: &[&Topic<Q, A, F>],
-        rules: Inbox,
+        rules: SubscribeOptions,
     ) -> Result<Subscription<Q, F>, RegisterError> {
         let topics: Vec<TopicId> = topics.iter().map(|topic| message_topic(topic)).collect();
         Ok(Subscription::new(self, self.open(&topics, rules.messages_only())?))
@@ -298,7 +312,7 @@ impl Handle<Talk> {
     pub fn requests<Q, A, F: Format<Q> + Format<A>>(
         &self,
         topic: &Topic<Q, A, F>,
-        rules: Inbox,
+        rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
         Ok(Requests::new(self, self.open(&[request_topic(topic)], rules)?))
     }
@@ -324,7 +338,7 @@ impl Handle<Talk> {
         poll_fn(|cx| self.shared().poll_next(number, cx, &mut next)).await
     }
 
-    fn open(&self, topics: &[TopicId], rules: Inbox) -> Result<InboxId, RegisterError> {
+    fn open(&self, topics: &[TopicId], rules: SubscribeOptions) -> Result<InboxId, RegisterError> {
         let opened = self.shared().while_running(|talk, now| {
             let before = talk.stats().topics_hidden;
             (talk.open(now, topics, rules), before == 0 && talk.stats().topics_hidden > 0)
@@ -356,12 +370,12 @@ impl Shared<Talk> {
         } else if let Some(deadline) = state.settle(now) {
             state.wake_driver_by(deadline);
         }
-        let misfit = state.machine.next_misfit().map(|(reader, _, reason)| {
+        let mismatch = state.machine.next_schema_mismatch().map(|(reader, _, reason)| {
             let known = state.machine.node().member_by_id(reader);
             (known.map(|member| member.name().clone()), reason)
         });
         drop(state);
-        if let Some((reader, reason)) = misfit {
+        if let Some((reader, reason)) = mismatch {
             let reader = reader.as_ref().map_or("a member", Name::as_str);
             tracing::warn!("{reader:?} cannot read what this program sends: {reason}");
         }
@@ -446,17 +460,17 @@ pub enum TellError {
 }
 
 // A handler can use `?` when it sends messages. An error then refuses its request.
-impl From<TellError> for Fault {
+impl From<TellError> for CallError {
     fn from(error: TellError) -> Self {
         match error {
             TellError::Codec(error) => error.into(),
             TellError::Send(error) => error.into(),
-            TellError::Ended(reason) => Self::new(FaultKind::Unreachable, &reason.to_string()),
+            TellError::Ended(reason) => Self::new(CallErrorKind::Unreachable, &reason.to_string()),
         }
     }
 }
 
-impl From<Error> for Fault {
+impl From<Error> for CallError {
     fn from(error: Error) -> Self {
         match error {
             Error::Call(fault) => fault,
@@ -466,7 +480,7 @@ impl From<Error> for Fault {
     }
 }
 
-impl From<Elapsed> for Fault {
+impl From<Elapsed> for CallError {
     fn from(error: Elapsed) -> Self {
         Self::because(error)
     }

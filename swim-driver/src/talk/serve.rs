@@ -9,11 +9,11 @@ use std::task::{Context, Poll};
 
 use swim_core::{MemberId, RegisterError};
 use swim_talk::{
-    Answer, AnswerError, CodecError, Delivery, Fault, FaultKind, Format, Inbox, InboxId, Postcard, Request,
-    Talk, Topic,
+    CallError, CallErrorKind, CodecError, Delivery, Format, InboxId, Postcard, RawResponse, Request,
+    ResponseError, SubscribeOptions, Talk, Topic,
 };
 
-use super::forms::encode;
+use super::schemas::encode;
 use super::subscription::OpenInbox;
 use super::{decode, trace_message};
 use crate::handle::Handle;
@@ -31,7 +31,7 @@ impl Handle<Talk> {
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{Ask, Dest, Fault, Inbox, Talk, Topic};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
     /// const PRICE: Topic<String, u32> = Topic::new("shop/price");
     /// cluster.serve(&PRICE, 16, |item, _request| async move {
@@ -59,7 +59,7 @@ impl Handle<Talk> {
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
         H: Fn(Q, Request) -> R + Send + Sync + 'static,
-        R: Future<Output = Result<A, Fault>> + Send + 'static,
+        R: Future<Output = Result<A, CallError>> + Send + 'static,
     {
         let handler = Arc::new(handler);
         self.serve_each(topic, max_active, move |request| {
@@ -69,7 +69,7 @@ impl Handle<Talk> {
     }
 
     /// Like [`serve`](Self::serve), for requests with any number of responses, such as the rows of a search. `handler`
-    /// [sends](Answers::send) them as fast as the caller reads, and returns after the last one. The caller uses
+    /// [sends](ResponseSender::send) them as fast as the caller reads, and returns after the last one. The caller uses
     /// [`ask_many`](Self::ask_many).
     ///
     /// # Errors
@@ -89,8 +89,8 @@ impl Handle<Talk> {
         Q: Send + 'static,
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
-        H: Fn(Q, Answers<A, F>) -> R + Send + Sync + 'static,
-        R: Future<Output = Result<(), Fault>> + Send + 'static,
+        H: Fn(Q, ResponseSender<A, F>) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<(), CallError>> + Send + 'static,
     {
         let handler = Arc::new(handler);
         self.serve_each(topic, max_active, move |request| {
@@ -111,7 +111,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
-        let mut requests = self.requests(topic, Inbox::new().max_active(max_active))?;
+        let mut requests = self.requests(topic, SubscribeOptions::new().max_active(max_active))?;
         // Not a handle, so that the member leaves when the program drops its last one, although it still serves.
         let shared = Arc::clone(self.shared());
         Ok(self.spawn(async move {
@@ -127,7 +127,7 @@ pub struct Requests<Q, A, F = Postcard> {
     open: OpenInbox,
     /// The last reason why a request of another type was refused. It is logged only once, because callers may repeat
     /// it.
-    misfit: Option<CodecError>,
+    mismatch: Option<CodecError>,
     types: PhantomData<fn(F, Q) -> A>,
 }
 
@@ -142,7 +142,7 @@ impl<Q, A, F> Requests<Q, A, F> {
     pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId) -> Self {
         Self {
             open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
-            misfit: None,
+            mismatch: None,
             types: PhantomData,
         }
     }
@@ -156,9 +156,9 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
             let message = match poll_fn(|cx| self.open.poll_next(cx)).await? {
                 Delivery::Message(message) => message,
                 Delivery::Misfit { why, .. } => {
-                    if self.misfit.as_ref() != Some(&why) {
+                    if self.mismatch.as_ref() != Some(&why) {
                         tracing::warn!("a request is refused: {why}");
-                        self.misfit = Some(why);
+                        self.mismatch = Some(why);
                     }
                     continue;
                 }
@@ -172,7 +172,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                     let pending = PendingRequest { shared, request, is_answered: false, types: PhantomData };
                     return Some(Incoming { from, value, pending });
                 }
-                Err(error) => shared.answer(request, Answer::Fault(error.into())),
+                Err(error) => shared.answer(request, RawResponse::Fault(error.into())),
             }
         }
     }
@@ -191,21 +191,21 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
         &self.value
     }
 
-    /// Returns the id and the deadline of the request: see [`Ask::within`](swim_talk::Ask::within).
+    /// Returns the id and the deadline of the request: see [`CallOptions::within`](swim_talk::CallOptions::within).
     #[must_use]
     pub fn request(&self) -> Request {
         self.pending.request
     }
 
     /// Sends the response. Has no effect if the caller no longer waits.
-    pub fn answer(mut self, answer: Result<A, Fault>) {
+    pub fn answer(mut self, answer: Result<A, CallError>) {
         self.pending.answer(answer);
     }
 
     /// Returns a sender for any number of responses. Call [`end`](Self::end) after the last one.
     #[must_use]
-    pub fn answers(&self) -> Answers<A, F> {
-        Answers {
+    pub fn answers(&self) -> ResponseSender<A, F> {
+        ResponseSender {
             shared: Arc::clone(&self.pending.shared),
             request: self.pending.request,
             types: PhantomData,
@@ -214,11 +214,11 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
 
     /// Completes a request with several [responses](Self::answers).
     pub async fn end(mut self) {
-        self.pending.end(Answer::End).await;
+        self.pending.end(RawResponse::End).await;
     }
 
     /// Calls a handler on this thread, and sends its result.
-    pub fn handle(self, handler: impl FnOnce(Q, Request) -> Result<A, Fault>) {
+    pub fn handle(self, handler: impl FnOnce(Q, Request) -> Result<A, CallError>) {
         let Self { value, mut pending, .. } = self;
         let answer = handler(value, pending.request);
         pending.answer(answer.map_err(mark_started));
@@ -230,7 +230,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     }
 
     /// Runs a handler, and sends its result. Its future is dropped when the caller no longer waits.
-    pub async fn run<H: Future<Output = Result<A, Fault>>>(self, handler: impl FnOnce(Q, Request) -> H) {
+    pub async fn run<H: Future<Output = Result<A, CallError>>>(self, handler: impl FnOnce(Q, Request) -> H) {
         let Self { value, mut pending, .. } = self;
         if let Some(answer) = pending.until_cancelled(handler(value, pending.request)).await {
             pending.answer(answer.map_err(mark_started));
@@ -238,28 +238,31 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     }
 
     /// Runs a handler that sends any number of responses. Its future is dropped when the caller no longer waits.
-    pub async fn run_many<H: Future<Output = Result<(), Fault>>>(
+    pub async fn run_many<H: Future<Output = Result<(), CallError>>>(
         self,
-        handler: impl FnOnce(Q, Answers<A, F>) -> H,
+        handler: impl FnOnce(Q, ResponseSender<A, F>) -> H,
     ) {
         let answers = self.answers();
         let Self { value, mut pending, .. } = self;
         if let Some(result) = pending.until_cancelled(handler(value, answers)).await {
             pending
-                .end(result.map_or_else(|fault| Answer::Fault(mark_started(fault)), |()| Answer::End))
+                .end(
+                    result
+                        .map_or_else(|fault| RawResponse::Fault(mark_started(fault)), |()| RawResponse::End),
+                )
                 .await;
         }
     }
 }
 
-/// Changes the fault of a handler so that the caller does not retry with another member. The fault may come from
+/// Changes the error of a handler so that the caller does not retry with another member. The error may come from
 /// another call, and say that no handler has run, but this one has.
-fn mark_started(fault: Fault) -> Fault {
+fn mark_started(fault: CallError) -> CallError {
     if fault.kind().may_have_run() {
         return fault;
     }
-    let cause = Fault::new(fault.kind(), fault.message()).on(fault.topic().unwrap_or_default());
-    let refused = Fault::because(cause);
+    let cause = CallError::new(fault.kind(), fault.message()).on(fault.topic().unwrap_or_default());
+    let refused = CallError::because(cause);
     fault.context().fold(refused, |refused, (key, value)| refused.with(key, value))
 }
 
@@ -272,13 +275,13 @@ struct PendingRequest<A, F> {
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
-    fn answer(&mut self, answer: Result<A, Fault>) {
-        let answer = answer.and_then(|value| encode::<A, F>(&value).map_err(Fault::from));
+    fn answer(&mut self, answer: Result<A, CallError>) {
+        let answer = answer.and_then(|value| encode::<A, F>(&value).map_err(CallError::from));
         if let Ok(body) = &answer {
             trace_message("an answer", body);
         }
         self.is_answered = true;
-        self.shared.answer(self.request, answer.map_or_else(Answer::Fault, Answer::Last));
+        self.shared.answer(self.request, answer.map_or_else(RawResponse::Fault, RawResponse::Last));
     }
 }
 
@@ -300,7 +303,7 @@ impl<A, F> PendingRequest<A, F> {
     }
 
     /// Sends the last of several responses.
-    async fn end(&mut self, last: Answer) {
+    async fn end(&mut self, last: RawResponse) {
         self.is_answered = self.shared.answer_when_read(self.request, &last).await.is_ok();
     }
 }
@@ -308,8 +311,9 @@ impl<A, F> PendingRequest<A, F> {
 impl<A, F> Drop for PendingRequest<A, F> {
     fn drop(&mut self) {
         if !self.is_answered {
-            let fault = Fault::refused("the handler ended without an answer");
-            self.shared.while_lent(|talk, now| talk.answer(now, self.request.id(), Answer::Fault(fault)));
+            let fault = CallError::refused("the handler ended without an answer");
+            self.shared
+                .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Fault(fault)));
         }
         // Removes the waker of `cancelled`, because the machine may never report the number.
         self.shared.stop_waiting(self.request.id().number());
@@ -317,46 +321,46 @@ impl<A, F> Drop for PendingRequest<A, F> {
 }
 
 /// Sends any number of responses to a request.
-pub struct Answers<A, F = Postcard> {
+pub struct ResponseSender<A, F = Postcard> {
     shared: Arc<Shared<Talk>>,
     request: Request,
     types: PhantomData<fn(F) -> A>,
 }
 
-impl<A, F> Answers<A, F> {
-    /// Returns the id and the deadline of the request: see [`Ask::within`](swim_talk::Ask::within).
+impl<A, F> ResponseSender<A, F> {
+    /// Returns the id and the deadline of the request: see [`CallOptions::within`](swim_talk::CallOptions::within).
     #[must_use]
     pub fn request(&self) -> Request {
         self.request
     }
 }
 
-impl<A, F: Format<A>> Answers<A, F> {
+impl<A, F: Format<A>> ResponseSender<A, F> {
     /// Sends a response. Waits while the caller has more than 1 MiB to read.
     ///
     /// # Errors
     ///
-    /// [`Fault`], if the caller no longer waits or the response cannot be sent. The handler should return then.
-    pub async fn send(&mut self, value: &A) -> Result<(), Fault> {
+    /// [`CallError`], if the caller no longer waits or the response cannot be sent. The handler should return then.
+    pub async fn send(&mut self, value: &A) -> Result<(), CallError> {
         let body = encode::<A, F>(value)?;
         trace_message("an answer", &body);
-        let part = Answer::Part(body);
+        let part = RawResponse::Part(body);
         self.shared.answer_when_read(self.request, &part).await
     }
 }
 
 impl Shared<Talk> {
     /// Sends a response. Has no effect if the caller no longer waits.
-    fn answer(&self, request: Request, answer: Answer) {
+    fn answer(&self, request: Request, answer: RawResponse) {
         let _sent = self.send(|state, now| state.machine.answer(now, request.id(), answer));
     }
 
     /// Sends one of several responses, or their end, when the caller has read enough.
-    async fn answer_when_read(&self, request: Request, answer: &Answer) -> Result<(), Fault> {
+    async fn answer_when_read(&self, request: Request, answer: &RawResponse) -> Result<(), CallError> {
         let answered = poll_fn(|cx| self.poll_answer(cx, request, answer)).await;
         answered.map_err(|error| match error {
-            AnswerError::Closed => FaultKind::Cancelled.into(),
-            error => Fault::refused(&error.to_string()),
+            ResponseError::Closed => CallErrorKind::Cancelled.into(),
+            error => CallError::refused(&error.to_string()),
         })
     }
 
@@ -364,13 +368,13 @@ impl Shared<Talk> {
         &self,
         cx: &mut Context<'_>,
         request: Request,
-        answer: &Answer,
-    ) -> Poll<Result<(), AnswerError>> {
+        answer: &RawResponse,
+    ) -> Poll<Result<(), ResponseError>> {
         let request = request.id();
         let answered = self.send(|state, now| {
-            if state.machine.has_room(request) || !matches!(answer, Answer::Part(_)) {
+            if state.machine.has_room(request) || !matches!(answer, RawResponse::Part(_)) {
                 match state.machine.answer(now, request, answer.clone()) {
-                    Err(AnswerError::Full) => {}
+                    Err(ResponseError::Full) => {}
                     answered => return Poll::Ready(answered),
                 }
             }
@@ -378,7 +382,7 @@ impl Shared<Talk> {
             state.wait_until_ready(number, cx.waker());
             Poll::Pending
         });
-        answered.unwrap_or(Poll::Ready(Err(AnswerError::Closed)))
+        answered.unwrap_or(Poll::Ready(Err(ResponseError::Closed)))
     }
 }
 
@@ -397,8 +401,8 @@ impl<Q, A, F> fmt::Debug for Incoming<Q, A, F> {
     }
 }
 
-impl<A, F> fmt::Debug for Answers<A, F> {
+impl<A, F> fmt::Debug for ResponseSender<A, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Answers").field("request", &self.request).finish_non_exhaustive()
+        f.debug_struct("ResponseSender").field("request", &self.request).finish_non_exhaustive()
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use swim_core::{ClusterId, Config, Instant, Keyring, Local, Name, Node};
 use swim_driver::talk::options;
 use swim_driver::{Driving, Handle, Progress, Sockets, epoch_now, seed, start};
-use swim_talk::{Bytes, Dest, Fault, FaultKind, Inbox, Raw, Talk, TalkConfig, Topic};
+use swim_talk::{Bytes, CallError, CallErrorKind, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic};
 
 /// Number of concurrent calls.
 const AT_ONCE: usize = 16;
@@ -34,9 +34,9 @@ fn a_request_that_is_too_long_fails_before_it_is_sent() {
     let mut config = TalkConfig::default();
     config.max_message = 1 << 10;
     let (member, _driving) = member("a", config);
-    let answer: Poll<Result<Bytes, Fault>> = poll(member.ask(Dest::Any, &ECHO, &vec![0; 1_025].into()));
+    let answer: Poll<Result<Bytes, CallError>> = poll(member.ask(Dest::Any, &ECHO, &vec![0; 1_025].into()));
     let Poll::Ready(Err(fault)) = answer else { panic!("{answer:?}") };
-    assert_eq!(fault.kind(), FaultKind::TooLong);
+    assert_eq!(fault.kind(), CallErrorKind::TooLong);
     assert!(!fault.kind().may_have_run());
     assert!(fault.to_string().contains("1025 bytes: at most 1024"), "{fault}");
 }
@@ -74,7 +74,7 @@ fn messages_of_several_tasks_are_sent_with_two_writes_and_a_single_call_immediat
     let ((caller, calling), (server, serving)) =
         (member("c", TalkConfig::default()), member("s", TalkConfig::default()));
     let both = [&calling, &serving];
-    let mut requests = server.requests(&ECHO, Inbox::new().max_active(AT_ONCE)).unwrap();
+    let mut requests = server.requests(&ECHO, SubscribeOptions::new().max_active(AT_ONCE)).unwrap();
     caller.join(&[server.local_addr().clone()]);
     let is_known = || caller.tell(Dest::All, &ECHO, &Bytes::new()).is_ok_and(|receivers| receivers == 1);
     drive_until(both, || is_known().then_some(()));

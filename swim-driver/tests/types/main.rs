@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use std::{any, future};
 
-use adapter_sim::talk::{Dest, Inbox, Talk, Topic, TypedDelivery};
+use adapter_sim::talk::{Dest, SubscribeOptions, Talk, Topic, TypedDelivery};
 use adapter_sim::{Cluster, Handle};
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -43,7 +43,7 @@ type Publish = Box<dyn Fn(&Handle<Talk>)>;
 type Subscribe = fn(&Handle<Talk>) -> Box<dyn FnMut() -> Option<Read>>;
 
 fn subscribe<U: Value>(member: &Handle<Talk>) -> Box<dyn FnMut() -> Option<Read>> {
-    let mut values = member.subscribe(&[&Topic::<U>::new("values")], Inbox::new()).unwrap();
+    let mut values = member.subscribe(&[&Topic::<U>::new("values")], SubscribeOptions::new()).unwrap();
     Box::new(move || match values.try_next()? {
         TypedDelivery::Message { value, .. } => Some(Ok(format!("{value:?}"))),
         TypedDelivery::Unreadable { error, .. } => Some(Err(error.to_string())),

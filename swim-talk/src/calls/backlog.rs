@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId};
 
-use crate::fault::{Fault, FaultKind};
+use crate::call_error::{CallError, CallErrorKind};
 use crate::topic::TopicKey;
 
 /// Delay before the first request is sent again, doubled after each rejection.
@@ -32,7 +32,7 @@ struct Waiting {
     /// Numbers of the requests. Some may have ended.
     requests: VecDeque<u32>,
     /// Why the member has rejected the last one.
-    fault: Fault,
+    fault: CallError,
     next: Instant,
     delay: Duration,
     /// Number of requests for the next time.
@@ -41,10 +41,10 @@ struct Waiting {
 
 impl Backlog {
     /// Adds a request that a member has rejected.
-    pub(super) fn add(&mut self, now: Instant, service: Service, number: u32, fault: Fault) {
+    pub(super) fn add(&mut self, now: Instant, service: Service, number: u32, fault: CallError) {
         let waiting = self.services.entry(service).or_insert_with(|| Waiting {
             requests: VecDeque::new(),
-            fault: FaultKind::Busy.into(),
+            fault: CallErrorKind::Busy.into(),
             next: now + RETRY,
             delay: RETRY,
             batch: 1,
@@ -67,7 +67,7 @@ impl Backlog {
     }
 
     /// Returns why requests to a member wait, if there are any.
-    pub(super) fn fault(&self, service: Service) -> Option<&Fault> {
+    pub(super) fn fault(&self, service: Service) -> Option<&CallError> {
         self.services
             .get(&service)
             .filter(|waiting| !waiting.requests.is_empty())

@@ -12,10 +12,10 @@
 //! when it is replaced. A further attempt follows only on evidence that the last one has not started:
 //!
 //! * it has not left this member completely, and is removed from its queue;
-//! * or the callee, or a relay, has responded with a fault whose [`may_have_run`](FaultKind::may_have_run) is false.
+//! * or the callee, or a relay, has responded with an error whose [`may_have_run`](CallErrorKind::may_have_run) is false.
 //!
 //! A broken link and a timeout are no such evidence, so they end the call. Only an idempotent call
-//! ([`Ask::may_repeat`]) is sent again after a broken link, and its error then never claims that it has not run.
+//! ([`CallOptions::may_repeat`]) is sent again after a broken link, and its error then never claims that it has not run.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -23,12 +23,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, Member, MemberId};
 
+use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
 use crate::calls::table::{Call, CallTable, Callee, SentRequest};
 use crate::context::Context;
 use crate::dest::{Dest, SendError};
-use crate::fault::{Fault, FaultKind};
 use crate::header::{Header, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
 use crate::message::CallId;
@@ -37,13 +37,13 @@ use crate::parts::INITIAL_WINDOW;
 use crate::subscriptions::may_restart;
 use crate::topic::TopicId;
 
-mod ask;
 mod backlog;
 mod balance;
+mod options;
 mod responses;
 mod table;
 
-pub use self::ask::{Ask, Reply};
+pub use self::options::{CallEvent, CallOptions};
 
 #[derive(Default)]
 pub(crate) struct Calls {
@@ -62,7 +62,7 @@ impl Calls {
         to: Dest<'_>,
         topic: TopicId,
         body: Bytes,
-        ask: Ask,
+        ask: CallOptions,
     ) -> Result<CallId, SendError> {
         cx.check_length(&body)?;
         if !self.table.has_room() {
@@ -98,9 +98,9 @@ impl Calls {
         Ok(CallId(id))
     }
 
-    pub(crate) fn next_reply(&mut self, cx: &mut Context, call: CallId) -> Option<Reply> {
+    pub(crate) fn next_reply(&mut self, cx: &mut Context, call: CallId) -> Option<CallEvent> {
         let reply = self.table.next_reply(call.0)?;
-        if let Reply::Answer { from, body, last: false } = &reply
+        if let CallEvent::Answer { from, body, last: false } = &reply
             && let Some((number, room)) = self.table.on_part_read(call.0, *from, body)
         {
             self.send_room(cx, number, Lane::Quick, &[*from], room);
@@ -159,7 +159,7 @@ impl Calls {
         match member.or_else(|| choose(&self.balance, cx, &call.topic, among, &call.tried)) {
             Some(member) => self.request(cx, id, member),
             None if may_wait && self.wait(cx, id) => {}
-            None => self.fail(cx, id, None, FaultKind::NoHandler.into()),
+            None => self.fail(cx, id, None, CallErrorKind::NoHandler.into()),
         }
     }
 
@@ -194,7 +194,7 @@ impl Calls {
         match owner {
             Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => self.request(cx, id, owner),
             _ if self.wait(cx, id) => {}
-            _ => self.time_out(cx, id, FaultKind::NoHandler),
+            _ => self.time_out(cx, id, CallErrorKind::NoHandler),
         }
     }
 
@@ -202,11 +202,11 @@ impl Calls {
         if members.is_empty() {
             let may_wait = self.table.get(id).is_some_and(|call| call.among.is_none());
             if !(may_wait && self.table.wait(cx.now, id)) {
-                self.time_out(cx, id, FaultKind::NoHandler);
+                self.time_out(cx, id, CallErrorKind::NoHandler);
             }
             return;
         }
-        // First all numbers, then all requests: an immediate fault must not end the call before the last member is
+        // First all numbers, then all requests: an immediate error must not end the call before the last member is
         // asked.
         let mut numbers = Vec::new();
         for group in cx.groups(0, members) {
@@ -295,7 +295,7 @@ impl Calls {
         let max = if is_direct && lane == Lane::Bulk { cx.max_message_of(sent.peer) } else { None };
         if let Some(max) = max.filter(|&max| len > max) {
             let why = alloc::format!("it has {len} bytes, and the member accepts {max}");
-            return self.on_unsent(cx, number, sent.peer, &Fault::new(FaultKind::TooLong, &why));
+            return self.on_unsent(cx, number, sent.peer, &CallError::new(CallErrorKind::TooLong, &why));
         }
         let queued = if cx.node.member_by_id(sent.peer).is_some() {
             if let Some(trace) = trace {
@@ -311,10 +311,10 @@ impl Calls {
             Ok(()) if in_parts => self.send_room(cx, number, lane, &sent.to, INITIAL_WINDOW),
             Ok(()) => {}
             Err(SendError::Full) => {
-                let busy = Fault::new(FaultKind::Busy, "too much waits for it already");
+                let busy = CallError::new(CallErrorKind::Busy, "too much waits for it already");
                 self.on_unsent(cx, number, sent.peer, &busy);
             }
-            Err(_) => self.on_unsent(cx, number, sent.peer, &FaultKind::Unreachable.into()),
+            Err(_) => self.on_unsent(cx, number, sent.peer, &CallErrorKind::Unreachable.into()),
         }
     }
 
@@ -365,12 +365,12 @@ impl Calls {
 
 /// Ends of calls.
 impl Calls {
-    fn fail(&mut self, cx: &mut Context, id: u64, member: Option<MemberId>, fault: Fault) {
-        self.reply(cx, id, Reply::fault(member, fault));
+    fn fail(&mut self, cx: &mut Context, id: u64, member: Option<MemberId>, fault: CallError) {
+        self.reply(cx, id, CallEvent::fault(member, fault));
     }
 
     /// Adds a reply for the program, or forwards it to the member for which the call is made.
-    fn reply(&mut self, cx: &mut Context, id: u64, reply: Reply) {
+    fn reply(&mut self, cx: &mut Context, id: u64, reply: CallEvent) {
         if let Some(caller) = self.table.get(id).and_then(|call| call.caller) {
             self.forward_reply(cx, id, caller, reply);
         } else if self.table.add_reply(id, reply) {
@@ -406,12 +406,12 @@ impl Calls {
         }
     }
 
-    fn time_out(&mut self, cx: &mut Context, id: u64, kind: FaultKind) {
+    fn time_out(&mut self, cx: &mut Context, id: u64, kind: CallErrorKind) {
         let mut open = self.table.end(id);
         for (number, sent) in &mut open {
             if cx.links.lanes.has_request(sent.peer, *number) {
                 // It was not sent, so it has not run.
-                sent.waits_for = Some(FaultKind::Unreachable.into());
+                sent.waits_for = Some(CallErrorKind::Unreachable.into());
             }
             self.cancel_request(cx, *number, sent);
         }

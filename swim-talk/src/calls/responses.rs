@@ -7,11 +7,11 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{MemberId, State};
 
-use super::ask::{Ask, Reply};
+use super::options::{CallEvent, CallOptions};
 use super::table::{Call, Callee, Caller, Rejection, SentRequest};
 use super::{Calls, choose};
+use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
-use crate::fault::{Fault, FaultKind};
 use crate::header::{Header, Payload, Received};
 use crate::links::{Lane, lane_for};
 use crate::parts::{PartNumber, PartsError, ReceivedParts, part_size};
@@ -56,8 +56,8 @@ impl Calls {
             self.end_request(cx, number, peer, from, load);
         }
         let reply = match received.header {
-            Header::End { .. } => Reply::End(from),
-            _ => Reply::Answer { from, body: body.clone(), last: load.is_some() },
+            Header::End { .. } => CallEvent::End(from),
+            _ => CallEvent::Answer { from, body: body.clone(), last: load.is_some() },
         };
         self.reply(cx, id, reply);
     }
@@ -76,13 +76,13 @@ impl Calls {
         self.cancel_request(cx, number, &sent);
         for &member in &sent.to {
             self.table.end_request(number, sent.peer, member);
-            self.fail(cx, sent.call, Some(member), Fault::new(FaultKind::Lost, why));
+            self.fail(cx, sent.call, Some(member), CallError::new(CallErrorKind::Lost, why));
         }
     }
 
     pub(crate) fn on_ack(&mut self, cx: &mut Context, received: &Received, number: u32) {
         if let Some(id) = self.find_call(cx, received, number) {
-            self.reply(cx, id, Reply::Ack(received.from));
+            self.reply(cx, id, CallEvent::Ack(received.from));
         }
     }
 
@@ -124,7 +124,7 @@ impl Calls {
 impl Calls {
     pub(crate) fn on_fault(&mut self, cx: &mut Context, received: &Received, number: u32) {
         let Received { peer, from, .. } = *received;
-        let fault = Fault::decode(&received.body);
+        let fault = CallError::decode(&received.body);
         if !fault.kind().may_have_run() {
             return self.on_rejected(cx, number, peer, from, fault);
         }
@@ -134,7 +134,7 @@ impl Calls {
     }
 
     /// Handles a request that could not be sent to `peer`, which may have been one callee, a forwarder or a relay.
-    pub(crate) fn on_unsent(&mut self, cx: &mut Context, number: u32, peer: MemberId, fault: &Fault) {
+    pub(crate) fn on_unsent(&mut self, cx: &mut Context, number: u32, peer: MemberId, fault: &CallError) {
         let Some(sent) = self.table.request_to(number, peer).cloned() else { return };
         let (to_peer, others): (Vec<_>, Vec<_>) = sent.to.iter().partition(|&&member| member == peer);
         if to_peer.is_empty() {
@@ -154,12 +154,19 @@ impl Calls {
     }
 
     /// Handles a request that has not run: tries another member, a relay, or the next owner, as the call allows.
-    fn on_rejected(&mut self, cx: &mut Context, number: u32, peer: MemberId, from: MemberId, fault: Fault) {
+    fn on_rejected(
+        &mut self,
+        cx: &mut Context,
+        number: u32,
+        peer: MemberId,
+        from: MemberId,
+        fault: CallError,
+    ) {
         let Some(sent) = self.end_request(cx, number, peer, from, None) else { return };
         let Some(call) = self.table.get_mut(sent.call) else {
             return violated!("an open request belongs to an open call");
         };
-        let has_no_handler = fault.kind() == FaultKind::NoHandler;
+        let has_no_handler = fault.kind() == CallErrorKind::NoHandler;
         if has_no_handler {
             self.balance.on_no_handler(cx.now, sent.topic, from);
         }
@@ -174,7 +181,7 @@ impl Calls {
             }
         }
         if call.caller.is_none()
-            && fault.kind() == FaultKind::Unreachable
+            && fault.kind() == CallErrorKind::Unreachable
             && sent.relays < RELAYS_MAX
             && let Some(relay) = cx.choose_relay(from)
         {
@@ -183,7 +190,7 @@ impl Calls {
             return self.send_request(cx, number);
         }
         // The program's own member waits, and not one that only forwards.
-        if call.caller.is_none() && matches!(fault.kind(), FaultKind::Busy | FaultKind::Unreachable) {
+        if call.caller.is_none() && matches!(fault.kind(), CallErrorKind::Busy | CallErrorKind::Unreachable) {
             call.tried.clear();
             if cx.is_live(from) {
                 let number = self.table.add_waiting(cx.now, sent.call, from, fault.clone());
@@ -252,7 +259,7 @@ impl Calls {
             Callee::Any if may_repeat => self.request_any(cx, id),
             Callee::Owner(key) if may_repeat => self.request_owner(cx, id, key),
             Callee::One(_) | Callee::Many if may_repeat && is_known => self.request(cx, id, member),
-            _ => self.fail(cx, id, Some(member), FaultKind::Lost.into()),
+            _ => self.fail(cx, id, Some(member), CallErrorKind::Lost.into()),
         }
     }
 }
@@ -275,7 +282,7 @@ impl Calls {
             return count(&mut cx.stats.requests_refused);
         }
         let caller = Caller { peer: request.peer, number, author: request.from, hops };
-        let ask = Ask::new().timeout(Duration::from_millis(timeout.into()));
+        let ask = CallOptions::new().timeout(Duration::from_millis(timeout.into()));
         let ask = if acks { ask.acks() } else { ask };
         let topic = TopicId::with_parents(topic, request.parents());
         let id = cx.next_id();
@@ -312,31 +319,31 @@ impl Calls {
         }
     }
 
-    pub(super) fn forward_reply(&mut self, cx: &mut Context, id: u64, caller: Caller, reply: Reply) {
+    pub(super) fn forward_reply(&mut self, cx: &mut Context, id: u64, caller: Caller, reply: CallEvent) {
         let Some(open) = self.table.get(id) else { return violated!("only an open call has replies") };
         let (call, is_complete) = (caller.number, open.open.is_empty());
         let last_part = |from| open.parts.get(&from).and_then(ReceivedParts::last);
         let (from, response) = match reply {
-            Reply::Answer { from, body, last } => {
+            CallEvent::Answer { from, body, last } => {
                 let header = match last_part(from) {
                     Some(part) => Header::Part { call, part, last, load: 0 },
                     None => Header::Answer { call, last, load: 0 },
                 };
                 (from, Payload::new(header, body))
             }
-            Reply::Fault(Some(from), fault) => (from, Payload::fault(call, &fault)),
-            Reply::End(from) => {
+            CallEvent::Fault(Some(from), fault) => (from, Payload::fault(call, &fault)),
+            CallEvent::End(from) => {
                 let part = last_part(from).unwrap_or_default();
                 (from, Payload::new(Header::End { call, part, load: 0 }, Bytes::new()))
             }
-            Reply::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
-            Reply::Fault(None, _) | Reply::Done { .. } => return,
+            CallEvent::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
+            CallEvent::Fault(None, _) | CallEvent::Done { .. } => return,
         };
         let response = Payload::forward(from, 1, &[], response.encode());
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };
         if let Err(error) = cx.send(caller.peer, lane, response) {
-            let fault = Payload::fault(call, &Fault::unsent(error)).encode();
+            let fault = Payload::fault(call, &CallError::unsent(error)).encode();
             // If this fails, too, the call ends at its deadline.
             let _sent = cx.send(caller.peer, Lane::Quick, Payload::forward(from, 1, &[], fault));
         }

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
-use super::ask::{Ask, Reply};
-use crate::fault::{Fault, FaultKind};
+use super::options::{CallEvent, CallOptions};
+use crate::call_error::{CallError, CallErrorKind};
 use crate::owners::ShardKey;
 use crate::parts::{ReceivedParts, part_size};
 use crate::topic::{TopicId, TopicKey};
@@ -21,7 +21,7 @@ pub(crate) struct Call {
     pub(crate) to: Callee,
     pub(crate) topic: TopicId,
     pub(crate) body: Bytes,
-    pub(crate) ask: Ask,
+    pub(crate) ask: CallOptions,
     pub(crate) deadline: Instant,
     /// Time until which the call waits for a member that serves the topic.
     handler_deadline: Instant,
@@ -39,7 +39,7 @@ pub(crate) struct Call {
     pub(crate) caller: Option<Caller>,
     /// Numbers of the requests without a response.
     pub(crate) open: Vec<u32>,
-    replies: VecDeque<Reply>,
+    replies: VecDeque<CallEvent>,
     /// Members that have responded in parts.
     pub(crate) parts: BTreeMap<MemberId, ReceivedParts>,
     /// Set after the program has found no reply: the next one must wake it.
@@ -59,7 +59,7 @@ pub(crate) struct Rejection {
     pub(crate) member: MemberId,
     /// After a restart, the member may accept the request.
     pub(crate) epoch: Option<Epoch>,
-    pub(crate) fault: Fault,
+    pub(crate) fault: CallError,
 }
 
 /// A member for which this one calls others.
@@ -74,7 +74,7 @@ pub(crate) struct Caller {
 }
 
 impl Call {
-    pub(crate) fn new(now: Instant, to: Callee, topic: TopicId, body: Bytes, ask: Ask) -> Self {
+    pub(crate) fn new(now: Instant, to: Callee, topic: TopicId, body: Bytes, ask: CallOptions) -> Self {
         Self {
             to,
             topic,
@@ -104,50 +104,52 @@ impl Call {
     }
 
     /// Adds a reply. Returns whether it ends the call.
-    fn add_reply(&mut self, reply: Reply) -> bool {
+    fn add_reply(&mut self, reply: CallEvent) -> bool {
         let is_last = match reply {
-            Reply::Answer { last, .. } => last,
-            Reply::End(_) | Reply::Fault(..) => true,
-            Reply::Ack(_) | Reply::Done { .. } => false,
+            CallEvent::Answer { last, .. } => last,
+            CallEvent::End(_) | CallEvent::Fault(..) => true,
+            CallEvent::Ack(_) | CallEvent::Done { .. } => false,
         };
         self.replies.push_back(self.correct(reply));
         if self.to != Callee::Many {
             return is_last;
         }
         if self.open.is_empty() {
-            self.replies.push_back(Reply::Done { unanswered: Vec::new() });
+            self.replies.push_back(CallEvent::Done { unanswered: Vec::new() });
         }
         self.open.is_empty()
     }
 
     /// Adds the reply for the requests that are still open at a deadline.
-    fn time_out(&mut self, kind: FaultKind, open: &[(u32, SentRequest)]) {
+    fn time_out(&mut self, kind: CallErrorKind, open: &[(u32, SentRequest)]) {
         let mut unanswered = open.iter().flat_map(|(_, sent)| &sent.to).copied();
         let reply = match (self.to, self.rejection.take()) {
             (Callee::Many, _) => {
-                if kind == FaultKind::NoHandler {
-                    self.replies.push_back(Reply::fault(None, kind.into()));
+                if kind == CallErrorKind::NoHandler {
+                    self.replies.push_back(CallEvent::fault(None, kind.into()));
                 }
-                Reply::Done { unanswered: unanswered.collect() }
+                CallEvent::Done { unanswered: unanswered.collect() }
             }
             (_, Some(Rejection { member, fault, .. })) if open.is_empty() => {
-                Reply::fault(Some(member), fault)
+                CallEvent::fault(Some(member), fault)
             }
             _ => {
                 // The member has not accepted the request, so it has not run.
                 let fault = open.iter().find_map(|(_, sent)| sent.waits_for.clone());
-                Reply::fault(unanswered.next(), fault.unwrap_or_else(|| kind.into()))
+                CallEvent::fault(unanswered.next(), fault.unwrap_or_else(|| kind.into()))
             }
         };
         self.replies.push_back(self.correct(reply));
     }
 
-    /// Replaces a fault that says the request did not run, if an earlier attempt may have run.
-    fn correct(&self, reply: Reply) -> Reply {
-        let Reply::Fault(member, fault) = &reply else { return reply };
+    /// Replaces an error that says the request did not run, if an earlier attempt may have run.
+    fn correct(&self, reply: CallEvent) -> CallEvent {
+        let CallEvent::Fault(member, fault) = &reply else { return reply };
         let mut lost = self.lost.iter().filter(|&&lost| self.to != Callee::Many || *member == Some(lost));
         match lost.next() {
-            Some(&lost) if !fault.kind().may_have_run() => Reply::fault(Some(lost), FaultKind::Lost.into()),
+            Some(&lost) if !fault.kind().may_have_run() => {
+                CallEvent::fault(Some(lost), CallErrorKind::Lost.into())
+            }
             _ => reply,
         }
     }
@@ -179,7 +181,7 @@ pub(crate) struct SentRequest {
     /// Number of relays tried before.
     pub(crate) relays: u8,
     /// Why it waits in the [`Backlog`](super::backlog::Backlog), and no response is expected; `None` if it was sent.
-    pub(crate) waits_for: Option<Fault>,
+    pub(crate) waits_for: Option<CallError>,
 }
 
 /// Calls.
@@ -234,13 +236,13 @@ impl CallTable {
     }
 
     /// Adds a reply. Returns whether to wake the program.
-    pub(crate) fn add_reply(&mut self, id: u64, reply: Reply) -> bool {
+    pub(crate) fn add_reply(&mut self, id: u64, reply: CallEvent) -> bool {
         let Some(call) = self.get_mut(id) else {
             violated!("only an open call has replies");
             return false;
         };
         // A member can repeat an ack without limit, and must not use up memory.
-        if matches!(reply, Reply::Ack(_)) && call.replies.contains(&reply) {
+        if matches!(reply, CallEvent::Ack(_)) && call.replies.contains(&reply) {
             return false;
         }
         let (is_last, is_awaited) = (call.add_reply(reply), core::mem::take(&mut call.is_awaited));
@@ -250,7 +252,7 @@ impl CallTable {
         is_awaited
     }
 
-    pub(crate) fn next_reply(&mut self, id: u64) -> Option<Reply> {
+    pub(crate) fn next_reply(&mut self, id: u64) -> Option<CallEvent> {
         let call = self.all.get_mut(&id)?;
         let reply = call.replies.pop_front();
         call.is_awaited = reply.is_none();
@@ -262,7 +264,7 @@ impl CallTable {
 
     /// Adds the last reply of a call that [`end`](Self::end) has ended with these requests. Returns whether to wake the
     /// program.
-    pub(crate) fn time_out(&mut self, id: u64, kind: FaultKind, open: &[(u32, SentRequest)]) -> bool {
+    pub(crate) fn time_out(&mut self, id: u64, kind: CallErrorKind, open: &[(u32, SentRequest)]) -> bool {
         self.all.get_mut(&id).is_some_and(|call| {
             call.time_out(kind, open);
             core::mem::take(&mut call.is_awaited)
@@ -295,7 +297,7 @@ impl CallTable {
     }
 
     /// Returns the next call whose deadline has passed, and the reason for which it ends.
-    pub(crate) fn next_expired(&mut self, now: Instant) -> Option<(u64, FaultKind)> {
+    pub(crate) fn next_expired(&mut self, now: Instant) -> Option<(u64, CallErrorKind)> {
         while let Some(&(at, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             self.deadlines.remove(&(at, id));
             let Some(call) = self.get(id) else {
@@ -303,10 +305,10 @@ impl CallTable {
                 continue;
             };
             if self.waiting.contains(&id) {
-                return Some((id, FaultKind::NoHandler));
+                return Some((id, CallErrorKind::NoHandler));
             }
             if call.deadline <= now {
-                return Some((id, FaultKind::TimedOut));
+                return Some((id, CallErrorKind::TimedOut));
             }
         }
         None
@@ -346,7 +348,7 @@ impl CallTable {
     }
 
     /// Adds a request to the backlog of a member. Returns its number.
-    pub(crate) fn add_waiting(&mut self, now: Instant, id: u64, member: MemberId, fault: Fault) -> u32 {
+    pub(crate) fn add_waiting(&mut self, now: Instant, id: u64, member: MemberId, fault: CallError) -> u32 {
         let number = self.add_request(now, id, member, alloc::vec![member], 0);
         if let Some(request) = self.requests.get_mut(&number) {
             request.waits_for = Some(fault);

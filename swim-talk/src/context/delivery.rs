@@ -9,7 +9,7 @@ use swim_core::{Instant, MemberId, RegisterError};
 
 use crate::context::Context;
 use crate::header::{Header, Number, Payload, Received};
-use crate::inbox::{Audience, Inbox, Incoming, Series};
+use crate::inbox::{Audience, Incoming, Series, SubscribeOptions};
 use crate::links::Lane;
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
@@ -23,7 +23,11 @@ const LATE_MAX: usize = 4_096;
 
 impl Context {
     /// Opens an inbox, and publishes its topics.
-    pub(crate) fn open_inbox(&mut self, topics: &[TopicId], options: Inbox) -> Result<u64, RegisterError> {
+    pub(crate) fn open_inbox(
+        &mut self,
+        topics: &[TopicId],
+        options: SubscribeOptions,
+    ) -> Result<u64, RegisterError> {
         if !self.is_running() {
             return Err(RegisterError::Leaving);
         }
@@ -59,9 +63,9 @@ impl Context {
             let first = Number { count: number.count.saturating_sub(earlier), ..number };
             self.inboxes.start_series(&inboxes, series, first);
         }
-        let form = received.form(topic);
+        let schema = received.schema(topic);
         let Received { is_proven, ids, body, run, .. } = received;
-        let message = Incoming { series, number, is_proven, parents: ids, form, stamp: None, body, run };
+        let message = Incoming { series, number, is_proven, parents: ids, schema, stamp: None, body, run };
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
     }
@@ -93,7 +97,7 @@ impl Context {
 
     pub(crate) fn deliver(&mut self, inboxes: &[u64], message: Incoming) {
         let Some((&last, others)) = inboxes.split_last() else { return };
-        self.request_form(message.series.from, message.form);
+        self.request_schema(message.series.from, message.schema);
         others.iter().for_each(|&inbox| self.push_message(inbox, message.clone()));
         self.push_message(last, message);
     }

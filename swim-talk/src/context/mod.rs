@@ -9,8 +9,8 @@ use swim_core::{Epoch, Instant, Member, MemberId, Node, State};
 
 use crate::config::TalkConfig;
 use crate::context::delivery::LateReads;
-use crate::context::forms::Forms;
 use crate::context::routing::Relays;
+use crate::context::schemas::Schemas;
 use crate::dest::{Dest, SendError};
 use crate::inbox::Inboxes;
 use crate::links::{LinkContext, Links};
@@ -20,10 +20,10 @@ use crate::subscriptions::{Subscriptions, can_forward, can_talk};
 use crate::topic::TopicId;
 
 mod delivery;
-mod forms;
 mod routing;
+mod schemas;
 
-pub(crate) use self::forms::Compatibility;
+pub(crate) use self::schemas::Compatibility;
 
 /// Assumed round trip to a member of the same zone that has not been pinged yet.
 const SAME_ZONE_ROUND_TRIP: Duration = Duration::from_millis(1);
@@ -44,7 +44,7 @@ pub(crate) struct Context {
     pub(crate) subscriptions: Subscriptions,
     pub(crate) inboxes: Inboxes,
     pub(crate) links: Links,
-    pub(crate) forms: Forms,
+    pub(crate) schemas: Schemas,
     /// Relays to members that cannot be reached directly.
     pub(crate) relays: Relays,
     late_reads: LateReads,
@@ -76,7 +76,7 @@ impl Context {
             subscriptions: Subscriptions::default(),
             inboxes: Inboxes::default(),
             links: Links::default(),
-            forms: Forms::default(),
+            schemas: Schemas::default(),
             relays: Relays::default(),
             late_reads: LateReads::default(),
             ready: VecDeque::new(),

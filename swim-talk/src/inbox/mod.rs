@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::form::{Form, Mark};
 use crate::header::Number;
 use crate::inbox::queue::InboxQueue;
 use crate::message::{Run, Stamp};
+use crate::schema::{Schema, SchemaHash};
 use crate::subscriptions::Usage;
 use crate::topic::{TopicId, TopicKey};
 
@@ -22,7 +22,7 @@ const BATCH_MAX: usize = 64;
 
 /// Options of an inbox: one queue, in order of arrival, for any number of topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Inbox {
+pub struct SubscribeOptions {
     max_messages: usize,
     max_bytes: usize,
     when_full: WhenFull,
@@ -43,11 +43,11 @@ pub enum WhenFull {
     /// Drops the new message.
     DropNewest,
     /// Applies backpressure: publishers wait until there is room. If the inbox is not read for 10 s, they skip it. It
-    /// then holds 1 MiB for each sender and topic, instead of the limits of [`Inbox`].
+    /// then holds 1 MiB for each sender and topic, instead of the limits of [`SubscribeOptions`].
     Wait,
 }
 
-impl Default for Inbox {
+impl Default for SubscribeOptions {
     fn default() -> Self {
         Self {
             max_messages: 10_000,
@@ -62,7 +62,7 @@ impl Default for Inbox {
     }
 }
 
-impl Inbox {
+impl SubscribeOptions {
     /// Returns the defaults: 10 000 messages and 4 MiB, dropping the oldest, and 16 requests at a time.
     #[must_use]
     pub fn new() -> Self {
@@ -168,7 +168,7 @@ pub(crate) struct Incoming {
     pub(crate) is_proven: bool,
     /// Encoded parent topics.
     pub(crate) parents: Bytes,
-    pub(crate) form: Option<Mark>,
+    pub(crate) schema: Option<SchemaHash>,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) body: Bytes,
     /// Bodies of the messages with the next numbers.
@@ -186,7 +186,7 @@ impl Incoming {
 }
 
 impl Inboxes {
-    pub(crate) fn open(&mut self, id: u64, topics: &[TopicId], options: Inbox) {
+    pub(crate) fn open(&mut self, id: u64, topics: &[TopicId], options: SubscribeOptions) {
         for topic in topics {
             self.by_topic.entry(topic.raw()).or_default().push(id);
         }
@@ -214,10 +214,10 @@ impl Inboxes {
         self.all.keys().copied().collect()
     }
 
-    /// Returns the form that an inbox decodes for a topic, which may be below the one that it has subscribed to.
-    pub(crate) fn form(&self, id: u64, topic: TopicKey) -> Option<&'static Form> {
+    /// Returns the schema that an inbox decodes for a topic, which may be below the one that it has subscribed to.
+    pub(crate) fn schema(&self, id: u64, topic: TopicKey) -> Option<&'static Schema> {
         let topics = &self.all.get(&id)?.topics;
-        topics.iter().find(|own| own.raw() == topic).or(topics.first())?.form()
+        topics.iter().find(|own| own.raw() == topic).or(topics.first())?.schema()
     }
 
     pub(crate) fn replays(&self, id: u64) -> bool {

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId};
 
-use super::{Audience, Inbox, Incoming, Series, WhenFull};
+use super::{Audience, Incoming, Series, SubscribeOptions, WhenFull};
 use crate::header::{Number, decode_topics};
 use crate::message::{Delivery, Message, Run};
 use crate::names;
@@ -25,7 +25,7 @@ const ITEM_OVERHEAD: usize = 64;
 const SERIES_MAX: usize = 16_384;
 
 pub(crate) struct InboxQueue {
-    pub(super) options: Inbox,
+    pub(super) options: SubscribeOptions,
     pub(super) topics: Vec<TopicId>,
     messages: VecDeque<Item>,
     /// Number of messages in `messages`, with those of their runs.
@@ -89,7 +89,7 @@ impl Progress {
 
 /// Input.
 impl InboxQueue {
-    pub(super) fn new(topics: &[TopicId], options: Inbox) -> Self {
+    pub(super) fn new(topics: &[TopicId], options: SubscribeOptions) -> Self {
         Self {
             options,
             topics: topics.into(),
@@ -299,11 +299,11 @@ impl InboxQueue {
         Some((at, order))
     }
 
-    /// Returns the next message with its run, if they are at most `max`, and have the topic and form of `last`, which
+    /// Returns the next message with its run, if they are at most `max`, and have the topic and schema of `last`, which
     /// the program can decode.
     pub(crate) fn next_run(&mut self, last: &Message, max: usize) -> Option<(Delivery, Run)> {
-        let Incoming { series, form, run, .. } = &self.messages.front()?.message;
-        let is_alike = series.topic == last.topic.raw() && *form == last.form;
+        let Incoming { series, schema, run, .. } = &self.messages.front()?.message;
+        let is_alike = series.topic == last.topic.raw() && *schema == last.schema;
         // Requests may have arrived before it.
         if is_alike && run.len() < max && self.requests.is_empty() { self.next_message(true) } else { None }
     }
@@ -336,11 +336,11 @@ impl InboxQueue {
                 }
             }
         }
-        let Incoming { is_proven, parents, form, stamp, body, run, .. } = self.pop_message(with_run)?;
+        let Incoming { is_proven, parents, schema, stamp, body, run, .. } = self.pop_message(with_run)?;
         let topic = TopicId::received(series.topic, decode_topics(&parents));
         let from = series.from;
         let topic_name = names::find(series.topic, &parents);
-        let message = Message { from, is_proven, topic, topic_name, body, form, stamp, request: None };
+        let message = Message { from, is_proven, topic, topic_name, body, schema, stamp, request: None };
         Some((Delivery::Message(message), run))
     }
 

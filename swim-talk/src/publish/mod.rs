@@ -30,12 +30,12 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::form::Form;
 use crate::header::{HEADER_MAX, Header, Number, Payload, Prefix, decode_topics};
 use crate::links::Lane;
 use crate::message::RunBuilder;
 use crate::names;
 use crate::publish::windows::Windows;
+use crate::schema::Schema;
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
 
@@ -222,8 +222,8 @@ impl Publisher {
             self.windows.admit(cx.now, topic.raw(), number, body.len(), &receivers.members, has_room);
         let skipped = skipped.ok_or(SendError::Full)?;
 
-        let form = topic.form().map(|form| form.mark().beside(topic.raw()));
-        let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(form).collect();
+        let schema = topic.schema().map(|schema| schema.hash().beside(topic.raw()));
+        let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(schema).collect();
         parents.extend(names::ids(topic.raw(), name));
         let epoch = cx.node.local().epoch();
         let payload = Payload::to_subscribers(topic.raw(), &parents, Number::new(epoch, number), body);
@@ -268,8 +268,9 @@ impl Publisher {
     /// Adds a message to the burst, and returns the number of subscribers. Returns `None` if it has to be
     /// [published](Self::publish) alone.
     pub(crate) fn extend_burst(&mut self, cx: &mut Context, topic: &TopicId, body: &Bytes) -> Option<usize> {
-        let is_same =
-            |other: &TopicId| other == topic && other.form().map(Form::mark) == topic.form().map(Form::mark);
+        let is_same = |other: &TopicId| {
+            other == topic && other.schema().map(Schema::hash) == topic.schema().map(Schema::hash)
+        };
         if let Burst::Possible(other, first) = &self.burst
             && is_same(other)
             && body.len() < BURST_MAX

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use swim_core::MemberId;
 
 use super::Talk;
-use crate::fault::{Fault, FaultKind};
+use crate::call_error::{CallError, CallErrorKind};
 use crate::header::{Header, Payload, Received};
 use crate::inbox::{Audience, Series};
 use crate::links::Lane;
@@ -22,11 +22,11 @@ impl Talk {
         let Self { cx, calls, .. } = self;
         match received.header {
             Header::Ask { call, .. } => {
-                let fault = Fault::new(FaultKind::Busy, "it is longer than this member accepts");
+                let fault = CallError::new(CallErrorKind::Busy, "it is longer than this member accepts");
                 let _sent = cx.send(received.peer, Lane::Quick, Payload::fault(call, &fault));
             }
             Header::Answer { call, .. } | Header::Part { call, .. } => {
-                let fault = Fault::refused("the response is longer than the caller accepts");
+                let fault = CallError::refused("the response is longer than the caller accepts");
                 let _sent =
                     cx.send(received.peer, Lane::Quick, Payload::new(Header::Cancel { call }, Bytes::new()));
                 calls.on_fault(cx, &Payload::fault(call, &fault).into_received(received.peer), call);

@@ -9,8 +9,8 @@ use swim_core::{
 };
 
 use super::Talk;
+use crate::call_error::CallErrorKind;
 use crate::context::Lifecycle;
-use crate::fault::FaultKind;
 use crate::header::{HOPS_MAX, Header, Id, Number, Received};
 use crate::inbox::{Audience, Series};
 use crate::links::LinkEvent;
@@ -115,7 +115,7 @@ impl Talk {
         let Self { cx, publisher, calls, answers, broadcasts, .. } = self;
         match event {
             LinkEvent::Undelivered(member, payload) => match payload.request() {
-                Some(number) => calls.on_unsent(cx, number, member, &FaultKind::Unreachable.into()),
+                Some(number) => calls.on_unsent(cx, number, member, &CallErrorKind::Unreachable.into()),
                 None => {
                     // A relay may lose this message and deliver the next one.
                     let payload = publisher.counted(cx, member, payload);
@@ -184,9 +184,9 @@ impl Talk {
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.
             Header::Frontier { .. } | Header::Offers { .. } => {}
-            Header::WantForm { form } => cx.on_want_form(from, form),
-            Header::Form { form } => cx.on_form(form, &received.body),
-            Header::Misfit { topic } => cx.on_misfit(from, topic, &received.body),
+            Header::WantSchema { schema } => cx.on_want_schema(from, schema),
+            Header::Schema { schema } => cx.on_schema(schema, &received.body),
+            Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),
             Header::Forward { author, hops, .. } => self.on_forward(&received, author, hops),
         }
     }
@@ -283,7 +283,7 @@ impl Machine for Talk {
         self.answers.handle_timeout(&mut self.cx);
         self.publisher.handle_timeout(&mut self.cx);
         self.cx.repeat_late_reads();
-        self.cx.repeat_form_requests();
+        self.cx.repeat_schema_requests();
         self.broadcasts.handle_timeout(&mut self.cx);
         self.process(now);
     }
@@ -324,7 +324,7 @@ impl Machine for Talk {
         let messages = [
             self.cx.links.next_deadline(),
             self.cx.next_late_read(),
-            self.cx.forms.next_deadline(),
+            self.cx.schemas.next_deadline(),
             self.publisher.next_deadline(),
             self.calls.next_deadline(),
             self.answers.next_deadline(),

@@ -12,13 +12,13 @@ use swim_core::{
     StreamId, is_reserved,
 };
 
-use crate::answers::{Answer, AnswerError, Answers};
+use crate::answers::{Answers, RawResponse, ResponseError};
 use crate::broadcast::Broadcasts;
-use crate::calls::{Ask, Calls, Reply};
+use crate::calls::{CallEvent, CallOptions, Calls};
 use crate::config::{TalkConfig, TalkConfigError};
 use crate::context::{Context, Lifecycle, MAX_MESSAGE};
 use crate::dest::{Dest, SendError};
-use crate::inbox::Inbox;
+use crate::inbox::SubscribeOptions;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
@@ -236,7 +236,7 @@ impl Talk {
         }
         self.begin(now);
         let Self { cx, publisher, calls, .. } = self;
-        cx.forms.add_local(&topic);
+        cx.schemas.add_local(&topic);
         let member = match to {
             Dest::All => {
                 let (receivers, payload) = publisher.publish(cx, &topic, name, body)?;
@@ -273,7 +273,7 @@ impl Talk {
     /// order.
     ///
     /// Members that are cut off receive it if they return within ten minutes. Members that start within that time
-    /// receive it in inboxes with [`Inbox::replay`].
+    /// receive it in inboxes with [`SubscribeOptions::replay`].
     ///
     /// # Errors
     ///
@@ -295,7 +295,7 @@ impl Talk {
         body: Bytes,
     ) -> Result<Stamp, SendError> {
         self.begin(now);
-        self.cx.forms.add_local(&topic);
+        self.cx.schemas.add_local(&topic);
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
         self.process(now);
         Ok(stamp)
@@ -339,17 +339,17 @@ impl Talk {
         to: Dest<'_>,
         topic: TopicId,
         body: Bytes,
-        ask: Ask,
+        ask: CallOptions,
     ) -> Result<CallId, SendError> {
         self.begin(now);
-        self.cx.forms.add_local(&topic);
+        self.cx.schemas.add_local(&topic);
         let call = self.calls.ask(&mut self.cx, to, topic, body, ask)?;
         self.process(now);
         Ok(call)
     }
 
     /// Returns the next reply to a call; `None` until there is one, and after the last.
-    pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<Reply> {
+    pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
         self.begin(now);
         let reply = self.calls.next_reply(&mut self.cx, call);
         self.process_loopback(now);
@@ -363,19 +363,24 @@ impl Talk {
         self.process(now);
     }
 
-    /// Responds to a request, which ends with [`Answer::Last`], [`Answer::End`] or [`Answer::Fault`].
+    /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Fault`].
     ///
-    /// A whole response waits while the queue to its caller is full, and counts as [active](Inbox::max_active) until
+    /// A whole response waits while the queue to its caller is full, and counts as [active](SubscribeOptions::max_active) until
     /// then.
     ///
     /// Before each part of a response in parts, check whether the caller [has room](Self::has_room) for it. A call ends
-    /// with a fault if 16 MiB of parts are unread.
+    /// with an error if 16 MiB of parts are unread.
     ///
     /// # Errors
     ///
-    /// [`AnswerError::Closed`] if the request has ended, [`AnswerError::Full`] if the part may be tried again, and
-    /// [`AnswerError::Send`] if the response cannot be sent. The caller then receives a fault.
-    pub fn answer(&mut self, now: Instant, request: RequestId, answer: Answer) -> Result<(), AnswerError> {
+    /// [`ResponseError::Closed`] if the request has ended, [`ResponseError::Full`] if the part may be tried again, and
+    /// [`ResponseError::Send`] if the response cannot be sent. The caller then receives an error.
+    pub fn answer(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        answer: RawResponse,
+    ) -> Result<(), ResponseError> {
         self.begin(now);
         let answered = self.answers.answer(&mut self.cx, request, answer);
         self.process(now);
@@ -383,7 +388,7 @@ impl Talk {
     }
 
     /// Returns whether the caller accepts the next part of a response: it has at most 1 MiB of unread parts, or does
-    /// not use [flow control](Ask::in_parts).
+    /// not use [flow control](CallOptions::in_parts).
     #[must_use]
     pub fn has_room(&self, request: RequestId) -> bool {
         self.answers.has_room(request)
@@ -416,11 +421,11 @@ impl Talk {
         &mut self,
         now: Instant,
         topics: &[TopicId],
-        options: Inbox,
+        options: SubscribeOptions,
     ) -> Result<InboxId, RegisterError> {
         self.begin(now);
         let id = self.cx.open_inbox(topics, options)?;
-        topics.iter().for_each(|topic| self.cx.forms.add_local(topic));
+        topics.iter().for_each(|topic| self.cx.schemas.add_local(topic));
         self.broadcasts.replay(&mut self.cx, id);
         self.process(now);
         Ok(InboxId(id))
@@ -441,7 +446,7 @@ impl Talk {
         let batch = self.cx.inboxes.get_mut(inbox.0).map_or(1, |inbox| inbox.batch());
         let (before, mut count, mut bytes) = (deliveries.items.len(), 0, 0);
         while count < batch && bytes < BATCH_BYTES {
-            // Not one of an earlier call, after which a message may have been held back for its form.
+            // Not one of an earlier call, after which a message may have been held back for its schema.
             let last = deliveries.items.back().filter(|_| deliveries.items.len() > before);
             let run = match (last, self.cx.inboxes.get_mut(inbox.0)) {
                 (Some((Delivery::Message(last), _)), Some(queue)) => queue.next_run(last, batch),
@@ -465,9 +470,9 @@ impl Talk {
     }
 
     /// Returns the next report of a member that could not decode a message from this one, because both use different
-    /// types for the topic: their [forms](crate::Form) differ.
-    pub fn next_misfit(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
-        self.cx.forms.misfits.pop_front()
+    /// types for the topic: their [schemas](crate::Schema) differ.
+    pub fn next_schema_mismatch(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
+        self.cx.schemas.mismatches.pop_front()
     }
 
     /// Closes an inbox. Its messages are dropped, and its requests rejected. Requests that were delivered can still be
@@ -641,8 +646,9 @@ mod tests {
     #[test]
     fn a_request_with_less_than_a_millisecond_left_is_not_due_at_once() {
         let (mut talk, topic, now) = (talk(), TopicId::new("a", "raw"), Instant::from_nanos(1_000_000));
-        talk.open(now, &[topic], Inbox::new()).unwrap();
-        let (local, ask) = (talk.node().local().name().id(), Ask::new().timeout(Duration::from_micros(500)));
+        talk.open(now, &[topic], SubscribeOptions::new()).unwrap();
+        let (local, ask) =
+            (talk.node().local().name().id(), CallOptions::new().timeout(Duration::from_micros(500)));
         talk.handle_timeout(now);
         talk.ask(now, Dest::One(local), topic, Bytes::new(), ask).unwrap();
         while talk.poll_transmit(&mut Vec::new()).is_some() {}
@@ -653,7 +659,10 @@ mod tests {
     #[test]
     fn any_bytes_are_accepted_as_a_message_without_a_panic() {
         let (mut talk, topic) = (talk(), TopicId::new("a/b", "raw"));
-        let options = [Inbox::new().max_messages(9), Inbox::new().replay().when_full(crate::WhenFull::Wait)];
+        let options = [
+            SubscribeOptions::new().max_messages(9),
+            SubscribeOptions::new().replay().when_full(crate::WhenFull::Wait),
+        ];
         let inboxes = options.map(|options| talk.open(Instant::ZERO, &[topic], options).unwrap());
         let local = talk.node().local().name().id();
         let mut state = 1_u64;

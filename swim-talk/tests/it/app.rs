@@ -12,8 +12,8 @@ use swim_core::{
     StreamId, StreamInput, Transmit,
 };
 use swim_talk::{
-    Answer, AnswerError, Ask, Bytes, CallId, Delivery, Dest, Fault, FaultKind, Inbox, InboxId, Message,
-    Reply, RequestId, SendError, Talk, TalkConfig, TopicId,
+    Bytes, CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, Message,
+    RawResponse, RequestId, ResponseError, SendError, SubscribeOptions, Talk, TalkConfig, TopicId,
 };
 
 pub(crate) const ECHO: TopicId = TopicId::new("test/echo", "raw");
@@ -25,7 +25,7 @@ pub(crate) type Runs = Rc<RefCell<BTreeMap<(Bytes, MemberId), u32>>>;
 pub(crate) struct App {
     pub(crate) talk: Talk,
     pub(crate) delivered: Vec<(Instant, Delivery)>,
-    pub(crate) replies: BTreeMap<CallId, Vec<(Instant, Reply)>>,
+    pub(crate) replies: BTreeMap<CallId, Vec<(Instant, CallEvent)>>,
     /// Time that the handler takes.
     pub(crate) handling: Duration,
     /// Body of all responses, instead of an echo.
@@ -71,7 +71,7 @@ impl App {
         }
     }
 
-    pub(crate) fn open(&mut self, now: Instant, topics: &[TopicId], options: Inbox) {
+    pub(crate) fn open(&mut self, now: Instant, topics: &[TopicId], options: SubscribeOptions) {
         let inbox = self.talk.open(now, topics, options).expect("an inbox");
         self.inboxes.push(inbox);
         self.step(now);
@@ -83,7 +83,7 @@ impl App {
         to: Dest<'_>,
         topic: TopicId,
         body: impl Into<Bytes>,
-        ask: Ask,
+        ask: CallOptions,
     ) -> CallId {
         let is_many = matches!(to, Dest::All | Dest::Where(_) | Dest::Nearest(_));
         let call = self.talk.ask(now, to, topic, body.into(), ask).expect("a call");
@@ -94,7 +94,7 @@ impl App {
     }
 
     /// Returns the only reply to a call.
-    pub(crate) fn reply(&self, call: CallId) -> Option<&Reply> {
+    pub(crate) fn reply(&self, call: CallId) -> Option<&CallEvent> {
         let replies = &self.replies[&call];
         assert!(replies.len() <= 1, "{replies:?}");
         replies.first().map(|(_, reply)| reply)
@@ -133,11 +133,11 @@ impl App {
         let body = self.response.clone().unwrap_or(echo);
         let is_open = self.talk.is_open(request);
         let answer = match self.busy {
-            Some(why) => Answer::Fault(Fault::new(FaultKind::Busy, why)),
-            None => Answer::Last(body),
+            Some(why) => RawResponse::Fault(CallError::new(CallErrorKind::Busy, why)),
+            None => RawResponse::Last(body),
         };
         let sent = self.talk.answer(now, request, answer);
-        assert_eq!(sent != Err(AnswerError::Closed), is_open);
+        assert_eq!(sent != Err(ResponseError::Closed), is_open);
         self.served += 1;
         self.answered += u32::from(is_open);
         true
@@ -176,9 +176,9 @@ impl App {
             let Some(reply) = reply else { continue };
             progress = true;
             let has_ended = match reply {
-                Reply::Done { .. } => true,
-                Reply::Answer { last, .. } => last && !is_many,
-                Reply::Fault(..) => !is_many,
+                CallEvent::Done { .. } => true,
+                CallEvent::Answer { last, .. } => last && !is_many,
+                CallEvent::Fault(..) => !is_many,
                 _ => false,
             };
             if has_ended {
@@ -291,8 +291,8 @@ pub(crate) fn member_with(
     let talk = Talk::new(node(number, epoch, sealed(), seed, now), config).unwrap();
     let mut app = App::new(talk, Rc::clone(runs));
     if serves {
-        app.open(now, &[ECHO], Inbox::default());
-        app.open(now, &[NEWS], Inbox::default());
+        app.open(now, &[ECHO], SubscribeOptions::default());
+        app.open(now, &[NEWS], SubscribeOptions::default());
     }
     app
 }
@@ -331,12 +331,18 @@ pub(crate) fn cluster_of(seed: u64, size: usize, config: TalkConfig) -> Members 
 pub(crate) trait Apps {
     fn app(&self, node: NodeId) -> &App;
 
-    fn open(&mut self, node: NodeId, topics: &[TopicId], options: Inbox);
+    fn open(&mut self, node: NodeId, topics: &[TopicId], options: SubscribeOptions);
 
     fn tell(&mut self, node: NodeId, to: Dest<'_>, topic: TopicId, body: Bytes) -> Result<usize, SendError>;
 
-    fn ask(&mut self, node: NodeId, to: Dest<'_>, topic: TopicId, body: impl Into<Bytes>, ask: Ask)
-    -> CallId;
+    fn ask(
+        &mut self,
+        node: NodeId,
+        to: Dest<'_>,
+        topic: TopicId,
+        body: impl Into<Bytes>,
+        ask: CallOptions,
+    ) -> CallId;
 
     /// Starts to read the inboxes.
     fn read(&mut self, node: NodeId);
@@ -348,7 +354,7 @@ impl Apps for Cluster<App> {
         self.machines().get(node).expect("it runs")
     }
 
-    fn open(&mut self, node: NodeId, topics: &[TopicId], options: Inbox) {
+    fn open(&mut self, node: NodeId, topics: &[TopicId], options: SubscribeOptions) {
         self.with(node, |app, now| app.open(now, topics, options)).expect("it runs");
     }
 
@@ -362,7 +368,7 @@ impl Apps for Cluster<App> {
         to: Dest<'_>,
         topic: TopicId,
         body: impl Into<Bytes>,
-        ask: Ask,
+        ask: CallOptions,
     ) -> CallId {
         self.with(node, |app, now| app.ask(now, to, topic, body, ask)).expect("it runs")
     }

@@ -3,20 +3,23 @@
 use std::time::Duration;
 
 use sim::{Cluster, NodeId};
-use swim_talk::{Ask, Bytes, CallId, Dest, FaultKind, Inbox, Reply};
+use swim_talk::{Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions};
 
 use crate::app::{App, Apps as _, ECHO, cluster, id, member, ms, run};
 
 fn count_answered(cluster: &Cluster<App>, caller: NodeId, calls: &[CallId]) -> usize {
     let app = cluster.app(caller);
-    calls.iter().filter(|&&call| matches!(app.reply(call), Some(Reply::Answer { last: true, .. }))).count()
+    calls
+        .iter()
+        .filter(|&&call| matches!(app.reply(call), Some(CallEvent::Answer { last: true, .. })))
+        .count()
 }
 
 #[test]
 fn ten_thousand_calls_at_once_are_answered_and_others_are_not_delayed() {
     let (mut cluster, nodes, _) = cluster(300, 4);
     cluster.with(nodes[1], |app, _| app.handling = ms(1));
-    let ask = Ask::new().timeout(Duration::from_secs(60));
+    let ask = CallOptions::new().timeout(Duration::from_secs(60));
     for to in [Dest::One(id(1)), Dest::Any] {
         let calls: Vec<CallId> =
             (0..10_000).map(|call| cluster.ask(nodes[0], to, ECHO, format!("{call}"), ask)).collect();
@@ -26,7 +29,7 @@ fn ten_thousand_calls_at_once_are_answered_and_others_are_not_delayed() {
         assert_eq!(count_answered(&cluster, nodes[2], &[other]), 1);
         run(&mut cluster, ms(12_000));
         let faults: Vec<_> = calls.iter().filter_map(|&call| cluster.app(nodes[0]).reply(call)).collect();
-        let fault = faults.iter().find(|reply| !matches!(reply, Reply::Answer { .. }));
+        let fault = faults.iter().find(|reply| !matches!(reply, CallEvent::Answer { .. }));
         assert_eq!(count_answered(&cluster, nodes[0], &calls), calls.len(), "{to:?}: {fault:?}");
     }
 }
@@ -34,7 +37,7 @@ fn ten_thousand_calls_at_once_are_answered_and_others_are_not_delayed() {
 #[test]
 fn large_calls_wait_for_the_connection() {
     let (mut cluster, nodes, _) = cluster(301, 2);
-    let ask = Ask::new().timeout(Duration::from_secs(60));
+    let ask = CallOptions::new().timeout(Duration::from_secs(60));
     let calls: Vec<CallId> =
         (0..12).map(|_| cluster.ask(nodes[0], Dest::Any, ECHO, vec![7; 8 << 20], ask)).collect();
     cluster.with(nodes[1], |app, _| app.response = Some(Bytes::new()));
@@ -49,10 +52,10 @@ fn large_responses_wait_for_the_connection() {
         let (mut cluster, nodes, _) = cluster(306, 2);
         cluster.with(nodes[1], |app, now| {
             app.talk.close(now, app.inboxes.remove(0));
-            app.open(now, &[ECHO], Inbox::new().max_active(count));
+            app.open(now, &[ECHO], SubscribeOptions::new().max_active(count));
             app.response = Some(vec![7; len].into());
         });
-        let ask = Ask::new().timeout(Duration::from_secs(60));
+        let ask = CallOptions::new().timeout(Duration::from_secs(60));
         let calls: Vec<CallId> =
             (0..count).map(|_| cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "", ask)).collect();
         run(&mut cluster, ms(30_000));
@@ -65,14 +68,14 @@ fn responses_that_wait_keep_their_handlers_busy_until_their_calls_end() {
     let (mut cluster, nodes, _) = cluster(307, 3);
     cluster.with(nodes[1], |app, _| (app.response, app.handling) = (Some(vec![7; 8 << 20].into()), ms(100)));
     for _ in 0..100 {
-        cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "", Ask::new().timeout(ms(2_000)));
+        cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "", CallOptions::new().timeout(ms(2_000)));
     }
     run(&mut cluster, ms(50));
     cluster.network.isolate(nodes[0]);
     run(&mut cluster, ms(1_000));
     // One response is queued, and 16 wait.
     assert_eq!(cluster.app(nodes[1]).served, 17);
-    let other = cluster.ask(nodes[2], Dest::One(id(1)), ECHO, "", Ask::new());
+    let other = cluster.ask(nodes[2], Dest::One(id(1)), ECHO, "", CallOptions::new());
     run(&mut cluster, ms(4_000));
     assert_eq!(count_answered(&cluster, nodes[2], &[other]), 1);
 }
@@ -82,20 +85,20 @@ fn a_busy_member_is_reported_at_the_deadline() {
     let (mut cluster, nodes, runs) = cluster(302, 2);
     cluster.with(nodes[1], |app, now| {
         app.talk.close(now, app.inboxes.remove(0));
-        app.open(now, &[ECHO], Inbox::new().max_messages(1).max_active(1));
+        app.open(now, &[ECHO], SubscribeOptions::new().max_messages(1).max_active(1));
         app.handling = Duration::from_secs(3_600);
     });
     run(&mut cluster, ms(2_000));
     let begun = cluster.now();
-    let ask = |timeout| Ask::new().timeout(ms(timeout));
+    let ask = |timeout| CallOptions::new().timeout(ms(timeout));
     let [running, queued] =
         ["running", "queued"].map(|body| cluster.ask(nodes[0], Dest::One(id(1)), ECHO, body, ask(60_000)));
     run(&mut cluster, ms(100));
     let rejected = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "rejected", ask(5_000));
     run(&mut cluster, ms(10_000));
     let (at, reply) = &cluster.app(nodes[0]).replies[&rejected][0];
-    let Reply::Fault(Some(from), fault) = reply else { panic!("{reply:?}") };
-    assert_eq!((*from, fault.kind(), at.since(begun).as_millis()), (id(1), FaultKind::Busy, 5_100));
+    let CallEvent::Fault(Some(from), fault) = reply else { panic!("{reply:?}") };
+    assert_eq!((*from, fault.kind(), at.since(begun).as_millis()), (id(1), CallErrorKind::Busy, 5_100));
     assert_eq!(runs.borrow().get(&(Bytes::from("rejected"), id(1))), None);
     assert!([running, queued].iter().all(|&call| cluster.app(nodes[0]).reply(call).is_none()));
 }
@@ -103,9 +106,10 @@ fn a_busy_member_is_reported_at_the_deadline() {
 #[test]
 fn a_call_to_a_member_that_restarts_waits_for_it() {
     let (mut cluster, nodes, runs) = cluster(303, 3);
-    for (down, ask) in
-        [(2_000, Ask::new().timeout(ms(10_000))), (20_000, Ask::keep_trying(Duration::from_secs(60)))]
-    {
+    for (down, ask) in [
+        (2_000, CallOptions::new().timeout(ms(10_000))),
+        (20_000, CallOptions::keep_trying(Duration::from_secs(60))),
+    ] {
         cluster.crash(nodes[1]);
         run(&mut cluster, ms(down / 2));
         let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "restarts", ask);
@@ -126,7 +130,7 @@ fn a_call_to_a_member_that_restarts_waits_for_it() {
 #[test]
 fn a_call_that_keeps_trying_returns_to_members_that_were_unreachable() {
     let (mut cluster, nodes, runs) = cluster(304, 3);
-    let ask = Ask::keep_trying(Duration::from_secs(300));
+    let ask = CallOptions::keep_trying(Duration::from_secs(300));
     cluster.with(nodes[1], |app, _| app.handling = ms(5_000));
     cluster.crash(nodes[2]);
     // The second member rejects it, the first one accepts it and is cut off.
@@ -146,7 +150,7 @@ fn a_call_that_keeps_trying_returns_to_members_that_were_unreachable() {
 fn calls_that_wait_behind_others_report_the_same_cause() {
     let (mut cluster, nodes, _) = cluster(305, 2);
     cluster.with(nodes[1], |app, _| app.busy = Some("its disk is full"));
-    let ask = Ask::new().timeout(ms(5_000));
+    let ask = CallOptions::new().timeout(ms(5_000));
     let first = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "first", ask);
     run(&mut cluster, ms(3_000));
     let behind = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "behind", ask.timeout(ms(1)));
@@ -154,7 +158,7 @@ fn calls_that_wait_behind_others_report_the_same_cause() {
     for call in [first, behind] {
         let reply = cluster.app(nodes[0]).reply(call);
         assert!(
-            matches!(reply, Some(Reply::Fault(_, fault)) if fault.message() == "its disk is full"),
+            matches!(reply, Some(CallEvent::Fault(_, fault)) if fault.message() == "its disk is full"),
             "{reply:?}"
         );
     }
@@ -168,11 +172,13 @@ fn a_call_to_any_member_waits_when_the_last_one_has_just_been_declared_dead() {
     // With frequent changes, the list of receivers is not collected again for the death.
     for round in 0..1_000_u32 {
         cluster.with(nodes[0], |app, now| app.talk.set(now, "round", &round.to_be_bytes()).unwrap());
-        calls.push(cluster.ask(nodes[0], Dest::Any, ECHO, "", Ask::new().timeout(ms(50))));
+        calls.push(cluster.ask(nodes[0], Dest::Any, ECHO, "", CallOptions::new().timeout(ms(50))));
         run(&mut cluster, ms(10));
     }
     run(&mut cluster, ms(100));
-    assert!(calls.iter().all(|&call| matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Fault(..)))));
+    assert!(
+        calls.iter().all(|&call| matches!(cluster.app(nodes[0]).reply(call), Some(CallEvent::Fault(..))))
+    );
 }
 
 #[test]
@@ -180,17 +186,18 @@ fn a_busy_topic_does_not_block_another_one_of_the_same_member() {
     let slow = swim_talk::TopicId::new("test/slow", "raw");
     let (mut cluster, nodes, _) = cluster(31, 2);
     // This inbox is never read.
-    cluster.with(nodes[1], |app, now| app.talk.open(now, &[slow], swim_talk::Inbox::new()).unwrap());
+    cluster
+        .with(nodes[1], |app, now| app.talk.open(now, &[slow], swim_talk::SubscribeOptions::new()).unwrap());
     run(&mut cluster, ms(2_000));
     cluster.with(nodes[0], |app, now| {
         for _ in 0..1_500 {
-            app.talk.ask(now, Dest::One(id(1)), slow, "x".into(), Ask::new()).unwrap();
+            app.talk.ask(now, Dest::One(id(1)), slow, "x".into(), CallOptions::new()).unwrap();
         }
     });
     run(&mut cluster, ms(500));
-    let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "quick", Ask::new());
+    let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "quick", CallOptions::new());
     run(&mut cluster, ms(20));
-    assert!(matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Answer { .. })));
+    assert!(matches!(cluster.app(nodes[0]).reply(call), Some(CallEvent::Answer { .. })));
 }
 
 #[test]
@@ -200,20 +207,23 @@ fn a_call_waits_for_the_only_server_while_that_restarts_in_order() {
     for to in [Dest::Any, Dest::AnyWhere(&is_m1), Dest::One(id(1)), Dest::owner("key")] {
         for asked_after in [0, 1, 300, 1_500] {
             let (mut cluster, nodes, runs) = cluster(32, 3);
-            cluster.open(nodes[1], &[only], swim_talk::Inbox::new());
+            cluster.open(nodes[1], &[only], swim_talk::SubscribeOptions::new());
             run(&mut cluster, ms(2_000));
             cluster.with(nodes[1], |app, now| app.talk.leave(now));
             run(&mut cluster, ms(asked_after));
-            let call = cluster.ask(nodes[0], to, only, "x", Ask::new().timeout(ms(10_000)));
+            let call = cluster.ask(nodes[0], to, only, "x", CallOptions::new().timeout(ms(10_000)));
             run(&mut cluster, ms(3_000 - asked_after));
             cluster.restart(nodes[1], |seed, now| {
                 let mut app = crate::app::member(1, 2, false, &runs, seed, now);
-                app.open(now, &[only], swim_talk::Inbox::new());
+                app.open(now, &[only], swim_talk::SubscribeOptions::new());
                 app
             });
             run(&mut cluster, ms(3_000));
             let reply = cluster.app(nodes[0]).reply(call);
-            assert!(matches!(reply, Some(Reply::Answer { .. })), "{to:?} after {asked_after} ms: {reply:?}");
+            assert!(
+                matches!(reply, Some(CallEvent::Answer { .. })),
+                "{to:?} after {asked_after} ms: {reply:?}"
+            );
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sim::{Cluster, Link, NodeId};
 use swim_core::ZONE;
-use swim_talk::{Ask, Dest, Reply};
+use swim_talk::{CallEvent, CallOptions, Dest};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, Runs, addr, cluster, id, member, ms, run};
 
@@ -18,7 +18,7 @@ fn idle_members_are_preferred() {
     let calls: Vec<_> = (0..1_000)
         .map(|number: u32| {
             run(&mut cluster, ms(5));
-            cluster.ask(nodes[0], Dest::Any, ECHO, number.to_string(), Ask::default())
+            cluster.ask(nodes[0], Dest::Any, ECHO, number.to_string(), CallOptions::default())
         })
         .collect();
     run(&mut cluster, ms(5_000));
@@ -27,7 +27,7 @@ fn idle_members_are_preferred() {
     assert_eq!(shares.iter().sum::<u32>(), 1_000);
     assert!(shares[3] < 50 && shares[..3].iter().all(|&share| share > 200), "{shares:?}");
     let app = cluster.app(nodes[0]);
-    assert!(calls.iter().all(|&call| matches!(app.reply(call), Some(Reply::Answer { .. }))));
+    assert!(calls.iter().all(|&call| matches!(app.reply(call), Some(CallEvent::Answer { .. }))));
 }
 
 #[test]
@@ -37,12 +37,12 @@ fn six_calls_to_three_handlers_take_as_long_as_two() {
         cluster.with(node, |app, _| app.handling = ms(300));
     }
     let calls = cluster.with(nodes[0], |app, now| {
-        let mut ask = |number: u8| app.ask(now, Dest::Any, ECHO, vec![number], Ask::default());
+        let mut ask = |number: u8| app.ask(now, Dest::Any, ECHO, vec![number], CallOptions::default());
         (0..6).map(&mut ask).collect::<Vec<_>>()
     });
     run(&mut cluster, ms(700));
     let app = cluster.app(nodes[0]);
-    assert!(calls.unwrap().iter().all(|&call| matches!(app.reply(call), Some(Reply::Answer { .. }))));
+    assert!(calls.unwrap().iter().all(|&call| matches!(app.reply(call), Some(CallEvent::Answer { .. }))));
     assert!((1..4).all(|number| cluster.app(nodes[number]).served == 2));
 }
 
@@ -66,7 +66,7 @@ fn rolling_restart_loses_no_call() {
                 cluster.with(nodes[number], |app, _| app.handling = ms(50));
             }
             let ask = |app: &mut crate::app::App, now| {
-                app.ask(now, Dest::Any, ECHO, round.to_string(), Ask::default())
+                app.ask(now, Dest::Any, ECHO, round.to_string(), CallOptions::default())
             };
             calls.push(cluster.with(nodes[0], ask).unwrap());
             run(&mut cluster, ms(10));
@@ -75,7 +75,7 @@ fn rolling_restart_loses_no_call() {
         let app = cluster.app(nodes[0]);
         for call in calls {
             assert!(
-                matches!(app.reply(call), Some(Reply::Answer { .. })),
+                matches!(app.reply(call), Some(CallEvent::Answer { .. })),
                 "seed {seed}: {:?}",
                 app.replies[&call]
             );
@@ -100,7 +100,7 @@ fn calls_stay_in_the_region_from_the_first_minute_on() {
     }
     run(&mut cluster, ms(3_000));
     for number in 0..600 {
-        cluster.ask(nodes[0], Dest::Any, ECHO, number.to_string(), Ask::default());
+        cluster.ask(nodes[0], Dest::Any, ECHO, number.to_string(), CallOptions::default());
         run(&mut cluster, ms(100));
     }
     let served = |number: usize| cluster.app(nodes[number]).served;
@@ -137,7 +137,7 @@ fn calls_to_other_zones(cluster: &mut Cluster<App>, nodes: &[NodeId], calls: u32
     };
     let before = served(cluster);
     for number in 0..calls {
-        cluster.ask(nodes[0], Dest::Any, ECHO, number.to_string(), Ask::default());
+        cluster.ask(nodes[0], Dest::Any, ECHO, number.to_string(), CallOptions::default());
         run(cluster, ms(interval));
     }
     run(cluster, ms(1_000));
@@ -175,12 +175,12 @@ fn the_nearest_members_are_those_with_the_shortest_round_trips() {
         }
     }
     run(&mut cluster, ms(60_000));
-    let call = cluster.ask(nodes[0], Dest::Nearest(3), ECHO, "hi", Ask::new());
+    let call = cluster.ask(nodes[0], Dest::Nearest(3), ECHO, "hi", CallOptions::new());
     assert_eq!(cluster.tell(nodes[0], Dest::Nearest(2), NEWS, "hi".into()), Ok(2));
     run(&mut cluster, ms(1_000));
     let replies = &cluster.app(nodes[0]).replies[&call];
     let from = replies.iter().filter_map(|(_, reply)| match reply {
-        Reply::Answer { from, .. } => Some(*from),
+        CallEvent::Answer { from, .. } => Some(*from),
         _ => None,
     });
     assert_eq!(from.collect::<BTreeSet<_>>(), BTreeSet::from([id(5), id(6), id(7)]));

@@ -2,7 +2,7 @@
 
 use sim::{Cluster, Kernel, StreamFaults};
 use swim_core::MemberId;
-use swim_talk::{Ask, Bytes, Delivery, Dest, Inbox, SendError, Stamp};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, Stamp, SubscribeOptions};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, addr, cluster, id, member, ms, run, run_until_whole};
 
@@ -121,7 +121,7 @@ fn an_isolated_member_misses_no_broadcast_however_late_its_links_resume() {
 #[test]
 fn the_loss_of_a_first_broadcast_is_reported() {
     let (mut cluster, nodes, _) = cluster(57, 2);
-    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "opens a link", Ask::default());
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "opens a link", CallOptions::default());
     run(&mut cluster, ms(100));
     cluster.network.set_streams(StreamFaults { reset: 1.0, piece: 7, ..StreamFaults::default() });
     broadcast(&mut cluster, nodes[0], "lost");
@@ -150,15 +150,15 @@ fn new_member_replays_broadcasts() {
         broadcast(&mut cluster, nodes[1 + number as usize % 2], number.to_string());
         run(&mut cluster, ms(1_000));
     }
-    let new = |cluster: &mut Cluster<App>, number: usize, rules: Inbox| {
+    let new = |cluster: &mut Cluster<App>, number: usize, rules: SubscribeOptions| {
         cluster.add(addr(number), |seed, now| {
             let mut app = member(number, 1, false, &runs, seed, now);
             app.open(now, &[NEWS], rules);
             app
         })
     };
-    let replays = new(&mut cluster, 4, Inbox::default().replay());
-    let does_not = new(&mut cluster, 5, Inbox::default());
+    let replays = new(&mut cluster, 4, SubscribeOptions::default().replay());
+    let does_not = new(&mut cluster, 5, SubscribeOptions::default());
     run_until_whole(&mut cluster, 6);
     run(&mut cluster, ms(5_000));
     broadcast(&mut cluster, nodes[1], "last");
@@ -170,7 +170,7 @@ fn new_member_replays_broadcasts() {
     assert_eq!((replayed.len(), replayed), (51, others));
     assert_eq!(cluster.app(does_not).bodies(), ["last"]);
     // Also in an inbox that is opened later.
-    cluster.open(does_not, &[NEWS], Inbox::default().replay());
+    cluster.open(does_not, &[NEWS], SubscribeOptions::default().replay());
     assert_eq!(cluster.app(does_not).bodies().len(), 52);
 }
 
@@ -181,7 +181,7 @@ fn broadcasts_expire_after_ten_minutes() {
     run(&mut cluster, ms(599_000));
     let replay = |cluster: &mut Cluster<App>| {
         cluster.with(nodes[0], |app, now| {
-            app.open(now, &[NEWS], Inbox::default().replay());
+            app.open(now, &[NEWS], SubscribeOptions::default().replay());
             app.bodies().len()
         })
     };

@@ -5,8 +5,8 @@ use std::time::Duration;
 use sim::{Cluster, Link, NodeId, StreamFaults};
 use swim_core::Instant;
 use swim_talk::{
-    Answer, Ask, Bytes, CallId, Delivery, Dest, FaultKind, Inbox, Reply, Talk, TalkConfig, TopicId,
-    TraceContext,
+    Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, RawResponse, SubscribeOptions,
+    Talk, TalkConfig, TopicId, TraceContext,
 };
 
 use crate::app::{App, Apps as _, ECHO, addr, cluster, cluster_of, id, member, ms, run};
@@ -14,10 +14,10 @@ use crate::app::{App, Apps as _, ECHO, addr, cluster, cluster_of, id, member, ms
 /// Returns the duration of a call in milliseconds, with a latency of 10 ms in each direction.
 fn duration_of_a_call(cluster: &mut Cluster<App>, node: NodeId) -> u64 {
     let began = cluster.now();
-    let call = cluster.ask(node, Dest::One(id(1)), ECHO, "hi", Ask::default());
+    let call = cluster.ask(node, Dest::One(id(1)), ECHO, "hi", CallOptions::default());
     run(cluster, ms(1_000));
     let (ended, reply) = cluster.app(node).replies[&call].last().unwrap().clone();
-    assert_eq!(reply, Reply::Answer { from: id(1), body: Bytes::from("hi"), last: true });
+    assert_eq!(reply, CallEvent::Answer { from: id(1), body: Bytes::from("hi"), last: true });
     u64::try_from(ended.since(began).as_millis()).unwrap()
 }
 
@@ -44,13 +44,15 @@ fn a_member_can_call_others_before_they_know_it() {
             };
             assert!(cluster.run_until(cluster.now() + ms(10_000), knows_all).is_some());
             let ask = |app: &mut App, now| {
-                (1..6).map(|to| app.ask(now, Dest::One(id(to)), ECHO, vec![1; len], Ask::default())).collect()
+                (1..6)
+                    .map(|to| app.ask(now, Dest::One(id(to)), ECHO, vec![1; len], CallOptions::default()))
+                    .collect()
             };
             let calls: Vec<_> = cluster.with(new, ask).unwrap();
             run(cluster, ms(2_000));
             for call in calls {
                 let reply = cluster.app(new).reply(call);
-                let is_answered = matches!(reply, Some(Reply::Answer { .. }));
+                let is_answered = matches!(reply, Some(CallEvent::Answer { .. }));
                 assert!(is_answered, "seed {seed}, {len} bytes, epoch {epoch}: {reply:?}");
             }
         };
@@ -68,7 +70,8 @@ fn a_member_can_call_others_before_they_know_it() {
 fn a_call_without_a_handler_ends_with_the_reason() {
     let (mut cluster, nodes, _) = cluster(2, 2);
     let unknown = TopicId::new("unknown", "raw");
-    let ask = |to: Dest<'static>| move |app: &mut App, now| app.ask(now, to, unknown, "hi", Ask::default());
+    let ask =
+        |to: Dest<'static>| move |app: &mut App, now| app.ask(now, to, unknown, "hi", CallOptions::default());
     let one = cluster.with(nodes[0], ask(Dest::One(id(1)))).unwrap();
     let any = cluster.with(nodes[0], ask(Dest::Any)).unwrap();
     let nobody = cluster.with(nodes[0], ask(Dest::One(id(7)))).unwrap();
@@ -77,12 +80,12 @@ fn a_call_without_a_handler_ends_with_the_reason() {
     run(&mut cluster, ms(2));
     let app = cluster.app(nodes[0]);
     let kind = |call| match app.reply(call) {
-        Some(Reply::Fault(_, fault)) => Some(fault.kind()),
+        Some(CallEvent::Fault(_, fault)) => Some(fault.kind()),
         _ => None,
     };
     assert_eq!(
         [one, any, nobody].map(kind),
-        [Some(FaultKind::NoHandler), Some(FaultKind::NoHandler), Some(FaultKind::Unreachable)]
+        [Some(CallErrorKind::NoHandler), Some(CallErrorKind::NoHandler), Some(CallErrorKind::Unreachable)]
     );
 }
 
@@ -90,26 +93,26 @@ fn a_call_without_a_handler_ends_with_the_reason() {
 fn a_call_waits_for_a_member_that_starts_to_serve() {
     let (mut cluster, nodes, _) = cluster(3, 3);
     let late = TopicId::new("late", "raw");
-    let ask = Ask::default().wait_for_handler(ms(4_000));
+    let ask = CallOptions::default().wait_for_handler(ms(4_000));
     let call = cluster.ask(nodes[0], Dest::Any, late, "hi", ask);
     run(&mut cluster, ms(100));
-    cluster.open(nodes[2], &[late], Inbox::default());
+    cluster.open(nodes[2], &[late], SubscribeOptions::default());
     run(&mut cluster, ms(3_000));
     let reply = cluster.app(nodes[0]).reply(call).cloned();
-    assert_eq!(reply, Some(Reply::Answer { from: id(2), body: Bytes::from("hi"), last: true }));
+    assert_eq!(reply, Some(CallEvent::Answer { from: id(2), body: Bytes::from("hi"), last: true }));
 }
 
 #[test]
 fn a_call_ends_at_its_timeout() {
     let (mut cluster, nodes, _) = cluster(4, 2);
     cluster.with(nodes[1], |app, _| app.handling = ms(60_000));
-    let ask = Ask::default().timeout(ms(500));
+    let ask = CallOptions::default().timeout(ms(500));
     let call = cluster.ask(nodes[0], Dest::Any, ECHO, "slow", ask);
     run(&mut cluster, ms(499));
     assert_eq!(cluster.app(nodes[0]).reply(call), None);
     run(&mut cluster, ms(2));
     let app = cluster.app(nodes[0]);
-    assert_eq!(app.reply(call), Some(&Reply::Fault(Some(id(1)), FaultKind::TimedOut.into())));
+    assert_eq!(app.reply(call), Some(&CallEvent::Fault(Some(id(1)), CallErrorKind::TimedOut.into())));
 }
 
 #[test]
@@ -117,7 +120,8 @@ fn a_cancelled_request_is_closed_for_its_handler() {
     let (mut cluster, nodes, _) = cluster(5, 2);
     cluster.with(nodes[1], |app, _| app.reads = false);
     let inbox = cluster.app(nodes[1]).inboxes[0];
-    let ask = |app: &mut App, now| app.talk.ask(now, Dest::Any, ECHO, "x".into(), Ask::default()).unwrap();
+    let ask =
+        |app: &mut App, now| app.talk.ask(now, Dest::Any, ECHO, "x".into(), CallOptions::default()).unwrap();
     let (first, second) = (cluster.with(nodes[0], ask).unwrap(), cluster.with(nodes[0], ask).unwrap());
     run(&mut cluster, ms(100));
     let delivery = cluster.with(nodes[1], |app, now| app.talk.next_delivery(now, inbox)).flatten();
@@ -130,7 +134,7 @@ fn a_cancelled_request_is_closed_for_its_handler() {
     run(&mut cluster, ms(100));
     cluster.with(nodes[1], |app, now| {
         assert!(!app.talk.is_open(request));
-        assert!(app.talk.answer(now, request, Answer::Last("late".into())).is_err());
+        assert!(app.talk.answer(now, request, RawResponse::Last("late".into())).is_err());
         assert_eq!(app.talk.next_delivery(now, inbox), None, "the other request was not delivered yet");
     });
 }
@@ -140,27 +144,27 @@ fn responses_of_any_length_arrive_unchanged() {
     let (mut cluster, nodes, _) = cluster(6, 2);
     for len in [0, 1, 4_000, 60_000, 65_400, 65_536, 70_000, 1_000_000] {
         let body = Bytes::from_iter((0..len).map(|at: u32| at.to_le_bytes()[at as usize % 3]));
-        let call = cluster.ask(nodes[0], Dest::Any, ECHO, body.clone(), Ask::default());
+        let call = cluster.ask(nodes[0], Dest::Any, ECHO, body.clone(), CallOptions::default());
         run(&mut cluster, ms(1_000));
         let reply = cluster.app(nodes[0]).reply(call).cloned();
-        assert_eq!(reply, Some(Reply::Answer { from: id(1), body, last: true }), "{len} bytes");
+        assert_eq!(reply, Some(CallEvent::Answer { from: id(1), body, last: true }), "{len} bytes");
     }
 }
 
 #[test]
 fn a_call_to_all_ends_with_the_last_response() {
     let (mut cluster, nodes, _) = cluster(7, 5);
-    let call = cluster.ask(nodes[0], Dest::All, ECHO, "all", Ask::default());
+    let call = cluster.ask(nodes[0], Dest::All, ECHO, "all", CallOptions::default());
     run(&mut cluster, ms(100));
     let replies = &cluster.app(nodes[0]).replies[&call];
     assert_eq!(replies.len(), 5);
-    assert_eq!(replies[4].1, Reply::Done { unanswered: vec![] });
+    assert_eq!(replies[4].1, CallEvent::Done { unanswered: vec![] });
 }
 
 #[test]
 fn a_call_ends_at_a_limit_of_unread_parts() {
     let (mut cluster, nodes, _) = cluster(4, 2);
-    let ask = Ask::default().timeout(ms(60_000));
+    let ask = CallOptions::default().timeout(ms(60_000));
     cluster.with(nodes[1], |app, _| app.reads = false);
     let call = cluster.with(nodes[0], |app, now| app.talk.ask(now, Dest::One(id(1)), ECHO, "hi".into(), ask));
     let call = call.unwrap().unwrap();
@@ -172,19 +176,19 @@ fn a_call_ends_at_a_limit_of_unread_parts() {
     let request = request.unwrap();
     let part = Bytes::from(vec![0; 1 << 20]);
     for _ in 0..20 {
-        let part = Answer::Part(part.clone());
+        let part = RawResponse::Part(part.clone());
         let _sent = cluster.with(nodes[1], |app, now| app.talk.answer(now, request, part));
         run(&mut cluster, ms(500));
     }
     let replies: Vec<_> = cluster
         .with(nodes[0], |app, now| std::iter::from_fn(|| app.talk.next_reply(now, call)).collect())
         .unwrap();
-    let Some((Reply::Fault(Some(from), fault), parts)) = replies.split_last() else {
+    let Some((CallEvent::Fault(Some(from), fault), parts)) = replies.split_last() else {
         panic!("{}", replies.len())
     };
     assert_eq!(
         (*from, fault.kind(), parts.len()),
-        (id(1), FaultKind::Lost, 16),
+        (id(1), CallErrorKind::Lost, 16),
         "16 MiB, and the part that exceeds them"
     );
     assert_eq!(cluster.app(nodes[0]).talk.stats().replies_unread, 1);
@@ -201,7 +205,7 @@ fn a_request_has_the_trace_of_its_caller() {
     let long = (Bytes::from(vec![0; 200_000]), Some(TraceContext::new([3; 16], [4; 8], 0)));
     let [first, second] = asks;
     for (body, trace) in [first, long, second] {
-        let ask = trace.into_iter().fold(Ask::new(), Ask::trace);
+        let ask = trace.into_iter().fold(CallOptions::new(), CallOptions::trace);
         cluster.ask(nodes[0], Dest::One(id(1)), ECHO, body, ask);
     }
     run(&mut cluster, ms(1_000));
@@ -219,12 +223,12 @@ fn a_request_has_the_trace_of_its_caller() {
 }
 
 fn ask(app: &mut App, now: Instant) -> CallId {
-    app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), Ask::default().timeout(ms(10_000)))
+    app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), CallOptions::default().timeout(ms(10_000)))
 }
 
 /// Returns the replies of a member that leaves during a request of 3 s: to that request, and to one that it receives
 /// later.
-fn replies_of_leaving(leave_time: Duration, leave: fn(&mut Talk, Instant)) -> [Reply; 2] {
+fn replies_of_leaving(leave_time: Duration, leave: fn(&mut Talk, Instant)) -> [CallEvent; 2] {
     let mut config = TalkConfig::default();
     config.leave_time = leave_time;
     let (mut cluster, nodes, _) = cluster_of(81, 3, config);
@@ -243,21 +247,21 @@ fn replies_of_leaving(leave_time: Duration, leave: fn(&mut Talk, Instant)) -> [R
 
 #[test]
 fn a_leaving_member_finishes_its_requests_within_the_limit() {
-    let is_lost = |reply: &Reply| matches!(reply, Reply::Fault(_, fault) if fault.kind() == FaultKind::Lost);
+    let is_lost = |reply: &CallEvent| matches!(reply, CallEvent::Fault(_, fault) if fault.kind() == CallErrorKind::Lost);
     let [job, _] = replies_of_leaving(ms(1_000), Talk::leave);
     assert!(is_lost(&job), "{job:?}");
     let [job, _] = replies_of_leaving(ms(4_000), Talk::leave);
-    assert!(matches!(job, Reply::Answer { .. }), "{job:?}");
+    assert!(matches!(job, CallEvent::Answer { .. }), "{job:?}");
     let [job, _] = replies_of_leaving(ms(1_000), |talk, now| talk.leave_within(now, ms(4_000)));
-    assert!(matches!(job, Reply::Answer { .. }), "{job:?}");
+    assert!(matches!(job, CallEvent::Answer { .. }), "{job:?}");
 }
 
 #[test]
 fn a_leaving_member_rejects_new_requests() {
     let [_, late] = replies_of_leaving(ms(4_000), Talk::leave);
-    let Reply::Fault(_, fault) = late else { panic!("{late:?}") };
+    let CallEvent::Fault(_, fault) = late else { panic!("{late:?}") };
     // On this kind, callers of every release ask another member.
-    assert_eq!(fault.kind(), FaultKind::Busy);
+    assert_eq!(fault.kind(), CallErrorKind::Busy);
     assert_eq!(fault.to_string(), "the member did not take the request: it leaves the cluster");
 }
 
@@ -267,7 +271,7 @@ fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
     config.leave_time = ms(4_000);
     let (mut cluster, nodes, _) = cluster_of(82, 3, config);
     cluster.with(nodes[1], |app, _| app.handling = ms(3_000));
-    let again = Ask::default().timeout(ms(10_000)).may_repeat();
+    let again = CallOptions::default().timeout(ms(10_000)).may_repeat();
     let job = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "job", again);
     run(&mut cluster, ms(100));
     cluster.with(nodes[1], |app, now| app.talk.leave(now));
@@ -277,5 +281,8 @@ fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
     cluster.network.set_streams(StreamFaults::default());
     run(&mut cluster, ms(10_000));
     let reply = cluster.app(nodes[0]).reply(job).expect("each call ends");
-    assert!(matches!(reply, Reply::Fault(Some(_), fault) if fault.kind() == FaultKind::Lost), "{reply:?}");
+    assert!(
+        matches!(reply, CallEvent::Fault(Some(_), fault) if fault.kind() == CallErrorKind::Lost),
+        "{reply:?}"
+    );
 }

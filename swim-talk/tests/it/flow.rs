@@ -7,7 +7,9 @@ use std::time::Duration;
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed, StreamFaults};
 use swim_core::Instant;
-use swim_talk::{Bytes, Deliveries, Delivery, Dest, Inbox, SendError, TalkConfig, TopicId, WhenFull};
+use swim_talk::{
+    Bytes, Deliveries, Delivery, Dest, SendError, SubscribeOptions, TalkConfig, TopicId, WhenFull,
+};
 
 use crate::app::{App, Apps as _, Members, NEWS, addr, cluster, cluster_of, forwarding, id, ms, run};
 
@@ -61,7 +63,7 @@ fn publish_burst(cluster: &mut Cluster<App>, node: NodeId, bodies: &[Bytes]) -> 
 fn with_slow_reader(seed: u64, size: usize) -> (Cluster<App>, Vec<NodeId>) {
     let (mut cluster, nodes, _) = cluster(seed, size);
     cluster.with(nodes[size - 1], |app, now| {
-        app.open(now, &[TOPIC], Inbox::new().when_full(WhenFull::Wait));
+        app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait));
         app.reads = false;
     });
     run(&mut cluster, ms(3_000));
@@ -86,7 +88,7 @@ fn every_message_is_delivered_or_reported_as_missed() {
 fn account_for_all(seed: u64, (mut cluster, nodes, _): Members, policies: [WhenFull; 4]) {
     let mut rng = Rng::new(Seed::from(seed).child(100));
     for (&node, when_full) in nodes.iter().zip(policies) {
-        let options = Inbox::new().max_messages(20).when_full(when_full);
+        let options = SubscribeOptions::new().max_messages(20).when_full(when_full);
         cluster.open(node, &[TOPIC], options);
     }
     run(&mut cluster, ms(3_000));
@@ -163,10 +165,10 @@ fn a_slow_reader_does_not_delay_other_members() {
 fn an_inbox_with_backpressure_loses_no_message() {
     let (mut cluster, nodes, _) = cluster(42, 3);
     cluster.with(nodes[1], |app, now| {
-        app.open(now, &[TOPIC], Inbox::new().max_messages(10).when_full(WhenFull::Wait));
+        app.open(now, &[TOPIC], SubscribeOptions::new().max_messages(10).when_full(WhenFull::Wait));
         app.reads = false;
     });
-    cluster.open(nodes[2], &[TOPIC], Inbox::default());
+    cluster.open(nodes[2], &[TOPIC], SubscribeOptions::default());
     run(&mut cluster, ms(3_000));
     let (mut number, mut refused) = (0, 0);
     for round in 0..4_000 {
@@ -270,13 +272,13 @@ fn publishers_wait_for_a_program_that_confirms_that_it_reads_what_it_has_taken()
 #[test]
 fn an_inbox_treats_a_burst_like_single_messages() {
     let inboxes = [
-        Inbox::new(),
-        Inbox::new().when_full(WhenFull::Wait),
-        Inbox::new().max_messages(333),
-        Inbox::new().max_messages(333).when_full(WhenFull::DropNewest),
-        Inbox::new().max_bytes(50_000),
-        Inbox::new().max_bytes(50_000).when_full(WhenFull::DropNewest),
-        Inbox::new().coalesce(),
+        SubscribeOptions::new(),
+        SubscribeOptions::new().when_full(WhenFull::Wait),
+        SubscribeOptions::new().max_messages(333),
+        SubscribeOptions::new().max_messages(333).when_full(WhenFull::DropNewest),
+        SubscribeOptions::new().max_bytes(50_000),
+        SubscribeOptions::new().max_bytes(50_000).when_full(WhenFull::DropNewest),
+        SubscribeOptions::new().coalesce(),
     ];
     let len = |number: usize| if number.is_multiple_of(97) { 5_000 } else { number % 200 };
     let bodies: Vec<Bytes> = (1..=1_000).map(|number| body(number as u64, len(number))).collect();
@@ -333,7 +335,7 @@ fn a_burst_ends_at_the_window_of_its_subscriber() {
 fn a_burst_that_is_queued_when_its_link_breaks_takes_a_relay() {
     let bodies: Vec<Bytes> = (1..=5_000).map(|number| body(number, 100)).collect();
     let (mut cluster, nodes, _) = cluster(62, 3);
-    cluster.open(nodes[2], &[TOPIC], Inbox::new());
+    cluster.open(nodes[2], &[TOPIC], SubscribeOptions::new());
     run(&mut cluster, ms(3_000));
     publish_burst(&mut cluster, nodes[0], &bodies[..1]);
     run(&mut cluster, ms(100));
@@ -350,7 +352,7 @@ fn publishers_skip_an_inbox_that_is_not_read_even_if_another_one_is() {
     let (mut cluster, nodes, _) = cluster(58, 2);
     cluster.with(nodes[1], |app, now| {
         app.reads = false;
-        (0..2).for_each(|_| app.open(now, &[TOPIC], Inbox::new().when_full(WhenFull::Wait)));
+        (0..2).for_each(|_| app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait)));
     });
     run(&mut cluster, ms(3_000));
     let mut sent = 0;
@@ -374,7 +376,7 @@ fn publish(cluster: &mut Cluster<App>, from: NodeId, topic: TopicId, body: &Byte
 fn a_publisher_waits_for_each_limit_on_the_way_to_its_reader() {
     let topics = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| TopicId::new(name, "raw"));
     let (mut cluster, nodes, _) = cluster(44, 2);
-    cluster.open(nodes[1], &topics, Inbox::new().when_full(WhenFull::Wait));
+    cluster.open(nodes[1], &topics, SubscribeOptions::new().when_full(WhenFull::Wait));
     run(&mut cluster, ms(3_000));
     // The windows of eight topics exceed the queue of a link.
     for number in 0..20 {
@@ -393,7 +395,7 @@ fn messages_to_some_members_arrive_in_order_or_are_counted() {
     for (seed, cut) in [(45, 3_000), (46, 7_000), (47, 8_000), (48, 20_000), (49, 40_000)] {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         for &node in &nodes[1..] {
-            cluster.open(node, &[TOPIC], Inbox::default());
+            cluster.open(node, &[TOPIC], SubscribeOptions::default());
         }
         run(&mut cluster, ms(3_000));
         let mut sent = [0; 3];
@@ -432,7 +434,8 @@ fn messages_to_some_members_arrive_in_order_or_are_counted() {
 #[test]
 fn a_restarted_subscriber_does_not_block_publishers() {
     let (mut cluster, nodes, runs) = cluster(58, 4);
-    let waits = |app: &mut App, now| app.open(now, &[TOPIC], Inbox::new().when_full(WhenFull::Wait));
+    let waits =
+        |app: &mut App, now| app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait));
     cluster.with(nodes[1], waits);
     run(&mut cluster, ms(3_000));
     let tell = |number| move |app: &mut App, now| app.talk.tell(now, Dest::All, TOPIC, body(number, 35_000));
@@ -457,7 +460,7 @@ fn a_restarted_subscriber_does_not_block_publishers() {
 fn an_isolated_subscriber_learns_of_the_last_messages_that_it_missed() {
     for (seed, cut) in [(50, 7_000), (51, 20_000), (52, 60_000)] {
         let (mut cluster, nodes, _) = cluster(seed, 3);
-        cluster.open(nodes[1], &[TOPIC], Inbox::default());
+        cluster.open(nodes[1], &[TOPIC], SubscribeOptions::default());
         run(&mut cluster, ms(3_000));
         let tell = |cluster: &mut Cluster<App>, number| {
             cluster.tell(nodes[0], Dest::All, TOPIC, body(number, 8)).unwrap();
@@ -481,7 +484,7 @@ fn a_subscriber_learns_what_it_missed_however_late_the_links_of_the_sender_resum
     for seed in 60..70 {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.network.set_kernel(Kernel::Linux);
-        cluster.open(nodes[1], &[TOPIC], Inbox::default());
+        cluster.open(nodes[1], &[TOPIC], SubscribeOptions::default());
         run(&mut cluster, ms(3_000));
         for number in 1..=50 {
             cluster.tell(nodes[0], Dest::All, TOPIC, body(number, 8)).unwrap();
@@ -506,7 +509,7 @@ fn lost_messages_are_reported_when_connections_are_stable_again() {
     for seed in 53..61 {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         for &node in &nodes[1..] {
-            cluster.open(node, &[TOPIC], Inbox::default());
+            cluster.open(node, &[TOPIC], SubscribeOptions::default());
         }
         run(&mut cluster, ms(3_000));
         let tell = |cluster: &mut Cluster<App>, number, len| {
@@ -568,7 +571,8 @@ fn messages_sent_while_a_reader_was_down_do_not_block_their_sender() {
     for rounds in 0..50 {
         let (mut cluster, nodes, runs) = cluster(56, 3);
         cluster.network.set_kernel(Kernel::Linux);
-        let open = |app: &mut App, now| app.open(now, &[TOPIC], Inbox::new().when_full(WhenFull::Wait));
+        let open =
+            |app: &mut App, now| app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait));
         cluster.with(nodes[1], open);
         run(&mut cluster, ms(3_000));
         let mut number = 0;
@@ -597,7 +601,7 @@ fn copies_for_one_relay_fit_its_queue_together() {
     let topics = ["a", "b", "c", "d", "e", "f"].map(|name| TopicId::new(name, "raw"));
     let (mut cluster, nodes, _) = cluster(55, 3);
     for &node in &nodes[1..] {
-        cluster.open(node, &topics, Inbox::new().when_full(WhenFull::Wait));
+        cluster.open(node, &topics, SubscribeOptions::new().when_full(WhenFull::Wait));
     }
     run(&mut cluster, ms(3_000));
     cluster.network.partition(&[&nodes[..1], &nodes[1..2]]);
@@ -621,7 +625,7 @@ fn copies_for_one_relay_fit_its_queue_together() {
 fn a_reader_learns_that_a_relay_has_lost_the_first_message() {
     for seed in 0..20 {
         let (mut cluster, nodes, _) = cluster(seed, 5);
-        cluster.open(nodes[1], &[TOPIC], Inbox::new());
+        cluster.open(nodes[1], &[TOPIC], SubscribeOptions::new());
         run(&mut cluster, ms(10_000));
         // Lost packets delay the messages differently.
         cluster.network.set_links(Link { latency: ms(1)..=ms(1), loss: 0.03 });
@@ -648,7 +652,7 @@ fn a_reader_learns_that_a_relay_has_lost_the_first_message() {
 fn a_reader_learns_what_it_missed_while_no_member_could_connect_to_it() {
     for (seed, blocked) in [(0, 5_000), (1, 20_000), (2, 60_000), (3, 120_000)] {
         let (mut cluster, nodes, _) = cluster(seed, 5);
-        cluster.open(nodes[1], &[TOPIC], Inbox::new());
+        cluster.open(nodes[1], &[TOPIC], SubscribeOptions::new());
         run(&mut cluster, ms(3_000));
         let others = [nodes[0], nodes[2], nodes[3], nodes[4]];
         cluster
@@ -671,7 +675,7 @@ fn a_link_whose_message_is_still_under_way_is_not_closed_in_favour_of_others() {
         config.max_links = 8;
         let (mut cluster, nodes, _) = cluster_of(seed, 12, config);
         cluster.network.set_kernel(Kernel::Linux);
-        cluster.open(nodes[1], &[TOPIC], Inbox::new());
+        cluster.open(nodes[1], &[TOPIC], SubscribeOptions::new());
         cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "news".into()).unwrap();
         run(&mut cluster, ms(3_000));
         cluster.network.partition(&[&nodes[..1], &nodes[1..2]]);

@@ -3,7 +3,7 @@
 use sim::fault::{Firewall, Paths};
 use sim::{Call, Cluster, Kernel, Link, Step, StreamFaults};
 use swim_core::{Fact, Instant, Machine, Transmit};
-use swim_talk::{Ask, Bytes, Dest, FaultKind, Inbox, Reply};
+use swim_talk::{Bytes, CallErrorKind, CallEvent, CallOptions, Dest, SubscribeOptions};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, member, ms, run};
 
@@ -14,7 +14,7 @@ fn at_rest_no_link_is_left_after_75_seconds() {
         for &node in &nodes {
             cluster.with(node, |app, now| {
                 for to in 1..4 {
-                    app.ask(now, Dest::One(id(to)), ECHO, format!("{node:?} {to}"), Ask::default());
+                    app.ask(now, Dest::One(id(to)), ECHO, format!("{node:?} {to}"), CallOptions::default());
                 }
                 app.talk.tell(now, Dest::All, NEWS, "news".into()).unwrap();
             });
@@ -64,7 +64,7 @@ fn members_that_call_each_other_almost_simultaneously_get_responses() {
         for (from, to) in [(1, 2), (2, 1)] {
             let call = cluster.with(nodes[from], |app, now| {
                 app.handling = ms(3_000);
-                app.ask(now, Dest::One(id(to)), ECHO, "hi", Ask::default())
+                app.ask(now, Dest::One(id(to)), ECHO, "hi", CallOptions::default())
             });
             calls.push((nodes[from], call.unwrap()));
             run(&mut cluster, ms(later));
@@ -72,7 +72,7 @@ fn members_that_call_each_other_almost_simultaneously_get_responses() {
         run(&mut cluster, ms(4_000));
         for (node, call) in calls {
             let reply = cluster.app(node).reply(call).cloned();
-            assert!(matches!(reply, Some(Reply::Answer { .. })), "{later} ms later: {reply:?}");
+            assert!(matches!(reply, Some(CallEvent::Answer { .. })), "{later} ms later: {reply:?}");
         }
     }
 }
@@ -101,7 +101,9 @@ fn the_first_call_after_an_outage_is_answered() {
     for seed in 0..4 {
         let (mut cluster, nodes, _) = cluster(seed, 4);
         cluster.network.set_kernel(Kernel::Linux);
-        let ask = |app: &mut App, now| app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), Ask::default());
+        let ask = |app: &mut App, now| {
+            app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), CallOptions::default())
+        };
         cluster.with(nodes[3], ask);
         run(&mut cluster, ms(1_000));
         cluster.network.isolate(nodes[3]);
@@ -111,7 +113,7 @@ fn the_first_call_after_an_outage_is_answered() {
         let call = cluster.with(nodes[3], ask).unwrap();
         run(&mut cluster, ms(1_000));
         let reply = cluster.app(nodes[3]).reply(call).cloned();
-        assert!(matches!(reply, Some(Reply::Answer { .. })), "seed {seed}: {reply:?}");
+        assert!(matches!(reply, Some(CallEvent::Answer { .. })), "seed {seed}: {reply:?}");
     }
 }
 
@@ -164,14 +166,14 @@ fn messages_arrive_unchanged_if_the_stream_returns_few_bytes_at_a_time() {
 fn a_broken_link_ends_its_calls_and_is_replaced() {
     let (mut cluster, nodes, _) = cluster(12, 2);
     cluster.with(nodes[1], |app, _| app.handling = ms(1_000));
-    let ask = |app: &mut App, now| app.ask(now, Dest::Any, ECHO, format!("{now:?}"), Ask::default());
+    let ask = |app: &mut App, now| app.ask(now, Dest::Any, ECHO, format!("{now:?}"), CallOptions::default());
     let lost = cluster.with(nodes[0], ask).unwrap();
     run(&mut cluster, ms(100));
     let machine = cluster.crash(nodes[1]).unwrap();
     run(&mut cluster, ms(100));
     let reply = cluster.app(nodes[0]).reply(lost).cloned();
     assert!(
-        matches!(&reply, Some(Reply::Fault(_, fault)) if fault.kind() == swim_talk::FaultKind::Lost),
+        matches!(&reply, Some(CallEvent::Fault(_, fault)) if fault.kind() == swim_talk::CallErrorKind::Lost),
         "{reply:?}"
     );
     drop(machine);
@@ -180,7 +182,7 @@ fn a_broken_link_ends_its_calls_and_is_replaced() {
     run(&mut cluster, ms(10_000));
     let answered = cluster.with(nodes[0], ask).unwrap();
     run(&mut cluster, ms(2_000));
-    assert!(matches!(cluster.app(nodes[0]).reply(answered), Some(Reply::Answer { .. })));
+    assert!(matches!(cluster.app(nodes[0]).reply(answered), Some(CallEvent::Answer { .. })));
 }
 
 #[test]
@@ -188,7 +190,9 @@ fn a_restarted_member_receives_the_next_message_and_request() {
     for seed in 0..4 {
         let (mut cluster, nodes, runs) = cluster(seed, 3);
         cluster.network.set_kernel(Kernel::Linux);
-        let ask = |to| move |app: &mut App, now| app.ask(now, Dest::One(id(to)), ECHO, "hi", Ask::default());
+        let ask = |to| {
+            move |app: &mut App, now| app.ask(now, Dest::One(id(to)), ECHO, "hi", CallOptions::default())
+        };
         cluster.with(nodes[1], ask(2));
         run(&mut cluster, ms(1_000));
         // The system sends FIN, as for an idle connection.
@@ -200,7 +204,7 @@ fn a_restarted_member_receives_the_next_message_and_request() {
         let call = cluster.with(nodes[2], ask(1)).unwrap();
         run(&mut cluster, ms(500));
         let reply = cluster.app(nodes[2]).reply(call).cloned();
-        assert!(matches!(reply, Some(Reply::Answer { .. })), "seed {seed}: {reply:?}");
+        assert!(matches!(reply, Some(CallEvent::Answer { .. })), "seed {seed}: {reply:?}");
         assert_eq!(cluster.app(nodes[1]).bodies(), ["told"], "seed {seed}");
     }
 }
@@ -212,7 +216,7 @@ fn the_same_seed_gives_the_same_run() {
         for round in 0..20_u64 {
             cluster.with(nodes[0], |app, now: Instant| {
                 app.talk.broadcast(now, NEWS, round.to_string().into()).unwrap();
-                app.ask(now, Dest::Any, ECHO, round.to_string(), Ask::default())
+                app.ask(now, Dest::Any, ECHO, round.to_string(), CallOptions::default())
             });
             run(&mut cluster, ms(round));
         }
@@ -227,7 +231,8 @@ fn short_calls_do_not_wait_behind_long_messages() {
     let (mut cluster, nodes, _) = cluster(14, 3);
     cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
     let body = Bytes::from(vec![1; 1 << 20]);
-    let ask = |app: &mut App, now| app.ask(now, Dest::One(id(1)), ECHO, format!("{now:?}"), Ask::default());
+    let ask =
+        |app: &mut App, now| app.ask(now, Dest::One(id(1)), ECHO, format!("{now:?}"), CallOptions::default());
     cluster.with(nodes[0], ask);
     run(&mut cluster, ms(100));
     let calls: Vec<_> = (0..40)
@@ -262,26 +267,28 @@ fn a_flood_does_not_delay_other_members() {
             for _ in 0..20 {
                 app.talk.broadcast(now, NEWS, vec![3; 5_000].into()).unwrap();
                 let _told = app.talk.tell(now, Dest::All, NEWS, vec![3; 5_000].into());
-                let _asked = app.talk.ask(now, Dest::One(id(2)), ECHO, "flood".into(), Ask::default());
+                let _asked =
+                    app.talk.ask(now, Dest::One(id(2)), ECHO, "flood".into(), CallOptions::default());
             }
         });
         if round % 10 == 0 {
-            let ask =
-                |app: &mut App, now| app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), Ask::default());
+            let ask = |app: &mut App, now| {
+                app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), CallOptions::default())
+            };
             calls.push(cluster.with(nodes[0], ask).unwrap());
         }
         run(&mut cluster, ms(10));
     }
     run(&mut cluster, ms(1_000));
     let app = cluster.app(nodes[0]);
-    assert!(calls.iter().all(|&call| matches!(app.reply(call), Some(Reply::Answer { .. }))));
+    assert!(calls.iter().all(|&call| matches!(app.reply(call), Some(CallEvent::Answer { .. }))));
     let flooded = cluster.app(nodes[2]).talk.stats().clone();
     assert!(flooded.requests_refused > 0 && flooded.inboxes_full > 100, "{flooded:?}");
     let is_suspicion = |fact: &Fact| matches!(fact, Fact::Suspected { .. });
     assert!(!cluster.events().iter().any(|happened| is_suspicion(&happened.event.fact)));
     // The flood has evicted only broadcasts of the same sender.
     let replayed = cluster.with(nodes[0], |app, now| {
-        app.open(now, &[NEWS], Inbox::default().replay());
+        app.open(now, &[NEWS], SubscribeOptions::default().replay());
         app.bodies()
     });
     let replayed = replayed.unwrap();
@@ -293,7 +300,7 @@ fn members_that_cannot_connect_use_a_relay() {
     let (mut cluster, nodes, runs) = cluster(71, 5);
     cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[vec![nodes[0]], vec![nodes[1]]])));
     let ask = |to: Dest<'static>| {
-        move |app: &mut App, now| app.ask(now, to, ECHO, format!("{to:?} {now}"), Ask::default())
+        move |app: &mut App, now| app.ask(now, to, ECHO, format!("{to:?} {now}"), CallOptions::default())
     };
     let one = cluster.with(nodes[0], ask(Dest::One(id(1)))).unwrap();
     let all = cluster.with(nodes[0], ask(Dest::All)).unwrap();
@@ -302,11 +309,11 @@ fn members_that_cannot_connect_use_a_relay() {
     run(&mut cluster, ms(5_000));
     let app = cluster.app(nodes[0]);
     assert!(
-        matches!(app.reply(one), Some(Reply::Answer { from, .. }) if *from == id(1)),
+        matches!(app.reply(one), Some(CallEvent::Answer { from, .. }) if *from == id(1)),
         "{:?}",
         app.replies[&one]
     );
-    assert_eq!(app.replies[&all].last().unwrap().1, Reply::Done { unanswered: vec![] });
+    assert_eq!(app.replies[&all].last().unwrap().1, CallEvent::Done { unanswered: vec![] });
     let mut bodies = cluster.app(nodes[1]).bodies();
     bodies.sort();
     assert_eq!(bodies, ["broadcast", "told"]);
@@ -317,7 +324,7 @@ fn members_that_cannot_connect_use_a_relay() {
     cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "again".into()).unwrap();
     run(&mut cluster, ms(1_000));
     let (ended, reply) = &cluster.app(nodes[0]).replies[&again][0];
-    assert!(matches!(reply, Reply::Answer { .. }) && ended.since(began) < ms(500), "{reply:?}");
+    assert!(matches!(reply, CallEvent::Answer { .. }) && ended.since(began) < ms(500), "{reply:?}");
     assert_eq!(cluster.app(nodes[1]).bodies().last(), Some(&Bytes::from("again")));
 }
 
@@ -347,7 +354,7 @@ fn a_member_that_no_other_can_reach_is_unreachable() {
         vec![nodes[1]],
         vec![nodes[0], nodes[2], nodes[3]],
     ])));
-    let ask = Ask::default().timeout(ms(60_000));
+    let ask = CallOptions::default().timeout(ms(60_000));
     let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "hi", ask);
     cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "told".into()).unwrap();
     run(&mut cluster, ms(59_999));
@@ -355,9 +362,9 @@ fn a_member_that_no_other_can_reach_is_unreachable() {
     run(&mut cluster, ms(1));
     let app = cluster.app(nodes[0]);
     // At that moment, a relay may be trying.
-    let Some(Reply::Fault(Some(from), fault)) = app.reply(call) else { panic!("{:?}", app.reply(call)) };
+    let Some(CallEvent::Fault(Some(from), fault)) = app.reply(call) else { panic!("{:?}", app.reply(call)) };
     assert!(
-        *from == id(1) && matches!(fault.kind(), FaultKind::Unreachable | FaultKind::TimedOut),
+        *from == id(1) && matches!(fault.kind(), CallErrorKind::Unreachable | CallErrorKind::TimedOut),
         "{fault}"
     );
     let opened = app.talk.stats().links_opened;
@@ -370,9 +377,10 @@ fn a_member_that_no_other_can_reach_is_unreachable() {
 fn a_member_uses_no_relay_after_an_outage() {
     let (mut cluster, nodes, _) = cluster(73, 4);
     cluster.network.isolate(nodes[3]);
-    let call = cluster.ask(nodes[3], Dest::One(id(1)), ECHO, "during", Ask::default().timeout(ms(5_000)));
+    let call =
+        cluster.ask(nodes[3], Dest::One(id(1)), ECHO, "during", CallOptions::default().timeout(ms(5_000)));
     run(&mut cluster, ms(9_000));
-    assert!(matches!(cluster.app(nodes[3]).reply(call), Some(Reply::Fault(..))));
+    assert!(matches!(cluster.app(nodes[3]).reply(call), Some(CallEvent::Fault(..))));
     cluster.network.rejoin(nodes[3]);
     run(&mut cluster, ms(20_000));
     let forwarded = |cluster: &Cluster<App>| -> u64 {
@@ -389,9 +397,9 @@ fn a_member_uses_no_relay_after_an_outage() {
 fn linked(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>, crate::app::Runs) {
     let (mut cluster, nodes, runs) = cluster(seed, 2);
     cluster.network.set_kernel(Kernel::Linux);
-    cluster.open(nodes[0], &[ECHO, NEWS], Inbox::new());
-    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, vec![0; 100_000], Ask::new());
-    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "first", Ask::new());
+    cluster.open(nodes[0], &[ECHO, NEWS], SubscribeOptions::new());
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, vec![0; 100_000], CallOptions::new());
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "first", CallOptions::new());
     run(&mut cluster, ms(5_000));
     (cluster, nodes, runs)
 }
@@ -411,7 +419,7 @@ fn links_that_die_without_a_sign_lose_and_repeat_nothing() {
                     Dest::One(id(to)),
                     ECHO,
                     body(number),
-                    Ask::new().timeout(ms(10_000)),
+                    CallOptions::new().timeout(ms(10_000)),
                 );
                 calls.push((nodes[from], call));
             }
@@ -426,7 +434,8 @@ fn links_that_die_without_a_sign_lose_and_repeat_nothing() {
             assert!(app.bodies() == sent && app.delivered.len() == 50, "seed {seed}");
             assert_eq!((app.talk.stats().links_replaced > 0, app.talk.stats().links_broken), (true, 0));
         }
-        let is_answered = |&(node, call)| matches!(cluster.app(node).reply(call), Some(Reply::Answer { .. }));
+        let is_answered =
+            |&(node, call)| matches!(cluster.app(node).reply(call), Some(CallEvent::Answer { .. }));
         assert!(
             calls.iter().all(is_answered) && runs.borrow().values().all(|&runs| runs == 1),
             "seed {seed}"
@@ -439,9 +448,9 @@ fn the_first_call_on_a_dead_idle_link_is_answered_within_two_seconds() {
     let (mut cluster, nodes, _) = linked(1);
     cluster.black_hole(nodes[1]);
     run(&mut cluster, ms(20_000));
-    let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "second", Ask::new());
+    let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "second", CallOptions::new());
     run(&mut cluster, ms(2_000));
-    assert!(matches!(cluster.app(nodes[0]).reply(call), Some(Reply::Answer { .. })));
+    assert!(matches!(cluster.app(nodes[0]).reply(call), Some(CallEvent::Answer { .. })));
     run(&mut cluster, ms(100_000));
     assert_eq!(
         [0, 1].map(|node| cluster.streams(nodes[node])),

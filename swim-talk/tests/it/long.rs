@@ -1,6 +1,6 @@
 //! Long messages, and the names of topics.
 
-use swim_talk::{Bytes, Delivery, Dest, Inbox, SendError, TalkConfig, TopicId};
+use swim_talk::{Bytes, Delivery, Dest, SendError, SubscribeOptions, TalkConfig, TopicId};
 
 use crate::app::{App, Apps as _, NEWS, cluster_of, forwarding, id, ms, run, run_until_whole};
 
@@ -23,7 +23,7 @@ fn lengths(app: &App) -> Vec<Result<usize, u64>> {
 fn long_messages_neither_displace_short_ones_nor_overtake_them() {
     let (mut cluster, nodes, _) = cluster_of(300, 2, config(32 << 20));
     let topic = TopicId::new("models", "raw");
-    cluster.open(nodes[1], &[topic], Inbox::new().max_bytes(32 << 20));
+    cluster.open(nodes[1], &[topic], SubscribeOptions::new().max_bytes(32 << 20));
     run(&mut cluster, ms(3_000));
     let sent = [1, 5 << 20, 2, 5 << 20, 3];
     for len in sent {
@@ -37,7 +37,7 @@ fn long_messages_neither_displace_short_ones_nor_overtake_them() {
 #[test]
 fn a_publisher_of_long_messages_waits_for_its_queue() {
     let (mut cluster, nodes, _) = cluster_of(301, 2, config(1 << 30));
-    cluster.open(nodes[1], &[NEWS], Inbox::new());
+    cluster.open(nodes[1], &[NEWS], SubscribeOptions::new());
     run(&mut cluster, ms(3_000));
     // No time passes, so these pages are never touched.
     let body = Bytes::from(vec![0; 100 << 20]);
@@ -51,7 +51,7 @@ fn a_publisher_of_long_messages_waits_for_its_queue() {
 fn a_subscriber_of_a_parent_topic_receives_the_name_also_through_forwarders() {
     let (mut cluster, nodes, _) = forwarding(303, 8, 2);
     for &node in &nodes {
-        cluster.open(node, &[TopicId::new("room/", "raw")], Inbox::new());
+        cluster.open(node, &[TopicId::new("room/", "raw")], SubscribeOptions::new());
     }
     run(&mut cluster, ms(3_000));
     let topic = |name| TopicId::new(name, "raw");
@@ -73,7 +73,7 @@ fn a_subscriber_of_a_parent_topic_receives_the_name_also_through_forwarders() {
 #[test]
 fn a_subscriber_that_was_declared_dead_counts_what_it_missed_on_a_new_topic() {
     let (mut cluster, nodes, _) = cluster_of(304, 2, TalkConfig::default());
-    cluster.open(nodes[1], &[TopicId::new("room/", "raw")], Inbox::new());
+    cluster.open(nodes[1], &[TopicId::new("room/", "raw")], SubscribeOptions::new());
     run(&mut cluster, ms(3_000));
     cluster.network.partition(&[&nodes[..1], &nodes[1..]]);
     run(&mut cluster, ms(40_000));

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use sim::{Cluster, Link, NodeId, StreamFaults};
 use swim_core::{Instant, MemberId};
-use swim_talk::{Ask, Bytes, CallId, Delivery, Dest, FaultKind, Inbox, Reply, TopicId};
+use swim_talk::{
+    Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, SubscribeOptions, TopicId,
+};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, forwarding, id, ms, run};
 
@@ -44,25 +46,28 @@ fn a_forwarded_call_ends_with_the_last_response() {
     let (mut cluster, nodes, runs) = forwarding(62, 30, 6);
     cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
     cluster.with(nodes[7], |app, _| app.handling = ms(60_000));
-    let ask = |app: &mut App, now| app.ask(now, Dest::All, ECHO, format!("{now}"), Ask::default().acks());
+    let ask =
+        |app: &mut App, now| app.ask(now, Dest::All, ECHO, format!("{now}"), CallOptions::default().acks());
     let outcome = |cluster: &Cluster<App>, call| {
         let replies = cluster.app(nodes[0]).replies[&call].clone();
         let answered: BTreeSet<MemberId> = replies
             .iter()
-            .filter_map(|(_, reply)| if let Reply::Answer { from, .. } = reply { Some(*from) } else { None })
+            .filter_map(
+                |(_, reply)| if let CallEvent::Answer { from, .. } = reply { Some(*from) } else { None },
+            )
             .collect();
-        let acks = replies.iter().filter(|(_, reply)| matches!(reply, Reply::Ack(_))).count();
+        let acks = replies.iter().filter(|(_, reply)| matches!(reply, CallEvent::Ack(_))).count();
         (answered, acks, replies.last().cloned().unwrap())
     };
     let slow = cluster.with(nodes[0], ask).unwrap();
     run(&mut cluster, ms(5_100));
     let (answered, acks, (_, done)) = outcome(&cluster, slow);
-    assert_eq!((answered.len(), acks, done), (28, 29, Reply::Done { unanswered: vec![id(7)] }));
+    assert_eq!((answered.len(), acks, done), (28, 29, CallEvent::Done { unanswered: vec![id(7)] }));
     cluster.with(nodes[7], |app, _| app.handling = ms(0));
     let (began, quick) = (cluster.now(), cluster.with(nodes[0], ask).unwrap());
     run(&mut cluster, ms(1_000));
     let (answered, acks, (ended, done)) = outcome(&cluster, quick);
-    assert_eq!((answered.len(), acks, done), (29, 29, Reply::Done { unanswered: vec![] }));
+    assert_eq!((answered.len(), acks, done), (29, 29, CallEvent::Done { unanswered: vec![] }));
     assert!(ended.since(began) <= ms(200), "{}", ended.since(began).as_millis());
     assert!(runs.borrow().values().all(|&runs| runs == 1));
 }
@@ -73,7 +78,9 @@ fn cancelling_a_forwarded_call_cancels_it_on_all_members() {
     for &node in &nodes {
         cluster.with(node, |app, _| app.reads = false);
     }
-    let ask = |app: &mut App, now| app.talk.ask(now, Dest::All, ECHO, "all".into(), Ask::default()).unwrap();
+    let ask = |app: &mut App, now| {
+        app.talk.ask(now, Dest::All, ECHO, "all".into(), CallOptions::default()).unwrap()
+    };
     let call = cluster.with(nodes[0], ask).unwrap();
     run(&mut cluster, ms(500));
     cluster.with(nodes[0], |app, now| app.talk.cancel(now, call));
@@ -117,7 +124,7 @@ fn a_crashed_forwarder_loses_no_broadcast() {
     }
 }
 
-fn replies(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Vec<Reply> {
+fn replies(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Vec<CallEvent> {
     let replies = &cluster.app(node).replies[&call];
     replies.iter().map(|(_, reply)| reply.clone()).collect()
 }
@@ -126,46 +133,45 @@ fn replies(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Vec<Reply> {
 fn a_member_that_fails_during_a_call_to_all_is_reported_once() {
     let (mut cluster, nodes, _) = cluster(210, 4);
     cluster.with(nodes[2], |app, _| app.handling = ms(60_000));
-    let ask = Ask::new().timeout(ms(40_000));
+    let ask = CallOptions::new().timeout(ms(40_000));
     let call = cluster.ask(nodes[0], Dest::All, ECHO, "hi", ask);
     run(&mut cluster, ms(1_000));
     cluster.crash(nodes[2]);
     run(&mut cluster, ms(45_000));
     let replies = replies(&cluster, nodes[0], call);
     let faults =
-        replies.iter().filter(|reply| matches!(reply, Reply::Fault(Some(from), _) if *from == id(2)));
+        replies.iter().filter(|reply| matches!(reply, CallEvent::Fault(Some(from), _) if *from == id(2)));
     assert_eq!((replies.len(), faults.count()), (4, 1), "{replies:?}");
-    assert_eq!(replies.last(), Some(&Reply::Done { unanswered: vec![] }));
+    assert_eq!(replies.last(), Some(&CallEvent::Done { unanswered: vec![] }));
 }
 
 #[test]
 fn a_call_to_all_waits_for_a_handler_and_fails_without_one() {
     let (mut cluster, nodes, _) = cluster(211, 3);
     let late = TopicId::new("late", "raw");
-    let ask = Ask::new().wait_for_handler(ms(4_000));
+    let ask = CallOptions::new().wait_for_handler(ms(4_000));
     let mut call = |to: Dest<'_>, topic| cluster.ask(nodes[0], to, topic, "hi", ask);
     let served = call(Dest::All, late);
     let unknown = call(Dest::All, TopicId::new("unknown", "raw"));
     let unmatched = call(Dest::Where(&|_| false), ECHO);
     run(&mut cluster, ms(100));
-    let is_none =
-        |reply: &Reply| matches!(reply, Reply::Fault(None, why) if why.kind() == FaultKind::NoHandler);
-    let ends_without = |replies: Vec<Reply>| {
-        assert!(matches!(&replies[..], [fault, Reply::Done { .. }] if is_none(fault)), "{replies:?}");
+    let is_none = |reply: &CallEvent| matches!(reply, CallEvent::Fault(None, why) if why.kind() == CallErrorKind::NoHandler);
+    let ends_without = |replies: Vec<CallEvent>| {
+        assert!(matches!(&replies[..], [fault, CallEvent::Done { .. }] if is_none(fault)), "{replies:?}");
     };
     // A condition selects the members when the call starts, so it does not wait.
     ends_without(replies(&cluster, nodes[0], unmatched));
     assert!(replies(&cluster, nodes[0], unknown).is_empty());
-    cluster.open(nodes[2], &[late], Inbox::new());
+    cluster.open(nodes[2], &[late], SubscribeOptions::new());
     run(&mut cluster, ms(5_000));
     ends_without(replies(&cluster, nodes[0], unknown));
-    let answer = Reply::Answer { from: id(2), body: Bytes::from("hi"), last: true };
-    assert_eq!(replies(&cluster, nodes[0], served), [answer, Reply::Done { unanswered: vec![] }]);
+    let answer = CallEvent::Answer { from: id(2), body: Bytes::from("hi"), last: true };
+    assert_eq!(replies(&cluster, nodes[0], served), [answer, CallEvent::Done { unanswered: vec![] }]);
 }
 
 #[test]
 fn handlers_run_to_their_end_after_a_cancelled_call_with_that_option() {
-    for (ask, expected) in [(Ask::new(), 0), (Ask::new().run_to_end(), 3)] {
+    for (ask, expected) in [(CallOptions::new(), 0), (CallOptions::new().run_to_end(), 3)] {
         let (mut cluster, nodes, _) = cluster(212, 4);
         for &node in &nodes {
             cluster.with(node, |app, _| app.handling = ms(2_000));
@@ -185,7 +191,7 @@ fn a_new_service_takes_over_from_an_older_one_of_the_same_member() {
     cluster.with(nodes[1], |app, _| app.reads = false);
     let first = cluster.with(nodes[1], |app, _| app.inboxes[0]).unwrap();
     let inbox_of_a_request = |cluster: &mut Cluster<App>| {
-        cluster.ask(nodes[0], Dest::Any, ECHO, "hi", Ask::new());
+        cluster.ask(nodes[0], Dest::Any, ECHO, "hi", CallOptions::new());
         run(cluster, ms(500));
         let inboxes = cluster.with(nodes[1], |app, now| {
             let inboxes = app.inboxes.clone().into_iter();
@@ -195,7 +201,7 @@ fn a_new_service_takes_over_from_an_older_one_of_the_same_member() {
     };
     assert_eq!(inbox_of_a_request(&mut cluster), [first]);
     let second = cluster.with(nodes[1], |app, now| {
-        app.open(now, &[ECHO], Inbox::new());
+        app.open(now, &[ECHO], SubscribeOptions::new());
         app.inboxes[2]
     });
     let second = second.unwrap();
@@ -216,15 +222,16 @@ fn simultaneous_first_messages_to_one_member_all_arrive() {
                     app.talk.tell(now, Dest::One(id(1)), NEWS, vec![number; 500].into()).unwrap();
                 }
             });
-            let ask =
-                |app: &mut App, now| app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), Ask::default());
+            let ask = |app: &mut App, now| {
+                app.ask(now, Dest::One(id(1)), ECHO, format!("{now}"), CallOptions::default())
+            };
             calls.push((node, cluster.with(node, ask).unwrap()));
         }
         run(&mut cluster, ms(20_000));
         assert_eq!(cluster.app(nodes[1]).bodies().len(), 58 * 10, "seed {seed}");
         let is_answered = |(node, call)| {
             let reply = cluster.app(node).reply(call).cloned();
-            matches!(reply, Some(Reply::Answer { .. }))
+            matches!(reply, Some(CallEvent::Answer { .. }))
         };
         assert!(work > 0 || calls.into_iter().all(is_answered), "seed {seed}");
     }

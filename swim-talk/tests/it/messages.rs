@@ -1,7 +1,7 @@
 //! Published messages.
 
 use swim_core::{Instant, Keyring, Machine};
-use swim_talk::{Bytes, Dest, Inbox, SendError, Talk, TalkConfig, TopicId};
+use swim_talk::{Bytes, Dest, SendError, SubscribeOptions, Talk, TalkConfig, TopicId};
 
 use crate::app::{App, Apps as _, NEWS, cluster, id, ms, node, run};
 
@@ -23,8 +23,8 @@ fn a_message_reaches_all_subscribers_in_order() {
 fn a_subscriber_to_a_parent_topic_receives_all_messages_below_it() {
     let (mut cluster, nodes, _) = cluster(32, 3);
     let topic = |name| TopicId::new(name, "raw");
-    cluster.open(nodes[1], &[topic("sensors/"), topic("sensors/hall/light")], Inbox::default());
-    cluster.open(nodes[2], &[topic("sensors/hall/light")], Inbox::default());
+    cluster.open(nodes[1], &[topic("sensors/"), topic("sensors/hall/light")], SubscribeOptions::default());
+    cluster.open(nodes[2], &[topic("sensors/hall/light")], SubscribeOptions::default());
     run(&mut cluster, ms(2_000));
     for (name, receivers) in [("sensors/hall/light", 2), ("sensors/hall", 1), ("sensors", 0), ("sensor", 0)] {
         let told = cluster.tell(nodes[0], Dest::All, topic(name), name.into());
@@ -41,7 +41,7 @@ fn a_subscriber_to_a_parent_topic_receives_all_messages_below_it() {
 fn the_topic_of_a_message_is_under_the_one_of_its_subscription() {
     let (mut cluster, nodes, _) = cluster(35, 2);
     let [raw, json] = ["raw", "json"].map(|format| TopicId::new("shop/", format));
-    cluster.open(nodes[1], &[raw, json], Inbox::default());
+    cluster.open(nodes[1], &[raw, json], SubscribeOptions::default());
     run(&mut cluster, ms(2_000));
     let sent = [("shop/orders", "raw"), ("shop/prices/tea", "json"), ("shop/orders", "json")];
     for (name, format) in sent {
@@ -137,7 +137,7 @@ fn members_with_and_without_messages_form_one_cluster() {
                     }
                     let talk = Talk::new(node, TalkConfig::default()).unwrap();
                     let mut app = App::new(talk, crate::app::Runs::default());
-                    app.open(now, &[NEWS], Inbox::default());
+                    app.open(now, &[NEWS], SubscribeOptions::default());
                     Either::WithMessages(Box::new(app))
                 })
             })
@@ -173,7 +173,8 @@ fn members_with_and_without_messages_form_one_cluster() {
 fn each_subscription_counts_once_towards_the_limit_of_topics() {
     let (mut cluster, nodes, _) = cluster(9, 2);
     let room = |number: usize, below: &str| TopicId::new(&format!("room-{number}/{below}"), "raw");
-    let open = |number| move |app: &mut App, now| app.talk.open(now, &[room(number, "")], Inbox::new());
+    let open =
+        |number| move |app: &mut App, now| app.talk.open(now, &[room(number, "")], SubscribeOptions::new());
     for number in 0..504 {
         assert!(cluster.with(nodes[0], open(number)).unwrap().is_ok(), "{number}");
     }

@@ -2,7 +2,7 @@
 
 use sim::{Cluster, NodeId};
 use swim_core::MemberId;
-use swim_talk::{Ask, CallId, Dest, Fault, FaultKind, Inbox, Reply, TopicId};
+use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions, TopicId};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, ms, run};
 
@@ -16,15 +16,15 @@ fn number(nodes: &[NodeId], member: MemberId) -> usize {
     (0..nodes.len()).find(|&number| id(number) == member).unwrap()
 }
 
-fn ask(cluster: &mut Cluster<App>, node: NodeId, ask: Ask) -> CallId {
+fn ask(cluster: &mut Cluster<App>, node: NodeId, ask: CallOptions) -> CallId {
     cluster.ask(node, Dest::Owner(&KEY), ECHO, "hi", ask)
 }
 
 /// Returns the member that has responded, or the fault.
-fn reply(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Option<Result<MemberId, Fault>> {
+fn reply(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Option<Result<MemberId, CallError>> {
     match cluster.app(node).reply(call)? {
-        Reply::Answer { from, .. } => Some(Ok(*from)),
-        Reply::Fault(member, fault) => {
+        CallEvent::Answer { from, .. } => Some(Ok(*from)),
+        CallEvent::Fault(member, fault) => {
             assert_eq!(fault.member(), *member);
             Some(Err(fault.clone()))
         }
@@ -35,7 +35,7 @@ fn reply(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Option<Result<Me
 #[test]
 fn all_members_agree_on_the_owners_and_skip_members_that_only_subscribe() {
     let (mut cluster, nodes, _) = cluster(91, 6);
-    let subscribe_only = |app: &mut App, now| app.open(now, &[ECHO], Inbox::new().messages_only());
+    let subscribe_only = |app: &mut App, now| app.open(now, &[ECHO], SubscribeOptions::new().messages_only());
     cluster.with(nodes[0], subscribe_only);
     cluster.with(nodes[1], subscribe_only); // in addition to its service
     run(&mut cluster, ms(3_000));
@@ -50,7 +50,7 @@ fn all_members_agree_on_the_owners_and_skip_members_that_only_subscribe() {
         assert_eq!(owners(&mut cluster, node, ECHO, 9), first);
         assert_eq!(owners(&mut cluster, node, ECHO, 2), first[..2]);
         assert_eq!(owners(&mut cluster, node, NEWS, 9), first, "another topic of the same members");
-        let call = ask(&mut cluster, node, Ask::new());
+        let call = ask(&mut cluster, node, CallOptions::new());
         run(&mut cluster, ms(200));
         assert_eq!(reply(&cluster, node, call), Some(Ok(first[0])));
         assert_eq!(cluster.tell(node, Dest::Owner(&KEY), NEWS, "x".into()), Ok(1));
@@ -65,7 +65,7 @@ fn a_service_is_found_if_its_register_has_no_room_for_the_flags_of_services() {
     let (mut cluster, nodes, _) = cluster(92, 2);
     let topics: Vec<TopicId> = (0..250).map(|number| TopicId::new(&format!("t{number}"), "raw")).collect();
     for topics in topics.chunks(50) {
-        cluster.open(nodes[1], topics, Inbox::new());
+        cluster.open(nodes[1], topics, SubscribeOptions::new());
     }
     run(&mut cluster, ms(5_000));
     for topic in topics {
@@ -81,7 +81,7 @@ fn a_request_to_a_leaving_owner_goes_to_the_next_one() {
     cluster.with(nodes[number(&nodes, first)], |app, now| app.talk.leave(now));
     // The caller does not know that yet.
     assert_eq!(owners(&mut cluster, nodes[0], ECHO, 1), [first]);
-    let call = ask(&mut cluster, nodes[0], Ask::new());
+    let call = ask(&mut cluster, nodes[0], CallOptions::new());
     run(&mut cluster, ms(1_200));
     assert_eq!(reply(&cluster, nodes[0], call), Some(Ok(second)));
 }
@@ -91,8 +91,8 @@ fn a_request_to_a_crashed_owner_fails_or_waits_for_the_next_one() {
     let (mut cluster, nodes, _) = cluster(94, 5);
     let [first, second] = owners(&mut cluster, nodes[0], ECHO, 2)[..] else { panic!("two") };
     cluster.crash(nodes[number(&nodes, first)]);
-    let brief = ask(&mut cluster, nodes[0], Ask::new().timeout(ms(2_000)));
-    let repeated = Ask::new().timeout(ms(60_000)).wait_for_handler(ms(60_000)).may_repeat();
+    let brief = ask(&mut cluster, nodes[0], CallOptions::new().timeout(ms(2_000)));
+    let repeated = CallOptions::new().timeout(ms(60_000)).wait_for_handler(ms(60_000)).may_repeat();
     let repeated = ask(&mut cluster, nodes[0], repeated);
     run(&mut cluster, ms(2_001));
     let Some(Err(fault)) = reply(&cluster, nodes[0], brief) else { panic!("it ends in time") };
@@ -109,16 +109,16 @@ fn a_request_rejected_by_a_busy_owner_goes_to_no_other_member() {
     cluster.with(nodes[busy], |app, now| {
         app.talk.close(now, app.inboxes.remove(0));
         app.reads = false;
-        app.open(now, &[ECHO], Inbox::new().max_messages(1));
+        app.open(now, &[ECHO], SubscribeOptions::new().max_messages(1));
     });
     run(&mut cluster, ms(3_000));
-    let queued = ask(&mut cluster, nodes[0], Ask::new());
-    let rejected = ask(&mut cluster, nodes[0], Ask::new());
+    let queued = ask(&mut cluster, nodes[0], CallOptions::new());
+    let rejected = ask(&mut cluster, nodes[0], CallOptions::new());
     run(&mut cluster, ms(4_999));
     assert_eq!(reply(&cluster, nodes[0], queued), None);
     run(&mut cluster, ms(1));
     let Some(Err(fault)) = reply(&cluster, nodes[0], rejected) else { panic!("it ends in time") };
-    assert_eq!((fault.kind(), fault.member()), (FaultKind::Busy, Some(first)));
+    assert_eq!((fault.kind(), fault.member()), (CallErrorKind::Busy, Some(first)));
     assert!(runs.borrow().is_empty());
 }
 
@@ -127,7 +127,7 @@ fn a_call_that_keeps_trying_is_answered_by_the_next_owner_after_a_crash() {
     let (mut cluster, nodes, _) = cluster(96, 5);
     let [owner, next] = owners(&mut cluster, nodes[0], ECHO, 2)[..] else { panic!("two owners") };
     cluster.crash(nodes[number(&nodes, owner)]);
-    let call = ask(&mut cluster, nodes[0], Ask::keep_trying(ms(60_000)));
+    let call = ask(&mut cluster, nodes[0], CallOptions::keep_trying(ms(60_000)));
     run(&mut cluster, ms(40_000));
     assert_eq!(reply(&cluster, nodes[0], call), Some(Ok(next)));
 }

@@ -5,8 +5,8 @@ use std::iter;
 use sim::{Cluster, NodeId};
 use swim_core::MemberId;
 use swim_talk::{
-    Answer, AnswerError, Ask, Bytes, CallId, Delivery, Dest, FaultKind, Inbox, InboxId, Reply, RequestId,
-    TopicId,
+    Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, RawResponse, RequestId,
+    ResponseError, SubscribeOptions, TopicId,
 };
 
 use crate::app::{App, Apps as _, cluster, forwarding, id, ms, run};
@@ -22,7 +22,7 @@ struct Service {
 
 impl Service {
     fn new((mut cluster, nodes, _): crate::app::Members) -> Self {
-        let open = |app: &mut App, now| app.talk.open(now, &[ROWS], Inbox::new()).unwrap();
+        let open = |app: &mut App, now| app.talk.open(now, &[ROWS], SubscribeOptions::new()).unwrap();
         let inboxes = nodes.iter().map(|&node| cluster.with(node, open).unwrap()).collect();
         run(&mut cluster, ms(3_000));
         Self { cluster, nodes, inboxes }
@@ -33,7 +33,7 @@ impl Service {
     }
 
     /// Makes a call of the first member.
-    fn ask(&mut self, to: Dest<'_>, ask: Ask) -> CallId {
+    fn ask(&mut self, to: Dest<'_>, ask: CallOptions) -> CallId {
         let ask = ask.timeout(ms(600_000));
         let call =
             self.cluster.with(self.nodes[0], |app, now| app.talk.ask(now, to, ROWS, "all".into(), ask));
@@ -49,7 +49,7 @@ impl Service {
         }
     }
 
-    fn answer(&mut self, at: usize, request: RequestId, answer: Answer) -> Result<(), AnswerError> {
+    fn answer(&mut self, at: usize, request: RequestId, answer: RawResponse) -> Result<(), ResponseError> {
         self.cluster.with(self.nodes[at], |app, now| app.talk.answer(now, request, answer)).unwrap()
     }
 
@@ -58,14 +58,14 @@ impl Service {
         let has_room = |app: &mut App, _| app.talk.has_room(request);
         let mut sent = 0;
         while self.cluster.with(self.nodes[at], has_room).unwrap() {
-            self.answer(at, request, Answer::Part(vec![0; len].into())).unwrap();
+            self.answer(at, request, RawResponse::Part(vec![0; len].into())).unwrap();
             sent += 1;
         }
         self.run();
         sent
     }
 
-    fn read(&mut self, call: CallId, count: usize) -> Vec<Reply> {
+    fn read(&mut self, call: CallId, count: usize) -> Vec<CallEvent> {
         let next =
             |app: &mut App, now| iter::from_fn(|| app.talk.next_reply(now, call)).take(count).collect();
         let replies = self.cluster.with(self.nodes[0], next).unwrap();
@@ -79,8 +79,8 @@ impl Service {
     }
 }
 
-fn part(from: MemberId, body: impl Into<Bytes>) -> Reply {
-    Reply::Answer { from, body: body.into(), last: false }
+fn part(from: MemberId, body: impl Into<Bytes>) -> CallEvent {
+    CallEvent::Answer { from, body: body.into(), last: false }
 }
 
 #[test]
@@ -88,16 +88,16 @@ fn parts_of_any_length_arrive_in_order() {
     for (seed, to) in [(1, Dest::One(id(1))), (2, Dest::All)] {
         // For `All`, another member forwards the responses.
         let mut service = Service::new(forwarding(seed, 4, 2));
-        let call = service.ask(to, Ask::new());
+        let call = service.ask(to, CallOptions::new());
         let request = service.request(1);
         let lens = [10, 200_000, 20, 70_000, 30];
         for len in lens {
-            service.answer(1, request, Answer::Part(vec![7; len].into())).unwrap();
+            service.answer(1, request, RawResponse::Part(vec![7; len].into())).unwrap();
         }
-        service.answer(1, request, Answer::Last("end".into())).unwrap();
+        service.answer(1, request, RawResponse::Last("end".into())).unwrap();
         service.run();
         let mut replies = service.read(call, 9);
-        assert_eq!(replies.pop(), Some(Reply::Answer { from: id(1), body: "end".into(), last: true }));
+        assert_eq!(replies.pop(), Some(CallEvent::Answer { from: id(1), body: "end".into(), last: true }));
         assert_eq!(replies, lens.map(|len| part(id(1), vec![7; len])), "seed {seed}");
     }
 }
@@ -105,7 +105,7 @@ fn parts_of_any_length_arrive_in_order() {
 #[test]
 fn a_handler_sends_at_most_a_mebibyte_ahead_of_its_caller() {
     let mut service = Service::new(cluster(3, 2));
-    let call = service.ask(Dest::One(id(1)), Ask::new().in_parts());
+    let call = service.ask(Dest::One(id(1)), CallOptions::new().in_parts());
     let request = service.request(1);
     let (mut sent, mut read) = (service.fill(1, request, 10_000), 0);
     assert_eq!(sent, 7, "64 KiB before it reads anything");
@@ -116,17 +116,18 @@ fn a_handler_sends_at_most_a_mebibyte_ahead_of_its_caller() {
         assert!((sent - read - 1) * 10_000 <= 1 << 20, "{sent} sent, {read} read");
     }
     assert!(read > 4_000, "{read}");
-    service.answer(1, request, Answer::End).unwrap();
+    service.answer(1, request, RawResponse::End).unwrap();
     service.run();
     let rest = service.read(call, usize::MAX);
-    assert_eq!((rest.len() + read, rest.last()), (sent + 1, Some(&Reply::End(id(1)))));
+    assert_eq!((rest.len() + read, rest.last()), (sent + 1, Some(&CallEvent::End(id(1)))));
     assert_eq!(service.read(call, 1), []);
 }
 
 #[test]
 fn forwarded_responses_in_parts_respect_the_pace_of_the_caller() {
     let mut service = Service::new(forwarding(4, 8, 2));
-    let call = service.ask(Dest::Where(&|member| member.name().as_str() != "m0"), Ask::new().in_parts());
+    let call =
+        service.ask(Dest::Where(&|member| member.name().as_str() != "m0"), CallOptions::new().in_parts());
     let requests: Vec<_> = (1..8).map(|at| (at, service.request(at))).collect();
     let (mut sent, mut read) = (0, 0);
     for _ in 0..30 {
@@ -138,19 +139,19 @@ fn forwarded_responses_in_parts_respect_the_pace_of_the_caller() {
     }
     assert!(read > 1_000, "{read}");
     for (at, request) in requests {
-        service.answer(at, request, Answer::End).unwrap();
+        service.answer(at, request, RawResponse::End).unwrap();
     }
     service.run();
     let rest = service.read(call, usize::MAX);
-    let ends = rest.iter().filter(|reply| matches!(reply, Reply::End(_))).count();
+    let ends = rest.iter().filter(|reply| matches!(reply, CallEvent::End(_))).count();
     assert_eq!((ends, rest.len() + read), (7, sent + 8));
-    assert_eq!(rest.last(), Some(&Reply::Done { unanswered: vec![] }));
+    assert_eq!(rest.last(), Some(&CallEvent::Done { unanswered: vec![] }));
 }
 
 #[test]
 fn a_waiting_handler_is_woken_by_room_and_by_the_end_of_the_call() {
     let mut service = Service::new(cluster(5, 2));
-    let call = service.ask(Dest::One(id(1)), Ask::new().in_parts());
+    let call = service.ask(Dest::One(id(1)), CallOptions::new().in_parts());
     let request = service.request(1);
     let wait = |service: &mut Service| {
         service.fill(1, request, 30_000);
@@ -164,29 +165,30 @@ fn a_waiting_handler_is_woken_by_room_and_by_the_end_of_the_call() {
     service.cluster.with(service.nodes[0], |app, now| app.talk.cancel(now, call));
     service.run();
     assert!(service.was_ready(1, number));
-    assert_eq!(service.answer(1, request, Answer::End), Err(AnswerError::Closed));
+    assert_eq!(service.answer(1, request, RawResponse::End), Err(ResponseError::Closed));
 }
 
 #[test]
 fn a_caller_without_flow_control_gets_a_fault_at_the_end_of_the_parts() {
     let mut service = Service::new(cluster(6, 2));
-    let call = service.ask(Dest::One(id(1)), Ask::new());
+    let call = service.ask(Dest::One(id(1)), CallOptions::new());
     let request = service.request(1);
-    service.answer(1, request, Answer::Part("row".into())).unwrap();
-    service.answer(1, request, Answer::End).unwrap();
+    service.answer(1, request, RawResponse::Part("row".into())).unwrap();
+    service.answer(1, request, RawResponse::End).unwrap();
     service.run();
     let replies = service.read(call, 9);
-    let [first, Reply::Fault(Some(from), fault)] = replies.as_slice() else { panic!("{replies:?}") };
-    assert_eq!((first, *from, fault.kind()), (&part(id(1), "row"), id(1), FaultKind::Refused));
+    let [first, CallEvent::Fault(Some(from), fault)] = replies.as_slice() else { panic!("{replies:?}") };
+    assert_eq!((first, *from, fault.kind()), (&part(id(1), "row"), id(1), CallErrorKind::Refused));
 }
 
 #[test]
 fn a_part_that_does_not_fit_the_queue_waits_until_a_frame_was_written() {
     let mut service = Service::new(cluster(7, 2));
-    let calls: Vec<_> = (0..8).map(|_| service.ask(Dest::One(id(1)), Ask::new().in_parts())).collect();
+    let calls: Vec<_> =
+        (0..8).map(|_| service.ask(Dest::One(id(1)), CallOptions::new().in_parts())).collect();
     let requests: Vec<_> = calls.iter().map(|_| service.request(1)).collect();
     for (&call, &request) in calls.iter().zip(&requests) {
-        service.answer(1, request, Answer::Part("first".into())).unwrap();
+        service.answer(1, request, RawResponse::Part("first".into())).unwrap();
         service.run();
         assert_eq!(service.read(call, 1).len(), 1);
     }
@@ -197,20 +199,20 @@ fn a_part_that_does_not_fit_the_queue_waits_until_a_frame_was_written() {
         while last.is_ok()
             && service.cluster.with(service.nodes[1], |app, _| app.talk.has_room(request)).unwrap()
         {
-            last = service.answer(1, request, Answer::Part(vec![0; 50_000].into()));
+            last = service.answer(1, request, RawResponse::Part(vec![0; 50_000].into()));
             *count += usize::from(last.is_ok());
         }
     }
-    assert_eq!(last, Err(AnswerError::Full));
+    assert_eq!(last, Err(ResponseError::Full));
     let number =
         service.cluster.with(service.nodes[1], |app, _| app.talk.wait_to_answer(requests[7])).unwrap();
     assert!(!service.was_ready(1, number));
     service.run();
     assert!(service.was_ready(1, number));
     for ((call, request), count) in calls.into_iter().zip(requests).zip(counts) {
-        service.answer(1, request, Answer::End).unwrap();
+        service.answer(1, request, RawResponse::End).unwrap();
         service.run();
         let replies = service.read(call, usize::MAX);
-        assert_eq!((replies.len(), replies.last()), (count + 1, Some(&Reply::End(id(1)))));
+        assert_eq!((replies.len(), replies.last()), (count + 1, Some(&CallEvent::End(id(1)))));
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use sim::{Cluster, NodeId, Rng, Seed};
-use swim_talk::{Ask, Bytes, Delivery, Dest, Inbox, Reply, StoreConfig, StoreWrite, TopicId};
+use swim_talk::{
+    Bytes, CallEvent, CallOptions, Delivery, Dest, StoreConfig, StoreWrite, SubscribeOptions, TopicId,
+};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, forwarding, id, ms, run, run_until_whole};
 
@@ -55,7 +57,11 @@ fn others_know_the_topics_of_a_member_and_which_of_up_to_224_it_serves() {
                         app.talk.close(now, inbox);
                     } else if !open.contains_key(&number) && rng.chance(0.9) {
                         let serves = rng.chance(0.5);
-                        let options = if serves { Inbox::new() } else { Inbox::new().messages_only() };
+                        let options = if serves {
+                            SubscribeOptions::new()
+                        } else {
+                            SubscribeOptions::new().messages_only()
+                        };
                         open.insert(number, (app.talk.open(now, &[topic(number)], options).unwrap(), serves));
                     }
                 }
@@ -80,7 +86,7 @@ fn later_registers_are_used_only_beyond_252_topics() {
     let (mut cluster, nodes, _) = cluster(0, 2);
     cluster.with(nodes[0], |app, now| {
         for count in 1..=504_u64 {
-            app.talk.open(now, &[TopicId::from_raw(count)], Inbox::new()).unwrap();
+            app.talk.open(now, &[TopicId::from_raw(count)], SubscribeOptions::new()).unwrap();
             assert_eq!(app.talk.node().local().register("talk/4").is_some(), count > 252, "{count}");
             assert_eq!(app.talk.stats().topics_hidden, count.saturating_sub(252));
         }
@@ -138,7 +144,7 @@ fn across_partitions_each_call_ends_once_and_runs_at_most_once() {
         for number in 0..30 {
             let to = *rng.pick(&[Dest::Any, Dest::One(id(1)), Dest::Owner(&"key")]).unwrap();
             let body = body(rng, number);
-            calls.push((cluster.ask(nodes[0], to, ECHO, body.clone(), Ask::new()), body));
+            calls.push((cluster.ask(nodes[0], to, ECHO, body.clone(), CallOptions::new()), body));
             disturb(&mut cluster, &nodes, rng);
         }
         heal(&mut cluster, &nodes);
@@ -146,8 +152,10 @@ fn across_partitions_each_call_ends_once_and_runs_at_most_once() {
             let started: u32 =
                 runs.borrow().iter().filter(|((body, _), _)| *body == request).map(|(_, runs)| runs).sum();
             match cluster.app(nodes[0]).reply(call) {
-                Some(Reply::Answer { body, .. }) => assert!(*body == request && started == 1, "{started}"),
-                Some(Reply::Fault(_, fault)) => {
+                Some(CallEvent::Answer { body, .. }) => {
+                    assert!(*body == request && started == 1, "{started}");
+                }
+                Some(CallEvent::Fault(_, fault)) => {
                     assert!(started <= u32::from(fault.kind().may_have_run()), "{fault}");
                 }
                 other => panic!("{other:?}"),

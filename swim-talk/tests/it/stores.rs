@@ -6,8 +6,8 @@ use std::time::Duration;
 use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{MemberId, RegisterError};
 use swim_talk::{
-    Answer, Ask, Bytes, Delivery, Dest, Inbox, StoreChange, StoreConfig, StoreError, StoreStatus, StoreWrite,
-    TalkConfig, TopicId, WatchId,
+    Bytes, CallOptions, Delivery, Dest, RawResponse, StoreChange, StoreConfig, StoreError, StoreStatus,
+    StoreWrite, SubscribeOptions, TalkConfig, TopicId, WatchId,
 };
 
 use crate::app::{App, Apps as _, Members, addr, cluster, cluster_of, id, member, ms, run, run_until_whole};
@@ -343,7 +343,7 @@ fn damaged_and_contradictory_updates_are_counted_and_change_nothing() {
         assert_eq!(rejected(&cluster, nodes[1]), count, "{what}");
     }
     let before = rejected(&cluster, nodes[1]);
-    cluster.ask(nodes[0], Dest::One(id(1)), TOPIC, vec![0xff; 3], Ask::new());
+    cluster.ask(nodes[0], Dest::One(id(1)), TOPIC, vec![0xff; 3], CallOptions::new());
     run(&mut cluster, ms(100));
     assert_eq!(rejected(&cluster, nodes[1]), before + 1, "a damaged request");
     cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, valid).unwrap();
@@ -361,7 +361,8 @@ fn a_response_with_endless_removals_is_cancelled() {
         node.join(now, &[addr(1)]);
         App::new(swim_talk::Talk::new(node, TalkConfig::default()).unwrap(), runs.clone())
     });
-    let inbox = cluster.with(nodes[0], |app, now| app.talk.open(now, &[TOPIC], Inbox::new()).unwrap());
+    let inbox =
+        cluster.with(nodes[0], |app, now| app.talk.open(now, &[TOPIC], SubscribeOptions::new()).unwrap());
     run(&mut cluster, ms(2_000));
     let small = StoreConfig::new().max_bytes(10_000);
     cluster.with(nodes[1], |app, now| app.talk.open_store(now, small, StoreWrite::new())).unwrap().unwrap();
@@ -372,7 +373,7 @@ fn a_response_with_endless_removals_is_cancelled() {
     for part in 0..10 {
         let keys: Vec<String> = (0..1_000).map(|key| format!("{part}{key:04}")).collect();
         let changes: Vec<Change<'_>> = keys.iter().map(|key| (2, key.as_str(), None)).collect();
-        let part = Answer::Part(update(&cluster, (1, 2), false, &changes));
+        let part = RawResponse::Part(update(&cluster, (1, 2), false, &changes));
         let _closed = cluster.with(nodes[0], |app, now| app.talk.answer(now, request, part));
         run(&mut cluster, ms(50));
     }

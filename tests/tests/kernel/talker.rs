@@ -9,7 +9,9 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use adapter_tokio::talk::{Dest, Fault, Inbox, Subscription, Talk, Topic, TypedDelivery, WhenFull};
+use adapter_tokio::talk::{
+    CallError, Dest, SubscribeOptions, Subscription, Talk, Topic, TypedDelivery, WhenFull,
+};
 use adapter_tokio::{Key, MemberId, Name};
 use smol::Timer;
 use swim_driver::{Handle, epoch_now};
@@ -91,7 +93,11 @@ pub(crate) fn run(role: &Role) {
     let cluster = start(role, &runtime);
     let talker = Arc::new(Talker { cluster, host: role.host, run, records: Mutex::default() });
     for kind in Kind::ALL {
-        let rules = if kind == Kind::Awaited { Inbox::new().when_full(WhenFull::Wait) } else { Inbox::new() };
+        let rules = if kind == Kind::Awaited {
+            SubscribeOptions::new().when_full(WhenFull::Wait)
+        } else {
+            SubscribeOptions::new()
+        };
         let messages = talker.cluster.subscribe(&[&kind.topic()], rules).expect("an inbox");
         smol::spawn(Arc::clone(&talker).read(kind, messages)).detach();
         smol::spawn(Arc::clone(&talker).send(kind)).detach();
@@ -100,7 +106,7 @@ pub(crate) fn run(role: &Role) {
         println!("started {job}");
         // Jobs take up to a third of a second, so that members are killed during some of them.
         Timer::after(PAUSE * u32::try_from(job.len() % 7).unwrap_or(0)).await;
-        Ok::<_, Fault>(())
+        Ok::<_, CallError>(())
     });
     drop(serving.expect("it serves"));
     smol::spawn(Arc::clone(&talker).call()).detach();

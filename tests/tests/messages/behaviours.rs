@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use adapter_std::Member;
-use adapter_std::talk::{Dest, FaultKind, Inbox, SendError, TellError, TypedDelivery, TypedReply, WhenFull};
+use adapter_std::talk::{
+    CallErrorKind, Dest, SendError, SubscribeOptions, TellError, TypedCallEvent, TypedDelivery, WhenFull,
+};
 use smol::channel;
 
 use crate::adapters::Adapters;
@@ -80,14 +82,14 @@ fn a_call_to_all_returns_each_response_as_soon_as_it_arrives(adapters: Adapters)
 
     let mut replies = members[0].ask_many(Dest::All, &WORDS, "who?");
     let mut answer = || match replies.next() {
-        Some(TypedReply::Answer { value, .. }) => value,
+        Some(TypedCallEvent::Answer { value, .. }) => value,
         other => panic!("{other:?} is not a response"),
     };
     let first: BTreeSet<String> = (1..NAMES.len()).map(|_| answer()).collect();
     assert_eq!(first, NAMES[..4].iter().copied().map(String::from).collect());
     read.try_send(()).expect("erin waits");
     assert_eq!(answer(), "erin");
-    assert_eq!(replies.next(), Some(TypedReply::Done { unanswered: Vec::new() }));
+    assert_eq!(replies.next(), Some(TypedCallEvent::Done { unanswered: Vec::new() }));
     assert_eq!(replies.next(), None);
 }
 
@@ -95,15 +97,15 @@ fn a_call_to_one_member_ends_with_its_last_response(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
     alice.serve(&WORDS, |word| async move { Ok(word) });
     let mut replies = bob.ask_many(Dest::Any, &WORDS, "one");
-    assert!(matches!(replies.next(), Some(TypedReply::Answer { value, .. }) if value == "one"));
+    assert!(matches!(replies.next(), Some(TypedCallEvent::Answer { value, .. }) if value == "one"));
     assert_eq!(replies.next(), None);
 }
 
 fn a_call_finds_the_members_that_serve_it(adapters: Adapters) {
     let [alice, bob, carol, dave] = adapters.cluster(["alice", "bob", "carol", "dave"]);
     let nobody = alice.ask_soon(Dest::All, &WORDS, "anyone?").unwrap_err();
-    assert_eq!(nobody.kind(), FaultKind::NoHandler);
-    let _readers = [&alice, &bob].map(|member| member.subscribe(&WORDS, Inbox::new()));
+    assert_eq!(nobody.kind(), CallErrorKind::NoHandler);
+    let _readers = [&alice, &bob].map(|member| member.subscribe(&WORDS, SubscribeOptions::new()));
     carol.serve(&WORDS, |_| async { Ok("carol".into()) });
     dave.serve(&WORDS, |_| async { Ok("dave".into()) });
     alice.await_readers(&WORDS, 4);
@@ -113,7 +115,7 @@ fn a_call_finds_the_members_that_serve_it(adapters: Adapters) {
         assert!(alice.ask(&WORDS, "anyone?").is_ok());
     }
     let nobody = alice.ask_soon(Dest::AnyWhere(&|_| false), &WORDS, "anyone?").unwrap_err();
-    assert_eq!(nobody.kind(), FaultKind::NoHandler);
+    assert_eq!(nobody.kind(), CallErrorKind::NoHandler);
 }
 
 fn a_member_sends_many_responses_as_fast_as_they_are_read(adapters: Adapters) {
@@ -123,11 +125,14 @@ fn a_member_sends_many_responses_as_fast_as_they_are_read(adapters: Adapters) {
     alice.serve_many(&WORDS, words.clone(), &sent);
     let mut replies = bob.ask_many(Dest::Any, &WORDS, "all");
     for (read, word) in words.iter().enumerate() {
-        assert!(matches!(replies.next(), Some(TypedReply::Answer { value, .. }) if value == *word), "{read}");
+        assert!(
+            matches!(replies.next(), Some(TypedCallEvent::Answer { value, .. }) if value == *word),
+            "{read}"
+        );
         let sent = sent.load(Ordering::SeqCst);
         assert!(sent <= read + 1 + 110, "{sent} were sent when {read} were read");
     }
-    assert!(matches!(replies.next(), Some(TypedReply::End(_))));
+    assert!(matches!(replies.next(), Some(TypedCallEvent::End(_))));
     assert_eq!(replies.next(), None);
 }
 
@@ -137,18 +142,18 @@ fn a_handler_with_many_responses_learns_that_its_call_was_cancelled(adapters: Ad
     let words = vec!["x".repeat(10_000); 4_000];
     alice.serve_many(&WORDS, words, &sent);
     let mut replies = bob.ask_many(Dest::Any, &WORDS, "all");
-    assert!(matches!(replies.next(), Some(TypedReply::Answer { .. })));
+    assert!(matches!(replies.next(), Some(TypedCallEvent::Answer { .. })));
     drop(replies);
     // Four calls are served at a time, so the fifth one shows that an earlier one has ended.
     for _ in 0..4 {
-        assert!(matches!(bob.ask_many(Dest::Any, &WORDS, "all").next(), Some(TypedReply::Answer { .. })));
+        assert!(matches!(bob.ask_many(Dest::Any, &WORDS, "all").next(), Some(TypedCallEvent::Answer { .. })));
     }
     assert!(sent.load(Ordering::SeqCst) < 5 * 120);
 }
 
 fn published_messages_reach_all_subscribers_in_order(adapters: Adapters) {
     let members = adapters.cluster(NAMES);
-    let readers = members.each_ref().map(|member| member.subscribe(&WORDS, Inbox::new()));
+    let readers = members.each_ref().map(|member| member.subscribe(&WORDS, SubscribeOptions::new()));
     members[0].await_readers(&WORDS, NAMES.len());
     let words: Vec<String> = (0..100).map(|number| format!("word {number}")).collect();
     for word in &words {
@@ -162,11 +167,11 @@ fn published_messages_reach_all_subscribers_in_order(adapters: Adapters) {
 
 fn an_event_reaches_all_members_and_those_that_replay_it(adapters: Adapters) {
     let members = adapters.cluster(NAMES);
-    let early = members[1..].iter().map(|member| member.subscribe(&WORDS, Inbox::new()));
+    let early = members[1..].iter().map(|member| member.subscribe(&WORDS, SubscribeOptions::new()));
     let mut readers: Vec<_> = early.collect();
     let words: Vec<String> = (0..10).map(|number| format!("event {number}")).collect();
     words.iter().for_each(|word| members[0].broadcast(&WORDS, word));
-    readers.push(members[0].subscribe(&WORDS, Inbox::new().replay()));
+    readers.push(members[0].subscribe(&WORDS, SubscribeOptions::new().replay()));
     for mut reader in readers {
         let read: Vec<String> = words.iter().map(|_| next_word(&mut reader)).collect();
         assert_eq!(read, words);
@@ -185,7 +190,7 @@ fn a_call_to_a_member_that_is_killed_meanwhile_may_have_run(adapters: Adapters) 
     with_timeout(started.recv()).expect("a call");
     alice.kill();
     let fault = call.join().expect("the call ends").expect_err("no member could answer");
-    assert!(fault.kind() == FaultKind::Lost && fault.kind().may_have_run(), "{fault}");
+    assert!(fault.kind() == CallErrorKind::Lost && fault.kind().may_have_run(), "{fault}");
 }
 
 fn a_handler_learns_that_its_call_was_cancelled(adapters: Adapters) {
@@ -216,7 +221,7 @@ fn a_handler_learns_that_its_call_was_cancelled(adapters: Adapters) {
 
 fn a_message_identifies_its_sender(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
-    let mut reader = alice.subscribe(&WORDS, Inbox::new());
+    let mut reader = alice.subscribe(&WORDS, SubscribeOptions::new());
     bob.await_readers(&WORDS, 1);
     let Some(TypedDelivery::Message { from, .. }) = reader.next() else { panic!("no message") };
     assert_eq!(alice.name_of(from).as_deref(), Some("bob"));
@@ -235,14 +240,14 @@ fn a_handler_that_panics_fails_only_its_own_call(adapters: Adapters) {
         if word == "panic" { panic!("as the caller wants") } else { Ok(word) }
     });
     for _ in 0..2 * AT_ONCE {
-        assert_eq!(bob.ask(&WORDS, "panic").map_err(|fault| fault.kind()), Err(FaultKind::Refused));
+        assert_eq!(bob.ask(&WORDS, "panic").map_err(|fault| fault.kind()), Err(CallErrorKind::Refused));
     }
     assert_eq!(bob.ask(&WORDS, "hello").as_deref(), Ok("hello"));
 }
 
 fn a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
-    let mut reader = alice.subscribe(&WORDS, Inbox::new().when_full(WhenFull::Wait));
+    let mut reader = alice.subscribe(&WORDS, SubscribeOptions::new().when_full(WhenFull::Wait));
     bob.await_readers(&WORDS, 1);
     let word = |number: usize| format!("{number:0>60000}");
     let mut sent = 0;
@@ -260,7 +265,7 @@ fn a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure(adapters: 
 
 fn any_other_slow_subscriber_learns_how_many_messages_it_missed(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
-    let mut reader = alice.subscribe(&WORDS, Inbox::new().max_messages(3));
+    let mut reader = alice.subscribe(&WORDS, SubscribeOptions::new().max_messages(3));
     bob.await_readers(&WORDS, 1);
     // Messages keep their order, so none of those that announced the reader arrives after this one.
     assert_eq!(bob.tell(&WORDS, "begin"), Ok(1));
@@ -287,7 +292,7 @@ fn members_that_all_start_to_send_to_one_at_once_lose_nothing(adapters: Adapters
     let names: [&str; MEMBERS] = std::array::from_fn(|number| &*format!("member-{number}").leak());
     let members = adapters.cluster(names);
     // Each also sends an empty message to find the reader.
-    let mut reader = members[0].subscribe(&WORDS, Inbox::new().max_messages(MEMBERS * (SENT + 1)));
+    let mut reader = members[0].subscribe(&WORDS, SubscribeOptions::new().max_messages(MEMBERS * (SENT + 1)));
     thread::scope(|scope| {
         for member in &members[1..] {
             let member = member.clone();

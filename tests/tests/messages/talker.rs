@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use adapter_std::talk::{
-    Ask, Dest, Fault, FaultKind, Inbox, Talk, TalkStats, TellError, Topic, TypedDelivery, TypedReply,
+    CallError, CallErrorKind, CallOptions, Dest, SubscribeOptions, Talk, TalkStats, TellError, Topic,
+    TypedCallEvent, TypedDelivery,
 };
 use adapter_std::{Config, Key, MemberId, Name};
 use smol::Timer;
@@ -21,10 +22,10 @@ use crate::timeout::{TIMEOUT, with_timeout};
 
 /// Topics whose messages are text.
 pub(crate) type TextTopic = Topic<String, String>;
-pub(crate) type Replies = Box<dyn Iterator<Item = TypedReply<String>> + Send>;
+pub(crate) type Replies = Box<dyn Iterator<Item = TypedCallEvent<String>> + Send>;
 pub(crate) type Deliveries = Box<dyn Iterator<Item = TypedDelivery<String>> + Send>;
 
-type Handling = Pin<Box<dyn Future<Output = Result<String, Fault>> + Send>>;
+type Handling = Pin<Box<dyn Future<Output = Result<String, CallError>> + Send>>;
 type Handler = Arc<dyn Fn(String) -> Handling + Send + Sync>;
 
 /// Members of a mixed cluster have identities, and require them.
@@ -111,8 +112,8 @@ impl Talker {
     pub(crate) fn refuses(&self, topic: &TextTopic) -> [bool; 5] {
         of_each!(self, handle => [
             handle.set("role", "primary").is_err(),
-            handle.subscribe(&[topic], Inbox::new()).is_err(),
-            handle.requests(topic, Inbox::new()).is_err(),
+            handle.subscribe(&[topic], SubscribeOptions::new()).is_err(),
+            handle.requests(topic, SubscribeOptions::new()).is_err(),
             handle.tell(Dest::All, topic, &String::new()).is_err(),
             handle.broadcast(topic, &String::new()).is_err(),
         ])
@@ -130,20 +131,26 @@ impl Talker {
         let _stamp = of_each!(self, handle => handle.broadcast(topic, &value.into())).expect("it is sent");
     }
 
-    pub(crate) fn ask(&self, topic: &TextTopic, value: &str) -> Result<String, Fault> {
+    pub(crate) fn ask(&self, topic: &TextTopic, value: &str) -> Result<String, CallError> {
         self.ask_one(Dest::Any, topic, value)
     }
 
-    pub(crate) fn ask_one(&self, to: Dest<'_>, topic: &TextTopic, value: &str) -> Result<String, Fault> {
+    pub(crate) fn ask_one(&self, to: Dest<'_>, topic: &TextTopic, value: &str) -> Result<String, CallError> {
         self.ask_as(to, topic, value, with_long_timeout())
     }
 
     /// Calls with the default timeout for finding a member that serves the topic.
-    pub(crate) fn ask_soon(&self, to: Dest<'_>, topic: &TextTopic, value: &str) -> Result<String, Fault> {
-        self.ask_as(to, topic, value, Ask::new())
+    pub(crate) fn ask_soon(&self, to: Dest<'_>, topic: &TextTopic, value: &str) -> Result<String, CallError> {
+        self.ask_as(to, topic, value, CallOptions::new())
     }
 
-    fn ask_as(&self, to: Dest<'_>, topic: &TextTopic, value: &str, ask: Ask) -> Result<String, Fault> {
+    fn ask_as(
+        &self,
+        to: Dest<'_>,
+        topic: &TextTopic,
+        value: &str,
+        ask: CallOptions,
+    ) -> Result<String, CallError> {
         of_each!(self, handle => wait handle.ask_with(to, topic, &value.into(), ask))
     }
 
@@ -160,7 +167,7 @@ impl Talker {
         }
     }
 
-    pub(crate) fn subscribe(&self, topic: &TextTopic, rules: Inbox) -> Deliveries {
+    pub(crate) fn subscribe(&self, topic: &TextTopic, rules: SubscribeOptions) -> Deliveries {
         match self {
             Self::Blocking(handle) => Box::new(handle.subscribe(&[topic], rules).expect("an inbox")),
             Self::Async(handle) => {
@@ -173,7 +180,7 @@ impl Talker {
     /// The handler's future is dropped when the caller cancels.
     pub(crate) fn serve<H>(&self, topic: &TextTopic, handler: impl Fn(String) -> H + Send + Sync + 'static)
     where
-        H: Future<Output = Result<String, Fault>> + Send + 'static,
+        H: Future<Output = Result<String, CallError>> + Send + 'static,
     {
         let handler: Handler = Arc::new(move |value| Box::pin(handler(value)));
         match self {
@@ -184,7 +191,7 @@ impl Talker {
                         while !member.is_cancelled(&request) {
                             Timer::after(PAUSE).await;
                         }
-                        Err(FaultKind::Cancelled.into())
+                        Err(CallErrorKind::Cancelled.into())
                     }))
                 });
                 serving.expect("it serves");
@@ -267,8 +274,8 @@ fn identity(name: &str) -> Identity {
     operator.identity(name, secret, 1)
 }
 
-fn with_long_timeout() -> Ask {
-    Ask::new().timeout(TIMEOUT).wait_for_handler(TIMEOUT)
+fn with_long_timeout() -> CallOptions {
+    CallOptions::new().timeout(TIMEOUT).wait_for_handler(TIMEOUT)
 }
 
 /// Gossip is fast, and no member is declared dead: a call detects a failure through its link. In larger clusters some

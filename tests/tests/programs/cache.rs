@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use adapter_tokio::talk::{Dest, Inbox, Talk, Topic, TypedDelivery};
+use adapter_tokio::talk::{Dest, SubscribeOptions, Talk, Topic, TypedDelivery};
 use adapter_tokio::{Error, Handle, Member};
 use tokio::sync::mpsc;
 
@@ -48,7 +48,7 @@ impl Cache {
     }
 
     pub(crate) async fn run(self, cluster: Handle<Talk>) -> Result<(), Error> {
-        let mut changes = cluster.subscribe(&[&PUT], Inbox::new())?;
+        let mut changes = cluster.subscribe(&[&PUT], SubscribeOptions::new())?;
         let cache = self.clone();
         cluster.serve(&ALL, 4, move |(), _request| std::future::ready(Ok(cache.entries())))?;
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use adapter_sim::{Cluster, search};
-use adapter_tokio::talk::{Ask, Dest, FaultKind, Inbox, Talk, Topic};
+use adapter_tokio::talk::{CallErrorKind, CallOptions, Dest, SubscribeOptions, Talk, Topic};
 use adapter_tokio::{Elapsed, Error, Handle, Key};
 
 use crate::cache::{Cache, Entries};
@@ -59,14 +59,14 @@ async fn tasks_and_time(cluster: Handle<Talk>) -> Result<(), Error> {
     let service = cluster.serve(&other, 2, |(), _request| async { Ok(()) })?;
     cluster.ask(Dest::Any, &other, &()).await?;
     service.abort();
-    let at_once = Ask::new().wait_for_handler(Duration::ZERO);
+    let at_once = CallOptions::new().wait_for_handler(Duration::ZERO);
     let ended = cluster.timeout(TIMEOUT, async {
         while cluster.ask_with(Dest::Any, &other, &(), at_once).await.is_ok() {
             cluster.sleep(Duration::from_millis(1)).await;
         }
         cluster.ask_with(Dest::Any, &other, &(), at_once).await
     });
-    assert_eq!(ended.await?.unwrap_err().kind(), FaultKind::NoHandler);
+    assert_eq!(ended.await?.unwrap_err().kind(), CallErrorKind::NoHandler);
     Ok(())
 }
 
@@ -111,7 +111,7 @@ fn a_member_whose_runtime_has_ended_returns_errors() {
     drop(runtime);
     assert!(members[0].has_ended());
     assert!(matches!(members[0].set("role", "replica"), Err(Error::Register(_))));
-    assert!(members[0].subscribe(&[&ADD], Inbox::new()).is_err());
+    assert!(members[0].subscribe(&[&ADD], SubscribeOptions::new()).is_err());
 }
 
 /// Each member writes, and soon all have the same entries.

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use adapter_std::Keyring;
-use adapter_std::talk::{Inbox, TopicId, member};
+use adapter_std::talk::{SubscribeOptions, TopicId, member};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use serf_rpc::{Client, Query, Record};
@@ -51,7 +51,8 @@ pub(crate) fn are_seen(release: &Release) {
                     hidden.insert(name.clone());
                 }
                 let topic = TopicId::new(&format!("serf/query/{name}"), "raw");
-                inboxes.insert(name, talk.open(now, &[topic], Inbox::new()).expect("there is room"));
+                inboxes
+                    .insert(name, talk.open(now, &[topic], SubscribeOptions::new()).expect("there is room"));
             }
             assert_eq!(talk.stats().topics_hidden, hidden.len() as u64);
         });

@@ -9,7 +9,7 @@ use interop::yoton::{Object, Objects, Package};
 use smol::Timer;
 use smol::channel::{self, Receiver, Sender};
 use swim_core::Node;
-use swim_talk::{Fault, FaultKind, Request, TopicId};
+use swim_talk::{CallError, CallErrorKind, Request, TopicId};
 
 use super::YotonBridge;
 use super::network::Network;
@@ -69,11 +69,11 @@ impl YotonBridge {
             calls.len() > CALLS_MAX
         };
         let result = match is_full {
-            true => Err(FaultKind::Busy.into()),
+            true => Err(CallErrorKind::Busy.into()),
             false => {
                 let time_left = request.time_left(self.ours.now());
                 let result = within(Some(time_left), self.call(slot, number, &body, &replies)).await;
-                result.unwrap_or_else(|| Err(FaultKind::TimedOut.into()))
+                result.unwrap_or_else(|| Err(CallErrorKind::TimedOut.into()))
             }
         };
         self.calls.calls.lock().remove(&number);
@@ -87,7 +87,7 @@ impl YotonBridge {
         number: u64,
         body: &[u8],
         replies: &Receiver<Reply>,
-    ) -> Result<Vec<u8>, Fault> {
+    ) -> Result<Vec<u8>, CallError> {
         let replier = loop {
             self.network.send(slot, 0, number | OFFER, b"req?");
             if let Some(Ok(Reply::Free(replier))) = within(Some(OFFER_INTERVAL), replies.recv()).await {
@@ -103,7 +103,7 @@ impl YotonBridge {
                 _ => {}
             }
         }
-        Err(FaultKind::Lost.into())
+        Err(CallErrorKind::Lost.into())
     }
 
     /// Forwards a request of a context to a member.
@@ -132,12 +132,12 @@ fn encode_error(why: &str) -> Vec<u8> {
     Objects::encode(&[Object::Tuple(Objects::read(&reason).unwrap_or_default())])
 }
 
-fn decode_result(body: Vec<u8>) -> Result<Vec<u8>, Fault> {
+fn decode_result(body: Vec<u8>) -> Result<Vec<u8>, CallError> {
     if let Some(Object::Tuple(mut parts)) = Object::read(&body)
         && let (Some(Object::Text(ERROR)), Some(Object::Text(why)), None) =
             (parts.next(), parts.next(), parts.next())
     {
-        return Err(Fault::refused(why));
+        return Err(CallError::refused(why));
     }
     Ok(body)
 }
@@ -290,7 +290,10 @@ mod tests {
 
     #[test]
     fn an_error_is_a_tuple_with_its_reason() {
-        assert_eq!(decode_result(encode_error("division by zero")), Err(Fault::refused("division by zero")));
+        assert_eq!(
+            decode_result(encode_error("division by zero")),
+            Err(CallError::refused("division by zero"))
+        );
         assert_eq!(decode_result(b"n".to_vec()), Ok(b"n".to_vec()));
     }
 

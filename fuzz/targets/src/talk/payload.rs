@@ -154,17 +154,17 @@ fn write_varint(mut number: u64, out: &mut Vec<u8>) {
 }
 
 /// Returns a message on the typed topic, and the description of its type that the receiver needs for it.
-fn typed(form: &[u8]) -> [Vec<u8>; 2] {
-    let form = String::from_utf8_lossy(form);
-    let (topic, mark) = (TYPED.raw(), TopicId::new(&form, "form").raw() >> 32);
-    let id = mark << 32 | mix(!topic ^ mark) >> 32;
+fn typed(schema: &[u8]) -> [Vec<u8>; 2] {
+    let schema = String::from_utf8_lossy(schema);
+    let (topic, hash) = (TYPED.raw(), TopicId::new(&schema, "form").raw() >> 32);
+    let id = hash << 32 | mix(!topic ^ hash) >> 32;
     let mut description = vec![18];
-    write_varint(mark, &mut description);
-    description.extend(form.as_bytes());
+    write_varint(hash, &mut description);
+    description.extend(schema.as_bytes());
     [[&[0][..], &topic.to_be_bytes(), &[0, 0, 1], &id.to_be_bytes()].concat(), description]
 }
 
-/// The finalizer of `SplitMix64`, with which a mark is tied to its topic.
+/// The finalizer of `SplitMix64`, with which a hash is tied to its topic.
 fn mix(mut value: u64) -> u64 {
     value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use swim_core::MemberId;
 use swim_talk::{
-    Answer, Ask, Bytes, CallId, Deliveries, Delivery, Dest, Fault, Form, Inbox, InboxId, Reply, RequestId,
-    StoreConfig, StoreWrite, Talk, TopicId, WatchId, WhenFull,
+    Bytes, CallError, CallEvent, CallId, CallOptions, Deliveries, Delivery, Dest, InboxId, RawResponse,
+    RequestId, Schema, StoreConfig, StoreWrite, SubscribeOptions, Talk, TopicId, WatchId, WhenFull,
 };
 
 use super::Input;
@@ -23,7 +23,7 @@ pub(super) static MEMBER_IDS: LazyLock<[MemberId; MEMBERS + 1]> =
     LazyLock::new(|| std::array::from_fn(|member| identity(member).name.id()));
 
 type Value = (Option<u8>, Vec<Result<String, BTreeMap<u16, bool>>>);
-static FORM: LazyLock<Form> = LazyLock::new(|| Form::of::<Value>().expect("it has a form"));
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::of::<Value>().expect("it has a schema"));
 
 pub(super) struct Program {
     member: usize,
@@ -42,7 +42,8 @@ pub(super) struct Program {
 impl Program {
     pub(super) fn start(network: &mut Network, member: usize, sent: u32) -> Self {
         let (now, talk) = (network.now, network.talk(member));
-        let inbox = talk.open(now, &[TOPICS[0], TOPICS[1], TYPED.with_form(&FORM)], Inbox::new());
+        let inbox =
+            talk.open(now, &[TOPICS[0], TOPICS[1], TYPED.with_schema(&SCHEMA)], SubscribeOptions::new());
         Self {
             member,
             sent,
@@ -80,8 +81,13 @@ impl Program {
             3 | 4 => {
                 let (to, topic, body) =
                     (destination(input), input.pick(&TOPICS), self.next_body(0, input.body_len()));
-                let options = [Ask::acks, Ask::may_repeat, Ask::in_parts, Ask::run_to_end];
-                let ask = with_options(Ask::new(), &options, input);
+                let options = [
+                    CallOptions::acks,
+                    CallOptions::may_repeat,
+                    CallOptions::in_parts,
+                    CallOptions::run_to_end,
+                ];
+                let ask = with_options(CallOptions::new(), &options, input);
                 let ask = ask.timeout(input.pick(&[TIMEOUT_MAX, Duration::from_millis(50), Duration::ZERO]));
                 let is_to_many = matches!(to, Dest::All | Dest::Where(_) | Dest::Nearest(_));
                 self.calls.extend(talk.ask(now, to, topic, body, ask).map(|call| (call, is_to_many)));
@@ -91,10 +97,10 @@ impl Program {
                 let Some(request) = take(&mut self.requests, input) else { return };
                 let body = Bytes::from(vec![0; input.body_len()]);
                 let answer = match input.byte() % 4 {
-                    0 => Answer::Last(body),
-                    1 => Answer::Part(body),
-                    2 => Answer::End,
-                    _ => Answer::Fault(Fault::refused("no")),
+                    0 => RawResponse::Last(body),
+                    1 => RawResponse::Part(body),
+                    2 => RawResponse::End,
+                    _ => RawResponse::Fault(CallError::refused("no")),
                 };
                 let _answered = talk.answer(now, request, answer);
                 if talk.is_open(request) {
@@ -104,16 +110,16 @@ impl Program {
             }
             7 => take(&mut self.calls, input).into_iter().for_each(|(call, _)| talk.cancel(now, call)),
             8 => {
-                let options: [fn(Inbox) -> Inbox; 7] = [
+                let options: [fn(SubscribeOptions) -> SubscribeOptions; 7] = [
                     |inbox| inbox.max_messages(2),
                     |inbox| inbox.max_active(1),
                     |inbox| inbox.when_full(WhenFull::Wait),
-                    Inbox::one_per_member,
-                    Inbox::coalesce,
-                    Inbox::replay,
-                    Inbox::messages_only,
+                    SubscribeOptions::one_per_member,
+                    SubscribeOptions::coalesce,
+                    SubscribeOptions::replay,
+                    SubscribeOptions::messages_only,
                 ];
-                let options = with_options(Inbox::new(), &options, input);
+                let options = with_options(SubscribeOptions::new(), &options, input);
                 self.inboxes.extend(talk.open(now, &[input.pick(&TOPICS), input.pick(&TOPICS)], options));
             }
             9 => take(&mut self.inboxes, input).into_iter().for_each(|inbox| talk.close(now, inbox)),
@@ -158,10 +164,12 @@ impl Program {
             let mut has_ended = false;
             while let Some(reply) = talk.next_reply(now, call) {
                 assert!(!has_ended, "{reply:?} follows the end of a call");
-                self.has_received |= matches!(reply, Reply::Answer { .. });
+                self.has_received |= matches!(reply, CallEvent::Answer { .. });
                 has_ended = match reply {
-                    Reply::Done { .. } => true,
-                    Reply::Answer { last: true, .. } | Reply::End(_) | Reply::Fault(..) => !is_to_many,
+                    CallEvent::Done { .. } => true,
+                    CallEvent::Answer { last: true, .. } | CallEvent::End(_) | CallEvent::Fault(..) => {
+                        !is_to_many
+                    }
                     _ => false,
                 };
             }

@@ -12,10 +12,11 @@ use crate::dest::SendError;
 
 /// The failure of a call: its kind, a message, and context as pairs of text.
 ///
-/// Two faults are equal if these are, also if they are from different [members](Self::member).
+/// Two errors are equal if these are, also if they are from different [members](Self::member).
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Fault {
-    kind: FaultKind,
+#[serde(rename = "Fault")] // Some formats contain the name of the type.
+pub struct CallError {
+    kind: CallErrorKind,
     message: String,
     context: Vec<(String, String)>,
     /// Set by the caller. Not sent.
@@ -25,10 +26,11 @@ pub struct Fault {
     topic: Option<&'static str>,
 }
 
-/// The kind of a [`Fault`].
+/// The kind of a [`CallError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum FaultKind {
+#[serde(rename = "FaultKind")]
+pub enum CallErrorKind {
     /// The handler has rejected the request.
     Refused,
     /// The request or its response is not a value of the expected type.
@@ -54,26 +56,26 @@ const CONTEXT_MAX: usize = 16;
 /// Maximum length of the message and the context together, in bytes.
 const TEXT_MAX: usize = 1_024;
 
-impl Fault {
-    /// Creates a fault with a message, which is truncated to 1 KiB.
+impl CallError {
+    /// Creates an error with a message, which is truncated to 1 KiB.
     #[must_use]
-    pub fn new(kind: FaultKind, message: &str) -> Self {
+    pub fn new(kind: CallErrorKind, message: &str) -> Self {
         Self { message: truncate(message, TEXT_MAX).into(), ..kind.into() }
     }
 
-    /// Creates the fault of a handler that rejects a request.
+    /// Creates the error of a handler that rejects a request.
     #[must_use]
     pub fn refused(message: &str) -> Self {
-        Self::new(FaultKind::Refused, message)
+        Self::new(CallErrorKind::Refused, message)
     }
 
-    /// Creates the fault of a handler that fails with an error: `read(path).map_err(Fault::because)?`.
+    /// Creates the error of a handler that fails for this reason: `read(path).map_err(CallError::because)?`.
     #[must_use]
     pub fn because(reason: impl fmt::Display) -> Self {
         Self::refused(&reason.to_string())
     }
 
-    /// Creates the fault that replaces a response which cannot be sent.
+    /// Creates the error that replaces a response which cannot be sent.
     pub(crate) fn unsent(error: SendError) -> Self {
         Self::refused("the answer cannot be sent").with("reason", &error.to_string())
     }
@@ -90,12 +92,12 @@ impl Fault {
 
     /// Returns the kind.
     #[must_use]
-    pub fn kind(&self) -> FaultKind {
+    pub fn kind(&self) -> CallErrorKind {
         self.kind
     }
 
     /// Returns the member that has failed or rejected the request. `None` if no member was asked, and in the handler
-    /// that creates the fault.
+    /// that creates the error.
     #[must_use]
     pub fn member(&self) -> Option<MemberId> {
         self.member
@@ -134,16 +136,16 @@ impl Fault {
         self.context.iter().fold(self.message.len(), |len, (key, value)| len + key.len() + value.len())
     }
 
-    /// Encodes the fault of a handler for its caller.
+    /// Encodes the error of a handler for its caller.
     pub(crate) fn encode(&self) -> Bytes {
         // `TooLong` concerns a call of the handler itself, not the one that it responds to. Earlier releases do not
         // know it.
-        let kind = if self.kind == FaultKind::TooLong { FaultKind::Refused } else { self.kind };
+        let kind = if self.kind == CallErrorKind::TooLong { CallErrorKind::Refused } else { self.kind };
         let fault = Self { kind, ..self.clone() };
         postcard::to_allocvec(&fault).map(Bytes::from).unwrap_or_default()
     }
 
-    /// Decodes a fault from untrusted bytes. If they are malformed, or the kind is unknown, the result is `Refused`.
+    /// Decodes an error from untrusted bytes. If they are malformed, or the kind is unknown, the result is `Refused`.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
         let is_short = bytes.len() <= TEXT_MAX + 128;
         let fault = is_short.then(|| postcard::from_bytes::<Self>(bytes).ok()).flatten();
@@ -151,7 +153,7 @@ impl Fault {
     }
 }
 
-impl FaultKind {
+impl CallErrorKind {
     /// Returns whether the handler may have run. `false` for `NoHandler`, `Busy`, `Unreachable` and `TooLong`; `true`
     /// for all others, even if the caller cannot know, as after `TimedOut` and `Lost`.
     #[must_use]
@@ -176,30 +178,30 @@ impl FaultKind {
     }
 }
 
-impl From<FaultKind> for Fault {
-    fn from(kind: FaultKind) -> Self {
+impl From<CallErrorKind> for CallError {
+    fn from(kind: CallErrorKind) -> Self {
         Self { kind, message: String::new(), context: Vec::new(), member: None, topic: None }
     }
 }
 
-impl PartialEq for Fault {
+impl PartialEq for CallError {
     fn eq(&self, other: &Self) -> bool {
         (self.kind, &self.message, &self.context) == (other.kind, &other.message, &other.context)
     }
 }
 
-impl Eq for Fault {}
+impl Eq for CallError {}
 
 /// For a call that failed to start.
-impl From<SendError> for Fault {
+impl From<SendError> for CallError {
     fn from(error: SendError) -> Self {
         let kind = match error {
-            SendError::TooLong { .. } => FaultKind::TooLong,
+            SendError::TooLong { .. } => CallErrorKind::TooLong,
             SendError::Full
             | SendError::Unreachable
             | SendError::UnknownMember
             | SendError::TooManyCalls
-            | SendError::Leaving => FaultKind::Unreachable,
+            | SendError::Leaving => CallErrorKind::Unreachable,
         };
         Self::new(kind, &error.to_string())
     }
@@ -208,7 +210,7 @@ impl From<SendError> for Fault {
 // With these conversions, `?` in a handler rejects the request with the error as the message.
 macro_rules! errors {
     ($($error:ty)*) => {$(
-        impl From<$error> for Fault {
+        impl From<$error> for CallError {
             fn from(error: $error) -> Self {
                 Self::because(error)
             }
@@ -240,16 +242,16 @@ fn truncate(text: &str, max: usize) -> &str {
     &text[..end]
 }
 
-impl fmt::Display for FaultKind {
+impl fmt::Display for CallErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.kind, self.topic) {
-            (FaultKind::NoHandler, Some(topic)) => write!(f, "no member serves the topic {topic:?}")?,
+            (CallErrorKind::NoHandler, Some(topic)) => write!(f, "no member serves the topic {topic:?}")?,
             (kind, _) => kind.fmt(f)?,
         }
         if !self.message.is_empty() {
@@ -259,31 +261,32 @@ impl fmt::Display for Fault {
     }
 }
 
-impl core::error::Error for Fault {}
+impl core::error::Error for CallError {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_has_a_maximum_length() {
+    fn an_error_has_a_maximum_length() {
         let long = "é".repeat(1_000);
-        let fault = (0..100).fold(Fault::refused(&long), |fault, _| fault.with(&long, &long).with("", ""));
+        let fault =
+            (0..100).fold(CallError::refused(&long), |fault, _| fault.with(&long, &long).with("", ""));
         assert_eq!((fault.text_len(), fault.context().count()), (TEXT_MAX, CONTEXT_MAX));
-        assert_eq!(Fault::decode(&fault.encode()), fault);
+        assert_eq!(CallError::decode(&fault.encode()), fault);
     }
 
     #[test]
     fn a_handler_that_cannot_send_its_own_request_refuses_that_of_its_caller() {
-        let fault = Fault::from(SendError::TooLong { len: 9, max: 8 });
-        assert_eq!(fault.kind(), FaultKind::TooLong);
-        assert_eq!(Fault::decode(&fault.encode()), Fault::refused(fault.message()));
+        let fault = CallError::from(SendError::TooLong { len: 9, max: 8 });
+        assert_eq!(fault.kind(), CallErrorKind::TooLong);
+        assert_eq!(CallError::decode(&fault.encode()), CallError::refused(fault.message()));
     }
 
     #[test]
     fn malformed_bytes_decode_to_a_refusal() {
         for len in 0..40 {
-            assert_eq!(Fault::decode(&alloc::vec![0xff; len]).kind(), FaultKind::Refused);
+            assert_eq!(CallError::decode(&alloc::vec![0xff; len]).kind(), CallErrorKind::Refused);
         }
     }
 }

@@ -1,15 +1,15 @@
-//! Parses the forms of two members, and compares them.
+//! Parses the schemas of two members, and compares them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Maximum number of pairs of parts that are compared. Forms that need more are incompatible.
+/// Maximum number of pairs of parts that are compared. Schemas that need more are incompatible.
 const PAIRS_MAX: usize = 20_000;
-/// Maximum depth of the comparison, beyond which forms are incompatible: cycles can have different lengths.
+/// Maximum depth of the comparison, beyond which schemas are incompatible: cycles can have different lengths.
 const DEPTH_MAX: usize = 200;
-/// Maximum nesting of a received form.
+/// Maximum nesting of a received schema.
 pub(super) const NESTING_MAX: usize = 100;
 /// Maximum length of a part in an error message, in characters.
 const EXCERPT_MAX: usize = 200;
@@ -19,7 +19,7 @@ const EXCERPT_MAX: usize = 200;
 const UNSIGNED: [&str; 4] = ["u16", "u32", "u64", "u128"];
 const SIGNED: [&str; 4] = ["i16", "i32", "i64", "i128"];
 
-/// The first difference between two forms.
+/// The first difference between two schemas.
 #[derive(Debug)]
 pub(crate) struct Difference {
     /// Whether the types of the responses differ, and not those of the requests or messages.
@@ -125,7 +125,7 @@ fn has_alias_moved(a: &[(&str, usize)], b: &[(&str, usize)]) -> bool {
         && long[short.len()..].iter().any(is_aliased)
 }
 
-/// A parsed form: a graph, because types can be recursive.
+/// A parsed schema: a graph, because types can be recursive.
 struct Parts<'a> {
     text: &'a str,
     all: Vec<Part<'a>>,
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_others_may_be_any_text() {
+    fn schemas_of_others_may_be_any_text() {
         for damaged in
             ["", "^1", "^0", "[^9]", "{a u8}", "<A | >", "(u8", "u8)", "u8 -> ", "[u8; ]", "Option<>", "é{"]
         {

@@ -5,7 +5,7 @@
 //! tuple: serde requests that only after the earlier ones. Those get a sample if only serde and the standard library see
 //! it. Otherwise the later elements are unknown.
 //!
-//! Serde tells such types apart by nothing but [`type_name`]. The tests of forms fail if those names change.
+//! Serde tells such types apart by nothing but [`type_name`]. The tests of schemas fail if those names change.
 
 #[cfg(feature = "std")]
 extern crate std;
@@ -26,7 +26,7 @@ use serde::de::{
 const READS_MAX: u32 = 1_000_000;
 /// Maximum nesting of values. The stack is that of the caller, and decoding such a value needs about as much.
 const DEPTH_MAX: usize = 40;
-/// Maximum length of a tuple. The form of a longer one would not fit into a message.
+/// Maximum length of a tuple. The schema of a longer one would not fit into a message.
 const TUPLE_MAX: usize = 4_096;
 
 /// Index of the node for all unknown parts.
@@ -141,7 +141,7 @@ impl Trace {
                 }
             }
             // Earlier releases notice aliases only when a struct accepts their samples, or an enum rejects a number.
-            // Otherwise they take each alias for a part, and refuse a form that does not.
+            // Otherwise they take each alias for a part, and refuse a schema that does not.
             if previous.is_some()
                 && parts.len() < names.len()
                 && self.follow(&[&route[..], &[names.len()]].concat()).outcome != Outcome::Absent
@@ -480,7 +480,7 @@ impl Deserializer<'static> for At<'_> {
         self.deserialize_unit(visitor)
     }
 
-    /// A newtype has the form of its content.
+    /// A newtype has the schema of its content.
     fn deserialize_newtype_struct<V>(self, _name: &'static str, visitor: V) -> Result<V::Value, Refused>
     where
         V: Visitor<'static>,

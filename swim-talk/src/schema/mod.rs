@@ -1,4 +1,4 @@
-//! The form of a type: a description of its values, as one line of text.
+//! The schema of a type: a description of its values, as one line of text.
 //!
 //! ```text
 //! {id: u32, lines: [{name: str, count: u16}], state: <Open | Paid(u64) | Sent{by: Option<str>}>} -> bool
@@ -15,7 +15,7 @@
 //!
 //! Messages carry a hash of it, so members with the same types exchange nothing else.
 //!
-//! The form comes from the type's `Deserialize`, so it costs nothing per message, is known before a value is decoded or a
+//! The schema comes from the type's `Deserialize`, so it costs nothing per message, is known before a value is decoded or a
 //! request runs, and can be compared with those of earlier releases. A hash of each serialized value has none of these
 //! properties. A self-describing format makes messages much longer, and earlier releases cannot read it.
 //! `serde-reflection` needs a call for each nested enum and a sample for each type that validates its values, and
@@ -41,25 +41,25 @@ use self::compare::NESTING_MAX;
 pub(crate) use self::compare::{Difference, compare};
 use self::trace::{Graph, Kind, Node};
 
-/// Maximum length of a form, in bytes.
-pub(crate) const FORM_MAX: usize = 16 << 10;
+/// Maximum length of a schema, in bytes.
+pub(crate) const SCHEMA_MAX: usize = 16 << 10;
 
 /// A description of a type. Members compare it with that of their own type for the topic, so that no value is decoded
 /// as one of another type.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Form {
+pub struct Schema {
     name: &'static str,
     /// Name of the type of the response.
     answer: &'static str,
     /// Parts of the type, without those of the response.
     graph: Graph,
     text: String,
-    mark: Mark,
+    hash: SchemaHash,
     is_complete: bool,
 }
 
-impl Form {
-    /// Returns the form of a type, found by running its `Deserialize`. It may not be [complete](Self::is_complete).
+impl Schema {
+    /// Returns the schema of a type, found by running its `Deserialize`. It may not be [complete](Self::is_complete).
     ///
     /// That receives errors, and no values.
     ///
@@ -71,7 +71,7 @@ impl Form {
         Self::new([type_name::<T>(), ""], trace::trace::<T>(), None)
     }
 
-    /// Returns whether the form has all parts of the type and their names, so that all differences are detected. It
+    /// Returns whether the schema has all parts of the type and their names, so that all differences are detected. It
     /// lacks the names that have aliases, the elements of a tuple behind one that is not of the standard library, and
     /// details that exceed 16 KiB.
     #[must_use]
@@ -79,13 +79,13 @@ impl Form {
         self.is_complete
     }
 
-    /// Returns the form of a request with this response.
+    /// Returns the schema of a request with this response.
     #[must_use]
     pub fn with_answer(&self, answer: &Self) -> Option<Self> {
         Self::new([self.name, answer.name], self.graph.clone(), Some(&answer.graph))
     }
 
-    /// Writes the form with as much detail as fits.
+    /// Writes the schema with as much detail as fits.
     fn new([name, answer]: [&'static str; 2], graph: Graph, response: Option<&Graph>) -> Option<Self> {
         let all = Detail { levels: usize::MAX, repeated_levels: usize::MAX, has_field_names: true };
         // Most types are large because they repeat others, which are still compared at their first occurrence. After
@@ -107,7 +107,7 @@ impl Form {
                 }
                 Some((writer.text, writer.is_complete))
             })?;
-        Some(Self { name, answer, graph, mark: Mark::of(&text), text, is_complete })
+        Some(Self { name, answer, graph, hash: SchemaHash::of(&text), text, is_complete })
     }
 
     /// Returns the name of the type, which is not compared.
@@ -117,7 +117,7 @@ impl Form {
     }
 
     /// Returns the error for a value of another type.
-    pub(crate) fn misfit(&self, why: &Difference) -> String {
+    pub(crate) fn mismatch(&self, why: &Difference) -> String {
         let Difference { is_in_answer, text } = why;
         let what = if *is_in_answer { ("its answer", self.answer) } else { ("it", self.name) };
         alloc::format!(
@@ -131,24 +131,24 @@ impl Form {
         &self.text
     }
 
-    pub(crate) fn mark(&self) -> Mark {
-        self.mark
+    pub(crate) fn hash(&self) -> SchemaHash {
+        self.hash
     }
 }
 
-impl fmt::Display for Form {
+impl fmt::Display for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.text)
     }
 }
 
-impl fmt::Debug for Form {
+impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Form").field("name", &self.name).field("text", &self.text).finish_non_exhaustive()
+        f.debug_struct("Schema").field("name", &self.name).field("text", &self.text).finish_non_exhaustive()
     }
 }
 
-/// Limits that shorten a form.
+/// Limits that shorten a schema.
 #[derive(Clone, Copy)]
 struct Detail {
     /// Maximum nesting of structs and enums. Deeper ones are unknown.
@@ -159,7 +159,7 @@ struct Detail {
     has_field_names: bool,
 }
 
-/// Writes a form, and fails when that exceeds [`FORM_MAX`].
+/// Writes a schema, and fails when that exceeds [`SCHEMA_MAX`].
 struct Writer {
     text: String,
     is_complete: bool,
@@ -234,7 +234,7 @@ impl Writer {
         self.write_str(close)
     }
 
-    /// Writes a name without the characters that have a meaning in a form.
+    /// Writes a name without the characters that have a meaning in a schema.
     fn name(&mut self, name: &str) -> fmt::Result {
         let is_kept = |c: char| c.is_alphanumeric() || c == '-';
         let mut chars = name.chars();
@@ -253,15 +253,15 @@ impl Writer {
 impl Write for Writer {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.text.push_str(text);
-        if self.text.len() <= FORM_MAX { Ok(()) } else { Err(fmt::Error) }
+        if self.text.len() <= SCHEMA_MAX { Ok(()) } else { Err(fmt::Error) }
     }
 }
 
-/// A hash of a form.
+/// A hash of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Mark(u32);
+pub(crate) struct SchemaHash(u32);
 
-impl Mark {
+impl SchemaHash {
     pub(crate) fn of(text: &str) -> Self {
         Self((first_bits(text.as_bytes(), text.len(), b"form") >> 32) as u32)
     }
@@ -272,10 +272,10 @@ impl Mark {
         u64::from(self.0) << 32 | mix(!topic ^ u64::from(self.0)) >> 32
     }
 
-    /// Finds the mark among the ids of a message.
+    /// Finds the hash among the ids of a message.
     pub(crate) fn find(topic: u64, mut beside: impl Iterator<Item = u64>) -> Option<Self> {
-        let mark = |beside: u64| Self((beside >> 32) as u32);
-        beside.find(|&beside| mark(beside).beside(topic) == beside).map(mark)
+        let hash = |beside: u64| Self((beside >> 32) as u32);
+        beside.find(|&beside| hash(beside).beside(topic) == beside).map(hash)
     }
 }
 
@@ -284,10 +284,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_stands_beside_its_topic_only() {
-        let mark = Mark::of("u8");
-        assert_eq!(Mark::find(7, [1, 2, mark.beside(7), 3].into_iter()), Some(mark));
-        assert_eq!(Mark::find(8, [1, 2, mark.beside(7), 3].into_iter()), None);
-        assert_eq!(Mark::find(0, [0, 0].into_iter()), None);
+    fn a_hash_stands_beside_its_topic_only() {
+        let hash = SchemaHash::of("u8");
+        assert_eq!(SchemaHash::find(7, [1, 2, hash.beside(7), 3].into_iter()), Some(hash));
+        assert_eq!(SchemaHash::find(8, [1, 2, hash.beside(7), 3].into_iter()), None);
+        assert_eq!(SchemaHash::find(0, [0, 0].into_iter()), None);
     }
 }

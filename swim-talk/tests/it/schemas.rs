@@ -1,4 +1,4 @@
-//! The forms of types, and members that use different types for the same topic.
+//! The schemas of types, and members that use different types for the same topic.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -8,7 +8,8 @@ use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use sim::Cluster;
 use swim_talk::{
-    Ask, Bytes, Delivery, Dest, FaultKind, Form, Format, Inbox, Postcard, Reply, Topic, TopicId,
+    Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, Format, Postcard, Schema, SubscribeOptions,
+    Topic, TopicId,
 };
 
 use crate::app::{App, Apps as _, cluster, forwarding, id, ms, run};
@@ -51,7 +52,7 @@ fn topic<T>() -> TopicId
 where
     Postcard: Format<T>,
 {
-    TOPIC.with_form(Box::leak(Box::new(<Postcard as Format<T>>::form().expect("a form"))))
+    TOPIC.with_schema(Box::leak(Box::new(<Postcard as Format<T>>::form().expect("a schema"))))
 }
 
 fn body<T>(value: &T) -> Bytes
@@ -64,7 +65,7 @@ where
 /// Starts two members, of which the second one subscribes to these topics.
 fn reading(seed: u64, topics: &[TopicId]) -> (Cluster<App>, Vec<sim::NodeId>) {
     let (mut cluster, nodes, _) = cluster(seed, 2);
-    cluster.open(nodes[1], topics, Inbox::new());
+    cluster.open(nodes[1], topics, SubscribeOptions::new());
     run(&mut cluster, ms(3_000));
     (cluster, nodes)
 }
@@ -100,8 +101,8 @@ fn a_value_of_another_type_is_reported_in_its_position() {
             let both = format!("its sender has {sent}, and its reader <Run | Pause | Stop>");
             assert!(why.contains(&both) && why.contains("new::Order"), "{why}");
         }
-        let misfit = cluster.with(nodes[0], |app, _| app.talk.next_misfit()).flatten();
-        let (from, topic, why) = misfit.expect("the sender receives a report");
+        let mismatch = cluster.with(nodes[0], |app, _| app.talk.next_schema_mismatch()).flatten();
+        let (from, topic, why) = mismatch.expect("the sender receives a report");
         assert_eq!((from, topic, &why.to_string()), (id(1), TOPIC, next));
     }
 }
@@ -112,7 +113,7 @@ fn a_new_variant_at_the_end_is_compatible() {
         201,
         &[Topic::<u8>::new("a/")
             .id()
-            .with_form(Box::leak(Box::new(Form::of::<old::Order>().expect("a form"))))],
+            .with_schema(Box::leak(Box::new(Schema::of::<old::Order>().expect("a schema"))))],
     );
     for order in [next::Order::Stop, next::Order::Run] {
         assert_eq!(cluster.tell(nodes[0], Dest::All, topic::<next::Order>(), body(&order)), Ok(1));
@@ -122,32 +123,33 @@ fn a_new_variant_at_the_end_is_compatible() {
 }
 
 #[test]
-fn a_caller_with_another_type_is_refused_with_both_forms() {
+fn a_caller_with_another_type_is_refused_with_both_schemas() {
     let (mut cluster, nodes) = reading(202, &[topic::<new::Order>()]);
     let calls = [topic::<old::Order>(), topic::<new::Order>(), TOPIC]
-        .map(|topic| cluster.ask(nodes[0], Dest::Any, topic, vec![1], Ask::new()));
+        .map(|topic| cluster.ask(nodes[0], Dest::Any, topic, vec![1], CallOptions::new()));
     run(&mut cluster, ms(1_000));
     let replies = calls.map(|call| cluster.app(nodes[0]).reply(call).cloned());
-    let [Some(Reply::Fault(_, fault)), Some(Reply::Answer { .. }), Some(Reply::Answer { .. })] = &replies
+    let [Some(CallEvent::Fault(_, fault)), Some(CallEvent::Answer { .. }), Some(CallEvent::Answer { .. })] =
+        &replies
     else {
         panic!("{replies:?}")
     };
-    assert_eq!(fault.kind(), FaultKind::CodecError);
+    assert_eq!(fault.kind(), CallErrorKind::CodecError);
     let text = fault.to_string();
     assert!(text.contains("<Run | Stop>, and its reader <Run | Pause | Stop>"), "{text}");
 }
 
 #[test]
 fn answers_of_another_type_are_refused_before_the_request_runs() {
-    let form = |answer: Option<Form>| -> &'static Form {
-        let question = Form::of::<u8>().expect("a form");
-        Box::leak(Box::new(answer.and_then(|answer| question.with_answer(&answer)).expect("a form")))
+    let schema = |answer: Option<Schema>| -> &'static Schema {
+        let question = Schema::of::<u8>().expect("a schema");
+        Box::leak(Box::new(answer.and_then(|answer| question.with_answer(&answer)).expect("a schema")))
     };
-    let (mut cluster, nodes) = reading(205, &[TOPIC.with_form(form(Form::of::<u32>()))]);
-    let topic = TOPIC.with_form(form(Form::of::<i32>()));
-    let call = cluster.ask(nodes[0], Dest::Any, topic, vec![1], Ask::new());
+    let (mut cluster, nodes) = reading(205, &[TOPIC.with_schema(schema(Schema::of::<u32>()))]);
+    let topic = TOPIC.with_schema(schema(Schema::of::<i32>()));
+    let call = cluster.ask(nodes[0], Dest::Any, topic, vec![1], CallOptions::new());
     run(&mut cluster, ms(1_000));
-    let Some(Reply::Fault(_, fault)) = cluster.app(nodes[0]).reply(call) else { panic!() };
+    let Some(CallEvent::Fault(_, fault)) = cluster.app(nodes[0]).reply(call) else { panic!() };
     let text = fault.to_string();
     assert!(text.contains("its answer is no u32: its caller has i32, and its server u32"), "{text}");
     assert_eq!(cluster.app(nodes[1]).served, 0);
@@ -157,7 +159,7 @@ fn answers_of_another_type_are_refused_before_the_request_runs() {
 fn forwarded_messages_and_broadcasts_are_compared_too() {
     let (mut cluster, nodes, _) = forwarding(203, 12, 4);
     for &node in &nodes {
-        cluster.open(node, &[topic::<new::Order>()], Inbox::new());
+        cluster.open(node, &[topic::<new::Order>()], SubscribeOptions::new());
     }
     run(&mut cluster, ms(3_000));
     cluster.with(nodes[0], |app, now| {
@@ -173,11 +175,11 @@ fn forwarded_messages_and_broadcasts_are_compared_too() {
 }
 
 #[test]
-fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_form() {
+fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_schema() {
     let (mut cluster, nodes) = reading(204, &[topic::<new::Order>()]);
     cluster.network.set_links(sim::Link { latency: ms(10)..=ms(10), loss: 0.0 });
     cluster.tell(nodes[0], Dest::All, topic::<old::Order>(), vec![1].into()).unwrap();
-    // The message has arrived, and the request for the form is in flight.
+    // The message has arrived, and the request for the schema is in flight.
     run(&mut cluster, ms(55));
     cluster.crash(nodes[0]);
     run(&mut cluster, ms(2_000));
@@ -187,8 +189,8 @@ fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_form() {
     assert!(matches!(&delivered[..], [Err(why)] if why.contains("its sender left")), "{delivered:?}");
 }
 
-fn form<T: DeserializeOwned>() -> String {
-    Form::of::<T>().expect("it is short").to_string()
+fn schema<T: DeserializeOwned>() -> String {
+    Schema::of::<T>().expect("it is short").to_string()
 }
 
 #[derive(Serialize, Deserialize)]
@@ -218,12 +220,12 @@ struct Order {
 }
 
 #[test]
-fn a_form_has_all_fields_and_variants_and_no_names_of_types() {
+fn a_schema_has_all_fields_and_variants_and_no_names_of_types() {
     let expected = "{id: u64, lines: [{name: str, count: u16}], \
                     state: <Open | Paid(u64) | Moved(i8, i8) | Sent{by: Option<str>}>, \
                     notes: [(str, [f32; 3])], took: {secs: u64, nanos: u32}}";
-    assert_eq!(form::<Order>(), expected);
-    assert_eq!(form::<(bool, char, ())>(), "(bool, char, ())");
+    assert_eq!(schema::<Order>(), expected);
+    assert_eq!(schema::<(bool, char, ())>(), "(bool, char, ())");
 }
 
 #[derive(Serialize, Deserialize)]
@@ -251,10 +253,10 @@ struct Wrapper<T>(T, u8);
 
 #[test]
 fn types_may_contain_themselves() {
-    assert_eq!(form::<Tree>(), "{value: i32, children: [^2], parent: Option<^2>}");
+    assert_eq!(schema::<Tree>(), "{value: i32, children: [^2], parent: Option<^2>}");
     let term = "<Sum(^2, ?) | Number(i32) | Of([{name: str, body: Option<^5>}])>";
-    assert_eq!(form::<Term>(), term);
-    assert_eq!(form::<Wrapper<Wrapper<u8>>>(), "((u8, u8), ?)");
+    assert_eq!(schema::<Term>(), term);
+    assert_eq!(schema::<Wrapper<Wrapper<u8>>>(), "((u8, u8), ?)");
 }
 
 #[derive(Serialize, Deserialize)]
@@ -273,8 +275,8 @@ enum Json {
 
 #[test]
 fn types_may_contain_themselves_in_a_map() {
-    assert_eq!(form::<Folder>(), "{name: str, folders: [(str, ^3)]}");
-    assert_eq!(form::<Json>(), "<Null | Object([(str, ^4)]) | Array([^3]) | Pair(Option<(^4, ?)>)>");
+    assert_eq!(schema::<Folder>(), "{name: str, folders: [(str, ^3)]}");
+    assert_eq!(schema::<Json>(), "<Null | Object([(str, ^4)]) | Array([^3]) | Pair(Option<(^4, ?)>)>");
 }
 
 #[derive(Serialize, Deserialize)]
@@ -320,9 +322,9 @@ struct Aliased {
 fn fields_behind_one_that_validates_its_values_are_found() {
     let last = "<Open | Paid(u64) | Moved(i8, i8) | Sent{by: Option<str>}>";
     let expected = format!("{{count: u32, email: str, range: (u8, u8), last: Option<{last}>}}");
-    assert_eq!(form::<Strict>(), expected);
-    assert_eq!(form::<(Email, u8)>(), "(str, ?)");
-    assert_eq!(form::<Aliased>(), "{_: u8, second: u16}");
+    assert_eq!(schema::<Strict>(), expected);
+    assert_eq!(schema::<(Email, u8)>(), "(str, ?)");
+    assert_eq!(schema::<Aliased>(), "{_: u8, second: u16}");
 }
 
 #[derive(Serialize, Deserialize)]
@@ -341,17 +343,17 @@ enum Extensible {
 }
 
 #[test]
-fn a_form_with_aliases_fits_those_of_earlier_releases() {
-    assert_eq!(form::<Login>(), "?");
-    assert_eq!(form::<Extensible>(), "<Put(u8) | Set | Unknown?>");
+fn a_schema_with_aliases_fits_those_of_earlier_releases() {
+    assert_eq!(schema::<Login>(), "?");
+    assert_eq!(schema::<Extensible>(), "<Put(u8) | Set | Unknown?>");
 }
 
 #[test]
-fn a_form_with_an_unknown_part_or_name_is_incomplete() {
-    for form in [Form::of::<(Email, u8)>(), Form::of::<Aliased>()] {
-        assert!(form.is_some_and(|form| !form.is_complete()));
+fn a_schema_with_an_unknown_part_or_name_is_incomplete() {
+    for schema in [Schema::of::<(Email, u8)>(), Schema::of::<Aliased>()] {
+        assert!(schema.is_some_and(|schema| !schema.is_complete()));
     }
-    assert!(Form::of::<Strict>().is_some_and(|form| form.is_complete()));
+    assert!(Schema::of::<Strict>().is_some_and(|schema| schema.is_complete()));
 }
 
 /// Defines an enum whose variants are large.
@@ -369,8 +371,8 @@ large!(Swapped: A0 A1 A2 A3 A4 A5 A6 A7 A8 A9 B0 B1 B2 B3 B4 B5 B6 B7 B8 B9 C0 C
 
 #[test]
 fn the_variants_of_a_large_type_are_compared() {
-    let large = Form::of::<Large>().expect("a form");
-    assert!(!large.is_complete() && Form::of::<Order>().expect("a form").is_complete());
+    let large = Schema::of::<Large>().expect("a schema");
+    assert!(!large.is_complete() && Schema::of::<Order>().expect("a schema").is_complete());
     assert!(large.to_string().contains("Last"), "{large}");
     let (mut cluster, nodes) = reading(206, &[topic::<Large>()]);
     for topic in [topic::<Large>(), topic::<Swapped>()] {
@@ -381,10 +383,10 @@ fn the_variants_of_a_large_type_are_compared() {
 }
 
 #[test]
-fn a_request_and_a_response_that_are_too_large_together_have_a_form() {
-    let large = Form::of::<Large>().expect("a form");
+fn a_request_and_a_response_that_are_too_large_together_have_a_schema() {
+    let large = Schema::of::<Large>().expect("a schema");
     assert!(large.to_string().len() > 8 << 10);
-    let both = large.with_answer(&large).expect("a form").to_string();
+    let both = large.with_answer(&large).expect("a schema").to_string();
     assert_eq!(both.matches("Last").count(), 2);
 }
 
@@ -429,7 +431,7 @@ impl<'de, const IS_MAP: bool> Deserialize<'de> for Lenient<IS_MAP> {
 #[test]
 fn no_code_of_the_program_receives_an_invented_value() {
     #[derive(Deserialize)]
-    #[allow(dead_code, reason = "only the form is needed")]
+    #[allow(dead_code, reason = "only the schema is needed")]
     struct All {
         price: (Currency, u64),
         prices: (Vec<Currency>, Option<Currency>, Currency),
@@ -441,20 +443,20 @@ fn no_code_of_the_program_receives_an_invented_value() {
     }
     let expected = "{price: (u16, ?), prices: ([u16], Option<u16>, u16), by_name: [(str, u16)], map: [(u8, i8)], \
                     tuple: (u8, ?), last: [[[bool]]]}";
-    assert_eq!(form::<All>(), expected);
+    assert_eq!(schema::<All>(), expected);
 }
 
 #[test]
-fn the_deepest_form_is_found_with_a_small_stack() {
+fn the_deepest_schema_is_found_with_a_small_stack() {
     #[derive(Deserialize)]
-    #[allow(dead_code, reason = "only the form is needed")]
+    #[allow(dead_code, reason = "only the schema is needed")]
     struct Layer<T> {
         inner: T,
     }
     type Four<T> = Layer<Layer<Layer<Layer<T>>>>;
     type Twelve<T> = Four<Four<Four<T>>>;
     let thread = std::thread::Builder::new().stack_size(128 << 10);
-    let found = thread.spawn(form::<Twelve<Twelve<Twelve<Twelve<u8>>>>>).unwrap().join().unwrap();
+    let found = thread.spawn(schema::<Twelve<Twelve<Twelve<Twelve<u8>>>>>).unwrap().join().unwrap();
     assert_eq!(found, format!("{}?{}", "{inner: ".repeat(40), "}".repeat(40)));
 }
 
@@ -481,7 +483,7 @@ fn a_value_that_an_attribute_of_serde_would_change_is_refused_by_its_sender() {
         text: Option<String>,
     }
     fn refusal<T: Serialize + DeserializeOwned>(value: &T) -> String {
-        let encoded = Postcard::encode_checked(value, &Form::of::<T>().expect("a form"));
+        let encoded = Postcard::encode_checked(value, &Schema::of::<T>().expect("a schema"));
         encoded.err().map(|error| error.to_string()).unwrap_or_default()
     }
     assert_eq!(refusal(&Job { cache: None, commands: vec![Command::Start] }), "");

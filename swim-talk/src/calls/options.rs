@@ -6,12 +6,12 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::fault::Fault;
+use crate::call_error::CallError;
 use crate::message::{Request, TraceContext};
 
 /// Options of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ask {
+pub struct CallOptions {
     pub(crate) timeout: Duration,
     pub(crate) wait_for_handler: Duration,
     /// Cleared if the program has set `wait_for_handler`.
@@ -23,7 +23,7 @@ pub struct Ask {
     pub(crate) trace: Option<TraceContext>,
 }
 
-impl Default for Ask {
+impl Default for CallOptions {
     fn default() -> Self {
         Self {
             timeout: Duration::from_secs(5),
@@ -40,7 +40,7 @@ impl Default for Ask {
 
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
-impl Ask {
+impl CallOptions {
     /// Returns the defaults: a timeout of 5 s, a wait of 1 s for a member that serves the topic, and no request runs
     /// twice.
     #[must_use]
@@ -48,7 +48,7 @@ impl Ask {
         Self::default()
     }
 
-    /// Sets the time until the call ends with [`TimedOut`](crate::FaultKind::TimedOut); at most 1 h.
+    /// Sets the time until the call ends with [`TimedOut`](crate::CallErrorKind::TimedOut); at most 1 h.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(TIMEOUT_MAX), ..self }
@@ -76,7 +76,7 @@ impl Ask {
         Self { wait_for_handler: wait, waits_for_restart: false, ..self }
     }
 
-    /// Returns [`Reply::Ack`] when a member has received the request.
+    /// Returns [`CallEvent::Ack`] when a member has received the request.
     #[must_use]
     pub fn acks(self) -> Self {
         Self { acks: true, ..self }
@@ -105,7 +105,7 @@ impl Ask {
     }
 
     /// Enables flow control for responses in parts: a member sends at most 1 MiB more than [`Talk::next_reply`] has
-    /// returned. Its last reply may then be [`Reply::End`].
+    /// returned. Its last reply may then be [`CallEvent::End`].
     ///
     /// [`Talk::next_reply`]: crate::Talk::next_reply
     #[must_use]
@@ -118,8 +118,8 @@ impl Ask {
 /// with a [`Fault`](Self::Fault); a call to many members ends with [`Done`](Self::Done).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Reply {
-    /// The member has received the request. Only with [`Ask::acks`].
+pub enum CallEvent {
+    /// The member has received the request. Only with [`CallOptions::acks`].
     Ack(MemberId),
     /// A response, or a part of one.
     Answer {
@@ -130,19 +130,19 @@ pub enum Reply {
         /// Whether this is the last part.
         last: bool,
     },
-    /// The response in parts is complete. Only with [`Ask::in_parts`].
+    /// The response in parts is complete. Only with [`CallOptions::in_parts`].
     End(MemberId),
     /// The request has failed, at this member if one was asked.
-    Fault(Option<MemberId>, Fault),
+    Fault(Option<MemberId>, CallError),
     /// All members have responded or failed, or the call has timed out.
     Done {
-        /// Members that have not responded in time. Those that have failed are not included: each has its own fault.
+        /// Members that have not responded in time. Those that have failed are not included: each has its own error.
         unanswered: Vec<MemberId>,
     },
 }
 
-impl Reply {
-    pub(crate) fn fault(member: Option<MemberId>, fault: Fault) -> Self {
+impl CallEvent {
+    pub(crate) fn fault(member: Option<MemberId>, fault: CallError) -> Self {
         Self::Fault(member, fault.of(member))
     }
 }

@@ -7,9 +7,9 @@ use core::fmt::{self, Display};
 
 use serde::ser::{self, Serialize, Serializer};
 
-use super::Form;
+use super::Schema;
 
-impl Form {
+impl Schema {
     /// Returns the attribute for which a value of this type may not arrive, and the remedy.
     pub(crate) fn find_skip<T: Serialize>(&self, value: &T) -> Option<String> {
         value.serialize(Check(&self.graph.enums)).err()?.0

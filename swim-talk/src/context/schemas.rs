@@ -1,0 +1,194 @@
+//! Compares the schemas of types with those of other members, so that no value is decoded as one of another type.
+//!
+//! ```text
+//!  sender                                   reader
+//!  │ message, with the hash of its schema ► │  same hash: delivered
+//!  │ ◄──────────────────────── WantSchema ─ │  other hash: held back
+//!  │ Schema ──────────────────────────────► │  both schemas are compared, once
+//! ```
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use swim_core::{Instant, MemberId};
+
+use crate::context::Context;
+use crate::header::{Header, Payload};
+use crate::links::Lane;
+use crate::message::Message;
+use crate::schema::{Difference, SCHEMA_MAX, Schema, SchemaHash, compare};
+use crate::topic::{CodecError, TopicId, TopicKey};
+
+/// Maximum number of schemas of other members, and of requests for them.
+const KNOWN_MAX: usize = 1_024;
+/// Delay before a schema is requested again, doubled each time.
+const RETRY: Duration = Duration::from_secs(1);
+const REQUESTS_MAX: u32 = 3;
+/// Maximum number of `SchemaMismatch` messages kept for the program, and the maximum length of each, in bytes.
+const MISMATCHES_MAX: usize = 16;
+const MISMATCH_LEN_MAX: usize = 1_024;
+
+#[derive(Default)]
+pub(crate) struct Schemas {
+    /// Schemas of this program.
+    own: BTreeMap<SchemaHash, &'static Schema>,
+    /// Schemas of other members. Empty for a schema that was not sent correctly.
+    remote: BTreeMap<SchemaHash, Arc<str>>,
+    requested: BTreeMap<SchemaHash, SchemaRequest>,
+    /// Results of comparisons between a remote and a local schema.
+    compared: BTreeMap<(SchemaHash, SchemaHash), Result<(), CodecError>>,
+    /// The next message of an inbox, while its schema is requested.
+    pub(crate) held: BTreeMap<u64, Message>,
+    pub(crate) mismatches: VecDeque<(MemberId, TopicId, CodecError)>,
+}
+
+struct SchemaRequest {
+    from: MemberId,
+    due: Instant,
+    count: u32,
+}
+
+/// The result of comparing the type of a message with that of its reader.
+pub(crate) enum Compatibility {
+    Compatible,
+    /// The schema was requested from the sender.
+    Unknown,
+    Incompatible(CodecError),
+}
+
+impl Schemas {
+    /// Adds the schema of a local topic, which other members may request.
+    pub(crate) fn add_local(&mut self, topic: &TopicId) {
+        if let Some(schema) = topic.schema() {
+            self.own.entry(schema.hash()).or_insert(schema);
+        }
+    }
+
+    fn text(&self, hash: SchemaHash) -> Option<&str> {
+        self.own.get(&hash).map(|schema| schema.text()).or_else(|| self.remote.get(&hash).map(|text| &**text))
+    }
+
+    pub(crate) fn take_held(&mut self, inbox: u64) -> Option<Message> {
+        // The check avoids a search for each message.
+        if self.held.is_empty() { None } else { self.held.remove(&inbox) }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.requested.values().map(|request| request.due).min()
+    }
+}
+
+impl Context {
+    /// Requests the schema of a received message from its sender, unless it is known or was requested.
+    pub(crate) fn request_schema(&mut self, from: MemberId, schema: Option<SchemaHash>) {
+        let Some(hash) = schema else { return };
+        let Schemas { requested, .. } = &self.schemas;
+        if self.schemas.text(hash).is_none() && !requested.contains_key(&hash) && requested.len() < KNOWN_MAX
+        {
+            self.schemas.requested.insert(hash, SchemaRequest { from, due: self.now + RETRY, count: 1 });
+            self.send_schema_request(from, hash);
+        }
+    }
+
+    fn send_schema_request(&mut self, from: MemberId, schema: SchemaHash) {
+        let _sent = self.send(from, Lane::Quick, Payload::new(Header::WantSchema { schema }, Bytes::new()));
+    }
+
+    pub(crate) fn on_want_schema(&mut self, from: MemberId, schema: SchemaHash) {
+        if let Some(text) = self.schemas.text(schema).map(|text| Bytes::copy_from_slice(text.as_bytes())) {
+            let _sent = self.send(from, Lane::Quick, Payload::new(Header::Schema { schema }, text));
+        }
+    }
+
+    pub(crate) fn on_schema(&mut self, schema: SchemaHash, text: &[u8]) {
+        if self.schemas.requested.remove(&schema).is_none() {
+            return;
+        }
+        let text = core::str::from_utf8(text)
+            .ok()
+            .filter(|text| text.len() <= SCHEMA_MAX && SchemaHash::of(text) == schema);
+        if self.schemas.remote.len() >= KNOWN_MAX {
+            self.schemas.remote.clear();
+            self.schemas.compared.clear();
+        }
+        // An invalid text becomes an empty one, which is compatible with no type.
+        self.schemas.remote.insert(schema, text.unwrap_or_default().into());
+        self.ready.extend(self.schemas.held.keys());
+    }
+
+    /// Repeats requests for schemas. After the last one, the messages held back are delivered as incompatible.
+    pub(crate) fn repeat_schema_requests(&mut self) {
+        if self.schemas.requested.is_empty() {
+            return;
+        }
+        let now = self.now;
+        let before = self.schemas.requested.len();
+        self.schemas.requested.retain(|_, request| request.due > now || request.count < REQUESTS_MAX);
+        if self.schemas.requested.len() < before {
+            self.ready.extend(self.schemas.held.keys());
+        }
+        let mut due = Vec::new();
+        for (&hash, request) in &mut self.schemas.requested {
+            if request.due <= now {
+                request.due = now + RETRY * 2_u32.pow(request.count);
+                request.count += 1;
+                due.push((request.from, hash));
+            }
+        }
+        for (from, hash) in due {
+            self.send_schema_request(from, hash);
+        }
+    }
+
+    /// Compares the type of a message with the one that the inbox decodes.
+    pub(crate) fn check_schema(&mut self, inbox: u64, message: &Message) -> Compatibility {
+        let Some(remote) = message.schema else { return Compatibility::Compatible };
+        let Some(own) = self.inboxes.schema(inbox, message.topic.raw()) else {
+            return Compatibility::Compatible;
+        };
+        if remote == own.hash() {
+            return Compatibility::Compatible;
+        }
+        let compared = match self.schemas.compared.get(&(remote, own.hash())) {
+            Some(compared) => compared.clone(),
+            None if self.schemas.requested.contains_key(&remote) => return Compatibility::Unknown,
+            None => self.compare_schemas(message, remote, own),
+        };
+        compared.map_or_else(Compatibility::Incompatible, |()| Compatibility::Compatible)
+    }
+
+    fn compare_schemas(
+        &mut self,
+        message: &Message,
+        remote: SchemaHash,
+        own: &Schema,
+    ) -> Result<(), CodecError> {
+        let error = |why: &Difference| CodecError::new(&own.mismatch(why));
+        let Some(text) = self.schemas.text(remote) else {
+            let text = "its type has another form, and its sender left before it had sent that".into();
+            return Err(error(&Difference { is_in_answer: false, text }));
+        };
+        let compared = compare(text, own.text()).map_err(|why| error(&why));
+        // The caller of a request receives an error instead.
+        if let Err(why) = &compared
+            && message.request.is_none()
+        {
+            let (topic, why) = (message.topic.raw(), Bytes::from(alloc::format!("{why}")));
+            let _sent =
+                self.send(message.from, Lane::Quick, Payload::new(Header::SchemaMismatch { topic }, why));
+        }
+        self.schemas.compared.insert((remote, own.hash()), compared.clone());
+        compared
+    }
+
+    pub(crate) fn on_schema_mismatch(&mut self, from: MemberId, topic: TopicKey, why: &[u8]) {
+        if self.schemas.mismatches.len() < MISMATCHES_MAX {
+            let why = String::from_utf8_lossy(&why[..why.len().min(MISMATCH_LEN_MAX)]);
+            self.schemas.mismatches.push_back((from, TopicId::from_raw(topic), CodecError::new(&why)));
+        }
+    }
+}
