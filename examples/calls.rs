@@ -34,7 +34,7 @@ async fn main() -> Result<(), Error> {
                 cluster.sleep(Duration::from_millis(100)).await;
                 if number == 3 && !HAS_CRASHED.swap(true, Relaxed) {
                     println!("{name} crashes while it squares 3");
-                    cluster.end(); // as `kill -9` would
+                    cluster.abort(); // as `kill -9` would
                     pending::<()>().await;
                 }
                 Ok((number * number, name.to_owned()))
@@ -46,12 +46,12 @@ async fn main() -> Result<(), Error> {
 
     for number in 1..=5 {
         // A request whose member is lost may have run. Squaring a number twice does no harm, so it is sent again.
-        let ask = CallOptions::new().may_repeat();
+        let ask = CallOptions::new().idempotent();
         let (square, name) = alice.ask_with(Dest::Any, &SQUARE, &number, ask).await?;
         println!("{name} squares {number}: {square}");
     }
 
-    for worker in workers.iter().filter(|worker| !worker.has_ended()) {
+    for worker in workers.iter().filter(|worker| !worker.is_closed()) {
         worker.broadcast(&NEWS, &"a worker is still there".to_owned())?;
     }
     if let Some(TypedDelivery::Message { value, .. }) = news.next().await {

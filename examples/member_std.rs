@@ -14,7 +14,7 @@ fn main() -> Result<(), Error> {
     for event in events {
         println!("{event}");
         match event.fact {
-            Fact::Joined { member } if member.name.as_str() == "bob" => bob.end(), // without a word, as in a crash
+            Fact::Joined { member } if member.name.as_str() == "bob" => bob.abort(), // without a word, as in a crash
             Fact::Failed { .. } => break,
             _ => {}
         }

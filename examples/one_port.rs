@@ -197,7 +197,7 @@ mod tests {
         stays
             .block_on(alice.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 1)))
             .expect("it goes");
-        assert_eq!(alice.look(|node| node.member("bob").map(|bob| bob.state())), Some(State::Left));
+        assert_eq!(alice.with_node(|node| node.member("bob").map(|bob| bob.state())), Some(State::Left));
         Ok(())
     }
 }

@@ -231,7 +231,7 @@ impl Drop for Program {
     fn drop(&mut self) {
         let Self { talk, member, tasks, now, host, .. } = self;
         if talk.is_some() {
-            member.end();
+            member.abort();
             member.lend(talk, *now, || host.run(*now, || tasks.clear()));
             // The disk keeps what was flushed, and peers hear nothing until the host runs again.
             host.hardware.lock_disk().lose_power();

@@ -98,7 +98,7 @@ fn a_member_joins_a_main_and_returns_after_a_restart() {
             while cluster.members().len() < 2 {
                 events.next().await;
             }
-            assert!(cluster.look(|node| node.local().name().as_str() == "watcher"));
+            assert!(cluster.with_node(|node| node.local().name().as_str() == "watcher"));
             println!("has a peer");
             std::future::pending().await
         });

@@ -72,14 +72,14 @@ impl<M: Machine> Handle<M> {
 
     /// Returns whether the machine has ended or was shut down.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
-        self.owner.inner.has_ended()
+    pub fn is_closed(&self) -> bool {
+        self.owner.inner.is_closed()
     }
 
     /// Ends the machine immediately, without leaving the cluster, as in a crash. The driver closes the last descriptors
     /// when it runs next; [`shutdown`](Self::shutdown) waits for that.
-    pub fn end(&self) {
-        self.owner.inner.end();
+    pub fn abort(&self) {
+        self.owner.inner.abort();
     }
 
     /// Ends the machine immediately, without leaving the cluster, as in a crash. When it returns, the driver's thread
@@ -90,8 +90,8 @@ impl<M: Machine> Handle<M> {
     }
 
     /// Blocks until the machine and the driver's thread have ended.
-    pub fn gone(&self) {
-        block_on(self.owner.inner.gone());
+    pub fn closed(&self) {
+        block_on(self.owner.inner.closed());
         self.owner.join();
     }
 }
@@ -114,9 +114,9 @@ impl<M: Membership> Handle<M> {
         StateChanges(self.owner.inner.watch_state(channel))
     }
 
-    /// Calls `look` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
-    pub fn look<R>(&self, look: impl FnOnce(&Node) -> R) -> R {
-        self.owner.inner.look(look)
+    /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
+    pub fn with_node<R>(&self, f: impl FnOnce(&Node) -> R) -> R {
+        self.owner.inner.with_node(f)
     }
 
     /// Returns the members that are alive or suspected, starting with this one.
@@ -239,7 +239,7 @@ impl<M: Membership + SetRegisters> Handle<M> {
 
 impl<M: Machine> Owner<M> {
     fn shutdown(&self) {
-        self.inner.end();
+        self.inner.abort();
         self.join();
     }
 

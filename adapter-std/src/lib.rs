@@ -128,6 +128,7 @@
 #[cfg(feature = "talk")]
 mod deprecated;
 mod driver;
+mod former_names;
 mod handle;
 #[cfg(feature = "server")]
 pub mod server;

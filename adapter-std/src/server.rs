@@ -151,14 +151,14 @@ impl Server {
 
     /// Returns whether the server has ended, because it was shut down or its socket broke.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
-        self.0.has_ended()
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed()
     }
 
     /// Ends the server. Its handlers get the error `Closed` when they receive or send, and queued datagrams are
     /// dropped.
-    pub fn end(&self) {
-        self.0.end();
+    pub fn abort(&self) {
+        self.0.abort();
     }
 
     /// Ends the server, and waits at most for `timeout` until its handlers have returned and all descriptors are
@@ -169,8 +169,8 @@ impl Server {
     }
 
     /// Blocks until the server has ended, its handlers have returned, and all descriptors are closed.
-    pub fn gone(&self) {
-        block_on(self.0.gone());
+    pub fn closed(&self) {
+        block_on(self.0.closed());
     }
 }
 

@@ -71,7 +71,7 @@ fn tokio_runtime() -> io::Result<runtime::Handle> {
 /// Leaves the cluster and ends the node. Open requests and queued messages get `timeout`.
 pub(crate) fn leave<M: Membership>(handle: &Handle<M>, timeout: Duration) {
     // The announcement follows them, and needs its own time.
-    let limit = timeout + handle.look(|node| node.config().leave_timeout);
+    let limit = timeout + handle.with_node(|node| node.config().leave_timeout);
     let late = async {
         Timer::after(limit).await;
         false
@@ -83,7 +83,7 @@ pub(crate) fn leave<M: Membership>(handle: &Handle<M>, timeout: Duration) {
 /// Whether the driver of a node hangs. The node then neither probes nor responds, although commands still read its state.
 pub(crate) fn is_stalled(handle: &Handle) -> bool {
     let now = handle.now();
-    handle.look(|node| is_overdue(node, now))
+    handle.with_node(|node| is_overdue(node, now))
 }
 
 /// A running node always has a deadline, which each turn of its driver moves on.
@@ -93,7 +93,7 @@ fn is_overdue(node: &Node, now: Instant) -> bool {
 
 /// Returns the name of a node.
 pub(crate) fn own_name<M: Membership>(handle: &Handle<M>) -> Name {
-    handle.look(|node| node.local().name().clone())
+    handle.with_node(|node| node.local().name().clone())
 }
 
 /// Maps these members with `read`. Locks the node for a few hundred of them at a time, because a large cluster takes a
@@ -104,7 +104,7 @@ pub(crate) fn read_members<T>(
     read: impl Fn(&Node, &Member<'_>) -> Option<T>,
 ) -> Vec<T> {
     let chunks = names.chunks(CHUNK).flat_map(|names| {
-        handle.look(|node| {
+        handle.with_node(|node| {
             let members = names.iter().filter_map(|name| node.member(name.as_str()));
             members.filter_map(|member| read(node, &member)).collect::<Vec<_>>()
         })

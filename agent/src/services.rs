@@ -96,7 +96,8 @@ impl Publisher {
     fn check_until(&self, service: &LocalService, interval: Duration, stop: &StopSignal) {
         // After a reload, the service may be published already.
         let key = format!("{SERVICE_PREFIX}{}", service.name);
-        let published = self.handle.look(|node| node.local().register(&key).and_then(ServiceStatus::parse));
+        let published =
+            self.handle.with_node(|node| node.local().register(&key).and_then(ServiceStatus::parse));
         let healthy = ServiceStatus { port: service.port, failing: None };
         let mut health = Health::new(published == Some(healthy));
         loop {

@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     members[0].handle.join(&[bob]);
 
     let mut ready: Vec<Pending> = Vec::new();
-    while !members.iter().all(|member| member.handle.has_ended()) {
+    while !members.iter().all(|member| member.handle.is_closed()) {
         let (mut waiting, mut timeout) = (Vec::new(), Duration::MAX);
         for (number, member) in members.iter_mut().enumerate() {
             // No other thread uses the handles, so none has to wake this one.

@@ -121,12 +121,12 @@ impl Member {
     }
 
     fn members(&self) -> PyResult<Vec<Record>> {
-        Ok(records(&self.handle.get()?.look(Roster::of)))
+        Ok(records(&self.handle.get()?.with_node(Roster::of)))
     }
 
     /// Returns the names of the members that have failed, and are not forgotten yet.
     fn failed(&self) -> PyResult<Vec<String>> {
-        Ok(self.handle.get()?.look(|node| {
+        Ok(self.handle.get()?.with_node(|node| {
             let failed = node.departed().filter(|member| member.state() == State::Dead);
             failed.map(|member| member.name().to_string()).collect()
         }))
@@ -150,7 +150,7 @@ impl Member {
 
     fn set_keys(&self, keys: Vec<Bound<'_, PyAny>>) -> PyResult<()> {
         let handle = self.handle.get()?;
-        let mut keyring = handle.look(|node| node.keyring().clone());
+        let mut keyring = handle.with_node(|node| node.keyring().clone());
         if keys.is_empty() || !keyring.seals() {
             return Err(PyValueError::new_err("only a restart changes between a key and none"));
         }
@@ -161,7 +161,7 @@ impl Member {
 
     /// Ends the member without notifying the others.
     fn crash(&self) -> PyResult<()> {
-        self.handle.get()?.end();
+        self.handle.get()?.abort();
         Ok(())
     }
 
@@ -236,10 +236,10 @@ fn ban(handle: &Handle<Talk>, file: &Path) -> PyResult<()> {
                 ahead.div_ceil(1000)
             ),
         },
-        BanOutcome::Untrusted if handle.look(|node| node.has_left()) => {
+        BanOutcome::Untrusted if handle.with_node(|node| node.has_left()) => {
             return Err(register(&RegisterError::Leaving));
         }
-        BanOutcome::Untrusted if handle.look(|node| node.keyring().identity().is_none()) => {
+        BanOutcome::Untrusted if handle.with_node(|node| node.keyring().identity().is_none()) => {
             "this member has no identity, so it cannot verify the ban: start it with identity=..., or ban from a member that \
              has one"
                 .into()

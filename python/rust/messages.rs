@@ -350,12 +350,12 @@ fn among(names: &[String]) -> impl Fn(&Member<'_>) -> bool {
 
 fn options(timeout: f64, may_repeat: bool) -> PyResult<CallOptions> {
     let ask = CallOptions::new().timeout(duration(timeout)?);
-    Ok(if may_repeat { ask.may_repeat() } else { ask })
+    Ok(if may_repeat { ask.idempotent() } else { ask })
 }
 
 /// Returns `None` if the member is no longer known.
 pub(crate) fn name_of(handle: &Handle<Talk>, member: MemberId) -> Option<String> {
-    handle.look(|node| node.member_by_id(member).map(|member| member.name().to_string()))
+    handle.with_node(|node| node.member_by_id(member).map(|member| member.name().to_string()))
 }
 
 fn names_of(handle: &Handle<Talk>, members: Vec<MemberId>) -> Vec<String> {

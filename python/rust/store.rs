@@ -41,7 +41,7 @@ impl Store {
         seconds: Option<f64>,
     ) -> PyResult<()> {
         let (handle, time) = (self.handle.get()?, seconds.map(duration).transpose()?);
-        if handle.look(|node| node.has_left()) {
+        if handle.with_node(|node| node.has_left()) {
             return Err(register(&RegisterError::Leaving));
         }
         let write = remove.into_iter().fold(StoreWrite::new(), |write, key| write.remove(key));

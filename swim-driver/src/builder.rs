@@ -186,7 +186,7 @@ impl<S> Builder<S> {
     /// restart, it finds the cluster again without [`join`](Self::join), even if all members were stopped.
     ///
     /// Registers that the builder sets belong to one run. A damaged file or a full disk causes a warning.
-    pub fn keep_in(mut self, file: impl Into<PathBuf>) -> Self {
+    pub fn state_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.state = Some(file.into());
         self
     }

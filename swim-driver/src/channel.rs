@@ -68,7 +68,7 @@ impl<M: Membership> Handle<M> {
     /// Returns the latest value of a state channel; see [`Node::state`] for how long it stays.
     #[must_use]
     pub fn state(&self, channel: &str) -> Option<ChannelState> {
-        self.look(|node| ChannelState::of(node, channel))
+        self.with_node(|node| ChannelState::of(node, channel))
     }
 
     /// Returns the values of a state channel, beginning with the current one.

@@ -137,25 +137,25 @@ impl<M: Machine> Handle<M> {
 
     /// Returns whether the machine has ended or was shut down.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.owner.shared.lock().has_ended()
     }
 
     /// Ends the machine immediately, without leaving the cluster, as in a crash. The driver closes the last descriptors
     /// when it runs next; [`shutdown`](Self::shutdown) waits for that.
-    pub fn end(&self) {
+    pub fn abort(&self) {
         self.owner.shared.lock().end();
     }
 
     /// Ends the machine immediately, without leaving the cluster, as in a crash. When it returns, the driver has
     /// stopped and all descriptors are closed. Has no effect after the end.
     pub async fn shutdown(&self) {
-        self.end();
-        self.gone().await;
+        self.abort();
+        self.closed().await;
     }
 
     /// Waits until the machine has ended, the driver has stopped, all descriptors are closed and the state is saved.
-    pub async fn gone(&self) {
+    pub async fn closed(&self) {
         let waiter = self.owner.shared.lock().end_waiters.register();
         poll_fn(|cx| {
             let mut state = self.owner.shared.lock();
@@ -170,9 +170,9 @@ impl<M: Machine> Handle<M> {
 }
 
 impl<M: Membership> Handle<M> {
-    /// Calls `look` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
-    pub fn look<R>(&self, look: impl FnOnce(&Node) -> R) -> R {
-        look(self.owner.shared.lock().machine.node())
+    /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
+    pub fn with_node<R>(&self, f: impl FnOnce(&Node) -> R) -> R {
+        f(self.owner.shared.lock().machine.node())
     }
 
     /// Returns the members that are alive or suspected, starting with this one.
@@ -236,16 +236,16 @@ impl<M: Membership> Handle<M> {
 
     /// Waits until this member has ended. Returns the reason: [`Fact::HasLeft`], [`Fact::NameConflict`] or
     /// [`Fact::Banned`]; `None` if the program ended it without leaving.
-    pub async fn ended(&self) -> Option<Fact> {
-        self.gone().await;
-        self.look(|node| node.ended_by().cloned())
+    pub async fn close_reason(&self) -> Option<Fact> {
+        self.closed().await;
+        self.with_node(|node| node.ended_by().cloned())
     }
 
     /// Returns the mean round trip of pings between this member and another one, if there were some.
     #[must_use]
     pub fn round_trip(&self, member: &str) -> Option<Duration> {
         let member = Name::new(member).ok()?.id();
-        self.look(|node| node.round_trip(member))
+        self.with_node(|node| node.round_trip(member))
     }
 
     /// Waits until `are_ready` returns `true` for the members, and returns them. Returns `None` if this member has
@@ -301,7 +301,7 @@ impl<M: Membership> Handle<M> {
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub async fn leave(&self) -> bool {
         self.owner.shared.while_running(M::leave);
-        self.gone().await;
+        self.closed().await;
         self.with(|member, _| member.node().has_left())
     }
 
@@ -312,7 +312,7 @@ impl<M: Membership> Handle<M> {
     pub async fn leave_within(&self, time: Duration) -> bool {
         let reserved = Duration::from_secs(1).min(time / 2);
         self.owner.shared.while_running(|member, now| member.leave_within(now, time - reserved));
-        self.gone().await;
+        self.closed().await;
         self.with(|member, _| member.node().has_left())
     }
 
@@ -403,7 +403,7 @@ impl<M: Membership + SetRegisters> Handle<M> {
     fn explain(&self, result: Option<Result<(), RegisterError>>) -> Result<(), Error> {
         match result.unwrap_or(Err(RegisterError::Leaving)) {
             Err(RegisterError::Leaving) => Err(self
-                .look(|node| unexpected_end(node).cloned())
+                .with_node(|node| unexpected_end(node).cloned())
                 .map_or(RegisterError::Leaving.into(), Error::Ended)),
             result => Ok(result?),
         }
@@ -430,7 +430,7 @@ impl<M: Membership> Handle<M> {
     /// Returns the name of this member.
     #[must_use]
     pub fn name(&self) -> swim_core::Name {
-        self.look(|node| node.local().name().clone())
+        self.with_node(|node| node.local().name().clone())
     }
 }
 

@@ -372,7 +372,7 @@ mod tests {
 
         let started = member(sealed()).identity(identity("db-1")).require_identities().spawn();
         let started = started.expect("a member");
-        assert!(started.look(|node| node.keyring().requires_identity()));
+        assert!(started.with_node(|node| node.keyring().requires_identity()));
         assert_eq!(
             started.ban(&operator().ban(Name::new("db-2").expect("a name"), 3_000)),
             BanOutcome::ShutOut
@@ -385,8 +385,9 @@ mod tests {
         let keyring = Keyring::sealed(swim_core::Key::from_bytes([7; 32]));
         let member = Builder::new("docs", "db-2", keyring, |handle, _, _| Ok(handle)).bind("127.0.0.1:0");
         let started = member.identity(identity("db-2")).ban(ban()).ban(other).spawn().expect("a member");
-        let banned = started
-            .look(|node| node.keyring().bans().map(|(ban, _)| ban.name().to_string()).collect::<Vec<_>>());
+        let banned = started.with_node(|node| {
+            node.keyring().bans().map(|(ban, _)| ban.name().to_string()).collect::<Vec<_>>()
+        });
         assert_eq!(banned, ["db-1"]);
     }
 }

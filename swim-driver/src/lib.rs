@@ -49,6 +49,7 @@ mod address;
 mod builder;
 mod channel;
 mod clock;
+mod deprecated;
 mod discovery;
 mod endpoint;
 mod error;

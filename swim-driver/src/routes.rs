@@ -158,7 +158,7 @@ impl<M: Membership + Send + 'static> Handle<M> {
     ///
     /// If no thread can be started.
     pub fn follow_address(&self, seeds: &[Addr]) -> io::Result<()> {
-        let (own, interval) = self.look(|node| (node.local().addr(), node.config().probe_interval));
+        let (own, interval) = self.with_node(|node| (node.local().addr(), node.config().probe_interval));
         let Some((bound, own)) = self.local_addr().as_ip().zip(own.as_ip()) else { return Ok(()) };
         let shared = Arc::clone(self.shared());
         if bound.ip().is_unspecified() {

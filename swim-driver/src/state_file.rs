@@ -172,7 +172,7 @@ impl StateFile {
     }
 
     /// Starts a thread that writes the state soon after important changes, after each `interval`, and at the end of the
-    /// member, for which [`Handle::gone`] waits. It calls `report` each second, with the failure of the last write.
+    /// member, for which [`Handle::closed`] waits. It calls `report` each second, with the failure of the last write.
     pub fn keep<M: Membership + Send + 'static>(
         mut self,
         handle: &Handle<M>,

@@ -361,8 +361,8 @@ impl<M: Machine> Simulated<M> {
         is_running
     }
 
-    /// Ends the machine, like [`Handle::end`], and notifies the tasks that wait for that.
-    pub fn end(&self) {
+    /// Ends the machine, like [`Handle::abort`], and notifies the tasks that wait for that.
+    pub fn abort(&self) {
         self.0.lock().close();
     }
 }

@@ -61,7 +61,7 @@ fn a_handle_refuses_to_work_in_a_forked_process() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let (handle, _events, _driving) = member(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     let commands: [(&str, Command); 6] = [
-        ("look", |handle| handle.look(|_| ())),
+        ("look", |handle| handle.with_node(|_| ())),
         ("set", |handle| handle.set("role", "db").unwrap()),
         ("tell", |handle| assert!(handle.tell(Dest::All, &TOPIC, &Bytes::new()).is_ok())),
         ("broadcast", |handle| assert!(handle.broadcast(&TOPIC, &Bytes::new()).is_ok())),

@@ -18,6 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["discovery"],
     &["server", "talk"],
     &["builder", "error"],
+    &["deprecated"],
 ];
 
 #[test]

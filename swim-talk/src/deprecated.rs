@@ -2,7 +2,7 @@
 
 use swim_core::{Instant, MemberId, Node, RegisterError};
 
-use crate::{CodecError, Schema, ShardKey, Talk, TopicId};
+use crate::{CallOptions, CodecError, Schema, ShardKey, Talk, TopicId};
 
 /// Former name of [`ShardKey`].
 #[deprecated(note = "use `ShardKey`")]
@@ -31,6 +31,16 @@ impl Talk {
     #[deprecated(note = "use `next_schema_mismatch`")]
     pub fn next_misfit(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
         self.next_schema_mismatch()
+    }
+}
+
+impl CallOptions {
+    /// Former name of [`idempotent`](Self::idempotent).
+    #[doc(hidden)]
+    #[deprecated(note = "use `idempotent`")]
+    #[must_use]
+    pub fn may_repeat(self) -> Self {
+        self.idempotent()
     }
 }
 

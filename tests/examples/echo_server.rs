@@ -33,7 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     runtime.block_on(async {
         let server = serve(Addr::unix_path(path.as_bytes())?, echo)?;
         println!("listening at {}", server.local_addr());
-        server.gone().await;
+        server.closed().await;
         Ok(())
     })
 }

@@ -228,16 +228,16 @@ impl Handle {
         of_each!(self, handle => wait handle.shutdown());
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        of_each!(self, handle => handle.has_ended())
+    pub(crate) fn is_closed(&self) -> bool {
+        of_each!(self, handle => handle.is_closed())
     }
 
-    pub(crate) fn end(&self) {
-        of_each!(self, handle => handle.end());
+    pub(crate) fn abort(&self) {
+        of_each!(self, handle => handle.abort());
     }
 
-    pub(crate) fn gone(&self) {
-        of_each!(self, handle => wait handle.gone());
+    pub(crate) fn closed(&self) {
+        of_each!(self, handle => wait handle.closed());
     }
 
     /// Waits until a watch returns a matching roster.

@@ -251,7 +251,7 @@ fn a_program_continues_after_its_member_has_left_or_ended() {
             } else {
                 cluster.shutdown().await;
             }
-            assert!(cluster.has_ended() && news.next().await.is_none());
+            assert!(cluster.is_closed() && news.next().await.is_none());
             assert!(matches!(cluster.set("role", "primary"), Err(Error::Register(_))));
             cluster.sleep(secs(20)).await;
             count.up();

@@ -183,7 +183,7 @@ fn streams_of_a_member_that_ends_are_aborted_and_not_finished() {
         alice.serve(&LENGTH, 4, |text, _request| async move { Ok(text.len()) }).expect("room");
         assert_eq!(bob.ask(Dest::Any, &LENGTH, &"four".into()).await.expect("an answer"), 4);
         let before = network.aborted.load(Relaxed);
-        bob.end();
+        bob.abort();
         while network.aborted.load(Relaxed) == before {
             smol::Timer::after(Duration::from_millis(1)).await;
         }

@@ -214,7 +214,8 @@ impl CborBridge {
         let arguments = Item::read(message.body()).filter(Item::is_array);
         let Some(request) = message.request() else {
             let has_service = |other: &[u8]| other == service.to_string().as_bytes();
-            let is_oldest = self.ours.look(|node| bridge::is_oldest(node, &register(&method), has_service));
+            let is_oldest =
+                self.ours.with_node(|node| bridge::is_oldest(node, &register(&method), has_service));
             if let Some(arguments) = arguments.filter(|_| is_oldest) {
                 let datagram = Message::Notification { method: &method, arguments }.encode();
                 let _lost = self.socket.send_to(&datagram, service).await;

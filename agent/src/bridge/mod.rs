@@ -92,7 +92,7 @@ pub(crate) fn run(args: &BridgeArgs, clock: Clock) -> Result<(), Problem> {
 /// Publishes the id of this bridge in the other system as a register. Call this repeatedly, because a reload of the
 /// settings removes the register.
 fn announce(ours: &Handle, register: &str, id: &[u8]) {
-    let is_announced = ours.look(|node| node.local().register(register) == Some(id));
+    let is_announced = ours.with_node(|node| node.local().register(register) == Some(id));
     if !is_announced && let Err(error) = ours.set(register, id) {
         tracing::debug!(%error, "cannot announce the bridge");
     }

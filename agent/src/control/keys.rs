@@ -103,7 +103,7 @@ impl Agent {
 
     async fn query_all(&self, command: &str, payload: &str) -> Result<Responses, String> {
         let mut silent: BTreeSet<Name> =
-            self.handle.look(|node| node.members().map(|member| member.name().clone()).collect());
+            self.handle.with_node(|node| node.members().map(|member| member.name().clone()).collect());
         let mut received = BTreeMap::new();
         let name = format!("{INTERNAL}{command}");
         let answers = self.messages.ask(&name, payload.as_bytes(), TIMEOUT, &|_| true)?;
@@ -119,12 +119,12 @@ impl Agent {
 
     /// Returns the fingerprints of this node's keys. The first one seals.
     pub(super) fn fingerprints(&self) -> Vec<String> {
-        self.handle.look(|node| fingerprints(node.keyring()))
+        self.handle.with_node(|node| fingerprints(node.keyring()))
     }
 
     /// Rejects a new key if others could read it on the way, or if the cluster would no longer encrypt after using it.
     fn check_encryption(&self, new: &str) -> Result<(), String> {
-        let suite = self.handle.look(|node| node.keyring().keys().next().map(Key::suite));
+        let suite = self.handle.with_node(|node| node.keyring().keys().next().map(Key::suite));
         let why = match suite {
             None => {
                 "this cluster has no key, so a new one would be sent in plain text: set key_file on every node instead"

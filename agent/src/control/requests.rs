@@ -95,7 +95,7 @@ impl Agent {
             Request::Report => Ok(Reply::Report(self.report())),
             Request::Ban(ban) => self.ban(&ban.ban).map(|was_known| Reply::Banned { was_known }),
             Request::GetCoordinate(request) => {
-                let coordinate = self.handle.look(|node| node.coordinate_of(&request.node));
+                let coordinate = self.handle.with_node(|node| node.coordinate_of(&request.node));
                 Ok(Reply::Coordinate(coordinate.map(|known| Coordinate {
                     adjustment: known.adjustment.into(),
                     error: known.error.into(),
@@ -109,7 +109,7 @@ impl Agent {
 
     fn members(&self) -> Vec<serf_rpc::Member> {
         let now = self.handle.now();
-        self.handle.look(|node| members::all(node, self.troubles.departures(), now))
+        self.handle.with_node(|node| members::all(node, self.troubles.departures(), now))
     }
 
     /// Removes tags, and then sets others.
@@ -130,7 +130,8 @@ impl Agent {
 
     /// Removes the registers about maintenance when it ends, so that operators need not remember it.
     pub(super) fn end_maintenance_in_time(&self) {
-        let has_any = self.handle.look(|node| node.local().registers().any(|(key, _)| is_maintenance(key)));
+        let has_any =
+            self.handle.with_node(|node| node.local().registers().any(|(key, _)| is_maintenance(key)));
         *self.maintenance.lock() =
             has_any.then(|| tasks::spawn(remove_ended_maintenance(self.handle.clone())));
     }
@@ -139,7 +140,7 @@ impl Agent {
     async fn join(&self, join: Join) -> Result<u32, String> {
         let seeds = smol::unblock(move || resolve(&join.existing)).await?;
         let (own, seeds): (Vec<_>, Vec<_>) = seeds.into_iter().partition(|seed| is_own(&self.handle, seed));
-        if seeds.is_empty() && self.handle.look(|node| node.members().count()) == 1 {
+        if seeds.is_empty() && self.handle.with_node(|node| node.members().count()) == 1 {
             return Err(explain_own_addrs(&own));
         }
         let (mut joined, mut failures) = (0, Vec::new());
@@ -185,7 +186,7 @@ impl Agent {
         let mut polls_left = JOIN_TIMEOUT.as_millis() / JOIN_POLL_INTERVAL.as_millis();
         loop {
             let outcomes: Vec<_> =
-                self.handle.look(|node| seeds.iter().map(|seed| node.joined_through(seed)).collect());
+                self.handle.with_node(|node| seeds.iter().map(|seed| node.joined_through(seed)).collect());
             if polls_left == 0 || outcomes.iter().all(Option::is_some) {
                 return outcomes;
             }
@@ -223,7 +224,7 @@ impl Agent {
             Ok(0) | Err(_) => {
                 // As in Serf: 16 rounds of gossip, and more in a large cluster.
                 let (interval, members) =
-                    self.handle.look(|node| (node.config().gossip_interval, node.members().count()));
+                    self.handle.with_node(|node| (node.config().gossip_interval, node.members().count()));
                 (interval * 16 * ((members + 1).ilog10() + 1)).max(QUERY_TIMEOUT_MIN)
             }
             Ok(nanos) => Duration::from_nanos(nanos),
@@ -235,7 +236,7 @@ impl Agent {
 
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let io = self.handle.stats();
-        let (swim, serf, tags) = self.handle.look(|node| {
+        let (swim, serf, tags) = self.handle.with_node(|node| {
             let count = |state| node.departed().filter(|member| member.state() == state).count();
             let time = self.messages.time().to_string();
             // HMAC authenticates frames, but does not encrypt them.
@@ -331,7 +332,7 @@ impl Agent {
                      with: swim ban {member} --signed-by operator.key FILE"
                 )
             }
-            BanOutcome::Untrusted if self.handle.look(|node| node.keyring().identity().is_none()) => {
+            BanOutcome::Untrusted if self.handle.with_node(|node| node.keyring().identity().is_none()) => {
                 "this node has no identity, so it cannot verify the ban: send it to a node that has one".into()
             }
             BanOutcome::Untrusted => {
@@ -348,7 +349,7 @@ impl Agent {
 
     /// Handles the event that `swim force-leave` sends to all members: to subscribers, the member leaves.
     pub(super) fn force_leave(&self, name: &str, prune: bool) {
-        let membership = self.handle.look(|node| {
+        let membership = self.handle.with_node(|node| {
             let fact = self.troubles.departures().remove(node, name, prune)?;
             Some(Membership { fact, member: entry(node, name) })
         });

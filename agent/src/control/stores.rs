@@ -56,7 +56,7 @@ fn values(
     query: &Query,
     read: fn(StoreView<'_>, &str) -> Option<Vec<u8>>,
 ) -> Result<Boxed<Record>, String> {
-    if !handle.look(|node| all(node).any(|member| StoreView::is_published_by(&member))) {
+    if !handle.with_node(|node| all(node).any(|member| StoreView::is_published_by(&member))) {
         return Ok(stream::once(Record::Done).boxed());
     }
     handle.store(config).map_err(|error| error.to_string())?;
@@ -70,7 +70,7 @@ fn values(
         })
         .await;
         let mut names: BTreeSet<Name> =
-            handle.look(|node| node.members().map(|member| member.name().clone()).collect());
+            handle.with_node(|node| node.members().map(|member| member.name().clone()).collect());
         names.extend(handle.stores().into_iter().map(|(name, _)| name));
         names.retain(|name| members.is_empty() || members.iter().any(|member| member == name.as_str()));
         stream::iter(names).flat_map(move |name| {

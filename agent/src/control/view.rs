@@ -121,11 +121,11 @@ impl Agent {
     pub(super) fn view(&self, payload: &str) -> String {
         if payload == NAMES {
             let names = |node: &Node| node.members().map(|member| member.name().as_str()).collect::<Value>();
-            return self.handle.look(names).to_string();
+            return self.handle.with_node(names).to_string();
         }
         if payload == FAILURES {
             let now = self.handle.now();
-            let failures = self.handle.look(|node| self.troubles.departures().failures(node, now));
+            let failures = self.handle.with_node(|node| self.troubles.departures().failures(node, now));
             return failures.iter().take(INHERITED_MAX).map(Failure::to_json).collect::<Value>().to_string();
         }
         let mut troubles = self.troubles.now();
@@ -137,8 +137,8 @@ impl Agent {
         };
         let view = View {
             key: self.fingerprints().into_iter().next(),
-            operator: self.handle.look(operator),
-            alive: self.handle.look(hash_of_members),
+            operator: self.handle.with_node(operator),
+            alive: self.handle.with_node(hash_of_members),
             time: Some(clock::now()),
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
         };
@@ -157,7 +157,7 @@ pub(super) async fn inherit_failures(agent: Arc<Agent>) {
     let (mut has_response, mut pause) = (false, INHERIT_INTERVAL);
     while !has_response {
         Timer::after(pause).await;
-        let queried = agent.handle.look(members_to_compare);
+        let queried = agent.handle.with_node(members_to_compare);
         if queried.is_empty() {
             continue;
         }
@@ -184,7 +184,7 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
     let mut hashes = BTreeMap::<Name, u64>::new();
     loop {
         Timer::after(COMPARE_INTERVAL).await;
-        let queried = agent.handle.look(members_to_compare);
+        let queried = agent.handle.with_node(members_to_compare);
         let is_recipient = |member: &Member<'_>| queried.contains(member.name());
         let answers = agent.messages.ask(VIEW, b"", COMPARE_TIMEOUT, &is_recipient);
         let Some(answers) = answers.ok().filter(|_| !queried.is_empty()) else {
@@ -208,7 +208,7 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
             }
         }
         let is_alive =
-            |name: &Name| agent.handle.look(|node| node.members().any(|member| member.name() == name));
+            |name: &Name| agent.handle.with_node(|node| node.members().any(|member| member.name() == name));
         let blocked: Vec<_> = silent
             .iter()
             .filter(|(name, missed)| **missed >= MISSED_RESPONSES && is_alive(name))
@@ -221,7 +221,7 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
             false => blocked.into_iter().chain(wrong_clocks(&clocks, &own)).collect(),
         };
         // A list that still changes is being gossiped, and lists of large clusters are expensive to fetch.
-        let own_hash = agent.handle.look(hash_of_members);
+        let own_hash = agent.handle.with_node(hash_of_members);
         let differing = hashes
             .iter()
             .filter(|(name, hash)| **hash != own_hash && earlier_hashes.get(*name) == Some(*hash));
@@ -249,7 +249,7 @@ async fn check_own_presence(agent: &Agent, members: &[Name]) -> Option<Trouble> 
             witnesses += 1;
         }
     }
-    let addr = agent.handle.look(|node| node.local().addr().to_string());
+    let addr = agent.handle.with_node(|node| node.local().addr().to_string());
     (witnesses >= WITNESSES_MIN).then(|| Trouble::new(TroubleKind::Unreachable, own.as_str()).because(addr))
 }
 

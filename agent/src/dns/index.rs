@@ -35,7 +35,7 @@ impl MemberIndex {
 
     pub(crate) fn current(&self) -> Arc<Index> {
         let mut cached = self.cached.lock();
-        let version = (self.handle.look(Node::version), self.troubles.departures().changes());
+        let version = (self.handle.with_node(Node::version), self.troubles.departures().changes());
         match &*cached {
             Some((known, index)) if *known == version => Arc::clone(index),
             _ => {
@@ -47,9 +47,9 @@ impl MemberIndex {
     }
 
     fn members(&self) -> Vec<DnsMember> {
-        let names: Vec<Name> = self
-            .handle
-            .look(|node| node.members().chain(node.departed()).map(|member| member.name().clone()).collect());
+        let names: Vec<Name> = self.handle.with_node(|node| {
+            node.members().chain(node.departed()).map(|member| member.name().clone()).collect()
+        });
         read_members(&self.handle, &names, |node, member| Some(self.to_dns_member(node, member)))
     }
 

@@ -50,7 +50,7 @@ impl CommandInput {
                 format!("{}\n", crate::json::text(&trouble_object(trouble, *begins))).into_bytes(),
             ),
         };
-        let mut environment = handle.look(|node| {
+        let mut environment = handle.with_node(|node| {
             let local = node.local();
             let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
             let mut variables = vec![
@@ -95,7 +95,7 @@ fn member_line(Entry { peer, registers }: &Entry, handle: &Handle) -> String {
         Some(line(&peer.name, &peer.addr, member.registers()))
     };
     let last = || line(&peer.name, &peer.addr, registers.iter().map(|(key, value)| (&**key, &**value)));
-    handle.look(|node| current(node)).unwrap_or_else(last)
+    handle.with_node(|node| current(node)).unwrap_or_else(last)
 }
 
 /// Formats name, address, role and tags, separated by tabs.

@@ -122,7 +122,7 @@ impl Site {
                 StatusCode::Unavailable,
                 "stalled: the node has missed its deadlines for several seconds",
             ),
-            "/health" => match self.handle.look(Node::has_left) {
+            "/health" => match self.handle.with_node(Node::has_left) {
                 false => Response::text(StatusCode::Ok, "running"),
                 true => Response::text(StatusCode::Unavailable, "left"),
             },
@@ -136,7 +136,7 @@ impl Site {
 
     /// The node is ready once it has joined its cluster, or if there is no other member to join.
     fn readiness(&self) -> Response {
-        let (members, has_left) = self.handle.look(|node| (node.members().len(), node.has_left()));
+        let (members, has_left) = self.handle.with_node(|node| (node.members().len(), node.has_left()));
         let has_joined = self.journal.read().has_joined;
         let must_join = self.expected_peers.exist() && !self.expected_peers.was_last_member;
         let own = own_name(&self.handle).to_string();
@@ -227,7 +227,7 @@ async fn wait_for_members(site: &Arc<Site>, request: &Request) {
     let changed = async {
         let mut seen = None;
         loop {
-            let current = (site.handle.look(Node::version), site.troubles.departures().changes());
+            let current = (site.handle.with_node(Node::version), site.troubles.departures().changes());
             let (site, query) = (Arc::clone(site), Arc::clone(&query));
             if seen.replace(current) != Some(current)
                 && smol::unblock(move || query.version != Some(hash(&query.list(&site)))).await
@@ -275,7 +275,7 @@ impl MembersQuery {
     /// Returns the matching members by name, so that the order is the same on all nodes.
     fn list(&self, site: &Site) -> Vec<Member> {
         let now = site.handle.now();
-        let mut members = site.handle.look(|node| members::all(node, site.troubles.departures(), now));
+        let mut members = site.handle.with_node(|node| members::all(node, site.troubles.departures(), now));
         members.retain(|member| self.filter.accepts(member));
         members.sort_by(|a, b| a.name.cmp(&b.name));
         members

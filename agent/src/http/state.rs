@@ -27,7 +27,7 @@ const DEPARTED_MAX: usize = 100;
 pub(crate) fn state(site: &Site, known: Option<u64>, after: u64) -> Value {
     let (events, last) = site.journal.read().after(after);
     let removals = site.troubles.departures().changes();
-    let mut state = site.handle.look(|node| {
+    let mut state = site.handle.with_node(|node| {
         let stats = node.stats();
         json!({
             "name": node.local().name().as_str(),
@@ -69,11 +69,11 @@ struct MemberSnapshot {
 
 fn members(site: &Site) -> Value {
     let suspected_by = site.journal.read().suspected_by.clone();
-    let names = site.handle.look(listed_names);
+    let names = site.handle.with_node(listed_names);
     let now = site.handle.now();
     let members = read_members(&site.handle, &names, |node, member| snapshot(site, node, member, now));
     let (inherited, in_maintenance) =
-        site.handle.look(|node| (site.troubles.departures().inherited(node, now), in_maintenance(node)));
+        site.handle.with_node(|node| (site.troubles.departures().inherited(node, now), in_maintenance(node)));
     let known = members.iter().map(|member| to_json(member, &suspected_by));
     let mut all: Vec<_> = known.chain(inherited.iter().map(inherited_to_json)).collect();
     for member in &mut all {

@@ -228,7 +228,7 @@ impl Messages {
         self.time.fetch_max(time, Ordering::Relaxed);
         let (name, payload) = (name.to_owned(), payload.to_vec());
         let is_internal = name.starts_with(INTERNAL);
-        let is_local = self.handle.look(|node| node.local().name().id() == message.from());
+        let is_local = self.handle.with_node(|node| node.local().name().id() == message.from());
         let from =
             (!is_local).then(|| self.name_of(message.from()).unwrap_or_else(|| "an unknown member".into()));
         // The node that sends an event or query has logged the command already.
@@ -271,7 +271,7 @@ impl Messages {
 }
 
 fn name_of(handle: &Handle, id: MemberId) -> Option<Name> {
-    handle.look(|node| node.member_by_id(id).map(|member| member.name().clone()))
+    handle.with_node(|node| node.member_by_id(id).map(|member| member.name().clone()))
 }
 
 /// Returns flags, Lamport time, name and payload.

@@ -122,7 +122,7 @@ pub(crate) fn node_metrics(handle: &Handle, cluster: &str, troubles: &Troubles) 
         metrics
     });
     handle.stats().add_metrics(&mut metrics);
-    let (identified, bans) = handle.look(|node| {
+    let (identified, bans) = handle.with_node(|node| {
         let identified = node.members().filter(Member::has_identity).count();
         (identified, node.keyring().bans().count())
     });

@@ -93,7 +93,7 @@ pub(crate) fn run_with<B>(
         let (handle, services) = (handle.clone(), services.clone());
         move || {
             services.end();
-            let leave_timeout = handle.look(|node| node.config().leave_timeout);
+            let leave_timeout = handle.with_node(|node| node.config().leave_timeout);
             adapter::leave(&handle, leave_timeout + DRAIN_TIMEOUT);
         }
     };
@@ -138,7 +138,7 @@ pub(crate) fn run_with<B>(
         let writer = state.keep(&handle, settings.state_interval, move |failure| {
             troubles.report(TroubleKind::State, "", failure.map(Into::into));
             if let Some(has_others) =
-                troubles.handle().look(|node| (!node.has_left()).then(|| node.members().len() > 1))
+                troubles.handle().with_node(|node| (!node.has_left()).then(|| node.members().len() > 1))
             {
                 mark.update(has_others);
             }

@@ -87,7 +87,7 @@ impl Reloader {
     /// Updates the deadline for plain frames. It is a wall-clock time, while the node has a monotonic clock, which
     /// stands still during suspend and does not notice that the date has been set.
     fn update_mode(&self) {
-        if self.handle.look(|node| matches!(node.keyring().mode(), None | Some(Mode::Strict))) {
+        if self.handle.with_node(|node| matches!(node.keyring().mode(), None | Some(Mode::Strict))) {
             return;
         }
         let Ok(mode) = mode(&self.current, self.handle.now()) else { return };
@@ -118,7 +118,7 @@ impl Reloader {
         let bans = read_bans(&settings.bans)?;
         self.warn_of_exclusion(&keyring);
         let issued = |keyring: &Keyring| keyring.identity().map(Identity::issued);
-        let is_same_identity = issued(&keyring) == self.handle.look(|node| issued(node.keyring()));
+        let is_same_identity = issued(&keyring) == self.handle.with_node(|node| issued(node.keyring()));
         let keys_changed = self.apply(&settings, keyring)?;
         if keys_changed && !changed.iter().any(|key| key.starts_with("key_file") || key.starts_with("secret"))
         {
@@ -165,13 +165,13 @@ impl Reloader {
         let keyring = keyring(settings, self.handle.now())?;
         let mut identified = keyring.clone();
         identify(settings, &mut identified)?;
-        let has_identity = self.handle.look(|node| node.keyring().identity().is_some());
+        let has_identity = self.handle.with_node(|node| node.keyring().identity().is_some());
         Ok(if has_identity { identified } else { keyring })
     }
 
     /// Names the members that a new `identity_required` excludes. They would otherwise fail without an explanation.
     fn warn_of_exclusion(&self, keyring: &Keyring) {
-        let excluded: Vec<_> = self.handle.look(|node| match keyring.requires_identity() {
+        let excluded: Vec<_> = self.handle.with_node(|node| match keyring.requires_identity() {
             true if !node.keyring().requires_identity() => {
                 let others = node.members().filter(|member| !member.has_identity());
                 others.map(|member| show(member.name())).collect()

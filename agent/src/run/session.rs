@@ -75,10 +75,10 @@ impl<'a> Session<'a> {
     /// Prints the first line, from which scripts read the port.
     pub(crate) fn print_listening(&self, first: FirstLine<'_>) -> Result<(), Problem> {
         let (addr, cluster) = (self.handle.local_addr(), &self.settings.cluster);
-        let (seal, mode) = self.handle.look(|node| (describe(node.keyring()), node.keyring().mode()));
+        let (seal, mode) = self.handle.with_node(|node| (describe(node.keyring()), node.keyring().mode()));
         let sealed = matches!(mode, Some(Mode::Strict | Mode::AcceptPlain { .. }));
         let preset = word(&self.settings.preset);
-        let advertised = self.handle.look(|node| node.local().addr());
+        let advertised = self.handle.with_node(|node| node.local().addr());
         let suffix = match (advertised == *addr, &self.settings.advertise) {
             (true, _) => String::new(),
             (false, Some(_)) => format!(", advertised as {advertised}"),
@@ -119,7 +119,7 @@ impl<'a> Session<'a> {
         let before = fact.member().and_then(|name| self.roster.get(name.as_str()).cloned());
         if self.roster.fold(event).is_err() {
             // Events were lost.
-            self.roster = self.handle.look(Roster::of);
+            self.roster = self.handle.with_node(Roster::of);
         }
         self.troubles.handle_fact(fact);
         if matches!(fact, Fact::Updated { key, .. } if is_reserved(key)) {
@@ -172,7 +172,7 @@ impl<'a> Session<'a> {
                 mismatch.as_ref().map_or_else(|| text::join_failure(*reason).into(), Mismatch::in_words);
             self.troubles.record(TroubleKind::Alone, &format!("{seed}: {why}"));
         }
-        let confirmations = self.handle.look(Node::leave_confirmations);
+        let confirmations = self.handle.with_node(Node::leave_confirmations);
         let object = || {
             let fields = json::with(json::fact(fact), "members", json!(self.roster.len()));
             match fact {
@@ -207,7 +207,7 @@ impl<'a> Session<'a> {
     fn find_mismatch(&mut self, fact: &Fact) -> Option<Mismatch> {
         let Fact::JoinFailed { seed, reason, .. } = fact else { return None };
         let mut counted =
-            || self.handle.look(|node| self.counters.new_cause(node.stats(), &self.settings.cluster));
+            || self.handle.with_node(|node| self.counters.new_cause(node.stats(), &self.settings.cluster));
         let serf = || is_serf_agent(seed).then_some(Mismatch::Serf);
         match reason {
             // If several seeds respond at once, all responses are counted before the first failure is reported.
@@ -239,7 +239,7 @@ impl<'a> Session<'a> {
     }
 
     fn line(&self, fact: &Fact, leave_confirmations: usize) -> Line {
-        let leave_timeout = || readable(self.handle.look(|node| node.config().leave_timeout));
+        let leave_timeout = || readable(self.handle.with_node(|node| node.config().leave_timeout));
         match fact {
             Fact::Left { member } if member.name == self.name => {
                 let detail = format!(
@@ -268,14 +268,14 @@ impl<'a> Session<'a> {
 
     fn finish(&self) -> Result<(), Problem> {
         let io = self.handle.stats();
-        let (stats, has_left) = self.handle.look(|node| (node.stats().clone(), node.has_left()));
+        let (stats, has_left) = self.handle.with_node(|node| (node.stats().clone(), node.has_left()));
         let line = Line::new(Label::plain("ended"), "", text::summary(&stats));
         let object = || json::object(json!({"event": "ended", "stats": json::stats(&stats, &io)}));
         self.output.print_last(&line, object)?;
         let name = text::show(&self.name);
         match &self.eviction {
             Some(Eviction::Banned) => {
-                let signed_at = self.handle.look(|node| {
+                let signed_at = self.handle.with_node(|node| {
                     let mut bans = node.keyring().bans().map(|(ban, _)| ban);
                     bans.find(|ban| *ban.name() == self.name).map(Ban::at)
                 });

@@ -33,7 +33,7 @@ const FLAPPING: Duration = Duration::from_secs(120);
 /// Queues the members and counters for output.
 pub(super) fn print_members(handle: &Handle, output: &Output) {
     let io = handle.stats();
-    let (roster, stats) = handle.look(|node| (Roster::of(node), node.stats().clone()));
+    let (roster, stats) = handle.with_node(|node| (Roster::of(node), node.stats().clone()));
     let member_line = |entry: &Entry| {
         let registers = entry.registers.iter().filter(|(key, _)| !is_reserved(key));
         let registers: Vec<_> = registers.map(|(key, value)| text::assignment(key, Some(value))).collect();
@@ -99,7 +99,7 @@ pub(super) fn watch_troubles(
             troubles.report(TroubleKind::Unreachable, "", lost_address(handle.local_addr()));
             let current = troubles.with_symptoms();
             // A node that has left does not see any troubles, but they have not ended.
-            if handle.look(Node::has_left) {
+            if handle.with_node(Node::has_left) {
                 return;
             }
             let without_symptoms = current.iter().filter(|trouble| !trouble.is_symptom).cloned().collect();

@@ -140,7 +140,7 @@ impl Troubles {
             return self.record(TroubleKind::Unreachable, &cause);
         }
         let now = self.handle.now();
-        self.handle.look(|node| self.evidence.lock().handle_fact(now, node, fact));
+        self.handle.with_node(|node| self.evidence.lock().handle_fact(now, node, fact));
     }
 
     /// Records an event about this node, such as a failed join. The trouble expires unless the event recurs.
@@ -167,7 +167,7 @@ impl Troubles {
     /// Whether the failure or return of a member is part of an outage of its zone.
     pub(crate) fn is_in_zone_outage(&self, member: &Name) -> bool {
         let now = self.handle.now();
-        self.handle.look(|node| {
+        self.handle.with_node(|node| {
             let zone = node.member(member.as_str()).and_then(|member| member.zone());
             self.evidence.lock().outages.explains(now, zone, member)
         })
@@ -184,7 +184,7 @@ impl Troubles {
     /// counters.
     pub(crate) fn with_symptoms(&self) -> Vec<Trouble> {
         let now = self.handle.now();
-        self.handle.look(|node| {
+        self.handle.with_node(|node| {
             let observation = Observation::new(now, node, self.handle.local_addr(), &self.departures);
             let mut evidence = self.evidence.lock();
             evidence.observe(&observation);

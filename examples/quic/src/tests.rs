@@ -56,6 +56,6 @@ fn a_member_that_returns_from_main_has_left() -> Result<()> {
     ends.block_on(async { bob.ask(Dest::Any, &GREET, &String::new()).await })?;
     drop(ends);
     stays.block_on(alice.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 1)))?;
-    assert_eq!(alice.look(|node| node.member("bob").map(|bob| bob.state())), Some(State::Left));
+    assert_eq!(alice.with_node(|node| node.member("bob").map(|bob| bob.state())), Some(State::Left));
     Ok(())
 }

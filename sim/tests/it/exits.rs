@@ -175,7 +175,7 @@ fn a_call_to_the_owner_of_a_key_reaches_the_next_owner_at_once() {
         .collect();
     cluster.run_for(SECOND * 5);
     let call = |cluster: &mut Cluster<Talk>| {
-        let ask = CallOptions::new().may_repeat();
+        let ask = CallOptions::new().idempotent();
         cluster.with(NodeId(0), |talk, now| {
             talk.ask(now, Dest::owner("alice"), TOPIC, Bytes::new(), ask).unwrap()
         });

@@ -82,13 +82,13 @@ impl Server {
 
     /// Returns whether the server has ended, because it was shut down or its socket broke.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         !self.0.lock().is_running()
     }
 
     /// Ends the server. Its handlers get the error `Closed` when they receive or send, and queued datagrams are
     /// dropped.
-    pub fn end(&self) {
+    pub fn abort(&self) {
         // Handlers are not cancelled, because a thread cannot be.
         self.0.lock().end();
     }
@@ -96,12 +96,12 @@ impl Server {
     /// Ends the server and waits until its handlers have returned and all descriptors are closed. Has no effect after
     /// the end.
     pub async fn shutdown(&self) {
-        self.end();
-        self.gone().await;
+        self.abort();
+        self.closed().await;
     }
 
     /// Waits until the server has ended, its handlers have returned, and all descriptors are closed.
-    pub async fn gone(&self) {
+    pub async fn closed(&self) {
         let waiter = self.0.lock().end_waiters.register();
         poll_fn(|cx| {
             let mut state = self.0.lock();
@@ -117,7 +117,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.end();
+        self.abort();
     }
 }
 

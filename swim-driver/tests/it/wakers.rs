@@ -75,10 +75,10 @@ fn waking_a_reader_can_drop_its_task() {
         let (handle, mut events, _driving) = toy();
         begin(async move { while events.next().await.is_some() {} });
         let watched = handle.clone();
-        begin(async move { watched.gone().await });
+        begin(async move { watched.closed().await });
         returns(move || {
             if end {
-                handle.end();
+                handle.abort();
             } else {
                 handle.with(Toy::alarm_at);
             }
@@ -119,7 +119,7 @@ fn waking_a_handler_can_drop_its_task() -> Result<(), Box<dyn Error>> {
         client.send(b"hello again")?;
         returns(move || {
             if end {
-                server.end();
+                server.abort();
             } else {
                 receive(&mut serving, |_| (server.stats().received == 2).then_some(()));
             }
@@ -132,8 +132,8 @@ fn waking_a_handler_can_drop_its_task() -> Result<(), Box<dyn Error>> {
 fn the_waker_of_a_task_that_stops_waiting_for_the_end_is_dropped() -> Result<(), Box<dyn Error>> {
     let (handle, _events, _driving) = toy();
     let (server, _serving) = server::listen(&localhost().into(), server::Options::default())?;
-    assert_eq!(kept_after(|| handle.gone()), 0);
-    assert_eq!(kept_after(|| server.gone()), 0);
+    assert_eq!(kept_after(|| handle.closed()), 0);
+    assert_eq!(kept_after(|| server.closed()), 0);
     Ok(())
 }
 

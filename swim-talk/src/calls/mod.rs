@@ -15,7 +15,7 @@
 //! * or the callee, or a relay, has responded with an error whose [`may_have_run`](CallErrorKind::may_have_run) is false.
 //!
 //! A broken link and a timeout are no such evidence, so they end the call. Only an idempotent call
-//! ([`CallOptions::may_repeat`]) is sent again after a broken link, and its error then never claims that it has not run.
+//! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not run.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

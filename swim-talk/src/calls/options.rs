@@ -17,7 +17,7 @@ pub struct CallOptions {
     /// Cleared if the program has set `wait_for_handler`.
     pub(crate) waits_for_restart: bool,
     pub(crate) acks: bool,
-    pub(crate) may_repeat: bool,
+    pub(crate) is_idempotent: bool,
     pub(crate) in_parts: bool,
     pub(crate) runs_to_end: bool,
     pub(crate) trace: Option<TraceContext>,
@@ -30,7 +30,7 @@ impl Default for CallOptions {
             wait_for_handler: Duration::from_secs(1),
             waits_for_restart: true,
             acks: false,
-            may_repeat: false,
+            is_idempotent: false,
             in_parts: false,
             runs_to_end: false,
             trace: None,
@@ -82,10 +82,11 @@ impl CallOptions {
         Self { acks: true, ..self }
     }
 
-    /// Sends the request again if a connection breaks before the response, so it may run more than once.
+    /// Declares the request idempotent: it is sent again if a connection breaks before the response, so it may run more
+    /// than once.
     #[must_use]
-    pub fn may_repeat(self) -> Self {
-        Self { may_repeat: true, ..self }
+    pub fn idempotent(self) -> Self {
+        Self { is_idempotent: true, ..self }
     }
 
     /// Returns options that repeat the call until `limit`: while no member serves the topic, such as the next owner of
@@ -94,7 +95,7 @@ impl CallOptions {
     /// Allow more than the several seconds after which a crash is detected.
     #[must_use]
     pub fn keep_trying(limit: Duration) -> Self {
-        Self::new().timeout(limit).wait_for_handler(limit).may_repeat()
+        Self::new().timeout(limit).wait_for_handler(limit).idempotent()
     }
 
     /// Does not cancel handlers when the call is cancelled: they run until the timeout, for instance if the caller

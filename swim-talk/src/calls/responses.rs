@@ -247,7 +247,7 @@ impl Calls {
             return violated!("an open request belongs to an open call");
         };
         // Not after the first part of the response: the caller would read that part again.
-        let may_repeat = call.ask.may_repeat && !call.parts.contains_key(&member);
+        let may_repeat = call.ask.is_idempotent && !call.parts.contains_key(&member);
         if may_repeat {
             if !call.lost.contains(&member) {
                 call.lost.push(member);

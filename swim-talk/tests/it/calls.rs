@@ -271,7 +271,7 @@ fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
     config.leave_time = ms(4_000);
     let (mut cluster, nodes, _) = cluster_of(82, 3, config);
     cluster.with(nodes[1], |app, _| app.handling = ms(3_000));
-    let again = CallOptions::default().timeout(ms(10_000)).may_repeat();
+    let again = CallOptions::default().timeout(ms(10_000)).idempotent();
     let job = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "job", again);
     run(&mut cluster, ms(100));
     cluster.with(nodes[1], |app, now| app.talk.leave(now));

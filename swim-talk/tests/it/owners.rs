@@ -92,7 +92,7 @@ fn a_request_to_a_crashed_owner_fails_or_waits_for_the_next_one() {
     let [first, second] = owners(&mut cluster, nodes[0], ECHO, 2)[..] else { panic!("two") };
     cluster.crash(nodes[number(&nodes, first)]);
     let brief = ask(&mut cluster, nodes[0], CallOptions::new().timeout(ms(2_000)));
-    let repeated = CallOptions::new().timeout(ms(60_000)).wait_for_handler(ms(60_000)).may_repeat();
+    let repeated = CallOptions::new().timeout(ms(60_000)).wait_for_handler(ms(60_000)).idempotent();
     let repeated = ask(&mut cluster, nodes[0], repeated);
     run(&mut cluster, ms(2_001));
     let Some(Err(fault)) = reply(&cluster, nodes[0], brief) else { panic!("it ends in time") };

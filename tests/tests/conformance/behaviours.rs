@@ -255,18 +255,18 @@ fn a_member_that_has_ended_refuses_registers(world: &World) {
 fn waiting_for_the_end_ends_when_nothing_is_open(world: &World) {
     let [a, b] = world.cluster(["a", "b"]);
     std::thread::scope(|scope| {
-        let ended = scope.spawn(|| a.handle.gone());
-        let left = scope.spawn(|| b.handle.gone());
-        assert!(!a.handle.has_ended() && !b.handle.has_ended());
-        a.handle.end();
-        assert!(a.handle.has_ended());
+        let ended = scope.spawn(|| a.handle.closed());
+        let left = scope.spawn(|| b.handle.closed());
+        assert!(!a.handle.is_closed() && !b.handle.is_closed());
+        a.handle.abort();
+        assert!(a.handle.is_closed());
         b.handle.with_time(Node::leave);
         ended.join().expect("it is told");
         left.join().expect("it is told");
     });
     for member in [a, b] {
-        assert!(member.handle.has_ended());
-        member.handle.gone();
+        assert!(member.handle.is_closed());
+        member.handle.closed();
         drop(bind_free(&member.addr()));
     }
 }

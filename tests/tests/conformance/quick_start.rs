@@ -36,7 +36,7 @@ pub(crate) fn trials() -> impl Iterator<Item = Trial> {
                 let mut bob = start(adapter, "bob", Some(alice.handle.local_addr()));
                 bob.wait_for_members(2);
                 let twin = start(adapter, "bob", Some(alice.handle.local_addr()));
-                twin.handle.gone();
+                twin.handle.closed();
                 let other = format!("another node at {} has", bob.handle.local_addr());
                 assert_eq!(log::lines_with("WARN", &other), 1);
             }),

@@ -61,7 +61,7 @@ async fn a_member_reports_why_it_ended_and_a_weak_handle_does_not_keep_it_runnin
     assert!(weak.upgrade().is_none());
     soon(bob.wait_for(|members| members.len() == 1)).await;
     let ending = bob.clone();
-    let ended = tokio::spawn(async move { ending.ended().await });
+    let ended = tokio::spawn(async move { ending.close_reason().await });
     bob.leave().await;
     assert_eq!(ended.await.expect("no panic"), Some(Fact::HasLeft));
 }
@@ -71,7 +71,7 @@ async fn members_that_keep_their_state_find_each_other_after_all_were_stopped() 
     let folder = std::env::temp_dir().join(format!("swim-state-{}", std::process::id()));
     let start = |name: &str, port: u16| {
         let builder = member("changes", name, Key::from_bytes([7; 32])).bind(format!("127.0.0.1:{port}"));
-        builder.keep_in(folder.join("new").join(name))
+        builder.state_file(folder.join("new").join(name))
     };
     let alice = start("alice", 0).spawn().expect("a member").0;
     alice.set("role", "primary").expect("a register");

@@ -19,7 +19,7 @@ impl Folder {
 
     fn start(&self, name: &str) -> Result<Handle<Talk>, Error> {
         let builder = member("state", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0");
-        Ok(builder.keep_in(self.0.join("state")).spawn()?.0)
+        Ok(builder.state_file(self.0.join("state")).spawn()?.0)
     }
 
     /// Runs a member that sets a role. Returns the role that it started with.
@@ -110,18 +110,23 @@ async fn a_full_disk_leaves_the_saved_state_and_does_not_keep_a_member_from_leav
 async fn internal_registers_and_those_of_the_builder_belong_to_one_run() {
     let folder = Folder::new("run");
     let builder = member("state", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0");
-    let alice =
-        builder.zone("eu-1").set("rack", "a").keep_in(folder.0.join("state")).spawn().expect("it starts").0;
+    let alice = builder
+        .zone("eu-1")
+        .set("rack", "a")
+        .state_file(folder.0.join("state"))
+        .spawn()
+        .expect("it starts")
+        .0;
     alice.set("role", "primary").expect("a register");
     let _store = alice.store_with(Default::default(), adapter_tokio::talk::StoreWrite::new().set("a", "b"));
     // Release 0.4 saved all of them.
-    let complete = alice.look(swim_core::Node::snapshot);
+    let complete = alice.with_node(swim_core::Node::snapshot);
     let is_register = |record: &Record<'_>| matches!(record, Record::Register(_));
     assert!(Snapshot::open(&complete).expect("a snapshot").records().filter(is_register).count() > 3);
     alice.leave().await;
     for expected in [&["role"][..], &["rack", "role"]] {
         let builder = adapter_tokio::member("state", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0");
-        let alice = builder.keep_in(folder.0.join("state")).spawn().expect("it starts").0;
+        let alice = builder.state_file(folder.0.join("state")).spawn().expect("it starts").0;
         let keys: Vec<_> = alice.registers("alice").iter().map(|(key, _)| key.to_string()).collect();
         assert_eq!(keys, expected);
         alice.leave().await;

@@ -56,7 +56,7 @@ impl<'a> Both<'a> {
         let mut members = listed["members"].as_array().into_iter().flatten();
         let own = members.find(|member| member["name"] == format!("n{}", self.host));
         let program = own.and_then(|own| own["addr"].as_str()?.parse::<SocketAddr>().ok());
-        let library = self.library.look(|node| node.local().addr().as_ip());
+        let library = self.library.with_node(|node| node.local().addr().as_ip());
         [program, library].map(|addr| addr.map(|addr| addr.ip().to_string()).unwrap_or_default())
     }
 

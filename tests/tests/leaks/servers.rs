@@ -25,7 +25,7 @@ pub(crate) fn cycle() {
     let handler = move |peer| attend_blocking(peer, &closed);
     let server = adapter_std::server::serve_with(addr.clone(), options, handler).unwrap();
     let pipes = fill(&addr);
-    server.end();
+    server.abort();
     drop(gate);
     assert!(server.shutdown(TIMEOUT));
     assert_are_closed(pipes);
@@ -47,7 +47,7 @@ pub(crate) fn cycle() {
 
 fn finish(server: &Server, gate: Sender<()>) {
     let pipes = fill(server.local_addr());
-    server.end();
+    server.abort();
     drop(gate);
     block_on(server.shutdown());
     assert_are_closed(pipes);

@@ -105,7 +105,7 @@ impl Talker {
 
     /// Ends the member without a leave.
     pub(crate) fn kill(&self) {
-        of_each!(self, handle => handle.end());
+        of_each!(self, handle => handle.abort());
     }
 
     /// Whether it refuses to set a register, subscribe, serve, send and broadcast.

@@ -109,7 +109,7 @@ fn a_member_whose_runtime_has_ended_returns_errors() {
     };
     members[0].set("role", "primary").expect("it runs");
     drop(runtime);
-    assert!(members[0].has_ended());
+    assert!(members[0].is_closed());
     assert!(matches!(members[0].set("role", "replica"), Err(Error::Register(_))));
     assert!(members[0].subscribe(&[&ADD], SubscribeOptions::new()).is_err());
 }

@@ -101,11 +101,11 @@ fn an_address_in_use_is_an_error_and_free_again_after_the_shutdown(world: &World
     let addr = server.local_addr().clone();
     let error = world.try_serve(&addr, Options::default(), echo).err().expect("it is in use");
     assert_eq!(error.kind(), ErrorKind::AddrInUse);
-    assert!(!server.has_ended());
+    assert!(!server.is_closed());
     assert_eq!(server.with_socket(|socket| socket_type(socket)), Some(Ok(SocketType::DGRAM)));
     server.shutdown();
     server.shutdown();
-    assert!(server.has_ended());
+    assert!(server.is_closed());
     assert!(server.with_socket(|_| ()).is_none());
     assert_eq!(*server.local_addr(), addr);
     let again = world.try_serve(&addr, Options::default(), echo).expect("it is free");
@@ -183,8 +183,8 @@ fn a_dropped_server_ends_and_notifies_its_handlers(world: &World) {
     assert!(matches!(with_timeout(ends.recv()), Ok(Some(RecvError::Closed))));
 
     let server = world.serve(echo);
-    server.end();
-    server.gone();
+    server.abort();
+    server.closed();
 }
 
 /// Unix sockets refuse the datagram itself. Over UDP, the host reports later that no server listens. That alone must

@@ -154,18 +154,18 @@ impl Server {
         any!(self: Blocking | Async, server => server.with_socket(f))
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        any!(self: Blocking | Async, server => server.has_ended())
+    pub(crate) fn is_closed(&self) -> bool {
+        any!(self: Blocking | Async, server => server.is_closed())
     }
 
-    pub(crate) fn end(&self) {
-        any!(self: Blocking | Async, server => server.end());
+    pub(crate) fn abort(&self) {
+        any!(self: Blocking | Async, server => server.abort());
     }
 
-    pub(crate) fn gone(&self) {
+    pub(crate) fn closed(&self) {
         match self {
-            Self::Blocking(server) => server.gone(),
-            Self::Async(server) => with_timeout(server.gone()),
+            Self::Blocking(server) => server.closed(),
+            Self::Async(server) => with_timeout(server.closed()),
         }
     }
 

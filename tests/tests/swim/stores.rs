@@ -17,7 +17,7 @@ fn program(name: &str, node: &mut Swim) -> Program {
 
 fn has_store(program: &Program, member: &str) -> bool {
     let is_published = |node: &adapter_std::Node| node.member(member)?.register("talk/store").map(drop);
-    program.look(is_published).is_some()
+    program.with_node(is_published).is_some()
 }
 
 #[test]

@@ -197,7 +197,7 @@ impl StateChannels {
     /// does that.
     fn check_ours(&self, ours: &Handle, network: Option<&Network>) {
         for (&slot, name) in &self.names {
-            let value = ours.look(|node| node.state(name).map(|(_, value)| value.to_vec()));
+            let value = ours.with_node(|node| node.state(name).map(|(_, value)| value.to_vec()));
             let mut values = self.values.lock();
             let values = values.entry(slot).or_default();
             if let Some(value) = value.filter(|value| values.ours != *value) {
@@ -236,7 +236,7 @@ impl YotonBridge {
         loop {
             self.bridges.announce(&self.ours, &self.network);
             let is_oldest = self.bridges.is_oldest(&self.ours);
-            let version = self.ours.look(Node::version);
+            let version = self.ours.with_node(Node::version);
             if last_version.replace(version) != Some(version) {
                 self.states.check_ours(&self.ours, is_oldest.then_some(&*self.network));
             }

@@ -219,7 +219,7 @@ impl YotonBridge {
 
     /// Forwards messages of members.
     async fn receive_messages(self: Arc<Self>, messages: Subscription, topics: BTreeMap<TopicId, Route>) {
-        let own = self.ours.look(|node| node.local().name().id());
+        let own = self.ours.with_node(|node| node.local().name().id());
         while let Some(message) = messages.next().await {
             let is_broadcast = message.from() != own && self.bridges.is_oldest(&self.ours);
             match (topics.get(&message.topic()), message.request()) {
@@ -291,11 +291,11 @@ impl Bridges {
         let now = self.clock.now();
         let mut state = self.state.lock();
         state.announced.retain(|_, last| now < *last + BRIDGE_TIMEOUT);
-        let version = (ours.look(Node::version), state.announced.keys().copied().collect());
+        let version = (ours.with_node(Node::version), state.announced.keys().copied().collect());
         if state.version.as_ref() != Some(&version) {
             let id = |value: &[u8]| u64::from_str_radix(std::str::from_utf8(value).ok()?, 16).ok();
             let is_connected = |value: &[u8]| id(value).is_some_and(|id| state.announced.contains_key(&id));
-            let (is_oldest, bridges) = ours.look(|node| {
+            let (is_oldest, bridges) = ours.with_node(|node| {
                 let bridges = node.members().filter_map(|member| id(member.register(BRIDGE)?));
                 (bridge::is_oldest(node, BRIDGE, is_connected), bridges.collect())
             });

@@ -83,7 +83,7 @@ impl Program {
                     (destination(input), input.pick(&TOPICS), self.next_body(0, input.body_len()));
                 let options = [
                     CallOptions::acks,
-                    CallOptions::may_repeat,
+                    CallOptions::idempotent,
                     CallOptions::in_parts,
                     CallOptions::run_to_end,
                 ];
