@@ -112,3 +112,76 @@ fn a_builder_can_be_shared_and_unwound() {
     let builder = shared(adapter_std::member("docs", "alice", swim_core::Keyring::plain()));
     assert!(builder.bind("127.0.0.1:0").spawn().is_ok());
 }
+
+/// Names of 0.4 and earlier, as an adapter exports them.
+macro_rules! former_types {
+    ($adapter:ident) => {{
+        use $adapter::talk::{
+            Answer, AnswerError, Answered, Answers, Ask, Fault, FaultKind, Form, Inbox, Reply, To, TopicId,
+            TypedReply,
+        };
+
+        let fault = Fault::new(FaultKind::Busy, "");
+        let _: (Inbox, Option<Answered<u8>>, Option<Answers<u8>>) = (Inbox::new(), None, None);
+        let _: Option<$adapter::Told<'_>> = Some($adapter::Told::Timeout);
+        let _: fn(TopicId, &'static Form) -> TopicId = TopicId::with_form;
+        let _ = $adapter::talk::Talk::next_misfit;
+        assert_eq!(Ask::new().may_repeat(), $adapter::talk::CallOptions::new().idempotent());
+        assert!(matches!(Answer::Fault(fault.clone()), Answer::Fault(_)));
+        assert!(matches!(Reply::Fault(None, fault.clone()), Reply::Fault(None, _)));
+        assert!(matches!(TypedReply::<u8>::Fault(None, fault), TypedReply::Fault(None, _)));
+        assert!(matches!((To::Any, AnswerError::Full), (To::Any, AnswerError::Full)));
+    }};
+}
+
+#[test]
+fn each_adapter_exports_the_former_names_of_types() {
+    former_types!(adapter_sim);
+    former_types!(adapter_smol);
+    former_types!(adapter_std);
+    former_types!(adapter_tokio);
+    let _: Option<adapter_tokio::talk::Replies<u8>> = None::<adapter_smol::talk::Responses<u8>>;
+}
+
+#[test]
+fn variants_can_be_imported_through_the_former_names_of_enums() {
+    use adapter_tokio::Told::*;
+    use adapter_tokio::talk::Answer::*;
+    use adapter_tokio::talk::AnswerError::*;
+    use adapter_tokio::talk::FaultKind::*;
+    use adapter_tokio::talk::Reply::Done;
+    use adapter_tokio::talk::To::*;
+    use adapter_tokio::talk::TypedReply::Ack;
+
+    let values = (Timeout, Last("a".into()), Closed, Busy, Nearest(1), Done { unanswered: Vec::new() });
+    assert!(matches!(values, (Timeout, Last(_), Closed, Busy, Nearest(1), Done { .. })));
+    let _ = Ack::<u8>;
+}
+
+#[test]
+fn the_former_methods_of_handles_abort_and_wait() {
+    let keys = swim_core::Keyring::plain;
+    let (blocking, _) = adapter_std::member("docs", "a", keys()).bind("127.0.0.1:0").spawn().expect("a port");
+    assert!(!blocking.has_ended() && !blocking.look(swim_core::Node::has_left));
+    blocking.end();
+    blocking.gone();
+    assert!(blocking.has_ended());
+
+    let (handle, _) = adapter_smol::member("docs", "b", keys()).bind("127.0.0.1:0").spawn().expect("a port");
+    assert!(!handle.has_ended() && !handle.look(swim_core::Node::has_left));
+    handle.end();
+    smol::block_on(handle.gone());
+    assert!(handle.has_ended() && smol::block_on(handle.ended()).is_none());
+
+    let _unstarted = adapter_std::member("docs", "c", keys()).keep_in("state");
+}
+
+#[cfg(unix)]
+#[test]
+fn servers_have_their_former_methods() {
+    use adapter_std::server::Server as Blocking;
+    use adapter_tokio::server::Server;
+
+    let _ = (Blocking::end, Blocking::has_ended, Blocking::gone);
+    let _ = (Server::end, Server::has_ended, Server::gone);
+}
