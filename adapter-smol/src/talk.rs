@@ -22,12 +22,26 @@
 //! # }
 //! ```
 //!
+//! This page lists what most programs use. The module also exports all other items of [`swim_talk`].
+//!
 //! With `?`, every error of this module converts into [`Error`](crate::Error).
 
 use swim_core::Keyring;
-pub use swim_driver::talk::*;
-pub use swim_talk::*;
+pub use swim_driver::talk::{
+    Call, Incoming, Loss, MemberStore, OwnStore, Received, Requests, Response, ResponseSender, Responses,
+    StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
+};
+#[cfg(feature = "json")]
+pub use swim_talk::Json;
+pub use swim_talk::{
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, Postcard, Raw, Request, StoreChange,
+    StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+};
+// Hidden, because only programs that use the state machine directly need the rest.
+#[doc(hidden)]
+pub use {swim_driver::talk::*, swim_talk::*};
 
+#[doc(hidden)]
 #[allow(deprecated, reason = "former functions stay available")]
 pub use crate::deprecated::{serve, serve_many};
 use crate::{Events, Handle, run};

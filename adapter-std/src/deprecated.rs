@@ -10,6 +10,7 @@ use crate::{Error, Handle};
 /// # Errors
 ///
 /// See [`Handle::serve`].
+#[doc(hidden)]
 #[deprecated(note = "use `Handle::serve`")]
 pub fn serve<Q, A, F, H>(
     member: &Handle<Talk>,
@@ -31,6 +32,7 @@ where
 /// # Errors
 ///
 /// See [`Handle::serve_many`].
+#[doc(hidden)]
 #[deprecated(note = "use `Handle::serve_many`")]
 pub fn serve_many<Q, A, F, H>(
     member: &Handle<Talk>,

@@ -20,6 +20,8 @@
 //! # }
 //! ```
 //!
+//! This page lists what most programs use. The module also exports all other items of [`swim_talk`].
+//!
 //! With `?`, every error of this module converts into [`Error`].
 
 use std::fmt;
@@ -33,8 +35,17 @@ pub use swim_driver::talk::{
     Incoming, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent, TypedDelivery,
     options,
 };
+#[cfg(feature = "json")]
+pub use swim_talk::Json;
+pub use swim_talk::{
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, Postcard, Raw, Request, StoreChange,
+    StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+};
+// Hidden, because only programs that use the state machine directly need the rest.
+#[doc(hidden)]
 pub use swim_talk::*;
 
+#[doc(hidden)]
 #[allow(deprecated, reason = "former functions stay available")]
 pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 /// # Errors
 ///
 /// See [`Talk::open`].
+#[doc(hidden)]
 #[deprecated(note = "use `Handle::serve`, which does not depend on the runtime")]
 pub fn serve<Q, A, F, H, R>(
     member: &Handle<Talk>,
@@ -44,6 +45,7 @@ where
 /// # Errors
 ///
 /// See [`Talk::open`].
+#[doc(hidden)]
 #[deprecated(note = "use `Handle::serve_many`, which does not depend on the runtime")]
 pub fn serve_many<Q, A, F, H, R>(
     member: &Handle<Talk>,
