@@ -95,7 +95,9 @@ pub(crate) fn fault(fault: &CallError) -> PyErr {
     let class = match fault.kind() {
         CallErrorKind::TooLong => return PyValueError::new_err(fault.to_string()),
         CallErrorKind::TimedOut => "TimedOut",
-        CallErrorKind::NoHandler | CallErrorKind::Busy | CallErrorKind::Unreachable | CallErrorKind::Lost => "Unanswered",
+        CallErrorKind::NoHandler | CallErrorKind::Busy | CallErrorKind::Unreachable | CallErrorKind::Lost => {
+            "Unanswered"
+        }
         _ => "Refused",
     };
     // The message of a handler is not changed.

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use adapter_std::talk::{
-    CallOptions, Bytes, Dest, CallError, CallErrorKind, FormatName as _, SubscribeOptions, Json, Loss, Postcard, Raw, Received, Talk,
-    Topic, TopicId, TypedCallEvent, WhenFull,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, Postcard, Raw, Received,
+    SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
 };
 use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
@@ -366,11 +366,14 @@ fn names_of(handle: &Handle<Talk>, members: Vec<MemberId>) -> Vec<String> {
 fn reply_of(handle: &Handle<Talk>, info: &CallInfo, reply: TypedCallEvent<Bytes>) -> Option<Vec<Reply>> {
     let of = |member, body, why| (name_of(handle, member), body, why);
     match reply {
-        TypedCallEvent::Answer { from, value } => Some(vec![of(from, Some(response(info.is_json, value)), None)]),
+        TypedCallEvent::Answer { from, value } => {
+            Some(vec![of(from, Some(response(info.is_json, value)), None)])
+        }
         TypedCallEvent::Fault(Some(from), why) => Some(vec![of(from, None, Some(fault(&why)))]),
         TypedCallEvent::Fault(None, why) => Some(vec![(None, None, Some(info.fault(handle, &why)))]),
         TypedCallEvent::Done { unanswered } => {
-            let late = |member| Some(info.fault(handle, &CallError::from(CallErrorKind::TimedOut).of(member)));
+            let late =
+                |member| Some(info.fault(handle, &CallError::from(CallErrorKind::TimedOut).of(member)));
             Some(unanswered.into_iter().map(|member| of(member, None, late(member))).collect())
         }
         _ => None,

@@ -29,8 +29,8 @@ pub enum Delivery {
         /// Number of lost messages.
         count: u64,
     },
-    /// A message was rejected because its sender uses another type for the topic: the [schemas](crate::Schema) differ. If
-    /// it was a request, its caller has received a [`CodecError`](crate::CallErrorKind::CodecError).
+    /// A message was rejected because its sender uses another type for the topic: the [schemas](crate::Schema) differ.
+    /// If it was a request, its caller has received a [`CodecError`](crate::CallErrorKind::CodecError).
     Misfit {
         /// Sender of the message.
         from: MemberId,

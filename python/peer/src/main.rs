@@ -8,7 +8,7 @@ use std::io::{self, BufRead as _};
 use std::time::Duration;
 
 use adapter_std::Key;
-use adapter_std::talk::{CallOptions, Bytes, Dest, Json, Raw, Topic, member};
+use adapter_std::talk::{Bytes, CallOptions, Dest, Json, Raw, Topic, member};
 
 const ADD: Topic<Vec<i64>, i64, Json> = Topic::new("rust/add");
 const REVERSE: Topic<Bytes, Bytes, Raw> = Topic::new("rust/reverse");
@@ -37,7 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         Ok(())
     })?;
 
-    let how = || CallOptions::new().timeout(Duration::from_secs(60)).wait_for_handler(Duration::from_secs(60));
+    let how =
+        || CallOptions::new().timeout(Duration::from_secs(60)).wait_for_handler(Duration::from_secs(60));
     for line in io::stdin().lock().lines() {
         match line?.as_str() {
             "add" => {

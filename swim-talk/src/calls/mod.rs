@@ -12,10 +12,11 @@
 //! when it is replaced. A further attempt follows only on evidence that the last one has not started:
 //!
 //! * it has not left this member completely, and is removed from its queue;
-//! * or the callee, or a relay, has responded with an error whose [`may_have_run`](CallErrorKind::may_have_run) is false.
+//! * or the callee, or a relay, has sent an error whose [`may_have_run`](CallErrorKind::may_have_run) is false.
 //!
 //! A broken link and a timeout are no such evidence, so they end the call. Only an idempotent call
-//! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not run.
+//! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not
+//! run.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

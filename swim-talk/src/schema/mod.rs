@@ -15,9 +15,9 @@
 //!
 //! Messages carry a hash of it, so members with the same types exchange nothing else.
 //!
-//! The schema comes from the type's `Deserialize`, so it costs nothing per message, is known before a value is decoded or a
-//! request runs, and can be compared with those of earlier releases. A hash of each serialized value has none of these
-//! properties. A self-describing format makes messages much longer, and earlier releases cannot read it.
+//! The schema comes from the type's `Deserialize`, so it costs nothing per message, is known before a value is decoded
+//! or a request runs, and can be compared with those of earlier releases. A hash of each serialized value has none of
+//! these properties. A self-describing format makes messages much longer, and earlier releases cannot read it.
 //! `serde-reflection` needs a call for each nested enum and a sample for each type that validates its values, and
 //! overflows the stack if the first variant of an enum is recursive.
 

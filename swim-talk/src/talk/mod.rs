@@ -365,8 +365,8 @@ impl Talk {
 
     /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Fault`].
     ///
-    /// A whole response waits while the queue to its caller is full, and counts as [active](SubscribeOptions::max_active) until
-    /// then.
+    /// A whole response waits while the queue to its caller is full, and counts as
+    /// [active](SubscribeOptions::max_active) until then.
     ///
     /// Before each part of a response in parts, check whether the caller [has room](Self::has_room) for it. A call ends
     /// with an error if 16 MiB of parts are unread.

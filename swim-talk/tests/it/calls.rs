@@ -247,7 +247,10 @@ fn replies_of_leaving(leave_time: Duration, leave: fn(&mut Talk, Instant)) -> [C
 
 #[test]
 fn a_leaving_member_finishes_its_requests_within_the_limit() {
-    let is_lost = |reply: &CallEvent| matches!(reply, CallEvent::Fault(_, fault) if fault.kind() == CallErrorKind::Lost);
+    let is_lost = |reply: &CallEvent| match reply {
+        CallEvent::Fault(_, fault) => fault.kind() == CallErrorKind::Lost,
+        _ => false,
+    };
     let [job, _] = replies_of_leaving(ms(1_000), Talk::leave);
     assert!(is_lost(&job), "{job:?}");
     let [job, _] = replies_of_leaving(ms(4_000), Talk::leave);

@@ -155,7 +155,10 @@ fn a_call_to_all_waits_for_a_handler_and_fails_without_one() {
     let unknown = call(Dest::All, TopicId::new("unknown", "raw"));
     let unmatched = call(Dest::Where(&|_| false), ECHO);
     run(&mut cluster, ms(100));
-    let is_none = |reply: &CallEvent| matches!(reply, CallEvent::Fault(None, why) if why.kind() == CallErrorKind::NoHandler);
+    let is_none = |reply: &CallEvent| match reply {
+        CallEvent::Fault(None, why) => why.kind() == CallErrorKind::NoHandler,
+        _ => false,
+    };
     let ends_without = |replies: Vec<CallEvent>| {
         assert!(matches!(&replies[..], [fault, CallEvent::Done { .. }] if is_none(fault)), "{replies:?}");
     };
