@@ -9,7 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use swim_core::{Addr, Event, Instant, Machine, MemberId, Name, Node, StreamId, StreamInput, Transmit};
-use swim_talk::{Bytes, Inbox, Message, StoreConfig, StoreWrite, Talk, TalkConfig, TopicId, WatchId};
+use swim_talk::{
+    Bytes, Message, StoreConfig, StoreWrite, SubscribeOptions, Talk, TalkConfig, TopicId, WatchId,
+};
 
 use super::population::FIRST_EPOCH;
 use crate::laws::HasNode;
@@ -183,8 +185,9 @@ impl Program {
         let mut open =
             |topics: &[TopicId], rules| talk.open(now, topics, rules).expect("room for all topics");
         let published = open(&TOPICS[..usize::from(PUBLISHED)], reader.inbox());
-        let others = open(&TOPICS[usize::from(TOLD)..usize::from(JOBS)], Inbox::new().messages_only());
-        let jobs = open(&[TOPICS[usize::from(JOBS)]], Inbox::new().max_active(10_000));
+        let others =
+            open(&TOPICS[usize::from(TOLD)..usize::from(JOBS)], SubscribeOptions::new().messages_only());
+        let jobs = open(&[TOPICS[usize::from(JOBS)]], SubscribeOptions::new().max_active(10_000));
         let mut program = Self {
             talk,
             run,

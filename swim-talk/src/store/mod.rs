@@ -24,7 +24,7 @@ use swim_core::{Instant, MemberId, Name, RegisterError};
 use crate::answers::Answers;
 use crate::calls::Calls;
 use crate::context::{Context, Lifecycle};
-use crate::inbox::Inbox;
+use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId, Message};
 use crate::owners::mix;
 use crate::publish::Publisher;
@@ -127,7 +127,7 @@ impl Store {
         initial: StoreWrite,
     ) -> Result<Self, StoreError> {
         // It is read at once, so it needs no limits.
-        let options = Inbox::new().max_bytes(usize::MAX).max_messages(usize::MAX);
+        let options = SubscribeOptions::new().max_bytes(usize::MAX).max_messages(usize::MAX);
         let inbox = cx.open_inbox(&[TOPIC], options).map_err(StoreError::Register)?;
         let own = Replica::new(cx.node.random());
         let mut store = Self {

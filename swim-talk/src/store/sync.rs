@@ -13,8 +13,8 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::answers::{Answer, AnswerError};
-use crate::calls::{Ask, Reply};
+use crate::answers::{RawResponse, ResponseError};
+use crate::calls::{CallEvent, CallOptions};
 use crate::context::Context;
 use crate::dest::Dest;
 use crate::message::{CallId, RequestId};
@@ -60,7 +60,10 @@ pub(super) fn random_holder(cx: &mut Context) -> Option<MemberId> {
 
 fn send(services: &mut Services<'_>, to: MemberId, request: &Request, timeout: Duration) -> Option<CallId> {
     let body = Bytes::from(postcard::to_allocvec(request).unwrap_or_default());
-    services.calls.ask(services.cx, Dest::One(to), TOPIC, body, Ask::new().in_parts().timeout(timeout)).ok()
+    services
+        .calls
+        .ask(services.cx, Dest::One(to), TOPIC, body, CallOptions::new().in_parts().timeout(timeout))
+        .ok()
 }
 
 #[derive(Default)]
@@ -295,10 +298,10 @@ impl Fetcher {
         loop {
             let call = self.call.as_mut()?;
             let (body, is_last) = match calls.next_reply(cx, call.id)? {
-                Reply::Answer { body, last, .. } => (Some(body), last),
-                Reply::End(_) => (None, true),
-                Reply::Ack(_) => continue,
-                Reply::Fault(..) | Reply::Done { .. } => {
+                CallEvent::Answer { body, last, .. } => (Some(body), last),
+                CallEvent::End(_) => (None, true),
+                CallEvent::Ack(_) => continue,
+                CallEvent::Fault(..) | CallEvent::Done { .. } => {
                     let call = self.call.take()?;
                     self.back_off(cx, &call.owners);
                     return None;
@@ -373,7 +376,7 @@ impl Handoff {
         let Services { cx, calls, .. } = services;
         if let Some(call) = self.call {
             let Some(reply) = calls.next_reply(cx, call) else { return };
-            if let Reply::Answer { body, .. } = reply
+            if let CallEvent::Answer { body, .. } = reply
                 && let Some(part) = Part::decode(cx.now, &body).filter(|part| part.update.to.run == own.run)
             {
                 self.confirmed = part.update.to.number;
@@ -457,10 +460,10 @@ impl Response {
         // If the caller has no room, its next message continues the response.
         while answers.has_room(self.request) {
             let body = self.unsent.take().or_else(|| self.next_part(cx, copies));
-            let answer = body.clone().map_or(Answer::End, Answer::Part);
+            let answer = body.clone().map_or(RawResponse::End, RawResponse::Part);
             match answers.answer(cx, self.request, answer) {
                 Ok(()) if body.is_some() => {}
-                Err(AnswerError::Full) => {
+                Err(ResponseError::Full) => {
                     self.unsent = body;
                     *is_full = true;
                     return true;

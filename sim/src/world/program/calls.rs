@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swim_core::{Instant, MemberId};
-use swim_talk::{Answer, AnswerError, Ask, Bytes, CallId, Fault, Message, Reply, Request, RequestId};
+use swim_talk::{
+    Bytes, CallError, CallEvent, CallId, CallOptions, Message, RawResponse, Request, RequestId, ResponseError,
+};
 
 use super::{JOBS, Program, TOPICS, To, body, origin};
 use crate::laws::messages::{Asked, Ended, MemberRun, Note};
@@ -23,7 +25,7 @@ struct PendingCall {
     parts: u64,
     /// Number of parts that have arrived from each member.
     arrived: BTreeMap<MemberId, u64>,
-    fault: Option<Fault>,
+    fault: Option<CallError>,
 }
 
 /// A request, and how it is to be served.
@@ -53,8 +55,8 @@ impl Program {
             return;
         }
         let CallSpec { to, bytes, job, parts, within, may_repeat } = call;
-        let ask = Ask::new().timeout(within);
-        let ask = if may_repeat { ask.may_repeat() } else { ask };
+        let ask = CallOptions::new().timeout(within);
+        let ask = if may_repeat { ask.idempotent() } else { ask };
         let ask = if parts > 0 { ask.in_parts() } else { ask };
         let number = self.next_number();
         let mut body = body(self.run, number, bytes.max(16));
@@ -109,31 +111,31 @@ impl Program {
 
 impl PendingCall {
     /// Records a reply. If it was the last one, returns how the call has ended.
-    fn receive(&mut self, reply: Reply) -> Option<Ended> {
+    fn receive(&mut self, reply: CallEvent) -> Option<Ended> {
         match reply {
-            Reply::Answer { from, last: false, .. } => {
+            CallEvent::Answer { from, last: false, .. } => {
                 *self.arrived.entry(from).or_default() += 1;
                 None
             }
-            Reply::Answer { .. } => (!self.is_many).then_some(Ended::Answered),
-            Reply::End(from) => {
+            CallEvent::Answer { .. } => (!self.is_many).then_some(Ended::Answered),
+            CallEvent::End(from) => {
                 let arrived = self.arrived.get(&from).copied().unwrap_or(0);
                 if arrived != self.parts {
                     return Some(Ended::Torn(format!("an end after {arrived} of {} parts", self.parts)));
                 }
                 (!self.is_many).then_some(Ended::Answered)
             }
-            Reply::Fault(_, fault) if self.is_many => {
+            CallEvent::Fault(_, fault) if self.is_many => {
                 self.fault.get_or_insert(fault);
                 None
             }
-            Reply::Fault(_, fault) => {
+            CallEvent::Fault(_, fault) => {
                 Some(Ended::Failed { text: fault.to_string(), may_have_run: fault.kind().may_have_run() })
             }
-            Reply::Done { unanswered } if unanswered.is_empty() && self.fault.is_none() => {
+            CallEvent::Done { unanswered } if unanswered.is_empty() && self.fault.is_none() => {
                 Some(Ended::Answered)
             }
-            Reply::Done { unanswered } => {
+            CallEvent::Done { unanswered } => {
                 let text = match &self.fault {
                     Some(fault) => format!("not all members answered: {fault}"),
                     None => format!("{} members did not answer in time", unanswered.len()),
@@ -198,19 +200,19 @@ impl Program {
     fn respond(&mut self, now: Instant, request: RequestId) {
         while let Some(job) = self.jobs.0.get_mut(&request) {
             let answer = match job.parts {
-                None => Answer::Last(job.body.clone()),
-                Some(0) => Answer::End,
-                Some(_) => Answer::Part(job.body.clone()),
+                None => RawResponse::Last(job.body.clone()),
+                Some(0) => RawResponse::End,
+                Some(_) => RawResponse::Part(job.body.clone()),
             };
-            let is_part = matches!(answer, Answer::Part(_));
+            let is_part = matches!(answer, RawResponse::Part(_));
             let answered = if is_part && !self.talk.has_room(request) {
-                Err(AnswerError::Full)
+                Err(ResponseError::Full)
             } else {
                 self.talk.answer(now, request, answer)
             };
             match answered {
                 Ok(()) if is_part => job.parts = job.parts.map(|parts| parts - 1),
-                Err(AnswerError::Full) => {
+                Err(ResponseError::Full) => {
                     job.room = Some(self.talk.wait_to_answer(request));
                     return;
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, Member};
-use swim_talk::{Bytes, Delivery, Dest, Inbox, InboxId, Message, SendError, WhenFull};
+use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
 use super::{ANY, EVENTS, PUBLISHED, Program, TOLD, TOPICS, UNCOUNTED, body, origin, run_of};
 use crate::laws::messages::{MemberRun, Note, Rules};
@@ -374,8 +374,8 @@ named_enum! {
 }
 
 impl Reader {
-    pub(super) fn inbox(self) -> Inbox {
-        let inbox = Inbox::new().messages_only();
+    pub(super) fn inbox(self) -> SubscribeOptions {
+        let inbox = SubscribeOptions::new().messages_only();
         match self {
             Self::DropsOldest => inbox,
             Self::DropsNewest => inbox.when_full(WhenFull::DropNewest),
