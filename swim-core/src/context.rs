@@ -48,6 +48,8 @@ pub(crate) struct Context {
     pub(crate) health: Health,
     /// Sender and time of the last valid datagram.
     pub(crate) last_datagram: Option<(MemberId, Instant)>,
+    /// Number of probes that only a stream has answered since the last ack.
+    pub(crate) stream_only_probes: u8,
     /// Time of the last message of any member, in a datagram or on a stream.
     pub(crate) last_received: Instant,
     pub(crate) exchanges: Exchanges,
@@ -101,6 +103,7 @@ impl Context {
             gossip: Gossip::default(),
             health: Health::new(config.health_max),
             last_datagram: None,
+            stream_only_probes: 0,
             last_received: now,
             exchanges: Exchanges::default(),
             outbox: Outbox::new(),

@@ -17,7 +17,8 @@
 //! refusal. So a forged hint costs one connection, and a node behind a firewall convinces no other.
 //!
 //! The pings follow the refusal, so a response proves that a firewall refuses. Refusals of that member then count for
-//! nothing until it restarts, so that repeated hints cannot wait for its next pause.
+//! nothing until it restarts, so that repeated hints cannot wait for its next pause. Likewise, silence counts for nothing
+//! where datagrams are blocked.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -137,7 +138,8 @@ impl Detector {
     pub(crate) fn check_exit(&mut self, cx: &mut Context, member: MemberId, epoch: Epoch, sign: Sign) {
         let index = cx.table.find_id(member).filter(|&index| index != MemberIndex::LOCAL);
         let Some(row) = index.and_then(|index| cx.table.get(index)) else { return };
-        if !row.is_live() || row.epoch != epoch || row.refusal() == Some(Refusal::Firewall) {
+        let is_behind_firewall = row.refusal() == Some(Refusal::Firewall) || row.datagrams_blocked();
+        if !row.is_live() || row.epoch != epoch || is_behind_firewall {
             return;
         }
         let addr = row.addr();

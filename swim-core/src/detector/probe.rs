@@ -43,7 +43,7 @@ use crate::transport::{Outgoing, Piggyback, PingPurpose, Recipient};
 const WAIT_MIN_DIVISOR: u32 = 4;
 /// Consecutive probes answered only over a stream after which datagrams count as blocked. Random loss does not last as
 /// long.
-const BLOCKED_PROBES: u8 = 3;
+pub(super) const BLOCKED_PROBES: u8 = 3;
 /// Upper bound of [`Config::indirect_probes`](crate::Config::indirect_probes).
 const HELPERS_MAX: usize = 8;
 /// Maximum number of pending pings for other members.
@@ -275,6 +275,7 @@ impl Detector {
         let &Probe { target, id, sent, nonce: first_nonce, .. } = probe;
         self.end_probe(cx);
         cx.health.improve();
+        cx.stream_only_probes = 0;
         if sender != id {
             // Helpers reach the target, and this node does not. If the target still responds to others, it may have
             // lost the certificate of this node.
@@ -471,6 +472,7 @@ impl Detector {
 /// Handles a target that is alive although no datagram came through. It is probed again at once. After a few times in a
 /// row, the application is notified, and not again until a datagram comes through.
 fn on_answered_by_stream_only(cx: &mut Context, probe: &Probe, agrees: bool) -> Option<(MemberIndex, u8)> {
+    cx.stream_only_probes = cx.stream_only_probes.saturating_add(1);
     let row = cx.table.get(probe.target).filter(|row| row.id == probe.id && row.is_live())?;
     let (member, is_reported) = (row.peer(), row.datagrams_blocked());
     // Gossip and digests are datagrams, too. Without them, only streams bring the updates of others.

@@ -21,6 +21,7 @@ use alloc::vec::Vec;
 use swim_codec::{Bucket, Epoch, Incarnation, MemberId};
 
 use crate::context::{Context, Lifecycle};
+use crate::detector::probe::BLOCKED_PROBES;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::zones::Ring;
 use crate::members::{MemberIndex, Table};
@@ -88,10 +89,19 @@ pub(crate) enum WatchState {
 }
 
 impl Watches {
-    /// Returns whether this node opens and accepts watches, and follows hints.
+    /// Returns whether this node offers watches. A member that gets no offer does not dial again.
+    #[inline]
+    pub(crate) fn is_offered(&self, cx: &Context) -> bool {
+        self.is_enabled && cx.config.watched_members > 0 && cx.lifecycle == Lifecycle::Running
+    }
+
+    /// Returns whether this node keeps watches open, and follows hints.
+    ///
+    /// It does not while its datagrams are blocked, because it and its peers are then always silent to each other. One
+    /// member with blocked datagrams explains `BLOCKED_PROBES` probes in a row, and no more.
     #[inline]
     pub(crate) fn is_active(&self, cx: &Context) -> bool {
-        self.is_enabled && cx.config.watched_members > 0 && cx.lifecycle == Lifecycle::Running
+        self.is_offered(cx) && cx.stream_only_probes <= BLOCKED_PROBES
     }
 
     /// Returns the open watches with their peers.

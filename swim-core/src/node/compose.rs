@@ -380,7 +380,7 @@ impl Node {
     /// Writes the next frame of a stream: a part of the handshake, the request or response, and as many records as fit.
     fn write_stream(&mut self, stream: StreamId, buf: &mut Vec<u8>) -> Option<Transmit> {
         let slot = self.cx.exchanges.find(stream)?;
-        let offers_watch = self.watches.is_active(&self.cx);
+        let offers_watch = self.watches.is_offered(&self.cx);
         let Context { keyring, table, registers, exchanges, stats, headers, switches, .. } = &mut self.cx;
         let exchange = exchanges.get_mut(slot)?;
         let (peer, destination) = (exchange.handshake.peer(), exchange.destination());

@@ -64,20 +64,20 @@ impl ImportedMembers {
     /// Imports changes of the Python members, if this is the oldest bridge. A member that is offline fails here, too.
     pub(super) fn update(&mut self, ours: &Handle, theirs: &swim_protocol::Node, is_oldest: bool) {
         if !is_oldest {
-            self.nodes.values().for_each(NodeHandle::end);
+            self.nodes.values().for_each(NodeHandle::abort);
             self.nodes.clear();
             self.version = None;
             return;
         }
         let count = self.nodes.len();
-        self.nodes.retain(|_, node| !node.has_ended());
+        self.nodes.retain(|_, node| !node.is_closed());
         if self.nodes.len() < count {
             self.version = None;
         }
         if let Some(first) = self.nodes.values().next() {
             // The keys of this node may have changed.
-            let keys = ours.look(|node| without_identity(node.keyring()));
-            if first.look(|node| fingerprints(node.keyring())) != fingerprints(&keys) {
+            let keys = ours.with_node(|node| without_identity(node.keyring()));
+            if first.with_node(|node| fingerprints(node.keyring())) != fingerprints(&keys) {
                 self.nodes.values().for_each(|node| node.with(|node, _| node.set_keyring(keys.clone())));
             }
         }
@@ -88,7 +88,7 @@ impl ImportedMembers {
             let Ok(name) = Name::new(member.name) else { continue };
             if member.status == Status::Offline {
                 if let Some(node) = self.nodes.remove(&name) {
-                    node.end();
+                    node.abort();
                 }
                 continue;
             }
@@ -147,18 +147,18 @@ impl ImportedMembers {
 
     /// Ends all imported members. If there is another bridge, it continues with their names, so they do not leave.
     pub(super) async fn leave(self, ours: &Handle) {
-        let has_other_bridge = ours.look(|node| {
+        let has_other_bridge = ours.with_node(|node| {
             let mut others = node.members().filter(|member| member.name() != node.local().name());
             others.any(|member| member.register(BRIDGE).is_some())
         });
         if has_other_bridge {
-            return self.nodes.values().for_each(NodeHandle::end);
+            return self.nodes.values().for_each(NodeHandle::abort);
         }
         let timeout = self.config.leave_timeout + Duration::from_millis(500);
         self.nodes.values().for_each(|node| node.with(Node::leave));
         let left = async {
             for node in self.nodes.values() {
-                node.gone().await;
+                node.closed().await;
             }
         };
         let _timed_out = within(Some(timeout), left).await;
@@ -234,7 +234,7 @@ impl ExportedMembers {
         imported: &ImportedMembers,
         is_oldest: bool,
     ) {
-        let version = (ours.look(swim_core::Node::version), is_oldest);
+        let version = (ours.with_node(swim_core::Node::version), is_oldest);
         if self.version.replace(version) == Some(version) {
             return;
         }

@@ -164,7 +164,7 @@ impl SwimProtocolBridge {
         }
         self.next_sync = now + SYNC_INTERVAL;
         bridge::announce(&self.ours, BRIDGE, self.sockets.name.as_bytes());
-        let versions = (self.ours.look(swim_core::Node::version), self.theirs.version());
+        let versions = (self.ours.with_node(swim_core::Node::version), self.theirs.version());
         if self.versions.replace(versions) != Some(versions) {
             self.is_oldest = self.is_oldest();
             self.log_standby();

@@ -202,6 +202,7 @@ impl<M: Machine> Cluster<M> {
     }
 
     /// Sends a FIN to both ends of an idle stream, like a proxy that closes it.
+    #[cfg(feature = "scenarios")]
     pub(crate) fn finish_stream(&mut self, node: NodeId, stream: StreamId) {
         self.streams.finish_both(self.calendar.now(), (node, stream), &mut self.network);
         self.schedule_streams();

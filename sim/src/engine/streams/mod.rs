@@ -314,6 +314,7 @@ impl Streams {
     }
 
     /// Sends a FIN to both ends of an idle stream, like a proxy that closes it.
+    #[cfg(feature = "scenarios")]
     pub(crate) fn finish_both(&mut self, now: Instant, end: (NodeId, StreamId), network: &mut Network) {
         let Ok(flow) = self.flow(end) else { return };
         for flow in [flow, flow.back()] {

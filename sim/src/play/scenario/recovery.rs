@@ -163,7 +163,12 @@ impl<M: Participant> Recovery<'_, M> {
             && config.stream_timeout <= SETTLE
             && config.retransmit_multiplier >= Config::lan().retransmit_multiplier;
         let Some(&victim) = self.rng(CHANGES).pick(&running).filter(|_| is_promised) else { return };
-        let health = self.world.cluster.machines().iter().map(|(_, machine)| machine.node().health()).max();
+        let machines = self.world.cluster.machines();
+        // Nor does it believe silence until it has probed a member whose datagrams were blocked.
+        if machines.iter().any(|(_, machine)| machine.node().members().any(|it| it.datagrams_blocked())) {
+            return;
+        }
+        let health = machines.iter().map(|(_, machine)| machine.node().health()).max();
         // Three rounds of pings, each at most a probe timeout, and the time for the hints.
         let bound = config.probe_timeout * 4 * (u32::from(health.unwrap_or(0)) + 1);
         let begin = self.world.cluster.now();
