@@ -113,11 +113,17 @@ impl Draw {
     fn changing_cluster(&mut self) -> String {
         let first = u32::try_from(self.rng.number(3..=7)).unwrap_or(3);
         self.members = first;
-        self.line("store everyone 1");
+        let bytes = self.rng.scaled(100..=4_000);
+        let has_limits = self.rng.chance(0.5);
+        let mut settings = if has_limits { self.store_limits(bytes) } else { String::new() };
+        self.line(&format!("store everyone 1 of {}", Size(bytes)));
         for _ in 0..STEPS {
             self.now_ms += self.rng.scaled(10..=30_000);
             let member = self.other(NodeId(0));
-            let line = match self.rng.below(10) {
+            let line = match self.rng.below(13) {
+                0 | 1 if has_limits => {
+                    format!("store {member} 1 of {}", Size(self.rng.number(8..=bytes * 3 / 2)))
+                }
                 0 | 1 => self.store(),
                 2 => format!("store {member} 1 for {}", Time(self.rng.scaled(100..=30_000))),
                 3 => self.bounce(),
@@ -128,30 +134,88 @@ impl Draw {
                     self.now_ms += self.rng.scaled(100..=30_000);
                     format!("resume {member}")
                 }
-                7 => {
-                    self.members += 1;
-                    "add 1".into()
+                7 => self.add_owner(bytes),
+                8 => self.watch_slowly(bytes),
+                kind if self.send_away(member, u64::MAX / 2) => {
+                    self.depart(member, bytes);
+                    if kind < 11 { self.add_owner(bytes) } else { String::new() }
                 }
-                _ if self.send_away(member, u64::MAX / 2) => self.depart(member),
                 _ => String::new(),
             };
             self.line(&line);
         }
+        if self.rng.chance(0.4) {
+            self.replace_late(bytes, &mut settings);
+        }
+        // A copy that is ahead of its owner's register is doubted after 10 s, if the owner is still considered alive.
+        if self.rng.chance(0.5) {
+            settings.push_str(", suspicion_multiplier 12");
+            self.lines.push_str("run 1 min\n");
+        }
         self.members = first;
-        String::new()
+        settings
     }
 
-    /// An owner writes for the last time, perhaps while only some members can hear it.
-    fn depart(&mut self, member: NodeId) -> String {
-        if self.rng.chance(0.6) {
+    /// Draws limits that the members reach with values of this length.
+    fn store_limits(&mut self, bytes: u64) -> String {
+        // Three values with their keys, and one that expires.
+        let store = 3 * (bytes + 70) + 80;
+        let others = u64::from(self.members - 1);
+        let total = self.rng.number((others - 1) * store..=(others + 2) * store);
+        let mut settings = format!(", store_limit {}", Size(total));
+        if self.rng.chance(0.5) {
+            let _ = write!(settings, ", store_member_limit {}", Size(store));
+        }
+        if self.rng.chance(0.3) {
+            let _ = write!(settings, ", store_departed_limit {}", Size(self.rng.number(store..=4 * store)));
+        }
+        settings
+    }
+
+    /// A member with a new name starts, and writes.
+    fn add_owner(&mut self, bytes: u64) -> String {
+        self.line("add 1");
+        self.members += 1;
+        self.now_ms += self.rng.number(1_000..=3_000);
+        format!("store {} 1 of {}", NodeId(self.members - 1), Size(bytes))
+    }
+
+    /// An owner departs, and a new member copies its values shortly before their time is over. No fault follows, which
+    /// would excuse a late end.
+    fn replace_late(&mut self, bytes: u64, settings: &mut String) {
+        let keep = self.rng.number(20_000..=60_000);
+        let _ = write!(settings, ", keep_departed {}", Time(keep));
+        let member = self.other(NodeId(0));
+        if self.send_away(member, u64::MAX / 2) {
+            self.depart(member, bytes);
+        }
+        self.now_ms += self.rng.number(keep / 2..=keep);
+        let line = self.add_owner(bytes);
+        self.line(&line);
+    }
+
+    /// A member reads changes more slowly than all write them.
+    fn watch_slowly(&mut self, bytes: u64) -> String {
+        let (member, every) = (self.member(), self.rng.scaled(50..=1_000));
+        self.line(&format!("watch slowly {member} every {} for {}", Time(every), Time(30 * every)));
+        format!("store everyone 12 of {} every {}", Size(bytes), Time(2 * every))
+    }
+
+    /// An owner writes for the last time, perhaps while only some members can hear it, and stays away.
+    fn depart(&mut self, member: NodeId, bytes: u64) {
+        if self.rng.chance(0.7) {
             let (other, time) = (self.other(member), Time(self.rng.scaled(500..=40_000)));
-            self.line(&format!("partition {member}, {other} | rest for {time}"));
+            let rest = (0..self.members).map(NodeId).filter(|node| ![member, other].contains(node));
+            let rest: Vec<_> = rest.map(|node| node.to_string()).collect();
+            let side = if self.rng.chance(0.5) { format!("{member}, {other}") } else { member.to_string() };
+            self.line(&format!("partition {side} | {} for {time}", rest.join(", ")));
             self.now_ms += self.rng.scaled(1..=10_000);
         }
         let lease = if self.rng.chance(0.4) { " for 10 s" } else { "" };
-        self.line(&format!("store {member} 2 every 20 ms{lease}"));
+        self.line(&format!("store {member} 2 of {} every 20 ms{lease}", Size(bytes)));
         self.now_ms += self.rng.scaled(30..=1_000);
-        format!("{} {member}", if self.rng.chance(0.7) { "crash" } else { "leave" })
+        let verb = if self.rng.chance(0.7) { "crash" } else { "leave" };
+        self.line(&format!("{verb} {member}"));
     }
 
     /// Each seed has only some kinds of commands, because one fault can hide the effect of another.

@@ -3,13 +3,14 @@
 
 mod calls;
 mod messages;
+mod stores;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use swim_core::{Addr, Event, Instant, Machine, MemberId, Name, Node, StreamId, StreamInput, Transmit};
-use swim_talk::{Bytes, Inbox, Message, StoreConfig, StoreWrite, Talk, TalkConfig, TopicId, WatchId};
+use swim_talk::{Bytes, Inbox, Message, StoreConfig, Talk, TalkConfig, TopicId};
 
 use super::population::FIRST_EPOCH;
 use crate::laws::HasNode;
@@ -19,6 +20,7 @@ use calls::{Calls, Jobs};
 pub(crate) use messages::SendKind;
 use messages::{Inboxes, Sending};
 pub use messages::{Reader, To};
+use stores::Store;
 
 /// Time until a task runs after it was woken.
 const WAKE_DELAY: Duration = Duration::from_micros(1);
@@ -69,6 +71,7 @@ pub(crate) struct ProgramConfig {
     pub(crate) max_direct: Option<u32>,
     /// Whether members publish key-values.
     pub(crate) have_stores: bool,
+    pub(crate) store_limits: StoreConfig,
 }
 
 impl ProgramConfig {
@@ -79,7 +82,7 @@ impl ProgramConfig {
         max_direct: Option<u32>,
     ) -> Self {
         let members = names.map(|name| name.id()).zip(0..).collect();
-        Self { members: Rc::new(members), inboxes, max_direct, have_stores: false }
+        Self { members: Rc::new(members), inboxes, max_direct, ..Self::default() }
     }
 
     fn max_direct(&self) -> usize {
@@ -109,6 +112,11 @@ pub(crate) enum ProgramCommand {
     },
     /// Reads one message at each interval, for some time.
     ReadSlowly {
+        every: Duration,
+        time: Duration,
+    },
+    /// Reads one change of key-values at each interval, for some time.
+    WatchSlowly {
         every: Duration,
         time: Duration,
     },
@@ -205,7 +213,7 @@ impl Program {
             now,
         };
         if programs.have_stores {
-            program.open_store(now);
+            program.open_store(now, programs.store_limits);
         }
         program
     }
@@ -229,6 +237,7 @@ impl Program {
             ProgramCommand::Ask(call) => self.ask(now, call),
             ProgramCommand::Store { bytes, lease } => self.write_store(now, bytes, lease),
             ProgramCommand::ReadSlowly { every, time } => self.read_slowly(now, every, time),
+            ProgramCommand::WatchSlowly { every, time } => self.watch_slowly(now, every, time),
             ProgramCommand::RejectRequests => self.talk.close(now, self.inboxes.jobs()),
             ProgramCommand::Settle => self.note(Note::Settled),
             ProgramCommand::Rest => self.rests = true,
@@ -267,12 +276,13 @@ impl Program {
         let version = self.talk.node().version();
         if self.version.0 != version {
             self.version = (version, now);
+            self.note_departures();
         }
         let replaced = self.talk.stats().links_replaced;
         if std::mem::replace(&mut self.replaced, replaced) != replaced {
             self.note(Note::Replaced);
         }
-        self.read_stores();
+        self.read_stores(now);
         loop {
             self.collect_ready();
             for number in std::mem::take(&mut self.ready) {
@@ -308,67 +318,6 @@ impl Program {
             .find(|(_, number)| **number == member)
             .map(|(id, _)| *id)
             .expect("a member of the plan")
-    }
-}
-
-/// Keys that each write sets. The write also replaces a third key, whose name is the number of the write.
-const KEYS: [&str; 2] = ["first", "last"];
-/// Key of the value that expires, which is its lifetime in nanoseconds.
-const LEASE: &str = "lease";
-
-/// The key-values of a program, and its view of those of others.
-struct Store {
-    watch: WatchId,
-    /// Number of the last write, or 0.
-    written: u64,
-}
-
-/// Key-values.
-impl Program {
-    fn open_store(&mut self, now: Instant) {
-        self.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).expect("room for an empty store");
-        let watch = self.talk.watch_store("").expect("the store is open");
-        self.store = Some(Store { watch, written: 0 });
-    }
-
-    /// Changes several values in one write.
-    fn write_store(&mut self, now: Instant, bytes: u64, lease: Option<Duration>) {
-        let number = self.next_number();
-        let Some(Store { written, .. }) = &mut self.store else { return };
-        let value = body(self.run, number, bytes);
-        let write = StoreWrite::new().remove(written.to_string()).set(number.to_string(), value.clone());
-        let mut write = KEYS.into_iter().fold(write, |write, key| write.set(key, value.clone()));
-        if let Some(time) = lease {
-            write = write.set_for(time, LEASE, (Instant::ZERO + time).as_nanos().to_be_bytes().to_vec());
-        }
-        // A member that leaves rejects it.
-        if self.talk.write_store(now, write).is_ok() {
-            *written = number;
-            self.note(Note::Stored { number });
-        }
-        self.step(now);
-    }
-
-    /// Notes the changes of all stores.
-    fn read_stores(&mut self) {
-        let Some(watch) = self.store.as_ref().map(|store| store.watch) else { return };
-        while let Some(change) = self.talk.next_store_change(watch) {
-            let Some(&of) = self.members.get(&change.member) else { continue };
-            let values = self.talk.store_of(change.member).into_iter().flat_map(|view| view.prefix(""));
-            let (mut count, mut versions) = (0, BTreeSet::new());
-            for (_, value) in values.filter(|(key, _)| &***key != LEASE) {
-                count += 1;
-                let (by, number) = origin(value);
-                versions.insert((by.run, number));
-            }
-            let is_whole = versions.len() <= 1 && (count == 0 || count == KEYS.len() + 1);
-            self.note(Note::Copied { of, version: versions.pop_last(), is_whole });
-            let lease = change.changes.iter().find(|(key, _)| &**key == LEASE);
-            if change.replaces || lease.is_some() {
-                let nanos = lease.and_then(|(_, value)| value.as_ref()?.first_chunk().copied());
-                self.note(Note::Lease { of, time: nanos.map(u64::from_be_bytes).map(Duration::from_nanos) });
-            }
-        }
     }
 }
 
@@ -460,6 +409,7 @@ impl Machine for Program {
         let woken = (!self.ready.is_empty()).then_some(self.now + WAKE_DELAY);
         let sending = self.sendings.iter().filter_map(Sending::next);
         let own = sending.chain(woken).chain(self.inboxes.next()).chain(self.jobs.next());
+        let own = own.chain(self.store.as_ref().and_then(Store::next));
         Some(own.fold(talk, Instant::min))
     }
 }

@@ -16,6 +16,8 @@ pub(super) struct Reach {
     sent: BTreeMap<(MemberRun, u64), Instant>,
     /// Programs that delay their messages themselves.
     slow_readers: BTreeSet<MemberRun>,
+    /// Members that have refused the key-values of an owner, with that owner.
+    refused: BTreeSet<(MemberRun, u32)>,
 }
 
 /// Once there were no faults for 10 s, messages, broadcasts and key-values arrive within 10 s, whatever has happened to the
@@ -32,6 +34,11 @@ pub(super) fn reach(reach: &mut Reach, step: &MessageStep<'_>) -> Result<(), Str
             reach.slow_readers.insert(step.by);
             return Ok(());
         }
+        Note::Refused { of, .. } => {
+            reach.refused.insert((step.by, of));
+            return Ok(());
+        }
+        Note::Copied { of, .. } if reach.refused.contains(&(step.by, of)) => return Ok(()),
         Note::Read { from, number, .. } => ("message", from, number),
         Note::Heard { from, number } => ("broadcast", from, number),
         Note::Copied { of, version: Some((run, number)), .. } => {

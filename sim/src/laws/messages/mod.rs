@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use swim_core::Instant;
+use swim_talk::StoreConfig;
 
 use crate::{Broken, Call, Checker, NodeId, Notice, Program, Step};
 use delivery::{Gap, Ledger};
@@ -94,6 +95,14 @@ pub enum Note {
     Settled,
     /// No message was sent or received for a while; these resources remain.
     Rested { streams: usize, has_deadline: bool },
+    /// The values of the member have this size after a write. Only noted if key-values have limits.
+    StoreSize { bytes: usize },
+    /// A member is no longer considered alive. Only noted if key-values have limits.
+    Departed { of: u32 },
+    /// The copy of a member's values is reported as refused, or no longer.
+    Refused { of: u32, is_refused: bool },
+    /// A slow reader got a change of a member's values, and now has this `version`, as in [`Note::Copied`].
+    Watched { of: u32, version: Option<(u32, u64)> },
 }
 
 /// A call, as its caller starts it.
@@ -167,6 +176,14 @@ impl fmt::Display for Note {
             Self::Copied { of, version: None, .. } => write!(f, "has no values of n{of} any more"),
             Self::Lease { of, time: Some(time) } => write!(f, "has a value of n{of} for {time:?}"),
             Self::Lease { of, time: None } => write!(f, "has no expiring value of n{of}"),
+            Self::StoreSize { bytes } => write!(f, "has values of {bytes} bytes"),
+            Self::Departed { of } => write!(f, "considers n{of} gone"),
+            Self::Refused { of, is_refused: true } => write!(f, "refuses the values of n{of}"),
+            Self::Refused { of, is_refused: false } => write!(f, "no longer refuses the values of n{of}"),
+            Self::Watched { of, version: Some((_, number)) } => {
+                write!(f, "reads the values of n{of} after write {number}")
+            }
+            Self::Watched { of, version: None } => write!(f, "reads that n{of} has no values"),
             Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
@@ -190,6 +207,8 @@ impl NoteReader {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trouble {
     end: Rc<Cell<Instant>>,
+    /// Like `end`, without the changes that are not faults.
+    repaired: Rc<Cell<Instant>>,
     faults: Rc<Cell<u32>>,
     streams: Rc<Cell<StreamHealth>>,
 }
@@ -209,6 +228,7 @@ impl Trouble {
     /// Announces a fault that is repaired at `end`.
     pub(crate) fn fault(&self, end: Instant) {
         self.faults.set(self.faults.get() + 1);
+        self.repaired.set(self.repaired.get().max(end));
         self.lasts_until(end);
     }
 
@@ -242,12 +262,15 @@ struct MessageStep<'a> {
     gaps: &'a [Gap],
     /// End of the last fault, or of the last membership event. It may be in the future.
     healthy_since: Instant,
+    /// End of the last fault. It may be in the future.
+    repaired: Instant,
     /// Number of faults so far.
     faults: u32,
     streams: StreamHealth,
     running: &'a BTreeSet<MemberRun>,
     /// Members relay messages that go to many receivers.
     has_relays: bool,
+    store_limits: StoreConfig,
 }
 
 impl MessageStep<'_> {
@@ -272,6 +295,9 @@ fn laws() -> Vec<MessageLaw> {
         ("leave", with_memory(calls::leave)),
         ("store", with_memory(stores::store)),
         ("lease", with_memory(stores::lease)),
+        ("room", with_memory(stores::room)),
+        ("departed", with_memory(stores::departed)),
+        ("turns", with_memory(stores::turns)),
         ("reach", with_memory(links::reach)),
         ("slow", Box::new(links::slow)),
         ("rest", Box::new(delivery::rest)),
@@ -292,14 +318,15 @@ pub(crate) struct MessageJudge {
     notes: NoteReader,
     ledger: Ledger,
     has_relays: bool,
+    store_limits: StoreConfig,
     laws: Vec<MessageLaw>,
 }
 
 impl MessageJudge {
     /// `has_relays` says whether members relay messages that go to many receivers.
-    pub(crate) fn new(trouble: Trouble, has_relays: bool) -> Self {
+    pub(crate) fn new(trouble: Trouble, has_relays: bool, store_limits: StoreConfig) -> Self {
         let (running, notes) = (BTreeSet::new(), NoteReader::default());
-        Self { trouble, running, notes, ledger: Ledger::default(), has_relays, laws: laws() }
+        Self { trouble, running, notes, ledger: Ledger::default(), has_relays, store_limits, laws: laws() }
     }
 
     fn start(&mut self, run: MemberRun) {
@@ -315,10 +342,12 @@ impl MessageJudge {
             note,
             gaps: &gaps,
             healthy_since: self.trouble.end(),
+            repaired: self.trouble.repaired.get(),
             faults: self.trouble.faults.get(),
             streams: self.trouble.streams.get(),
             running: &self.running,
             has_relays: self.has_relays,
+            store_limits: self.store_limits,
         };
         self.laws.iter_mut().try_for_each(|(rule, check)| {
             check(&step).map_err(|text| Broken { rule, text: format!("{by} {text}") })
@@ -359,7 +388,14 @@ mod tests {
 
     /// Returns the first law that these notes of two members violate. Times are in milliseconds.
     fn violated(notes: impl IntoIterator<Item = (u64, MemberRun, Note)>) -> Option<&'static str> {
-        let mut judge = MessageJudge::new(Trouble::default(), false);
+        violated_with(StoreConfig::new(), notes)
+    }
+
+    fn violated_with(
+        limits: StoreConfig,
+        notes: impl IntoIterator<Item = (u64, MemberRun, Note)>,
+    ) -> Option<&'static str> {
+        let mut judge = MessageJudge::new(Trouble::default(), false, limits);
         [A, B].into_iter().for_each(|run| judge.start(run));
         let mut notes = notes.into_iter().map(|(ms, by, note)| judge.check_note(at(ms), by, &note));
         notes.find_map(Result::err).map(|broken| broken.rule)
@@ -529,6 +565,41 @@ mod tests {
         assert_eq!(violated([lease(20_000, Some(5)), lease(25_000, None), SETTLED]), None);
         assert_eq!(violated([lease(20_000, Some(5)), lease(26_000, None)]), Some("lease"));
         assert_eq!(violated([lease(20_000, Some(5)), SETTLED]), Some("lease"));
+    }
+
+    #[test]
+    fn a_copy_of_a_live_member_is_refused_openly_and_only_without_room() {
+        let stored =
+            [Note::Stored { number: 1 }, Note::StoreSize { bytes: 500 }].map(|note| (20_000, A, note));
+        let with = |limit, is_refused| {
+            let refused = (20_001, B, Note::Refused { of: 0, is_refused });
+            let notes = stored.clone().into_iter().chain([refused, SETTLED]);
+            violated_with(StoreConfig::new().max_total_bytes(limit), notes)
+        };
+        assert_eq!([with(499, true), with(499, false), with(500, true)], [None, Some("store"), Some("room")]);
+    }
+
+    #[test]
+    fn a_new_copy_does_not_renew_the_time_of_a_departed_owner() {
+        let copied = |ms, version| (ms, B, Note::Copied { of: 7, version, is_whole: true });
+        let ends = |end| {
+            let notes = [(10_000, A, Note::Departed { of: 7 }), copied(35_000, Some((0, 1))), end];
+            violated_with(StoreConfig::new().keep_departed(Duration::from_secs(30)), notes)
+        };
+        assert_eq!(ends(copied(40_000, None)), None);
+        assert_eq!(ends(copied(65_000, None)), Some("departed"));
+        assert_eq!(ends(SETTLED), Some("departed"));
+    }
+
+    #[test]
+    fn a_slow_reader_gets_the_latest_values_of_each_member_in_turns() {
+        let copied =
+            |of, number| (20_000, B, Note::Copied { of, version: Some((0, number)), is_whole: true });
+        let read = |of, number| (20_000, B, Note::Watched { of, version: Some((0, number)) });
+        let then = |last| violated([copied(0, 1), copied(1, 1), read(0, 1), copied(0, 2), last]);
+        assert_eq!(then(read(1, 1)), None);
+        assert_eq!(then(read(0, 2)), Some("turns"));
+        assert_eq!(violated([copied(0, 1), copied(0, 2), read(0, 1)]), Some("turns"));
     }
 
     #[test]

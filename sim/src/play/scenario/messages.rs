@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swim_talk::StoreConfig;
+
 use super::command::Repetition;
 use super::format::NodeSet;
 use super::play::Stage;
@@ -80,6 +82,8 @@ const ARRIVE_MAX: Duration = Duration::from_secs(70);
 const ARRIVE_MAX_IF_LARGE: Duration = Duration::from_secs(40);
 /// A stream may resume as long after a partition as that lasted, and messages then need this time.
 const RESUMED_MAX: Duration = Duration::from_secs(10);
+/// Time after which a member has requested a refused copy of key-values again: it does so each minute.
+const REFUSED_MAX: Duration = Duration::from_secs(70);
 /// Time after the last message in which all connections close: they do after a minute.
 const CLOSE_MAX: Duration = Duration::from_secs(75);
 /// Time in which members must then have no deadline.
@@ -109,8 +113,13 @@ pub(super) fn recover<M: Participant>(stage: &mut Stage<M>) -> Result<String, St
     let is_large = stage.ours.len() >= LARGE_CLUSTER;
     let arrive = if is_large { ARRIVE_MAX_IF_LARGE } else { ARRIVE_MAX };
     stage.world.cluster.run_for(arrive.max(stage.longest_fault + RESUMED_MAX));
+    let has_store_limits = stage.world.population.programs.store_limits != StoreConfig::new();
+    if has_store_limits {
+        stage.world.cluster.run_for(REFUSED_MAX);
+    }
     perform_all(stage, |_| ProgramCommand::Settle);
-    if !is_large {
+    // A member does not rest while it refuses a copy, or waits for the end of one.
+    if !is_large && !has_store_limits {
         stage.world.cluster.run_for(CLOSE_MAX);
         perform_all(stage, |_| ProgramCommand::Rest);
         stage.world.cluster.run_for(REST);

@@ -87,11 +87,13 @@ impl Scenario {
         print: &mut dyn FnMut(Told<'_>),
     ) -> Outcome {
         let trouble = Trouble::default();
-        let Setup { inboxes, max_direct, name_bytes, identities, .. } = self.settings.setup.clone();
+        let Setup { inboxes, max_direct, store_limits, name_bytes, identities, .. } =
+            self.settings.setup.clone();
         let names =
             Population { name_bytes: name_bytes.into(), ..Population::plain("n", Config::lan(), Vec::new()) };
         let mut programs =
             ProgramConfig::new((0..self.nodes()).map(|node| names.name_of(node)), inboxes, max_direct);
+        programs.store_limits = store_limits;
         programs.have_stores = self.parsed().any(|command| {
             let Some(Act::Perform { commands, .. }) = command.act() else { return false };
             commands.iter().any(|command| matches!(command, ProgramCommand::Store { .. }))
@@ -105,7 +107,7 @@ impl Scenario {
         if !self.parsed().filter_map(Command::act).any(|act| act.faults().iter().any(is_theft)) {
             // Members also relay messages to one that is cut off.
             let pass_on = programs.pass_on() || self.parsed().filter_map(Command::act).any(Act::cuts);
-            watchers.push(Box::new(MessageJudge::new(trouble.clone(), pass_on)));
+            watchers.push(Box::new(MessageJudge::new(trouble.clone(), pass_on, store_limits)));
         }
         let mut stage = Stage::new(seed, &self.settings, &Rc::new(programs), trouble, watchers);
         stage.world.theft = theft;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swim_core::{Config, Key, Keyring, Suite};
+use swim_talk::StoreConfig;
 
 use super::format::NodeSet;
 use super::parse::Problem;
@@ -16,6 +17,8 @@ use crate::{Link, Rng};
 
 /// Number of the key with which a sealed cluster starts.
 const FIRST: u8 = 1;
+/// Maximum of a limit of key-values, in bytes.
+const STORE_LIMIT_MAX: u64 = 1 << 30;
 
 /// Settings and keys that all members start with.
 #[derive(Clone, Debug)]
@@ -35,6 +38,7 @@ pub(super) struct Setup {
     pub(super) inboxes: Vec<Reader>,
     /// Number of receivers up to which members send directly.
     pub(super) max_direct: Option<u32>,
+    pub(super) store_limits: StoreConfig,
     pub(super) addresses: Addresses,
     /// Number of members, from the first one, that share an IP address.
     pub(super) on_one_host: u32,
@@ -59,6 +63,8 @@ enum Setting {
     Count(fn(&mut Config) -> &mut u32),
     Bytes(fn(&mut Config) -> &mut u16),
     Small(fn(&mut Config) -> &mut u8),
+    StoreLimit(fn(&mut StoreConfig) -> &mut usize),
+    KeepDeparted,
     Seed,
     Inbox,
     MaxDirect,
@@ -95,6 +101,10 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("seed", Setting::Seed),
     ("inbox", Setting::Inbox),
     ("max_direct", Setting::MaxDirect),
+    ("store_limit", Setting::StoreLimit(|limits| &mut limits.max_total_bytes)),
+    ("store_member_limit", Setting::StoreLimit(|limits| &mut limits.max_bytes)),
+    ("store_departed_limit", Setting::StoreLimit(|limits| &mut limits.max_departed_bytes)),
+    ("keep_departed", Setting::KeepDeparted),
     ("addresses", Setting::Addresses),
     ("on_one_host", Setting::OnOneHost),
     ("name_bytes", Setting::NameBytes),
@@ -168,6 +178,11 @@ impl Settings {
                 Setting::Count(field) => *field(&mut self.config) = words.whole()?,
                 Setting::Bytes(field) => *field(&mut self.config) = words.whole()?,
                 Setting::Small(field) => *field(&mut self.config) = words.whole()?,
+                Setting::StoreLimit(field) => {
+                    let bytes = words.size(STORE_LIMIT_MAX)?;
+                    *field(&mut setup.store_limits) = usize::try_from(bytes).unwrap_or(usize::MAX);
+                }
+                Setting::KeepDeparted => setup.store_limits.keep_departed = words.duration()?,
                 Setting::Seed => setup.seed = Some(words.whole()?),
                 Setting::Inbox => setup.inboxes.push(words.one_of(Reader::NAMED)?),
                 Setting::MaxDirect => setup.max_direct = Some(words.number_in(2..=1_024)?),

@@ -247,12 +247,12 @@ struct OpenInbox {
     is_awaited: bool,
 }
 
-/// Reading one message at each interval, until some time.
+/// Reading one message or change at each interval, until some time.
 #[derive(Clone, Copy)]
-struct Pace {
-    every: Duration,
-    next: Instant,
-    until: Instant,
+pub(super) struct Pace {
+    pub(super) every: Duration,
+    pub(super) next: Instant,
+    pub(super) until: Instant,
 }
 
 impl Inboxes {

@@ -86,6 +86,18 @@ pub(super) const VERBS: &[Verb] = &[
             Ok(perform(nodes, commands, Repetition::ONCE))
         },
     ),
+    Verb::new(
+        "watch slowly NODES every TIME for TIME",
+        "they read one change of key-values at each interval",
+        |words| {
+            words.need("slowly")?;
+            let nodes = words.nodes()?;
+            words.need("every")?;
+            let every = words.period()?;
+            let time = words.duration_after("for")?;
+            Ok(perform(nodes, [ProgramCommand::WatchSlowly { every, time }], Repetition::ONCE))
+        },
+    ),
     Verb::new("messages", "prints the fate of all messages and calls of the members that run", |_| {
         Ok(Command::Ask(Query::Messages))
     }),
