@@ -149,8 +149,8 @@ impl Draw {
         }
         // A copy that is ahead of its owner's register is doubted after 10 s, if the owner is still considered alive.
         if self.rng.chance(0.5) {
-            settings.push_str(", suspicion_multiplier 12");
-            self.lines.push_str("run 1 min\n");
+            settings.push_str(", suspicion_multiplier 20");
+            self.lines.push_str("run 2 min\n");
         }
         self.members = first;
         settings
@@ -213,7 +213,8 @@ impl Draw {
         }
         let lease = if self.rng.chance(0.4) { " for 10 s" } else { "" };
         self.line(&format!("store {member} 2 of {} every 20 ms{lease}", Size(bytes)));
-        self.now_ms += self.rng.scaled(30..=1_000);
+        // After an early crash, the register never announces the last write.
+        self.now_ms += if self.rng.chance(0.5) { 30 } else { self.rng.scaled(30..=1_000) };
         let verb = if self.rng.chance(0.7) { "crash" } else { "leave" };
         self.line(&format!("{verb} {member}"));
     }
