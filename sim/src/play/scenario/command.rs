@@ -121,7 +121,9 @@ impl Act {
             Self::LeaveWithJob { job, down, .. } => TIME_TO_LEAVE.max(*job) + down.unwrap_or_default(),
             Self::Perform { commands, repetition, .. } => {
                 let slow = commands.iter().map(|command| match command {
-                    ProgramCommand::ReadSlowly { time, .. } => *time,
+                    ProgramCommand::ReadSlowly { time, .. } | ProgramCommand::WatchSlowly { time, .. } => {
+                        *time
+                    }
                     _ => Duration::ZERO,
                 });
                 slow.max().unwrap_or_default() + repetition.every * repetition.count
