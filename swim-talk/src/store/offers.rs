@@ -114,7 +114,11 @@ pub(super) fn receive(
         }
         copies.on_age(cx, owner, version, of);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        if copies.wants(cx, owner, version, of) && copies.has_room(cx, owner, version.run, of, bytes) {
+        // An older copy must not stay: the newer one replaces it, and then ends or is refused if it does not fit.
+        let is_held = copies.get(owner).is_some();
+        if copies.wants(cx, owner, version, of)
+            && (is_held || copies.has_room(cx, owner, version.run, of, bytes))
+        {
             fetcher.request(cx.now, owner, version, Some(from));
         }
     }
