@@ -48,7 +48,7 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
             copy.latest = version.max(copy.latest);
         }
         Note::Refused { of, is_refused } => {
-            stores.copies.entry((step.by, of)).or_default().is_refused = is_refused
+            stores.copies.entry((step.by, of)).or_default().is_refused = is_refused;
         }
         Note::Leaves { .. } => drop(stores.left.insert(step.by)),
         Note::Settled if !stores.left.contains(&step.by) => {
