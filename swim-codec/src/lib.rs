@@ -110,6 +110,7 @@
 extern crate alloc;
 
 mod addr;
+mod aead;
 mod deprecated;
 mod frame;
 mod id;
