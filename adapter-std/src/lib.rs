@@ -14,8 +14,8 @@
 //! }
 //! ```
 //!
-//! `swim keygen cluster.key` creates the key, which all members share. This example runs two members in one program,
-//! and one reads the registers of the other:
+//! `swim keygen --suite aes-256-gcm cluster.key` creates the key, which all members share. This example runs two
+//! members in one program, and one reads the registers of the other:
 //!
 //! ```
 //! use adapter_std::{Key, member};

@@ -25,7 +25,7 @@ Examples:
   # Watch a cluster of five nodes for a few seconds
   swim demo
   # Create a key, then run two nodes with it, each in its own terminal
-  swim keygen cluster.key
+  swim keygen --suite aes-256-gcm cluster.key
   swim run --name alice --bind 127.0.0.1:7001 --key-file cluster.key
   swim run --name bob --bind 127.0.0.1:7002 --key-file cluster.key \\
       --join 127.0.0.1:7001
@@ -49,7 +49,7 @@ Examples:
 const RUN_EXAMPLES: &str = "\
 Examples:
   # Two nodes on this machine, each in its own terminal
-  swim keygen cluster.key
+  swim keygen --suite aes-256-gcm cluster.key
   swim run --name alice --bind 127.0.0.1:7001 --key-file cluster.key
   swim run --name bob --bind 127.0.0.1:7002 --key-file cluster.key \\
       --join 127.0.0.1:7001
@@ -103,9 +103,11 @@ Examples:
 const KEYGEN_EXAMPLES: &str = "\
 Examples:
   # Create the key of a new cluster; every node needs a copy of the file
-  swim keygen cluster.key
-  # Create a key that also encrypts the traffic
-  swim keygen --suite chacha20-poly1305 hidden.key
+  swim keygen --suite aes-256-gcm cluster.key
+  # The same for processors without AES instructions
+  swim keygen --suite chacha20-poly1305 portable.key
+  # Create a key that authenticates the traffic, but does not encrypt it
+  swim keygen readable.key
   # Create the key of an operator, and the identity of a member, which
   # belongs only on the host of that member
   swim keygen --operator operator.key

@@ -2,7 +2,7 @@
 #
 #   docker build -f packaging/Dockerfile -t registry.example.org/swim:0.5.0 .
 #   docker push registry.example.org/swim:0.5.0
-#   swim keygen --suite chacha20-poly1305 packaging/kubernetes/cluster.key
+#   swim keygen --suite aes-256-gcm packaging/kubernetes/cluster.key
 #   kubectl apply -k packaging/kubernetes
 #
 # Over the manifests of 0.2.0 and earlier, which had no volumes, the last command is forbidden. Once, before it, and while

@@ -20,7 +20,8 @@ const SECRET_DIGITS: usize = 32;
 
 /// The secret key that all members of a cluster share.
 ///
-/// `swim keygen cluster.key` creates one. It converts from and into a [`swim_core::Key`], and into a [`Keyring`].
+/// `swim keygen --suite aes-256-gcm cluster.key` creates one. It converts from and into a [`swim_core::Key`], and into
+/// a [`Keyring`].
 #[derive(Clone, Debug)]
 pub struct Key(swim_core::Key);
 
