@@ -14,7 +14,9 @@ type Tag = [u8; TAG_LEN];
 
 /// Authenticated encryption with associated data, set up with a subkey. Wiped when dropped.
 pub(crate) trait Aead {
-    fn new(subkey: &[u8; SUBKEY_LEN]) -> Self;
+    fn new(subkey: &[u8; SUBKEY_LEN]) -> Self
+    where
+        Self: Sized;
 
     /// Encrypts `body`, of at most 4 GiB, in place. Returns the tag over `header` and the ciphertext.
     fn encrypt(&self, nonce: &Nonce, header: &[u8], body: &mut [u8]) -> Tag;
@@ -60,7 +62,11 @@ pub(crate) mod portable {
 
 #[cfg(feature = "ring")]
 pub(crate) mod ring {
-    use ring::aead::{self, AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, UnboundKey};
+    use alloc::boxed::Box;
+    use core::mem;
+
+    use ring::aead::{self, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, UnboundKey};
+    use zeroize::Zeroize;
 
     use super::{Aead, Nonce, SUBKEY_LEN, TAG_LEN, Tag};
 
@@ -70,25 +76,29 @@ pub(crate) mod ring {
     /// Maximum length of a body that is opened without an allocation, in bytes: that of a datagram on Ethernet.
     pub(super) const ON_STACK_MAX: usize = 1_472;
 
-    // "Less safe" means that the caller chooses the nonces.
+    /// One key, in a slice so that it can be wiped. "Less safe" means that the caller chooses the nonces.
     #[derive(Clone)]
-    pub(crate) struct Cipher<const IS_AES: bool>(LessSafeKey);
+    pub(crate) struct Cipher<const IS_AES: bool>(Box<[LessSafeKey]>);
 
-    #[expect(clippy::expect_used, reason = "both ciphers have keys of 32 bytes")]
-    fn key(algorithm: &'static Algorithm, bytes: &[u8; SUBKEY_LEN]) -> LessSafeKey {
-        LessSafeKey::new(UnboundKey::new(algorithm, bytes).expect("32 bytes"))
+    impl<const IS_AES: bool> Cipher<IS_AES> {
+        #[expect(clippy::expect_used, reason = "only `drop` removes the key")]
+        fn key(&self) -> &LessSafeKey {
+            self.0.first().expect("one key")
+        }
     }
 
     impl<const IS_AES: bool> Aead for Cipher<IS_AES> {
+        #[expect(clippy::expect_used, reason = "both ciphers have keys of 32 bytes")]
         fn new(subkey: &[u8; SUBKEY_LEN]) -> Self {
-            Self(key(if IS_AES { &AES_256_GCM } else { &CHACHA20_POLY1305 }, subkey))
+            let algorithm = if IS_AES { &AES_256_GCM } else { &CHACHA20_POLY1305 };
+            Self(Box::new([LessSafeKey::new(UnboundKey::new(algorithm, subkey).expect("32 bytes"))]))
         }
 
         #[expect(clippy::expect_used, reason = "both ciphers accept up to 64 GiB")]
         fn encrypt(&self, nonce: &Nonce, header: &[u8], body: &mut [u8]) -> Tag {
             let nonce = aead::Nonce::assume_unique_for_key(*nonce);
             let tag =
-                self.0.seal_in_place_separate_tag(nonce, Aad::from(header), body).expect("at most 4 GiB");
+                self.key().seal_in_place_separate_tag(nonce, Aad::from(header), body).expect("at most 4 GiB");
             let mut bytes = [0; TAG_LEN];
             bytes.copy_from_slice(tag.as_ref());
             bytes
@@ -108,7 +118,7 @@ pub(crate) mod ring {
             };
             let nonce = aead::Nonce::assume_unique_for_key(*nonce);
             let opened =
-                self.0.open_in_place_separate_tag(nonce, Aad::from(header), (*tag).into(), body, 0..);
+                self.key().open_in_place_separate_tag(nonce, Aad::from(header), (*tag).into(), body, 0..);
             let is_valid = opened.is_ok();
             if !is_valid {
                 body.copy_from_slice(backup);
@@ -118,11 +128,11 @@ pub(crate) mod ring {
     }
 
     impl<const IS_AES: bool> Drop for Cipher<IS_AES> {
-        // ring does not wipe keys, and safe code cannot reach their bytes, so a public key replaces the secret one. It
-        // is one for AES in both cases: the unused bytes of a smaller one would be copied from the stack.
+        // ring does not wipe keys. Safe code reaches their bytes only as the spare capacity of a vector.
         fn drop(&mut self) {
-            self.0 = key(&AES_256_GCM, &[0; SUBKEY_LEN]);
-            zeroize::optimization_barrier(&self.0);
+            let mut keys = mem::take(&mut self.0).into_vec();
+            keys.clear();
+            keys.spare_capacity_mut().zeroize();
         }
     }
 }
@@ -146,14 +156,12 @@ mod tests {
         text: &[u8],
         wrong: Index,
     ) {
-        let ciphers: [&dyn Fn(&[u8], &mut [u8], &Tag) -> bool; 2] =
-            [&|header, body, tag| A::new(subkey).decrypt(nonce, header, body, tag), &|header, body, tag| {
-                B::new(subkey).decrypt(nonce, header, body, tag)
-            }];
+        let first = A::new(subkey);
+        let second = B::new(subkey);
         let mut sealed = text.to_vec();
-        let tag = A::new(subkey).encrypt(nonce, header, &mut sealed);
+        let tag = first.encrypt(nonce, header, &mut sealed);
         let mut other = text.to_vec();
-        assert_eq!(B::new(subkey).encrypt(nonce, header, &mut other), tag);
+        assert_eq!(second.encrypt(nonce, header, &mut other), tag);
         assert_eq!(other, sealed);
 
         let mut damaged = [header, &sealed, &tag].concat();
@@ -161,12 +169,12 @@ mod tests {
         damaged[bit / 8] ^= 1 << (bit % 8);
         let (damaged_header, rest) = damaged.split_at(header.len());
         let (damaged_body, damaged_tag) = rest.split_last_chunk().unwrap();
-        for decrypt in ciphers {
+        for cipher in [&first as &dyn Aead, &second] {
             let mut body = damaged_body.to_vec();
-            assert!(!decrypt(damaged_header, &mut body, damaged_tag));
+            assert!(!cipher.decrypt(nonce, damaged_header, &mut body, damaged_tag));
             assert_eq!(body, damaged_body);
             let mut body = sealed.clone();
-            assert!(decrypt(header, &mut body, &tag));
+            assert!(cipher.decrypt(nonce, header, &mut body, &tag));
             assert_eq!(body, text);
         }
     }
