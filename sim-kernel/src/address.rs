@@ -4,6 +4,7 @@ use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::calls::{Args, Errno};
+use crate::gate::original;
 use crate::thread::Turn;
 
 /// Offset of the path in a `sockaddr_un`.
@@ -117,12 +118,7 @@ struct Interface {
 pub(crate) unsafe extern "C" fn getifaddrs(list: *mut *mut libc::ifaddrs) -> i32 {
     let Some(kernel) = Turn::take() else {
         // SAFETY: libc has this function, and its caller vouches for the argument.
-        return unsafe {
-            let real = libc::dlsym(libc::RTLD_NEXT, c"getifaddrs".as_ptr());
-            std::mem::transmute::<*mut libc::c_void, extern "C" fn(*mut *mut libc::ifaddrs) -> i32>(real)(
-                list,
-            )
-        };
+        return unsafe { original!(c"getifaddrs", extern "C" fn(*mut *mut libc::ifaddrs) -> i32)(list) };
     };
     let host = &kernel.hosts[kernel.host().0];
     let [loopback, network] = INTERFACES;
@@ -161,8 +157,7 @@ pub(crate) unsafe extern "C" fn freeifaddrs(list: *mut libc::ifaddrs) {
         if Turn::take().is_some() {
             drop(Box::from_raw(list.cast::<[Interface; 4]>()));
         } else {
-            let real = libc::dlsym(libc::RTLD_NEXT, c"freeifaddrs".as_ptr());
-            std::mem::transmute::<*mut libc::c_void, extern "C" fn(*mut libc::ifaddrs)>(real)(list);
+            original!(c"freeifaddrs", extern "C" fn(*mut libc::ifaddrs))(list);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Virtual time, as programs see it.
 
 use crate::calls::{Answer, Args, Errno};
-use crate::gate::{real, with_errno};
+use crate::gate::original;
 use crate::host::HostId;
 use crate::kernel::{Kernel, SECOND};
 use crate::thread::{Turn, Wait};
@@ -86,7 +86,10 @@ pub(crate) fn sleep(kernel: &mut Turn, clock: i32, flags: i32, args: Args) -> An
 #[unsafe(export_name = "clock_gettime")]
 pub(crate) unsafe extern "C" fn clock_gettime_of_libc(clock: i32, to: *mut libc::timespec) -> i32 {
     let Some(mut kernel) = Turn::take() else {
-        return with_errno(real(libc::SYS_clock_gettime, [clock as usize, to as usize, 0, 0, 0, 0])) as i32;
+        // SAFETY: libc has this function, and its caller vouches for the arguments.
+        return unsafe {
+            original!(c"clock_gettime", extern "C" fn(i32, *mut libc::timespec) -> i32)(clock, to)
+        };
     };
     let time = clock_gettime(&mut kernel, clock);
     Args([to as usize; 6]).write(0, time);
@@ -97,7 +100,10 @@ pub(crate) unsafe extern "C" fn clock_gettime_of_libc(clock: i32, to: *mut libc:
 #[unsafe(export_name = "gettimeofday")]
 pub(crate) unsafe extern "C" fn gettimeofday_of_libc(to: *mut libc::timeval, zone: usize) -> i32 {
     let Some(mut kernel) = Turn::take() else {
-        return with_errno(real(libc::SYS_gettimeofday, [to as usize, zone, 0, 0, 0, 0])) as i32;
+        // SAFETY: libc has this function, and its caller vouches for the arguments.
+        return unsafe {
+            original!(c"gettimeofday", extern "C" fn(*mut libc::timeval, usize) -> i32)(to, zone)
+        };
     };
     let time = clock_gettime(&mut kernel, libc::CLOCK_REALTIME);
     Args([to as usize; 6]).write(0, libc::timeval { tv_sec: time.tv_sec, tv_usec: time.tv_nsec / 1000 });
@@ -108,7 +114,8 @@ pub(crate) unsafe extern "C" fn gettimeofday_of_libc(to: *mut libc::timeval, zon
 #[unsafe(export_name = "time")]
 pub(crate) unsafe extern "C" fn time_of_libc(to: *mut i64) -> i64 {
     let Some(mut kernel) = Turn::take() else {
-        return with_errno(real(libc::SYS_time, [to as usize, 0, 0, 0, 0, 0])) as i64;
+        // SAFETY: libc has this function, and its caller vouches for the arguments.
+        return unsafe { original!(c"time", extern "C" fn(*mut i64) -> i64)(to) };
     };
     let time = clock_gettime(&mut kernel, libc::CLOCK_REALTIME);
     Args([to as usize; 6]).write(0, time.tv_sec);

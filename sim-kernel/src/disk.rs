@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::os::fd::{AsRawFd, FromRawFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 use crate::calls::{Answer, Errno};
@@ -50,8 +50,33 @@ pub(crate) enum Content {
     File(Data),
     /// A file of the machine, which the host has not changed.
     Machine(PathBuf),
+    /// A device, FIFO or socket of the machine.
+    Special(PathBuf, Device),
     Link(PathBuf),
     Socket,
+}
+
+pub(crate) enum Device {
+    /// `/dev/null`, `/dev/zero` and `/dev/full`, whose use cannot change the machine.
+    Stateless,
+    Random,
+    /// Fails to open, like a device without a driver.
+    Absent,
+}
+
+impl Device {
+    /// Identifies a device by its numbers, which `null(4)`, `full(4)` and `random(4)` list.
+    fn of(metadata: &std::fs::Metadata) -> Self {
+        match (
+            metadata.file_type().is_char_device(),
+            libc::major(metadata.rdev()),
+            libc::minor(metadata.rdev()),
+        ) {
+            (true, 1, 3 | 5 | 7) => Self::Stateless,
+            (true, 1, 8 | 9) => Self::Random,
+            _ => Self::Absent,
+        }
+    }
 }
 
 pub(crate) struct Directory {
@@ -231,10 +256,12 @@ impl Disk {
             Content::Directory(Directory::new(directory, Some(path)))
         } else if metadata.is_symlink() {
             Content::Link(std::fs::read_link(path).unwrap_or_default())
-        } else {
+        } else if metadata.is_file() {
             Content::Machine(path)
+        } else {
+            Content::Special(path, Device::of(&metadata))
         };
-        let permissions = std::os::unix::fs::MetadataExt::mode(&metadata) & 0o7777;
+        let permissions = metadata.mode() & 0o7777;
         let node = self.add(content, permissions, 0);
         self.set_durable(directory, name, node);
         Ok(Some(node))
@@ -489,7 +516,7 @@ impl Disk {
             match &mut node.content {
                 Content::Directory(directory) => directory.names = directory.durable.clone(),
                 Content::File(data) => data.lose_power(random),
-                Content::Machine(_) | Content::Link(_) | Content::Socket => {}
+                Content::Machine(_) | Content::Special(..) | Content::Link(_) | Content::Socket => {}
             }
         }
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::calls::{Answer, Args, Errno, scatter};
 use crate::clock::{DATE, to_timespec};
 use crate::descriptor::{FileId, Kind};
-use crate::disk::{Content, Directory, Disk, NodeId, Place};
+use crate::disk::{Content, Device, Directory, Disk, NodeId, Place};
 use crate::gate::real;
 use crate::pipe::PipeEnd;
 use crate::thread::{Turn, Wait};
@@ -266,6 +266,7 @@ pub(crate) fn getdents(kernel: &mut Turn, args: Args) -> Answer {
         let kind = match &kernel.disk().node(*node).content {
             Content::Directory(_) => libc::DT_DIR,
             Content::File(_) | Content::Machine(_) => libc::DT_REG,
+            Content::Special(..) => libc::DT_UNKNOWN,
             Content::Link(_) => libc::DT_LNK,
             Content::Socket => libc::DT_SOCK,
         };
@@ -327,11 +328,9 @@ impl Turn {
 /// `open(2)`
 pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, permissions: usize) -> Answer {
     let exclusive = flags & libc::O_CREAT != 0 && flags & libc::O_EXCL != 0;
-    if path == Path::new("/dev/urandom") || path == Path::new("/dev/random") {
-        return kernel.install(Kind::Random, flags);
-    }
     let place = kernel.find(directory, path, flags & libc::O_NOFOLLOW == 0 && !exclusive)?;
-    let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
+    // Linux also truncates a file that is opened for reading.
+    let writes = flags & libc::O_ACCMODE != libc::O_RDONLY || flags & libc::O_TRUNC != 0;
     let now = kernel.now;
     let node = match place.node {
         Some(_) if exclusive => return Err(Errno(libc::EEXIST)),
@@ -346,22 +345,36 @@ pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, p
         Content::Directory(_) | Content::File(_) => {}
         Content::Link(_) => return Err(Errno(libc::ELOOP)),
         Content::Socket => return Err(Errno(libc::ENXIO)),
-        // Devices have no content that could be copied.
-        Content::Machine(path) if !writes || path.starts_with("/dev") => {
-            let path = c_path(path)?;
-            let flags = flags & !libc::O_CREAT | libc::O_CLOEXEC;
-            let descriptor = real(libc::SYS_open, [path.as_ptr() as usize, flags as usize, 0, 0, 0, 0])?;
-            return kernel.install(Kind::Real(descriptor as i32), flags);
+        Content::Machine(_) | Content::Special(..) if flags & libc::O_DIRECTORY != 0 => {
+            return Err(Errno(libc::ENOTDIR));
+        }
+        Content::Special(_, Device::Random) => return kernel.install(Kind::Random, flags),
+        Content::Special(_, Device::Absent) => return Err(Errno(libc::ENXIO)),
+        Content::Special(path, Device::Stateless) => {
+            let descriptor = open_real(path, flags & libc::O_ACCMODE)?;
+            return kernel.install(Kind::Real(descriptor), flags);
+        }
+        Content::Machine(path) if !writes => {
+            let descriptor = open_real(path, libc::O_RDONLY)?;
+            return kernel.install(Kind::Real(descriptor), flags);
         }
         Content::Machine(_) => {}
     }
     if flags & libc::O_DIRECTORY != 0 && !matches!(kernel.disk().node(node).content, Content::Directory(_)) {
         return Err(Errno(libc::ENOTDIR));
     }
-    if flags & libc::O_TRUNC != 0 && writes {
+    if flags & libc::O_TRUNC != 0 {
         kernel.disk().resize(node, 0, now)?;
     }
     kernel.install(Kind::Disk(OpenFile::new(node, flags)), flags)
+}
+
+/// Opens a file of the machine. No flag of the program reaches the real kernel.
+fn open_real(path: &Path, access: i32) -> Result<i32, Errno> {
+    let path = c_path(path)?;
+    let flags = access | libc::O_CLOEXEC | libc::O_NOFOLLOW;
+    real(libc::SYS_open, [path.as_ptr() as usize, flags as usize, 0, 0, 0, 0])
+        .map(|descriptor| descriptor as i32)
 }
 
 fn c_path(path: &Path) -> Result<std::ffi::CString, Errno> {
@@ -391,7 +404,7 @@ pub(crate) fn stat(kernel: &mut Turn, directory: i32, path: &Path, to: Args, fla
     };
     let found = kernel.disk().node(node);
     let (kind, size) = match &found.content {
-        Content::Machine(path) => {
+        Content::Machine(path) | Content::Special(path, _) => {
             return real(libc::SYS_lstat, [c_path(path)?.as_ptr() as usize, to.0[0], 0, 0, 0, 0]);
         }
         Content::Directory(_) => (libc::S_IFDIR, 4096),

@@ -3,6 +3,7 @@
 
 use std::arch::global_asm;
 use std::hint::black_box;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
 use crate::thread::Turn;
@@ -80,8 +81,31 @@ pub(crate) fn with_errno(answer: Answer) -> isize {
     }
 }
 
+/// Returns the function of a shared library that this crate replaces, given its name and type.
+macro_rules! original {
+    ($name:literal, $type:ty) => {{
+        use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
+        #[unsafe(link_section = "sim_kernel")]
+        static FUNCTION: AtomicPtr<libc::c_void> = AtomicPtr::new(std::ptr::null_mut());
+        if FUNCTION.load(Relaxed).is_null() {
+            FUNCTION.store(libc::dlsym(libc::RTLD_NEXT, $name.as_ptr()), Relaxed);
+        }
+        std::mem::transmute::<*mut libc::c_void, $type>(FUNCTION.load(Relaxed))
+    }};
+}
+pub(crate) use original;
+
+#[unsafe(link_section = "sim_kernel")]
+static IS_CLOSED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether this process plays a run.
+pub(crate) fn is_closed() -> bool {
+    IS_CLOSED.load(Ordering::Relaxed)
+}
+
 /// Filters the system calls of this thread and of those that it starts. Cannot be undone.
 pub(crate) fn close() {
+    IS_CLOSED.store(true, Ordering::Relaxed);
     // SAFETY: a zeroed `sigaction` is valid, and `trapped` has the type that SA_SIGINFO asks for.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();

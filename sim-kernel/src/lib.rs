@@ -34,7 +34,8 @@
 //!
 //! Each [`Host`] has a name, which the others resolve, an address, and a disk. It finds the files of your machine and changes
 //! copies of them; `/tmp` and `/run` are empty at first. Four processors, a fixed date and the seed's randomness give the same
-//! run on every machine. The test itself is a host, too.
+//! run on every machine. Of the machine's devices it can open only `null`, `zero`, `full` and `(u)random`. The test itself is a
+//! host, too.
 //!
 //! Each start of a program has its own statics, as a process has. Programs and test share what the closures capture.
 //!

@@ -7,7 +7,7 @@ use std::ptr::{null_mut, with_exposed_provenance_mut};
 use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
-use crate::gate::{real, with_errno};
+use crate::gate::{original, real};
 use crate::host::HostId;
 use crate::report;
 use crate::thread::Turn;
@@ -91,10 +91,7 @@ pub(crate) unsafe extern "C" fn exit_of_libc(code: i32) -> ! {
         exit(&mut kernel, code);
     }
     // SAFETY: libc has this function, and it does not return.
-    unsafe {
-        let real = libc::dlsym(libc::RTLD_NEXT, c"exit".as_ptr());
-        std::mem::transmute::<*mut libc::c_void, extern "C" fn(i32) -> !>(real)(code)
-    }
+    unsafe { original!(c"exit", extern "C" fn(i32) -> !)(code) }
 }
 
 // libc starts a process with all signals blocked, when its system calls cannot be returned to us.
@@ -103,7 +100,8 @@ pub(crate) unsafe extern "C" fn exit_of_libc(code: i32) -> ! {
 #[unsafe(export_name = "fork")]
 pub(crate) unsafe extern "C" fn fork_of_libc() -> i32 {
     refuse_process("fork");
-    with_errno(real(libc::SYS_fork, [0; 6])) as i32
+    // SAFETY: libc has this function, with this type.
+    unsafe { original!(c"fork", extern "C" fn() -> i32)() }
 }
 
 fn refuse_process(name: &str) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::calls::{Answer, Args, Errno};
 use crate::clock::from_timespec;
-use crate::gate::{real, with_errno};
+use crate::gate::{self, original, real, with_errno};
 use crate::host::{HostId, Power};
 use crate::kernel::Kernel;
 use crate::report;
@@ -105,10 +105,7 @@ pub(crate) unsafe extern "C" fn pthread_kill(handle: libc::pthread_t, signal: i3
     let Some(mut kernel) = Turn::take() else {
         // SAFETY: libc has this function, and its caller vouches for the arguments.
         return unsafe {
-            let real = libc::dlsym(libc::RTLD_NEXT, c"pthread_kill".as_ptr());
-            std::mem::transmute::<*mut libc::c_void, extern "C" fn(libc::pthread_t, i32) -> i32>(real)(
-                handle, signal,
-            )
+            original!(c"pthread_kill", extern "C" fn(libc::pthread_t, i32) -> i32)(handle, signal)
         };
     };
     kernel.tick();
@@ -121,13 +118,14 @@ pub(crate) unsafe extern "C" fn pthread_kill(handle: libc::pthread_t, signal: i3
     answer.map_or_else(|error| error.0, |_| 0)
 }
 
-/// `pthread_sigmask(3)`: SIGSYS stays unblocked, which brings system calls to the simulator, and so do libc's own signals.
+/// `pthread_sigmask(3)`: in a run SIGSYS stays unblocked, which brings system calls to the simulator, and so do libc's own signals.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn pthread_sigmask(how: i32, set: *const u64, old: *mut u64) -> i32 {
-    const UNBLOCKED: u64 = 1 << (libc::SIGSYS - 1) | 0b11 << 31;
+    const OF_LIBC: u64 = 0b11 << 31;
+    let unblocked = if gate::is_closed() { OF_LIBC | bit(libc::SIGSYS) } else { OF_LIBC };
     // SAFETY: the caller passed null or a set.
     let mask =
-        unsafe { set.as_ref() }.map(|set| if how == libc::SIG_UNBLOCK { *set } else { *set & !UNBLOCKED });
+        unsafe { set.as_ref() }.map(|set| if how == libc::SIG_UNBLOCK { *set } else { *set & !unblocked });
     let mask = mask.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
     let args = [how as usize, mask as usize, old as usize, size_of::<u64>(), 0, 0];
     real(libc::SYS_rt_sigprocmask, args).map_or_else(|error| error.0, |_| 0)
