@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
 use crate::thread::Turn;
-use crate::{address, calls, clock, process, random, signal, thread};
+use crate::{address, calls, clock, panic, process, random, signal, thread};
 
 // `syscall(2)`, with a label behind the only instruction from which system calls pass the filter.
 global_asm!(
@@ -237,6 +237,7 @@ macro_rules! system_calls {
                 clock::clock_gettime_of_libc as *const (),
                 clock::gettimeofday_of_libc as *const (),
                 clock::time_of_libc as *const (),
+                panic::raise_exception as *const (),
                 random::getrandom_of_libc as *const (),
                 thread::pthread_create as *const (),
                 thread::pthread_join as *const (),

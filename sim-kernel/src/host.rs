@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::descriptor::FileId;
 use crate::disk::Disk;
 use crate::kernel::Kernel;
+use crate::panic::Policy;
 use crate::thread::{ThreadId, Wait};
 use crate::unix;
 
@@ -22,6 +23,7 @@ pub(crate) struct Host {
     pub(crate) arguments: Vec<String>,
     /// Whether the program starts again after a failure, which would end the test otherwise.
     pub(crate) restarts: bool,
+    pub(crate) panics: Policy,
     pub(crate) v4: Ipv4Addr,
     pub(crate) v6: Ipv6Addr,
     pub(crate) power: Power,
@@ -75,6 +77,7 @@ impl Kernel {
             program: None,
             arguments: Vec::new(),
             restarts: false,
+            panics: Policy::Fail,
             v4: Ipv4Addr::from(0x0a00_0000 | number),
             v6: Ipv6Addr::from((0xfd00 << 112) | u128::from(number)),
             power: Power::Idle,

@@ -27,6 +27,8 @@ pub(crate) struct Kernel {
     /// Number of system calls so far, and how many the run may make.
     pub(crate) calls: u64,
     pub(crate) call_limit: u64,
+    /// Set by `Sim::allow_panics`.
+    pub(crate) allows_panics: bool,
 
     pub(crate) threads: Vec<Thread>,
     pub(crate) ready: Vec<ThreadId>,
@@ -115,6 +117,7 @@ impl Kernel {
             calls: 0,
             // Half a minute of processor time.
             call_limit: 10_000_000,
+            allows_panics: false,
             threads: Vec::new(),
             ready: Vec::new(),
             waiting: BTreeMap::new(),

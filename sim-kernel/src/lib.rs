@@ -61,6 +61,8 @@
 //!
 //! # When a run fails
 //!
+//! A panic in any thread or task of a host fails the run, unless the test calls [`Sim::allow_panics`].
+//!
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
 //!
@@ -92,6 +94,7 @@ mod gate;
 mod host;
 mod kernel;
 mod network;
+mod panic;
 mod pipe;
 mod process;
 mod random;

@@ -12,9 +12,10 @@ use std::sync::Mutex;
 
 use crate::faults::Plan;
 use crate::kernel::Kernel;
+use crate::panic::{PANIC, Reported};
 use crate::report::{self, end};
-use crate::sim::{Sim, panic_text};
-use crate::{gate, thread, timeline};
+use crate::sim::Sim;
+use crate::{gate, panic, thread, timeline};
 
 /// Tells the new process which call of [`run`] it is started for, the seed, and the numbers of the faults to leave out.
 const VARIABLE: &str = "SIM_KERNEL_RUN";
@@ -60,6 +61,8 @@ struct Outcome {
     output: String,
     /// The faults that the seed drew, with those that were left out.
     faults: Vec<String>,
+    /// The panics of services.
+    panics: Vec<String>,
 }
 
 impl Outcome {
@@ -130,7 +133,16 @@ fn each_seed(seeds: Seeds, test: impl FnOnce(&Sim) + Send, play_seed: impl Fn(&C
         Ok(seed) => Seeds::from(seed.parse::<u64>().expect("SIM_SEED is a number")),
         Err(_) => seeds,
     };
-    if let Some((seed, outcome)) = first_failure(seeds.0, |seed| play_seed(&call, seed)) {
+    let reported = Mutex::new(Reported::default());
+    let failure = first_failure(seeds.0, |seed| {
+        let outcome = play_seed(&call, seed);
+        for line in &outcome.panics {
+            reported.lock().unwrap().add(seed, line);
+        }
+        outcome
+    });
+    reported.into_inner().unwrap().print();
+    if let Some((seed, outcome)) = failure {
         fail(&call, seed, outcome);
     }
 }
@@ -159,6 +171,7 @@ impl Run {
         let shown = std::env::var(SHOWN).unwrap_or_default();
         kernel.trace.shows_content = shown == (Shown::Content as u8).to_string();
         kernel.network.shows_requests = shown == (Shown::Requests as u8).to_string();
+        panic::install_hook();
         thread::enter(kernel);
         gate::close();
         let sim = Sim::new(Plan::new(self.seed, self.left_out));
@@ -172,7 +185,7 @@ impl Run {
         let kernel = thread::Turn::take().expect("the first thread is simulated");
         timeline::write(&kernel.summary());
         if let Err(panic) = result.and_then(std::convert::identity) {
-            end(&format!("the test panicked{}", panic_text(&*panic)));
+            end(&format!("the test panicked{}", panic::text(&*panic)));
         }
         loop {
             let _ = gate::real(libc::SYS_exit_group, [PASSED as usize, 0, 0, 0, 0, 0]);
@@ -307,11 +320,14 @@ impl Call {
         let mut bytes = Vec::new();
         child.stderr.take().expect("a pipe").read_to_end(&mut bytes).expect("read the output of a run");
         let status = child.wait().expect("the end of a run");
-        let (mut output, mut faults) = (String::new(), Vec::new());
+        let (mut output, mut faults, mut panics) = (String::new(), Vec::new(), Vec::new());
         for line in String::from_utf8_lossy(&bytes).lines() {
-            match line.strip_prefix(FAULT) {
-                Some(fault) => faults.push(fault.to_owned()),
-                None => output.extend([line, "\n"]),
+            if let Some(fault) = line.strip_prefix(FAULT) {
+                faults.push(fault.to_owned());
+            } else if let Some(panic) = line.strip_prefix(PANIC) {
+                panics.push(panic.to_owned());
+            } else {
+                output.extend([line, "\n"]);
             }
         }
         if status.signal() == Some(libc::SIGSYS) {
@@ -323,7 +339,7 @@ impl Call {
         } else if !matches!(status.code(), Some(PASSED | FAILED)) {
             output += &format!("{REASON}the test did not reach this call when it ran again\n");
         }
-        Outcome { passed: status.code() == Some(PASSED), output, faults }
+        Outcome { passed: status.code() == Some(PASSED), output, faults, panics }
     }
 
     /// Returns where two runs of a seed begin to differ.

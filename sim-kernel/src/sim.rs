@@ -1,6 +1,5 @@
 //! Hosts, and the functions with which a test starts them and lets them fail.
 
-use std::any::Any;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{ExitCode, Termination};
@@ -10,8 +9,9 @@ use std::time::Duration;
 use crate::faults::Plan;
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, SECOND};
+use crate::panic::Policy;
 use crate::thread::{Turn, Wait, leave_call};
-use crate::{process, report};
+use crate::{panic, process, report};
 
 /// The simulation, for the test that runs in it. Its time passes while the test waits, such as in `thread::sleep`.
 pub struct Sim {
@@ -32,7 +32,7 @@ impl Sim {
     }
 
     /// Adds a host and starts its program, such as the `main` of a server. Others reach it by its name. The test fails if the
-    /// program panics or returns an error.
+    /// program returns an error, or panics in any of its threads or tasks.
     pub fn host<T: Termination>(&self, name: &str, program: impl Fn() -> T + Send + Sync + 'static) -> Host {
         self.host_with_arguments(name, &[name], program)
     }
@@ -48,6 +48,8 @@ impl Sim {
     }
 
     /// Adds a host whose program starts again a second after it has failed, as service managers do.
+    ///
+    /// Its panics do not fail the test. They are printed as warnings, also if the test passes.
     pub fn service<T: Termination>(
         &self,
         name: &str,
@@ -104,6 +106,12 @@ impl Sim {
         kernel.network.cut.retain(|pair| *pair != (a.0, b.0) && *pair != (b.0, a.0));
         let name = kernel.hosts[b.0.0].name.clone();
         kernel.say(a.0, &format!("-- reaches {name} again"));
+    }
+
+    /// Lets the test continue after a panic that a program survives on Linux: in a thread other than the main one, in a task, or
+    /// inside `catch_unwind`.
+    pub fn allow_panics(&self) {
+        kernel().allows_panics = true;
     }
 
     /// Sets how many system calls a run may make before it counts as endless. It is 10 million at first.
@@ -252,6 +260,7 @@ fn add_host<T: Termination>(
         kernel.hosts[host.0].program = Some(Arc::new(move || program().report() == ExitCode::SUCCESS));
         kernel.hosts[host.0].arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
         kernel.hosts[host.0].restarts = restarts;
+        kernel.hosts[host.0].panics = if restarts { Policy::Report } else { Policy::Fail };
         host
     };
     start(host, Duration::ZERO);
@@ -275,7 +284,7 @@ fn start(host: HostId, delay: Duration) {
             Ok(true) => kernel.end_process(host),
             Ok(false) => report::fail(&mut kernel, host, "the program returned an error"),
             Err(panic) => {
-                report::fail(&mut kernel, host, &format!("the program panicked{}", panic_text(&*panic)));
+                report::fail(&mut kernel, host, &format!("the program panicked{}", panic::text(&*panic)));
             }
         }
         kernel.wait_for_ever();
@@ -283,6 +292,7 @@ fn start(host: HostId, delay: Duration) {
     let begin = move || {
         std::thread::sleep(delay);
         process::construct(&arguments);
+        panic::install_hook();
         // Not this thread, whose number comes from the statics of the test.
         std::thread::Builder::new().name(name).spawn(main).expect("a thread for the program");
     };
@@ -294,10 +304,4 @@ pub(crate) fn restart(kernel: &mut Kernel, host: HostId, failure: &str) -> ! {
     kernel.say(host, &format!("-- {failure}, and starts again in a second"));
     kernel.end_process(host);
     leave_call(|| start(host, Duration::from_secs(1)))
-}
-
-/// Returns the text of a panic behind a colon, or nothing if it has none.
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-    text.map_or_else(String::new, |text| format!(": {text}"))
 }

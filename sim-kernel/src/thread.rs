@@ -13,11 +13,15 @@ use crate::descriptor::FileId;
 use crate::gate::real;
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND};
+use crate::panic::Panic;
 use crate::report::{CALLS, endless, set_running};
 use crate::signal::run_handlers;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ThreadId(pub(crate) usize);
+
+/// The thread that runs the test. The first thread only waits for it.
+pub(crate) const TEST: ThreadId = ThreadId(1);
 
 impl ThreadId {
     /// Returns the number that the program sees, as `gettid(2)` does.
@@ -37,6 +41,8 @@ pub(crate) struct Thread {
     pub(crate) next_host: Option<HostId>,
     /// Handle from `pthread_create(3)`.
     pub(crate) handle: libc::pthread_t,
+    /// Set from the panic hook until unwinding starts.
+    pub(crate) panic: Option<Panic>,
 }
 
 #[derive(Debug)]
@@ -231,7 +237,15 @@ impl Kernel {
     pub(crate) fn add_thread(&mut self, host: HostId) -> ThreadId {
         // Each thread waits at its word until the process ends.
         let turn = Box::leak(Box::new(AtomicU32::new(0)));
-        self.threads.push(Thread { host, state: State::Ended, turn, real_id: 0, next_host: None, handle: 0 });
+        self.threads.push(Thread {
+            host,
+            state: State::Ended,
+            turn,
+            real_id: 0,
+            next_host: None,
+            handle: 0,
+            panic: None,
+        });
         ThreadId(self.threads.len() - 1)
     }
 

@@ -28,6 +28,43 @@ fn a_program_that_panics_fails_the_test() {
 }
 
 #[test]
+fn a_panic_in_a_thread_fails_the_test_whatever_hook_the_program_has() {
+    let message = failure(|sim| {
+        let program = || {
+            std::panic::set_hook(Box::new(|_| {}));
+            let _ = std::thread::spawn(|| panic!("no")).join();
+        };
+        sim.host("server", program).join();
+    });
+    assert!(message.contains("the program panicked on host server"), "{message}");
+}
+
+#[test]
+fn a_panic_in_another_thread_of_the_test_fails_it() {
+    let message = failure(|_| drop(std::thread::spawn(|| panic!("no")).join()));
+    assert!(message.contains("the test panicked: no"), "{message}");
+}
+
+#[test]
+fn the_panics_of_a_service_are_reported_although_the_test_passes() {
+    const INNER: &str = "PLAYS_THE_SERVICE";
+    if std::env::var_os(INNER).is_some() {
+        return sim_kernel::run(3..5, |sim| {
+            sim.service("server", || -> () { panic!("no") });
+            std::thread::sleep(std::time::Duration::from_millis(1500));
+        });
+    }
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    // With two threads the harness names them after their tests on any machine.
+    test.args(["--exact", std::thread::current().name().unwrap(), "--test-threads=2"]);
+    let output = test.env(INNER, "1").env_remove("SIM_SEED").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{text}");
+    assert!(text.contains("warning: service server panicked at "), "{text}");
+    assert!(text.contains(": no (4 in all, first with SIM_SEED=3)"), "{text}");
+}
+
+#[test]
 fn a_deadlock_names_who_waits() {
     let line = line!() + 3;
     let message = failure(|_| {

@@ -120,6 +120,7 @@ fn system_calls_past_libc_are_simulated() {
 #[test]
 fn what_tokio_offers_works() {
     sim_kernel::run_twice(0..5, |sim| {
+        sim.allow_panics();
         let program = || {
             assert_eq!(thread::available_parallelism().unwrap().get(), 4);
             tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -42,6 +42,7 @@ fn same_as_linux(program: fn(&mut Results)) {
     // The process of a run comes by here, too, before the simulation begins.
     let linux = run();
     sim_kernel::run(0..8, move |sim| {
+        sim.allow_panics();
         let simulated = Arc::new(Mutex::new(String::new()));
         // A host, whose statics have nothing of the run on Linux.
         let results = simulated.clone();

@@ -1,0 +1,112 @@
+//! Panics in any thread of a host, also those that a runtime catches.
+//!
+//! A program may replace the panic hook, so the hook only supplies the message. A panic is detected when it starts to unwind.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use crate::gate::original;
+use crate::host::HostId;
+use crate::thread::{TEST, Turn};
+use crate::{report, timeline};
+
+/// Begins a line for each panic of a service.
+pub(crate) const PANIC: &str = "sim-kernel panic: ";
+
+/// Effect of a panic on the test.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Policy {
+    Fail,
+    /// The test continues, and prints the panic even if it passes.
+    Report,
+}
+
+/// Message and source location of a panic.
+#[derive(Default)]
+pub(crate) struct Panic {
+    /// Empty, or a colon and the message.
+    text: String,
+    location: String,
+}
+
+/// Records the messages of panics on the current host, which has its own hook as it has its own statics.
+pub(crate) fn install_hook() {
+    let previous = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        previous(info);
+        if let Some(mut kernel) = Turn::take() {
+            let me = kernel.me();
+            let location = info.location().map(|location| format!(" at {location}")).unwrap_or_default();
+            kernel.threads[me.0].panic = Some(Panic { text: text(info.payload()), location });
+        }
+    }));
+}
+
+/// Returns the text of a panic behind a colon, or nothing if it has none.
+pub(crate) fn text(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
+    text.map_or_else(String::new, |text| format!(": {text}"))
+}
+
+/// `_Unwind_RaiseException` of the Itanium C++ ABI, with which std starts to unwind
+#[unsafe(export_name = "_Unwind_RaiseException")]
+pub(crate) unsafe extern "C-unwind" fn raise_exception(exception: *mut [u8; 8]) -> i32 {
+    // SAFETY: an exception begins with its class, and libgcc has this function.
+    unsafe {
+        // Exceptions of C++ are ordinary control flow. Releases of std differ in the byte order of the class.
+        if matches!(&*exception, b"MOZ\0RUST" | b"TSUR\0ZOM") {
+            handle_panic();
+        }
+        original!(c"_Unwind_RaiseException", extern "C-unwind" fn(*mut [u8; 8]) -> i32)(exception)
+    }
+}
+
+fn handle_panic() {
+    let Some(mut kernel) = Turn::take() else { return };
+    let (me, host) = (kernel.me(), kernel.host());
+    let Panic { text, location } = kernel.threads[me.0].panic.take().unwrap_or_default();
+    // The test's own thread may catch its panics. It fails the run when it ends with one.
+    if me == TEST {
+        return;
+    }
+    let name = &kernel.hosts[host.0].name;
+    match kernel.hosts[host.0].panics {
+        Policy::Report => {
+            let first_line = text.lines().next().unwrap_or_default();
+            timeline::write(&format!("{PANIC}service {name} panicked{location}\t{first_line}\n"));
+        }
+        Policy::Fail if kernel.allows_panics => {}
+        Policy::Fail => {
+            timeline::write(&kernel.summary());
+            if host == HostId(0) {
+                report::end(&format!("the test panicked{text}"));
+            }
+            report::end(&format!("the program panicked on host {name}{text}"));
+        }
+    }
+}
+
+/// Panics of services in all runs of a test: for each host and location the lowest seed, its message, and the number of panics.
+#[derive(Default)]
+pub(crate) struct Reported(BTreeMap<String, (u64, String, usize)>);
+
+impl Reported {
+    /// Adds a line that a run has written behind [`PANIC`].
+    pub(crate) fn add(&mut self, seed: u64, line: &str) {
+        let (site, text) = line.split_once('\t').unwrap_or((line, ""));
+        let (first, message, count) = self.0.entry(site.to_owned()).or_insert((seed, text.to_owned(), 0));
+        if seed < *first {
+            *first = seed;
+            text.clone_into(message);
+        }
+        *count += 1;
+    }
+
+    pub(crate) fn print(&self) {
+        for (site, (seed, text, count)) in &self.0 {
+            let line = format!("warning: {site}{text} ({count} in all, first with SIM_SEED={seed})\n");
+            // Not `eprint!`, which the test harness discards when the test passes.
+            let _ = std::io::stderr().write_all(line.as_bytes());
+        }
+    }
+}
