@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::calls::{Args, Errno};
 use crate::gate::original;
-use crate::thread::Turn;
+use crate::thread::{Turn, without_preemption};
 
 /// Offset of the path in a `sockaddr_un`.
 const PATH: usize = 2;
@@ -160,4 +160,12 @@ pub(crate) unsafe extern "C" fn freeifaddrs(list: *mut libc::ifaddrs) {
             original!(c"freeifaddrs", extern "C" fn(*mut libc::ifaddrs))(list);
         }
     }
+}
+
+/// `getaddrinfo(3)`
+#[unsafe(no_mangle)]
+pub(crate) unsafe extern "C" fn getaddrinfo(name: usize, service: usize, hints: usize, list: usize) -> i32 {
+    // SAFETY: libc has this function, and its caller vouches for the arguments.
+    let resolve = unsafe { original!(c"getaddrinfo", extern "C" fn(usize, usize, usize, usize) -> i32) };
+    without_preemption(|| resolve(name, service, hints, list))
 }

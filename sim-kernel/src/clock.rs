@@ -11,16 +11,40 @@ const UPTIME: u64 = 1_000_000 * SECOND;
 /// The date at the start of a run: 1 January 2026.
 pub(crate) const DATE: u64 = 1_767_225_600 * SECOND;
 
+/// Gain of the clocks of a host over the time of the run.
+///
+/// Drift is relative, so clocks only ever run fast. That way no timeout ends before the host's clock says that it is due.
+#[derive(Default)]
+pub(crate) struct Drift {
+    /// Nanoseconds gained until `since`.
+    gained: u64,
+    since: u64,
+    /// Parts per million.
+    rate: u64,
+}
+
+impl Drift {
+    fn lead(&self, now: u64) -> u64 {
+        self.gained + (u128::from(now - self.since) * u128::from(self.rate) / 1_000_000) as u64
+    }
+
+    /// Changes the rate by so many parts per million.
+    pub(crate) fn adjust(&mut self, now: u64, change: i64) {
+        *self = Self { gained: self.lead(now), since: now, rate: self.rate.saturating_add_signed(change) };
+    }
+}
+
 impl Turn {
     /// Returns what a clock of this host showed at the start of the run, or would have shown if it was set since.
     fn origin(&self, clock: i32) -> u64 {
-        match clock {
+        let origin = match clock {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => {
                 let shift = self.clock_shifts.get(&self.host()).copied().unwrap_or_default();
                 DATE.saturating_add_signed(shift)
             }
             _ => UPTIME,
-        }
+        };
+        origin + self.hosts[self.host().0].drift.lead(self.now)
     }
 
     /// Returns when, in the run's time, a clock shows a time.
@@ -54,9 +78,7 @@ pub(crate) fn from_timespec(time: libc::timespec) -> Result<u64, Errno> {
 pub(crate) fn clock_gettime(kernel: &mut Turn, clock: i32) -> libc::timespec {
     // A loop that waits for a time makes progress, and one that waits for another thread while it looks at the clock lets it run.
     kernel.advance(100);
-    if kernel.random.below(1024) == 0 {
-        kernel.yield_turn();
-    }
+    kernel.preempt(1024);
     to_timespec(kernel.now + kernel.origin(clock))
 }
 

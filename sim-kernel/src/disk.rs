@@ -10,6 +10,7 @@ use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 use crate::calls::{Answer, Errno};
+use crate::crash::Point;
 use crate::gate::real;
 use crate::random::Random;
 
@@ -35,6 +36,8 @@ pub(crate) struct Disk {
     pub(crate) fails: bool,
     /// Nanoseconds that a flush takes.
     pub(crate) latency: u64,
+    /// Kind of change that the current system call has made.
+    pub(crate) last_change: Option<Point>,
 }
 
 pub(crate) struct Node {
@@ -95,6 +98,8 @@ pub(crate) struct Data {
     durable: Vec<u8>,
     /// Sectors that the kernel has yet to write.
     dirty: BTreeSet<usize>,
+    /// Shortest length to which the file was truncated since its last flush.
+    truncated: Option<usize>,
     /// A real file without a name, for programs that have the content in their memory. It has the same bytes.
     memory: Option<File>,
 }
@@ -139,6 +144,9 @@ impl Data {
     fn resize(&mut self, length: usize) {
         let before = self.bytes.len();
         self.bytes.resize(length, 0);
+        if length < before {
+            self.truncated = Some(self.truncated.map_or(length, |shortest| shortest.min(length)));
+        }
         self.dirty.extend(before.min(length) / SECTOR..length.div_ceil(SECTOR));
         if let Some(memory) = &self.memory {
             let _ = memory.set_len(length as u64);
@@ -181,6 +189,7 @@ impl Data {
 
     fn flush(&mut self) {
         self.read_memory();
+        self.truncated = None;
         for sector in std::mem::take(&mut self.dirty) {
             self.flush_sector(sector);
         }
@@ -190,6 +199,12 @@ impl Data {
     fn lose_power(&mut self, random: &mut Random) {
         self.read_memory();
         self.memory = None;
+        // The length is metadata, which reaches the disk independently of the sectors.
+        if let Some(length) = self.truncated.take()
+            && random.below(2) == 0
+        {
+            self.durable.truncate(length);
+        }
         for sector in std::mem::take(&mut self.dirty) {
             if random.below(2) == 0 {
                 self.flush_sector(sector);
@@ -201,8 +216,14 @@ impl Data {
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let mut disk =
-            Self { nodes: Vec::new(), journal: Vec::new(), free: 1 << 40, fails: false, latency: 0 };
+        let mut disk = Self {
+            nodes: Vec::new(),
+            journal: Vec::new(),
+            free: 1 << 40,
+            fails: false,
+            latency: 0,
+            last_change: None,
+        };
         disk.add(Content::Directory(Directory::new(ROOT, Some("/".into()))), 0o755, 0);
         for path in EMPTY {
             if let Ok(Place { directory, name, .. }) = disk.find(ROOT, Path::new(path), true) {
@@ -397,6 +418,7 @@ impl Disk {
             self.node(change.directory).modified = now;
         }
         self.journal.push(changes);
+        self.last_change = Some(Point::Name);
     }
 
     fn unlink(&mut self, node: NodeId) {
@@ -449,6 +471,7 @@ impl Disk {
         data.write(offset, &bytes[..length]);
         let growth = data.bytes.len() - before;
         self.free -= growth as u64;
+        self.last_change = Some(Point::Write);
         self.node(id).modified = now;
         Ok(length)
     }
@@ -462,6 +485,8 @@ impl Disk {
         }
         data.resize(length);
         self.free = (free + before - length) as u64;
+        // The `open` that creates a file also truncates it.
+        self.last_change.get_or_insert(Point::Write);
         self.node(id).modified = now;
         Ok(0)
     }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::crash::{Crash, Point};
 use crate::host::{HostId, Power};
-use crate::kernel::{Kernel, MILLISECOND, SECOND};
+use crate::kernel::{Kernel, MICROSECOND, MILLISECOND, SECOND};
 use crate::network::Link;
 use crate::random::Random;
 use crate::run::FAULT;
@@ -19,6 +20,8 @@ pub(crate) struct Plan {
     frequent: Random,
     /// For slow disks and exhausted descriptors, which few programs notice.
     rare: Random,
+    /// For aimed crashes, one-way failures, drift, and the conditions of a whole period.
+    subtle: Random,
     /// Number of faults so far.
     count: usize,
     /// Numbers of the faults to skip, to find those that a failure needs.
@@ -29,6 +32,8 @@ pub(crate) struct Fault {
     /// Nanoseconds since the run began.
     pub(crate) start: u64,
     pub(crate) end: u64,
+    /// Position among all faults of the run.
+    number: usize,
     kind: Kind,
 }
 
@@ -51,30 +56,39 @@ enum Kind {
     NoDescriptors(HostId, usize),
     /// A permanent jump of the date, in seconds.
     Clock(HostId, i64),
+    /// The host stays down from the crash until the end of the fault.
+    Aimed(HostId, Crash),
+    /// Packets from the first host to the second are lost.
+    OneWay(HostId, HostId),
+    /// Parts per million by which the clocks run fast.
+    Drift(HostId, i64),
+    /// Nanoseconds that each flush of these hosts takes, as on a healthy disk.
+    FlushTime(Vec<HostId>, u64),
+    Duplicates,
+    /// Streams arrive in arbitrary parts, and non-blocking writes are partial.
+    Fragments,
 }
 
 impl Plan {
     pub(crate) fn new(seed: u64, left_out: BTreeSet<usize>) -> Self {
         // The kernel draws from the seed itself, as often as the programs make it.
         let (frequent, rare) = (Random::new(!seed), Random::new((!seed).rotate_left(32) ^ 1));
-        Self { frequent, rare, count: 0, left_out }
+        Self { frequent, rare, subtle: Random::new((!seed).rotate_left(16) ^ 2), count: 0, left_out }
     }
 
     /// Draws faults from now until `end`, and reports them to the process that started this one.
     pub(crate) fn draw(&mut self, kernel: &Kernel, end: u64, hosts: &[HostId]) -> Vec<Fault> {
         let mut faults = Vec::new();
-        let mut draw = |random: &mut Random,
-                        interval,
-                        end: u64,
-                        draw_kind: &dyn Fn(&mut Random, HostId) -> Kind| {
-            let mut start = kernel.now + random.below(interval);
-            while start < end && !hosts.is_empty() {
-                let duration = SHORTEST + random.below(LONGEST - SHORTEST);
-                let host = hosts[random.below(hosts.len() as u64) as usize];
-                faults.push(Fault { start, end: end.min(start + duration), kind: draw_kind(random, host) });
-                start += random.below(interval);
-            }
-        };
+        let mut draw =
+            |random: &mut Random, interval, end: u64, draw_kind: &dyn Fn(&mut Random, HostId) -> Kind| {
+                let mut start = kernel.now + random.below(interval);
+                while start < end && !hosts.is_empty() {
+                    let duration = SHORTEST + random.below(LONGEST - SHORTEST);
+                    let host = hosts[random.below(hosts.len() as u64) as usize];
+                    faults.push(Fault::new(start, end.min(start + duration), draw_kind(random, host)));
+                    start += random.below(interval);
+                }
+            };
         draw(&mut self.frequent, INTERVAL, end, &|random, host| draw_frequent(random, host, hosts));
         // These end early, so that the last slow flush and the last restart of a service are over by `end`.
         draw(&mut self.rare, 4 * INTERVAL, end.saturating_sub(3 * SECOND), &|random, host| {
@@ -85,14 +99,63 @@ impl Plan {
                 Kind::SlowDisk(host, (10 * MILLISECOND) << random.below(9))
             }
         });
+        draw(&mut self.subtle, 2 * INTERVAL, end, &|random, host| draw_subtle(random, host, hosts));
+        if !hosts.is_empty() && kernel.now < end {
+            self.draw_crashes_at_starts(&mut faults, kernel.now, end, hosts);
+            let flush_time = (100 * MICROSECOND) << self.subtle.below(7);
+            for kind in [Kind::FlushTime(hosts.to_vec(), flush_time), Kind::Duplicates, Kind::Fragments] {
+                // Some seeds go without each, because one condition can hide the bug that another one shows.
+                if self.subtle.below(2) == 0 {
+                    faults.push(Fault::new(kernel.now, end, kind));
+                }
+            }
+        }
         faults.sort_by_key(|fault| fault.start);
-        faults.retain(|fault| {
+        faults.retain_mut(|fault| {
+            fault.number = self.count;
             let text = fault.describe(kernel);
             timeline::write(&format!("{FAULT}{:.3} s: {text}\n", fault.start as f64 / SECOND as f64));
             self.count += 1;
-            !self.left_out.contains(&(self.count - 1))
+            !self.left_out.contains(&fault.number)
         });
         faults
+    }
+
+    /// Aims crashes at the code that runs only once: the first start of a program, and its recovery from a crash.
+    fn draw_crashes_at_starts(&mut self, faults: &mut Vec<Fault>, now: u64, end: u64, hosts: &[HostId]) {
+        let mut starts: Vec<_> = hosts.iter().map(|host| (*host, now)).collect();
+        for fault in &*faults {
+            if let Kind::PowerOff(host) | Kind::Killed(host) | Kind::Aimed(host, _) = fault.kind {
+                starts.push((host, fault.end));
+            }
+        }
+        for (host, start) in starts {
+            if start < end && self.subtle.below(3) == 0 {
+                let kind = Kind::Aimed(host, draw_crash(&mut self.subtle));
+                faults.push(Fault::new(start, end.min(start + 2 * SECOND), kind));
+            }
+        }
+    }
+}
+
+fn draw_crash(random: &mut Random) -> Crash {
+    let point = [Point::Flush, Point::Flush, Point::Name, Point::Write][random.below(4) as usize];
+    // Mostly one of the next few operations, and sometimes one deep in a long sequence.
+    let limit = 1 << random.below(6);
+    Crash { point, skipped: random.below(limit), loses_power: random.below(4) > 0 }
+}
+
+fn draw_subtle(random: &mut Random, host: HostId, hosts: &[HostId]) -> Kind {
+    match random.below(6) {
+        0..3 => Kind::Aimed(host, draw_crash(random)),
+        3 | 4 => {
+            // The test is the peer in place of the host itself.
+            let other = hosts[random.below(hosts.len() as u64) as usize];
+            let other = if other == host { HostId(0) } else { other };
+            if random.below(2) == 0 { Kind::OneWay(host, other) } else { Kind::OneWay(other, host) }
+        }
+        // From a poor crystal up to 5 %, at which a time daemon may slew a clock.
+        _ => Kind::Drift(host, 100 << random.below(10)),
     }
 }
 
@@ -119,6 +182,10 @@ fn draw_frequent(random: &mut Random, host: HostId, hosts: &[HostId]) -> Kind {
 }
 
 impl Fault {
+    fn new(start: u64, end: u64, kind: Kind) -> Self {
+        Self { start, end, number: 0, kind }
+    }
+
     fn describe(&self, kernel: &Kernel) -> String {
         let name = |host: &HostId| &*kernel.hosts[host.0].name;
         let time = format!("for {:.1} s", (self.end - self.start) as f64 / SECOND as f64);
@@ -146,6 +213,17 @@ impl Fault {
                 let way = if *seconds < 0 { "back" } else { "forward" };
                 format!("the date of {} jumps {way} by {} s", name(host), seconds.abs())
             }
+            Kind::Aimed(host, crash) => {
+                let end = self.end as f64 / SECOND as f64;
+                format!("{} {} from now, and is down until {end:.1} s", name(host), crash.describe())
+            }
+            Kind::OneWay(from, to) => format!("packets from {} to {} are lost {time}", name(from), name(to)),
+            Kind::Drift(host, rate) => format!("the clocks of {} run {rate} ppm fast {time}", name(host)),
+            Kind::FlushTime(_, latency) => {
+                format!("flushes take {:.1} ms {time}", *latency as f64 / MILLISECOND as f64)
+            }
+            Kind::Duplicates => format!("some datagrams arrive twice {time}"),
+            Kind::Fragments => format!("streams are written and received in parts {time}"),
         }
     }
 
@@ -164,7 +242,7 @@ impl Fault {
             Kind::Killed(host) => kernel.end_process(*host),
             Kind::Stopped(host) => kernel.signal(*host, libc::SIGTERM, None),
             Kind::Paused(host) => kernel.pause(*host),
-            Kind::CutOff(_) | Kind::Split(_) => {}
+            Kind::CutOff(_) | Kind::Split(_) | Kind::OneWay(..) => {}
             Kind::Slow(link) => kernel.network.slow.push(link.clone()),
             Kind::FullDisk(host, free) => *free = std::mem::take(&mut kernel.hosts[host.0].disk.free),
             Kind::FailedFlush(host) => kernel.hosts[host.0].disk.fails = true,
@@ -173,6 +251,15 @@ impl Fault {
                 *limit = std::mem::take(&mut kernel.hosts[host.0].descriptor_limit);
             }
             Kind::Clock(host, seconds) => kernel.shift_clock(*host, *seconds * SECOND as i64),
+            Kind::Aimed(host, crash) => drop(kernel.hosts[host.0].crashes.insert(self.number, *crash)),
+            Kind::Drift(host, rate) => kernel.hosts[host.0].drift.adjust(kernel.now, *rate),
+            Kind::FlushTime(hosts, latency) => {
+                for host in hosts {
+                    kernel.hosts[host.0].disk.latency += *latency;
+                }
+            }
+            Kind::Duplicates => kernel.network.duplicating += 1,
+            Kind::Fragments => kernel.network.fragmenting += 1,
         }
         true
     }
@@ -198,16 +285,30 @@ impl Fault {
                 disk.latency = disk.latency.saturating_sub(*latency);
             }
             Kind::NoDescriptors(host, limit) => kernel.hosts[host.0].descriptor_limit += limit,
-            Kind::CutOff(_) | Kind::Split(_) | Kind::FailedFlush(_) | Kind::Clock(..) => {}
+            Kind::Aimed(host, _) => {
+                let has_crashed = kernel.hosts[host.0].crashes.remove(&self.number).is_none();
+                return (has_crashed && kernel.hosts[host.0].power != Power::On).then_some(*host);
+            }
+            Kind::Drift(host, rate) => kernel.hosts[host.0].drift.adjust(kernel.now, -rate),
+            Kind::FlushTime(hosts, latency) => {
+                for host in hosts {
+                    let disk = &mut kernel.hosts[host.0].disk;
+                    disk.latency = disk.latency.saturating_sub(*latency);
+                }
+            }
+            Kind::Duplicates => kernel.network.duplicating -= 1,
+            Kind::Fragments => kernel.network.fragmenting -= 1,
+            Kind::CutOff(_) | Kind::Split(_) | Kind::OneWay(..) | Kind::FailedFlush(_) | Kind::Clock(..) => {}
         }
         None
     }
 
-    /// Returns the pairs of hosts that the fault separates, in both orders.
+    /// Returns the pairs of hosts that the fault separates, as source and target.
     fn cut(&self, kernel: &Kernel) -> Vec<(HostId, HostId)> {
         let part = match &self.kind {
             Kind::CutOff(host) => std::slice::from_ref(host),
             Kind::Split(part) => part,
+            Kind::OneWay(from, to) => return vec![(*from, *to)],
             _ => return Vec::new(),
         };
         let others = (0..kernel.hosts.len()).map(HostId).filter(|host| !part.contains(host));

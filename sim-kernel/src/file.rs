@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::calls::{Answer, Args, Errno, scatter};
 use crate::clock::{DATE, to_timespec};
+use crate::crash::Point;
 use crate::descriptor::{FileId, Kind};
 use crate::disk::{Content, Device, Directory, Disk, NodeId, Place};
 use crate::gate::real;
@@ -296,6 +297,7 @@ impl Turn {
 
     /// Waits for the disk to complete a flush, and returns it. No signal interrupts this wait.
     pub(crate) fn wait_for_disk(&mut self) -> &mut Disk {
+        self.pass(Point::Flush);
         let until = self.now + self.disk().latency;
         while self.now < until {
             self.wait(Wait::Time, Some(until));

@@ -49,6 +49,9 @@ pub(crate) fn call(number: i64, args: Args) -> Answer {
         let Some(mut turn) = Turn::take() else { return real(number, args.0) };
         turn.tick();
         let answer = calls::answer(&mut turn, number, args);
+        if let Some(point) = turn.disk().last_change.take() {
+            turn.pass(point);
+        }
         drop(turn);
         let restarts = signal::run_handlers();
         if answer != Err(Errno(libc::EINTR)) || !restarts || NEVER_RESTARTED.contains(&number) {
@@ -232,6 +235,7 @@ macro_rules! system_calls {
             black_box([
                 $($name as *const (),)*
                 syscall as *const (),
+                address::getaddrinfo as *const (),
                 address::getifaddrs as *const (),
                 address::freeifaddrs as *const (),
                 clock::clock_gettime_of_libc as *const (),

@@ -6,6 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::clock::Drift;
+use crate::crash::Crash;
 use crate::descriptor::FileId;
 use crate::disk::Disk;
 use crate::kernel::Kernel;
@@ -30,6 +32,9 @@ pub(crate) struct Host {
     /// While the host is paused, its threads that could run.
     pub(crate) paused: Option<Vec<ThreadId>>,
     pub(crate) disk: Disk,
+    /// Aimed crashes that have not happened yet, by the number of their fault.
+    pub(crate) crashes: BTreeMap<usize, Crash>,
+    pub(crate) drift: Drift,
     /// `RLIMIT_NOFILE`
     pub(crate) descriptor_limit: usize,
     pub(crate) current_directory: PathBuf,
@@ -83,6 +88,8 @@ impl Kernel {
             power: Power::Idle,
             paused: None,
             disk: Disk::new(),
+            crashes: BTreeMap::new(),
+            drift: Drift::default(),
             descriptor_limit: 1 << 20,
             current_directory: std::env::current_dir().unwrap_or_default(),
             unix_names: BTreeMap::new(),

@@ -57,7 +57,8 @@
 //! | [`Host::set_descriptor_limit`] | `open` and `accept` fail with `EMFILE` |
 //! | [`Host::shift_clock`] | the date jumps, an `Instant` does not |
 //!
-//! [`Sim::sleep_with_faults`] lets the seed choose among these. [`Sim::service`] restarts a program that fails.
+//! [`Sim::sleep_with_faults`] lets the seed choose among these, aims crashes at disk operations, and adds duplicates, partial reads
+//! and writes, one-way failures and drift. [`Sim::service`] restarts a program that fails.
 //!
 //! # When a run fails
 //!
@@ -76,6 +77,7 @@
 //!
 //! * Hosts share the environment variables, and the statics of shared libraries (`.so`). What a closure shares between them needs
 //!   std's locks, because those of `parking_lot` use statics. So does jemalloc, which cannot be the allocator here.
+//! * Threads switch only at system calls and when they read the clock, so a race between two uncontended locks or atomics is not found.
 //! * A program cannot start another one.
 //! * Random numbers and the clock of the processor (`rdrand`, `rdtsc`) do not follow the seed. aws-lc-rs uses them, ring does not.
 //! * It needs Linux with glibc on x86-64. Elsewhere the crate is empty.
@@ -85,6 +87,7 @@ mod address;
 mod calls;
 mod clock;
 mod counter;
+mod crash;
 mod descriptor;
 mod disk;
 mod epoll;

@@ -10,13 +10,22 @@ use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND, MILLISECOND};
 use crate::tcp::{Segment, SocketId};
 
+/// Content of a TCP segment on Ethernet.
+const MSS: u64 = 1448;
+/// Time between the parts of a split segment, in which the receiver can read the first one.
+const GAP: u64 = 50 * MICROSECOND;
+
 pub(crate) struct Network {
     /// Between all hosts, while `slow` is empty.
     pub(crate) link: Link,
     /// Faults that replace the link. The last one holds.
     pub(crate) slow: Vec<Link>,
-    /// Pairs of hosts, each in both orders, between which all packets are lost. A pair may be there several times.
+    /// Sources and targets between which all packets are lost. A pair may be there several times.
     pub(crate) cut: Vec<(HostId, HostId)>,
+    /// Number of active faults that duplicate datagrams.
+    pub(crate) duplicating: u32,
+    /// Number of active faults that split streams at any byte.
+    pub(crate) fragmenting: u32,
     /// Prints connections and requests.
     pub(crate) shows_requests: bool,
     ports: BTreeMap<(HostId, Protocol, u16), Vec<Binding>>,
@@ -75,6 +84,8 @@ impl Default for Network {
             link: Link { latency: MILLISECOND..2 * MILLISECOND, loss: 0 },
             slow: Vec::new(),
             cut: Vec::new(),
+            duplicating: 0,
+            fragmenting: 0,
             shows_requests: false,
             ports: BTreeMap::new(),
             last_arrival: BTreeMap::new(),
@@ -193,6 +204,15 @@ impl Kernel {
                 return;
             }
             delay = latency.start + self.random.below(latency.end - latency.start);
+            if let Content::Udp(bytes) = &packet.content
+                && self.network.duplicating > 0
+                && self.random.below(16) == 0
+            {
+                let copy = Packet { content: Content::Udp(bytes.clone()), ..packet };
+                // Up to half a second late, so that it also arrives after newer datagrams.
+                let arrival = self.now + delay + (MILLISECOND << self.random.below(10));
+                self.schedule(arrival, Event::Arrival(Box::new(copy)));
+            }
         }
         let mut arrival = self.now + delay;
         if matches!(packet.content, Content::Tcp(_)) {
@@ -201,6 +221,22 @@ impl Kernel {
             *last = arrival;
         }
         self.schedule(arrival, Event::Arrival(Box::new(packet)));
+    }
+
+    /// Returns how many of the next bytes of a stream arrive together.
+    pub(crate) fn segment_length(&mut self, source: HostId, to: IpAddr, length: u64) -> u64 {
+        let unit = if self.network.fragmenting > 0 { 1 } else { MSS };
+        if length <= unit || self.host_at(to, source) == Some(source) || self.random.below(2) == 0 {
+            return length;
+        }
+        unit * (1 + self.random.below((length - 1) / unit))
+    }
+
+    /// Delays the next segment from a host to an address, so that it arrives apart from the last one.
+    pub(crate) fn separate_segments(&mut self, source: HostId, to: IpAddr) {
+        if let Some(target) = self.host_at(to, source) {
+            *self.network.last_arrival.entry((source, target)).or_default() += GAP;
+        }
     }
 
     /// Adds a line to the timeline for a new connection, and for what begins with a line of text, such as a request of HTTP.

@@ -13,6 +13,9 @@ use crate::panic::Policy;
 use crate::thread::{Turn, Wait, leave_call};
 use crate::{panic, process, report};
 
+/// Time until a program runs. In it the test can reach `sleep_with_faults`, which then aims at the first start.
+const LAUNCH: Duration = Duration::from_micros(200);
+
 /// The simulation, for the test that runs in it. Its time passes while the test waits, such as in `thread::sleep`.
 pub struct Sim {
     faults: Mutex<Plan>,
@@ -60,7 +63,11 @@ impl Sim {
 
     /// Lets time pass, with faults that the seed chooses: hosts lose their power, are paused or cut off, programs are killed, the
     /// network is split or slow, disks are full, slow or fail, services run out of descriptors, and dates jump. In the end all are
-    /// repaired, except for the dates.
+    /// repaired, except for the clocks.
+    ///
+    /// Some crashes are aimed at flushes, renames and writes, also at those of a program that is starting. To cover its first start,
+    /// call this right after adding its host. Links also fail in one direction, and clocks drift. In half of the seeds each,
+    /// flushes take time, datagrams are duplicated, and streams are written and received in arbitrary parts.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
@@ -85,7 +92,7 @@ impl Sim {
                 && let Some(host) = faults[number].end(&mut kernel)
             {
                 drop(kernel);
-                start(host, Duration::ZERO);
+                start(host, LAUNCH);
             }
         }
         let mut kernel = kernel();
@@ -179,7 +186,7 @@ impl Host {
     pub fn power_on(&self) {
         assert!(!self.is_running(), "the program still runs");
         kernel().say(self.0, "-- power on");
-        start(self.0, Duration::ZERO);
+        start(self.0, LAUNCH);
     }
 
     /// Stops the program until [`Host::resume`], as a machine that is moved or out of memory does.
@@ -263,7 +270,7 @@ fn add_host<T: Termination>(
         kernel.hosts[host.0].panics = if restarts { Policy::Report } else { Policy::Fail };
         host
     };
-    start(host, Duration::ZERO);
+    start(host, LAUNCH);
     Host(host)
 }
 

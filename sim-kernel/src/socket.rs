@@ -248,6 +248,14 @@ pub(crate) fn send(
         kernel.file(file).map_or((true, None), |file| (file.nonblocking, file.send_timeout));
     let nonblocking = nonblocking || flags & libc::MSG_DONTWAIT != 0;
     let host = kernel.host();
+    // A blocking socket takes all bytes. Another one takes only a part when memory is short.
+    let is_partial = nonblocking
+        && matches!(socket, Socket::Tcp(_))
+        && kernel.network.fragmenting > 0
+        && bytes.len() > 1
+        && kernel.random.below(4) == 0;
+    let bytes =
+        if is_partial { &bytes[..=kernel.random.below(bytes.len() as u64 - 1) as usize] } else { bytes };
     kernel.note_content(host, bytes);
     let to = |read: fn(usize, usize) -> Result<SocketAddr, Errno>| {
         (name.0 != 0).then(|| read(name.0, name.1)).transpose()
@@ -264,6 +272,10 @@ pub(crate) fn send(
         };
         if sent < bytes.len() { Err(Errno(libc::EAGAIN)) } else { Ok(sent) }
     });
+    if is_partial {
+        // After a partial write, edge-triggered programs wait for this event.
+        kernel.notify(file, libc::EPOLLOUT);
+    }
     if sent > 0 { Ok(sent) } else { result }
 }
 

@@ -474,9 +474,14 @@ impl Kernel {
     fn transmit(&mut self, id: SocketId) {
         let now = self.now;
         loop {
+            let Ok(Tcp { state: State::Connected(sender), host, remote: Some(remote), .. }) = self.tcp(id)
+            else {
+                return;
+            };
+            let (host, to) = (*host, remote.ip());
+            let available = sender.end().min(sender.window).saturating_sub(sender.sent).min(SEGMENT as u64);
+            let length = self.segment_length(host, to, available);
             let Ok(Tcp { state: State::Connected(sender), receiver, .. }) = self.tcp(id) else { return };
-            let limit = sender.end().min(sender.window);
-            let length = limit.saturating_sub(sender.sent).min(SEGMENT as u64);
             let end = sender.shut && sender.sent + length == sender.end();
             if sender.is_waiting() && sender.resend_at.is_none() {
                 let due = now + sender.timeout();
@@ -494,6 +499,9 @@ impl Kernel {
             receiver.advertised = receiver.window();
             let (acknowledged, window) = (receiver.received, receiver.advertised);
             self.send_segment(id, Segment::Data { position, bytes, end, acknowledged, window, probe: false });
+            if length < available {
+                self.separate_segments(host, to);
+            }
         }
     }
 

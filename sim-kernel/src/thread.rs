@@ -69,6 +69,16 @@ thread_local! {
     static ME: Cell<Option<ThreadId>> = const { Cell::new(None) };
     /// Set while the simulator runs, whose own system calls are real.
     static INSIDE: Cell<bool> = const { Cell::new(false) };
+    static IS_PREEMPTIBLE: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Calls a function of libc that holds one of its locks across system calls. All hosts share these locks, so no host may be paused
+/// or killed while it has one.
+pub(crate) fn without_preemption<T>(function: impl FnOnce() -> T) -> T {
+    let before = IS_PREEMPTIBLE.replace(false);
+    let result = function();
+    IS_PREEMPTIBLE.set(before);
+    result
 }
 
 /// Access to the kernel for the one thread whose turn it is.
@@ -98,7 +108,12 @@ impl Turn {
         }
         self.advance(MICROSECOND);
         // Rare enough to cost little, and frequent enough that a few seeds show a race.
-        if self.random.below(32) == 0 {
+        self.preempt(32);
+    }
+
+    /// Lets another thread run at one in so many calls.
+    pub(crate) fn preempt(&mut self, interval: u64) {
+        if IS_PREEMPTIBLE.get() && self.random.below(interval) == 0 {
             self.yield_turn();
         }
     }

@@ -331,3 +331,52 @@ fn a_connection_waits_in_the_backlog_while_its_server_has_no_descriptor() {
         assert_eq!(TcpStream::connect("server:80").unwrap().read(&mut [0]).unwrap(), 1);
     });
 }
+
+#[test]
+fn a_long_message_arrives_in_parts_without_any_fault() {
+    run(0..3, |sim| {
+        sim.host("server", echo_server);
+        sleep(SECOND);
+        let mut stream = TcpStream::connect("server:7").unwrap();
+        let mut message = [0; 4000];
+        let is_split = (0..40).any(|_| {
+            stream.write_all(&message).unwrap();
+            stream.read(&mut message).unwrap() < message.len()
+        });
+        assert!(is_split);
+    });
+}
+
+#[test]
+fn a_truncation_may_reach_the_disk_alone() {
+    run(0..3, |sim| {
+        let lines = lines_after_losses_of_power(sim, || {
+            if let Ok(text) = fs::read_to_string("/var/file") {
+                println!("{text:?}");
+            }
+            fs::write("/var/file", "old").unwrap();
+            File::open("/var/file").unwrap().sync_all().unwrap();
+            fs::write("/var/file", "new").unwrap();
+        });
+        assert_eq!(Vec::from_iter(lines), [r#""""#, r#""new""#, r#""old""#]);
+    });
+}
+
+#[test]
+fn a_host_that_is_paused_while_it_resolves_a_name_blocks_no_other() {
+    use std::net::ToSocketAddrs;
+    run(0..3, |sim| {
+        let host = sim.host("host", || {
+            loop {
+                "host:80".to_socket_addrs().unwrap();
+                std::thread::yield_now();
+            }
+        });
+        for _ in 0..50 {
+            sleep(SECOND / 10_000);
+            host.pause();
+            "host:80".to_socket_addrs().unwrap();
+            host.resume();
+        }
+    });
+}

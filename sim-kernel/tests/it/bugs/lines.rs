@@ -13,8 +13,9 @@ pub(crate) fn serve(answer: impl Fn(&str) -> io::Result<String> + Send + Sync + 
     for stream in TcpListener::bind("0.0.0.0:80")?.incoming() {
         let (mut stream, answer) = (stream?, Arc::clone(&answer));
         thread::spawn(move || {
-            for request in BufReader::new(stream.try_clone()?).lines() {
-                stream.write_all((answer(&request?)? + "\n").as_bytes())?;
+            let mut reader = BufReader::new(stream.try_clone()?);
+            while let Ok(request) = read_line(&mut reader) {
+                stream.write_all((answer(&request)? + "\n").as_bytes())?;
             }
             io::Result::Ok(())
         });
@@ -30,9 +31,17 @@ pub(crate) fn ask(server: &str, request: &str, limit: Option<Duration>) -> io::R
         None => TcpStream::connect(address)?,
     };
     stream.set_read_timeout(limit)?;
+    // Otherwise the kernel keeps sending an abandoned request, which then arrives after newer ones.
+    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
     stream.write_all(format!("{request}\n").as_bytes())?;
-    let answer = BufReader::new(stream).lines().next();
-    answer.unwrap_or(Err(ErrorKind::UnexpectedEof.into()))
+    read_line(&mut BufReader::new(stream))
+}
+
+/// Reads a whole line. `BufRead::lines` would also return the part of one at which a stream ends.
+fn read_line(reader: &mut impl BufRead) -> io::Result<String> {
+    let mut line = String::new();
+    reader.read_line(&mut line)?;
+    line.strip_suffix('\n').map(Into::into).ok_or(ErrorKind::UnexpectedEof.into())
 }
 
 /// Asks until there is an answer.

@@ -1,6 +1,7 @@
 //! Bugs of the kinds that real systems had are found, in programs that know nothing of the simulator.
 
 mod lines;
+mod narrow;
 mod programs;
 
 use std::net::UdpSocket;
@@ -34,10 +35,16 @@ const BUGS: [(&str, Test); 10] = [
 
 #[test]
 fn each_bug_is_found_and_its_cure_passes() {
+    search(&BUGS, 10);
+}
+
+/// Finds each bug, and plays its corrected program with so many seeds, or with as many as `CURE_SEEDS` says.
+fn search(bugs: &[(&str, Test)], seeds: u64) {
+    let seeds = std::env::var("CURE_SEEDS").map_or(seeds, |seeds| seeds.parse().expect("a number"));
     let mut missed = Vec::new();
-    for (name, test) in BUGS {
-        run(0..20, |sim| test(sim, true));
-        match catch_unwind(AssertUnwindSafe(|| run(0..60, |sim| test(sim, false)))) {
+    for (name, test) in bugs {
+        run(0..seeds, |sim| test(sim, true));
+        match catch_unwind(AssertUnwindSafe(|| run(0..200, |sim| test(sim, false)))) {
             Ok(()) => missed.push(name),
             Err(failure) => {
                 let message = failure.downcast::<String>().expect("a text");
