@@ -1,4 +1,4 @@
-//! The system calls, each with the function that answers it, and their arguments. That function names the manual page it follows.
+//! The simulated system calls, each with the function that answers it, and their arguments. That function names the manual page it follows.
 //!
 //! As on Linux, the program vouches for its pointers: null is answered with `EFAULT`, a wild pointer ends the process.
 
@@ -13,7 +13,8 @@ use crate::epoll::Epoll;
 use crate::kernel::MILLISECOND;
 use crate::thread::Turn;
 use crate::{
-    clock, counter, descriptor, epoll, file, pipe, process, random, report, signal, socket, thread, unix,
+    class, clock, counter, descriptor, epoll, file, lock, options, pipe, process, random, signal, socket,
+    thread, unix,
 };
 
 /// The current directory, for calls that take a path only.
@@ -42,6 +43,7 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_ioctl => descriptor::ioctl(kernel, args),
         libc::SYS_pipe => pipe::pipe2(kernel, args, 0),
         libc::SYS_pipe2 => pipe::pipe2(kernel, args, args.int(1)),
+        libc::SYS_mmap if args.int(3) & libc::MAP_ANONYMOUS != 0 => crate::gate::real(number, args.0),
         libc::SYS_mmap => file::mmap(kernel, args),
         libc::SYS_msync => kernel.wait_for_disk().flush_mapped(),
 
@@ -55,11 +57,22 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_fsync | libc::SYS_fdatasync => file::fsync(kernel, args.int(0)),
         libc::SYS_fchmod => file::fchmod(kernel, args),
         libc::SYS_getdents64 => file::getdents(kernel, args),
-        // Each host has one process, so a lock is always free.
-        libc::SYS_flock => kernel.descriptor(args.int(0)).map(|_| 0),
-        libc::SYS_fadvise64 => Ok(0),
+        libc::SYS_flock => lock::flock(kernel, args),
+        libc::SYS_sync => kernel.wait_for_disk().flush_all().or(Ok(0)),
+        libc::SYS_syncfs => kernel.descriptor(args.int(0)).and_then(|_| kernel.wait_for_disk().flush_all()),
+        libc::SYS_fstatfs => kernel.descriptor(args.int(0)).and_then(|_| file::statfs(kernel, args)),
+        libc::SYS_statfs => {
+            file::access(kernel, HERE, &args.path(0)?).and_then(|_| file::statfs(kernel, args))
+        }
 
         libc::SYS_open => file::open(kernel, HERE, &args.path(0)?, args.int(1), args.0[2]),
+        libc::SYS_creat => file::open(
+            kernel,
+            HERE,
+            &args.path(0)?,
+            libc::O_CREAT | libc::O_WRONLY | libc::O_TRUNC,
+            args.0[1],
+        ),
         libc::SYS_openat => file::open(kernel, args.int(0), &args.path(1)?, args.int(2), args.0[3]),
         libc::SYS_stat => file::stat(kernel, HERE, &args.path(0)?, args.from(1), 0),
         libc::SYS_lstat => file::stat(kernel, HERE, &args.path(0)?, args.from(1), libc::AT_SYMLINK_NOFOLLOW),
@@ -94,10 +107,6 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_truncate => file::truncate(kernel, &args.path(0)?, args.0[1]),
         libc::SYS_getcwd => file::getcwd(kernel, args.buffer(0, 1)?),
         libc::SYS_chdir => file::chdir(kernel, &args.path(0)?),
-        // Programs use older calls where these are missing.
-        libc::SYS_statx | libc::SYS_copy_file_range | libc::SYS_sendfile | libc::SYS_openat2 => {
-            Err(Errno(libc::ENOSYS))
-        }
 
         libc::SYS_eventfd => kernel.install(Kind::Counter(Counter::new(args.0[0] as u32, 0)), 0),
         libc::SYS_eventfd2 => {
@@ -117,6 +126,15 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         }
         libc::SYS_poll => epoll::poll(kernel, args, milliseconds(args.int(2))),
         libc::SYS_ppoll => epoll::poll(kernel, args, args.read(2).map(from_timespec).transpose()?),
+        libc::SYS_select => {
+            let time = args.read::<libc::timeval>(4);
+            let time = time.map(|time| libc::timespec {
+                tv_sec: time.tv_sec,
+                tv_nsec: time.tv_usec.saturating_mul(1000),
+            });
+            epoll::select(kernel, args, time.map(from_timespec).transpose()?)
+        }
+        libc::SYS_pselect6 => epoll::select(kernel, args, args.read(4).map(from_timespec).transpose()?),
 
         libc::SYS_socket => socket::socket(kernel, args),
         libc::SYS_socketpair => unix::socketpair(kernel, args),
@@ -128,12 +146,14 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_shutdown => socket::shutdown(kernel, args),
         libc::SYS_getsockname => socket::name(kernel, args, false),
         libc::SYS_getpeername => socket::name(kernel, args, true),
-        libc::SYS_getsockopt => socket::getsockopt(kernel, args),
-        libc::SYS_setsockopt => socket::setsockopt(kernel, args),
+        libc::SYS_getsockopt => options::getsockopt(kernel, args),
+        libc::SYS_setsockopt => options::setsockopt(kernel, args),
         libc::SYS_recvfrom => socket::recvfrom(kernel, args),
         libc::SYS_recvmsg => socket::recvmsg(kernel, args),
         libc::SYS_sendto => socket::sendto(kernel, args),
         libc::SYS_sendmsg => socket::sendmsg(kernel, args),
+        libc::SYS_recvmmsg => socket::each_message(kernel, args, socket::recvmsg),
+        libc::SYS_sendmmsg => socket::each_message(kernel, args, socket::sendmsg),
 
         libc::SYS_futex => thread::futex(kernel, args),
         libc::SYS_sched_yield => {
@@ -146,18 +166,22 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
             args.write(1, clock::clock_gettime(kernel, args.int(0)));
             Ok(0)
         }
+        libc::SYS_gettimeofday => Ok(clock::gettimeofday(kernel, args)),
+        libc::SYS_time => Ok(clock::time(kernel, args)),
         libc::SYS_clock_getres => {
             args.write(1, clock::to_timespec(1));
             Ok(0)
         }
         libc::SYS_getrandom => random::getrandom(kernel, args.buffer(0, 1)?),
 
-        libc::SYS_getpid => Ok(kernel.host().process_id() as usize),
+        libc::SYS_getpid | libc::SYS_getpgid | libc::SYS_getpgrp | libc::SYS_getsid | libc::SYS_setsid => {
+            Ok(kernel.host().process_id() as usize)
+        }
         libc::SYS_gettid => Ok(kernel.me().number() as usize),
-        libc::SYS_getppid => Ok(1),
-        libc::SYS_getuid | libc::SYS_geteuid | libc::SYS_getgid | libc::SYS_getegid => Ok(0),
         libc::SYS_sched_getaffinity => process::sched_getaffinity(args),
-        libc::SYS_prlimit64 => process::prlimit(kernel, args),
+        libc::SYS_prlimit64 => process::getrlimit(kernel, args.int(1), args.from(3)),
+        libc::SYS_getrlimit => process::getrlimit(kernel, args.int(0), args.from(1)),
+        libc::SYS_sysinfo => process::sysinfo(kernel, args),
         libc::SYS_uname => process::uname(kernel, args),
         libc::SYS_rt_sigaction => signal::sigaction(kernel, args),
         libc::SYS_kill | libc::SYS_tkill | libc::SYS_tgkill => signal::kill(kernel, number, args),
@@ -165,7 +189,7 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_rt_sigtimedwait => signal::sigtimedwait(kernel, args),
         libc::SYS_exit_group => process::exit(kernel, args.int(0)),
 
-        _ => report::refuse(report::name_of_call(number), "put it behind a trait that the test replaces"),
+        _ => class::answer(number, args),
     }
 }
 

@@ -82,6 +82,20 @@ pub(crate) fn clock_gettime(kernel: &mut Turn, clock: i32) -> libc::timespec {
     to_timespec(kernel.now + kernel.origin(clock))
 }
 
+/// `gettimeofday(2)`
+pub(crate) fn gettimeofday(kernel: &mut Turn, args: Args) -> usize {
+    let time = clock_gettime(kernel, libc::CLOCK_REALTIME);
+    args.write(0, libc::timeval { tv_sec: time.tv_sec, tv_usec: time.tv_nsec / 1000 });
+    0
+}
+
+/// `time(2)`
+pub(crate) fn time(kernel: &mut Turn, args: Args) -> usize {
+    let seconds = clock_gettime(kernel, libc::CLOCK_REALTIME).tv_sec;
+    args.write(0, seconds);
+    seconds as usize
+}
+
 /// `nanosleep(2)`, and `clock_nanosleep(2)` with the arguments that it has before the others
 pub(crate) fn sleep(kernel: &mut Turn, clock: i32, flags: i32, args: Args) -> Answer {
     let time = args.read(0).ok_or(Errno(libc::EFAULT))?;
@@ -127,9 +141,7 @@ pub(crate) unsafe extern "C" fn gettimeofday_of_libc(to: *mut libc::timeval, zon
             original!(c"gettimeofday", extern "C" fn(*mut libc::timeval, usize) -> i32)(to, zone)
         };
     };
-    let time = clock_gettime(&mut kernel, libc::CLOCK_REALTIME);
-    Args([to as usize; 6]).write(0, libc::timeval { tv_sec: time.tv_sec, tv_usec: time.tv_nsec / 1000 });
-    0
+    gettimeofday(&mut kernel, Args([to as usize; 6])) as i32
 }
 
 /// `time(2)`
@@ -139,7 +151,5 @@ pub(crate) unsafe extern "C" fn time_of_libc(to: *mut i64) -> i64 {
         // SAFETY: libc has this function, and its caller vouches for the arguments.
         return unsafe { original!(c"time", extern "C" fn(*mut i64) -> i64)(to) };
     };
-    let time = clock_gettime(&mut kernel, libc::CLOCK_REALTIME);
-    Args([to as usize; 6]).write(0, time.tv_sec);
-    time.tv_sec
+    time(&mut kernel, Args([to as usize; 6])) as i64
 }

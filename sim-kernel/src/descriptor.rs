@@ -16,6 +16,7 @@ use crate::tcp::SocketId;
 use crate::thread::{Turn, Wait};
 use crate::udp::Udp;
 use crate::unix::Unix;
+use crate::{lock, socket};
 
 /// The number of an open file, which several descriptors may share. None is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,8 @@ pub(crate) struct File {
     /// `SO_RCVTIMEO` and `SO_SNDTIMEO`, in nanoseconds.
     pub(crate) receive_timeout: Option<u64>,
     pub(crate) send_timeout: Option<u64>,
+    /// Socket options that the program has set, by level and name.
+    pub(crate) options: BTreeMap<(i32, i32), i32>,
     descriptors: usize,
     /// The epoll instances that watch it, each with the descriptor under which it does.
     pub(crate) watchers: Vec<(FileId, i32)>,
@@ -71,6 +74,7 @@ impl Kernel {
             nonblocking,
             receive_timeout: None,
             send_timeout: None,
+            options: BTreeMap::new(),
             descriptors: 0,
             watchers: Vec::new(),
         };
@@ -111,6 +115,7 @@ impl Kernel {
     /// Forgets a file without any consequence for its peers, as when its host loses power.
     fn drop_file(&mut self, file: FileId) -> Option<File> {
         let open = self.files.open.remove(&file)?;
+        self.release_locks(file);
         if open.descriptors > 0 {
             self.descriptors.retain(|_, descriptor| descriptor.file != file);
         }
@@ -217,7 +222,7 @@ pub(crate) fn check_limit(kernel: &mut Turn, call: i64, args: Args) -> Result<()
     const STANDARD_STREAMS: usize = 3;
     let new = match call {
         libc::SYS_pipe | libc::SYS_pipe2 | libc::SYS_socketpair => 2,
-        libc::SYS_open | libc::SYS_openat | libc::SYS_dup => 1,
+        libc::SYS_open | libc::SYS_openat | libc::SYS_creat | libc::SYS_dup => 1,
         libc::SYS_socket | libc::SYS_accept | libc::SYS_accept4 => 1,
         libc::SYS_epoll_create | libc::SYS_epoll_create1 => 1,
         libc::SYS_eventfd | libc::SYS_eventfd2 | libc::SYS_timerfd_create => 1,
@@ -282,14 +287,8 @@ pub(crate) fn fcntl(kernel: &mut Turn, args: Args) -> Answer {
             file.nonblocking = value & libc::O_NONBLOCK != 0;
             Ok(0)
         }
-        // Nobody else has the files of a host, so a lock is always free.
-        libc::F_SETLK | libc::F_SETLKW | libc::F_OFD_SETLK | libc::F_OFD_SETLKW => Ok(0),
-        libc::F_GETLK | libc::F_OFD_GETLK => {
-            let mut lock: libc::flock = args.read(2).ok_or(Errno(libc::EFAULT))?;
-            lock.l_type = libc::F_UNLCK as i16;
-            args.write(2, lock);
-            Ok(0)
-        }
+        libc::F_SETLK | libc::F_SETLKW | libc::F_GETLK => lock::fcntl(kernel, id, args),
+        libc::F_OFD_SETLK | libc::F_OFD_SETLKW | libc::F_OFD_GETLK => lock::fcntl(kernel, id, args),
         libc::F_GETFD | libc::F_SETFD => {
             let descriptor = kernel.descriptors.get_mut(&number).ok_or(Errno(libc::EBADF))?;
             if command == libc::F_SETFD {
@@ -298,15 +297,14 @@ pub(crate) fn fcntl(kernel: &mut Turn, args: Args) -> Answer {
             }
             Ok(usize::from(descriptor.close_on_exec))
         }
-        other => crate::report::refuse(
-            &format!("command {other} of fcntl"),
-            "put it behind a trait that the test replaces",
-        ),
+        // Leases, seals, the size of pipes and others are absent, as on an old kernel.
+        _ => Err(Errno(libc::EINVAL)),
     }
 }
 
 /// `ioctl(2)`
 pub(crate) fn ioctl(kernel: &mut Turn, args: Args) -> Answer {
+    let readiness = kernel.readiness(kernel.descriptor(args.int(0))?);
     let (_, file) = kernel.open(args.int(0))?;
     match args.0[1] as u64 {
         libc::FIONBIO => {
@@ -323,11 +321,30 @@ pub(crate) fn ioctl(kernel: &mut Turn, args: Args) -> Answer {
             args.write(2, request);
             Ok(0)
         }
-        // Only terminals have these, and no host has one.
-        libc::TCGETS | libc::TIOCGWINSZ => Err(Errno(libc::ENOTTY)),
-        other => crate::report::refuse(
-            &format!("request {other:#x} of ioctl"),
-            "put it behind a trait that the test replaces",
-        ),
+        libc::FIOCLEX | libc::FIONCLEX => {
+            let flag = usize::from(args.0[1] as u64 == libc::FIOCLEX);
+            fcntl(kernel, Args([args.0[0], libc::F_SETFD as usize, flag, 0, 0, 0]))
+        }
+        libc::FIONREAD => {
+            // Larger than any buffer of the simulation.
+            let mut buffer = vec![0; 1 << 20];
+            let length = match file.kind {
+                Kind::Pipe(PipeEnd::Read(pipe)) => kernel.read_pipe(pipe, &mut [&mut buffer], true),
+                // Peeking would consume the error.
+                Kind::Tcp(_) | Kind::Udp(_) | Kind::Unix(_) if readiness & libc::EPOLLERR as u32 != 0 => {
+                    Ok(0)
+                }
+                Kind::Tcp(_) | Kind::Udp(_) | Kind::Unix(_) => {
+                    let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
+                    socket::receive(kernel, args.int(0), &mut [&mut buffer], flags, (0, 0))
+                        .map(|(length, _)| length)
+                }
+                _ => return Err(Errno(libc::ENOTTY)),
+            };
+            args.write(2, length.unwrap_or(0) as i32);
+            Ok(0)
+        }
+        // The others belong to terminals, drivers and particular file systems, which no host has.
+        _ => Err(Errno(libc::ENOTTY)),
     }
 }

@@ -2,20 +2,16 @@
 //!
 //! A host finds the files of the machine that runs the test, and changes copies of them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
-use std::os::fd::{AsRawFd, FromRawFd};
-use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 use crate::calls::{Answer, Errno};
 use crate::crash::Point;
-use crate::gate::real;
+use crate::data::Data;
 use crate::random::Random;
 
-/// Bytes that a disk writes at once. A loss of power leaves each sector old or new.
-const SECTOR: usize = 512;
 /// Symbolic links that a path may lead through.
 const LINKS: usize = 40;
 /// Empty at first, because what the machine has there differs from run to run.
@@ -91,19 +87,6 @@ pub(crate) struct Directory {
     machine: Option<PathBuf>,
 }
 
-#[derive(Default)]
-pub(crate) struct Data {
-    pub(crate) bytes: Vec<u8>,
-    /// The content after a loss of power.
-    durable: Vec<u8>,
-    /// Sectors that the kernel has yet to write.
-    dirty: BTreeSet<usize>,
-    /// Shortest length to which the file was truncated since its last flush.
-    truncated: Option<usize>,
-    /// A real file without a name, for programs that have the content in their memory. It has the same bytes.
-    memory: Option<File>,
-}
-
 struct Change {
     directory: NodeId,
     name: OsString,
@@ -120,97 +103,6 @@ pub(crate) struct Place {
 impl Directory {
     pub(crate) fn new(parent: NodeId, machine: Option<PathBuf>) -> Self {
         Self { parent, names: BTreeMap::new(), durable: BTreeMap::new(), machine }
-    }
-}
-
-impl Data {
-    /// Returns a content that the disk has.
-    fn durable(bytes: Vec<u8>) -> Self {
-        Self { durable: bytes.clone(), bytes, ..Self::default() }
-    }
-
-    /// Writes bytes at an offset. A gap before it is filled with zeros.
-    fn write(&mut self, offset: usize, bytes: &[u8]) {
-        let start = offset.min(self.bytes.len());
-        let end = offset + bytes.len();
-        self.bytes.resize(self.bytes.len().max(end), 0);
-        self.bytes[offset..end].copy_from_slice(bytes);
-        self.dirty.extend(start / SECTOR..end.div_ceil(SECTOR));
-        if let Some(memory) = &self.memory {
-            let _ = memory.write_all_at(&self.bytes[start..end], start as u64);
-        }
-    }
-
-    fn resize(&mut self, length: usize) {
-        let before = self.bytes.len();
-        self.bytes.resize(length, 0);
-        if length < before {
-            self.truncated = Some(self.truncated.map_or(length, |shortest| shortest.min(length)));
-        }
-        self.dirty.extend(before.min(length) / SECTOR..length.div_ceil(SECTOR));
-        if let Some(memory) = &self.memory {
-            let _ = memory.set_len(length as u64);
-        }
-    }
-
-    /// Returns a real descriptor of the content, which a program can have in its memory.
-    pub(crate) fn map(&mut self) -> Result<i32, Errno> {
-        if self.memory.is_none() {
-            let name = c"file".as_ptr() as usize;
-            let descriptor = real(libc::SYS_memfd_create, [name, libc::MFD_CLOEXEC as usize, 0, 0, 0, 0])?;
-            // SAFETY: the descriptor is new.
-            let memory = unsafe { File::from_raw_fd(descriptor as i32) };
-            memory.write_all_at(&self.bytes, 0).map_err(|_| Errno(libc::ENOMEM))?;
-            self.memory = Some(memory);
-        }
-        Ok(self.memory.as_ref().map_or(-1, AsRawFd::as_raw_fd))
-    }
-
-    /// Takes over what programs have written to the file in their memory.
-    fn read_memory(&mut self) {
-        let Some(memory) = &self.memory else { return };
-        let mut bytes = vec![0; self.bytes.len()];
-        if memory.read_exact_at(&mut bytes, 0).is_ok() && bytes != self.bytes {
-            let sectors = self.bytes.chunks(SECTOR).zip(bytes.chunks(SECTOR)).enumerate();
-            self.dirty.extend(sectors.filter(|(_, (old, new))| old != new).map(|(sector, _)| sector));
-            self.bytes = bytes;
-        }
-    }
-
-    /// Copies a sector to the disk.
-    fn flush_sector(&mut self, sector: usize) {
-        let start = sector * SECTOR;
-        let end = (start + SECTOR).min(self.bytes.len());
-        if start < end {
-            self.durable.resize(self.durable.len().max(end), 0);
-            self.durable[start..end].copy_from_slice(&self.bytes[start..end]);
-        }
-    }
-
-    fn flush(&mut self) {
-        self.read_memory();
-        self.truncated = None;
-        for sector in std::mem::take(&mut self.dirty) {
-            self.flush_sector(sector);
-        }
-        self.durable.resize(self.bytes.len(), 0);
-    }
-
-    fn lose_power(&mut self, random: &mut Random) {
-        self.read_memory();
-        self.memory = None;
-        // The length is metadata, which reaches the disk independently of the sectors.
-        if let Some(length) = self.truncated.take()
-            && random.below(2) == 0
-        {
-            self.durable.truncate(length);
-        }
-        for sector in std::mem::take(&mut self.dirty) {
-            if random.below(2) == 0 {
-                self.flush_sector(sector);
-            }
-        }
-        self.bytes = self.durable.clone();
     }
 }
 
@@ -260,8 +152,7 @@ impl Disk {
     /// Puts a file on the disk that was always there.
     pub(crate) fn preset(&mut self, path: &str, text: &str) {
         let Ok(place) = self.find(ROOT, Path::new(path), true) else { return };
-        let bytes = text.as_bytes().to_vec();
-        let node = self.add(Content::File(Data::durable(bytes)), 0o644, 0);
+        let node = self.add(Content::File(Data::durable(text.as_bytes())), 0o644, 0);
         self.set_durable(place.directory, &place.name, node);
     }
 
@@ -425,7 +316,7 @@ impl Disk {
         let node = self.node(node);
         node.links = node.links.saturating_sub(1);
         let size = match &node.content {
-            Content::File(data) if node.links == 0 => data.bytes.len() as u64,
+            Content::File(data) if node.links == 0 => data.len() as u64,
             _ => 0,
         };
         self.free += size;
@@ -446,7 +337,7 @@ impl Disk {
     pub(crate) fn data(&mut self, id: NodeId) -> Result<&mut Data, Errno> {
         if let Content::Machine(path) = &self.node(id).content {
             let bytes = std::fs::read(path).map_err(|_| Errno(libc::EACCES))?;
-            self.node(id).content = Content::File(Data::durable(bytes));
+            self.node(id).content = Content::File(Data::durable(&bytes));
         }
         match &mut self.node(id).content {
             Content::File(data) => {
@@ -462,14 +353,14 @@ impl Disk {
     pub(crate) fn write(&mut self, id: NodeId, offset: usize, bytes: &[u8], now: u64) -> Answer {
         let free = self.free as usize;
         let data = self.data(id)?;
-        let room = (data.bytes.len() + free).saturating_sub(offset);
+        let room = (data.len() + free).saturating_sub(offset);
         if room == 0 && !bytes.is_empty() {
             return Err(Errno(libc::ENOSPC));
         }
         let length = bytes.len().min(room);
-        let before = data.bytes.len();
+        let before = data.len();
         data.write(offset, &bytes[..length]);
-        let growth = data.bytes.len() - before;
+        let growth = data.len() - before;
         self.free -= growth as u64;
         self.last_change = Some(Point::Write);
         self.node(id).modified = now;
@@ -479,7 +370,7 @@ impl Disk {
     pub(crate) fn resize(&mut self, id: NodeId, length: usize, now: u64) -> Answer {
         let free = self.free as usize;
         let data = self.data(id)?;
-        let before = data.bytes.len();
+        let before = data.len();
         if length > before + free {
             return Err(Errno(libc::ENOSPC));
         }
@@ -496,7 +387,7 @@ impl Disk {
     pub(crate) fn flush(&mut self, id: NodeId) -> Answer {
         if std::mem::take(&mut self.fails) {
             if let Ok(data) = self.data(id) {
-                data.dirty.clear();
+                data.fail_flush();
             }
             return Err(Errno(libc::EIO));
         }
@@ -517,8 +408,19 @@ impl Disk {
     /// Brings all files that programs have in their memory to the disk.
     pub(crate) fn flush_mapped(&mut self) -> Answer {
         for id in 0..self.nodes.len() {
-            if matches!(&self.nodes[id].content, Content::File(data) if data.memory.is_some()) {
+            if matches!(&self.nodes[id].content, Content::File(data) if data.is_mapped()) {
                 self.flush(NodeId(id as u64))?;
+            }
+        }
+        Ok(0)
+    }
+
+    /// Brings all files and names to the disk.
+    pub(crate) fn flush_all(&mut self) -> Answer {
+        self.flush(ROOT)?;
+        for node in &mut self.nodes {
+            if let Content::File(data) = &mut node.content {
+                data.flush();
             }
         }
         Ok(0)

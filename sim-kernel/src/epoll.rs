@@ -1,4 +1,4 @@
-//! Waiting for several files: `epoll(7)` and `poll(2)`.
+//! Waiting for several files: `epoll(7)`, `poll(2)` and `select(2)`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -150,6 +150,44 @@ pub(crate) fn poll(kernel: &mut Turn, args: Args, timeout: Option<u64>) -> Answe
             return Ok(0);
         }
     }
+}
+
+/// `select(2)` and `pselect(2)`
+pub(crate) fn select(kernel: &mut Turn, args: Args, timeout: Option<u64>) -> Answer {
+    /// For each set its argument, and the events that make a descriptor ready.
+    const SETS: [(usize, i32); 3] = [
+        (1, libc::EPOLLIN | libc::EPOLLHUP | libc::EPOLLERR),
+        (2, libc::EPOLLOUT | libc::EPOLLERR),
+        (3, libc::EPOLLPRI),
+    ];
+    let count = usize::try_from(args.int(0)).map_err(|_| Errno(libc::EINVAL))?;
+    let until = timeout.map(|timeout| kernel.now.saturating_add(timeout));
+    // A set that is null is empty.
+    let mut sets = SETS.map(|(argument, ..)| {
+        Args([args.0[argument], count.div_ceil(8), 0, 0, 0, 0]).buffer(0, 1).unwrap_or_default()
+    });
+    let mut watched = Vec::new();
+    for (index, set) in sets.iter().enumerate() {
+        for descriptor in
+            (0..count).filter(|bit| set.get(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1))
+        {
+            watched.push((index, descriptor, kernel.descriptor(descriptor as i32)?));
+        }
+    }
+    let is_ready = |kernel: &Turn, set: usize, file| kernel.readiness(file) & SETS[set].1 as u32 != 0;
+    while !watched.iter().any(|(set, _, file)| is_ready(kernel, *set, *file))
+        && kernel
+            .wait_unless_signalled(Wait::Files(watched.iter().map(|(.., file)| *file).collect()), until)?
+    {
+    }
+    watched.retain(|(set, _, file)| is_ready(kernel, *set, *file));
+    for set in &mut sets {
+        set.fill(0);
+    }
+    for (set, descriptor, _) in &watched {
+        sets[*set][descriptor / 8] |= 1 << (descriptor % 8);
+    }
+    Ok(watched.len())
 }
 
 impl Kernel {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::calls::{Answer, Args, Errno, scatter};
+use crate::calls::{Answer, Args, Errno};
 use crate::clock::{DATE, to_timespec};
 use crate::crash::Point;
 use crate::descriptor::{FileId, Kind};
@@ -89,7 +89,7 @@ pub(crate) fn read_at(
         _ => return Err(Errno(libc::ESPIPE)),
     };
     let data = kernel.disk().data(node)?;
-    Ok(scatter(data.bytes.get(position..).unwrap_or_default(), buffers))
+    Ok(data.read(position, buffers))
 }
 
 /// `write(2)` and `writev(2)`
@@ -108,7 +108,7 @@ pub(crate) fn write(kernel: &mut Turn, descriptor: i32, bytes: &[u8]) -> Answer 
         }
         Kind::Disk(open) => {
             let (node, position, appends) = (open.node, open.position, open.flags & libc::O_APPEND != 0);
-            let position = if appends { kernel.disk().data(node)?.bytes.len() } else { position };
+            let position = if appends { kernel.disk().data(node)?.len() } else { position };
             let length = write_at(kernel, descriptor, bytes, position)?;
             if let Kind::Disk(open) = &mut kernel.open(descriptor)?.1.kind {
                 open.position = position + length;
@@ -179,23 +179,25 @@ pub(crate) fn mmap(kernel: &mut Turn, args: Args) -> Answer {
     real(libc::SYS_mmap, [address, length, access as usize, flags as usize, descriptor as usize, offset])
 }
 
+/// Returns the position in a file on a simulated disk from which `SEEK_SET`, `SEEK_CUR` or `SEEK_END` counts.
+pub(crate) fn origin(kernel: &mut Turn, descriptor: i32, whence: i32) -> Answer {
+    let Kind::Disk(open) = &kernel.open(descriptor)?.1.kind else { return Err(Errno(libc::ESPIPE)) };
+    let (node, position) = (open.node, open.position);
+    match (whence, &kernel.disk().node(node).content) {
+        (libc::SEEK_SET, _) => Ok(0),
+        (libc::SEEK_CUR, _) => Ok(position),
+        (libc::SEEK_END, Content::File(data)) => Ok(data.len()),
+        _ => Err(Errno(libc::EINVAL)),
+    }
+}
+
 /// `lseek(2)`
 pub(crate) fn lseek(kernel: &mut Turn, args: Args) -> Answer {
-    let (offset, whence) = (args.0[1] as i64, args.int(2));
-    let (node, position) = match &kernel.open(args.int(0))?.1.kind {
-        Kind::Disk(open) => (open.node, open.position),
-        Kind::Real(descriptor) => {
-            return real(libc::SYS_lseek, [*descriptor as usize, args.0[1], args.0[2], 0, 0, 0]);
-        }
-        _ => return Err(Errno(libc::ESPIPE)),
-    };
-    let base = match (whence, &kernel.disk().node(node).content) {
-        (libc::SEEK_SET, _) => 0,
-        (libc::SEEK_CUR, _) => position,
-        (libc::SEEK_END, Content::File(data)) => data.bytes.len(),
-        _ => return Err(Errno(libc::EINVAL)),
-    };
-    let new = usize::try_from(base as i64 + offset).map_err(|_| Errno(libc::EINVAL))?;
+    if let Kind::Real(descriptor) = &kernel.open(args.int(0))?.1.kind {
+        return real(libc::SYS_lseek, [*descriptor as usize, args.0[1], args.0[2], 0, 0, 0]);
+    }
+    let base = origin(kernel, args.int(0), args.int(2))?;
+    let new = usize::try_from(base as i64 + args.0[1] as i64).map_err(|_| Errno(libc::EINVAL))?;
     if let Kind::Disk(open) = &mut kernel.open(args.int(0))?.1.kind {
         // A directory is read again from its beginning.
         (open.position, open.names) = (new, None);
@@ -222,7 +224,7 @@ pub(crate) fn fallocate(kernel: &mut Turn, args: Args) -> Answer {
         return Err(Errno(libc::EOPNOTSUPP));
     }
     let node = open.node;
-    let length = kernel.disk().data(node)?.bytes.len().max(args.0[2] + args.0[3]);
+    let length = kernel.disk().data(node)?.len().max(args.0[2] + args.0[3]);
     kernel.disk().resize(node, length, now)
 }
 
@@ -410,7 +412,7 @@ pub(crate) fn stat(kernel: &mut Turn, directory: i32, path: &Path, to: Args, fla
             return real(libc::SYS_lstat, [c_path(path)?.as_ptr() as usize, to.0[0], 0, 0, 0, 0]);
         }
         Content::Directory(_) => (libc::S_IFDIR, 4096),
-        Content::File(data) => (libc::S_IFREG, data.bytes.len()),
+        Content::File(data) => (libc::S_IFREG, data.len()),
         Content::Link(target) => (libc::S_IFLNK, target.as_os_str().len()),
         Content::Socket => (libc::S_IFSOCK, 0),
     };
@@ -429,6 +431,20 @@ fn write_stat(to: Args, mode: u32, size: usize, number: u64, modified: u64, link
     (stat.st_ctime, stat.st_atime) = (time.tv_sec, time.tv_sec);
     (stat.st_blksize, stat.st_blocks) = (4096, size.div_ceil(512) as i64);
     to.write(0, stat);
+}
+
+/// `statfs(2)` and `fstatfs(2)`: a host has one file system, which calls itself ext4.
+pub(crate) fn statfs(kernel: &mut Turn, args: Args) -> Answer {
+    const BLOCK: u64 = 4096;
+    // SAFETY: a zeroed `statfs` is valid.
+    let mut status: libc::statfs = unsafe { std::mem::zeroed() };
+    let free = kernel.disk().free / BLOCK;
+    status.f_type = libc::EXT4_SUPER_MAGIC;
+    (status.f_bsize, status.f_frsize, status.f_namelen) = (BLOCK as i64, BLOCK as i64, 255);
+    (status.f_blocks, status.f_bfree, status.f_bavail) = (free.max((1 << 40) / BLOCK), free, free);
+    (status.f_files, status.f_ffree) = (1 << 26, 1 << 26);
+    args.write(1, status);
+    Ok(0)
 }
 
 /// `mkdir(2)`

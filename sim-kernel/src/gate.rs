@@ -48,6 +48,10 @@ pub(crate) fn call(number: i64, args: Args) -> Answer {
     loop {
         let Some(mut turn) = Turn::take() else { return real(number, args.0) };
         turn.tick();
+        if let Some(handler) = turn.handlers.get(&number).cloned() {
+            drop(turn);
+            return handler(args.0).map_err(|error| Errno(error.raw_os_error().unwrap_or(libc::EIO)));
+        }
         let answer = calls::answer(&mut turn, number, args);
         if let Some(point) = turn.disk().last_change.take() {
             turn.pass(point);

@@ -3,9 +3,11 @@
 use std::cell::UnsafeCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
 
 use crate::descriptor::{Descriptor, Files, Kind};
 use crate::host::{Host, HostId};
+use crate::lock::Lock;
 use crate::network::{Network, Packet};
 use crate::pipe::Pipes;
 use crate::process::Statics;
@@ -19,6 +21,8 @@ pub(crate) const MICROSECOND: u64 = 1_000;
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000_000_000;
 
+pub(crate) type CallHandler = Arc<dyn Fn([usize; 6]) -> std::io::Result<usize> + Send + Sync>;
+
 pub(crate) struct Kernel {
     /// Nanoseconds since the run began.
     pub(crate) now: u64,
@@ -29,6 +33,8 @@ pub(crate) struct Kernel {
     pub(crate) call_limit: u64,
     /// Set by `Sim::allow_panics`.
     pub(crate) allows_panics: bool,
+    /// Functions of the test that answer system calls, by their number.
+    pub(crate) handlers: BTreeMap<i64, CallHandler>,
 
     pub(crate) threads: Vec<Thread>,
     pub(crate) ready: Vec<ThreadId>,
@@ -47,6 +53,7 @@ pub(crate) struct Kernel {
     pub(crate) output: BTreeMap<HostId, String>,
     pub(crate) files: Files,
     pub(crate) descriptors: BTreeMap<i32, Descriptor>,
+    pub(crate) locks: Vec<Lock>,
     pub(crate) pipes: Pipes,
     pub(crate) network: Network,
     pub(crate) connections: Connections,
@@ -118,6 +125,7 @@ impl Kernel {
             // Half a minute of processor time.
             call_limit: 10_000_000,
             allows_panics: false,
+            handlers: BTreeMap::new(),
             threads: Vec::new(),
             ready: Vec::new(),
             waiting: BTreeMap::new(),
@@ -130,6 +138,7 @@ impl Kernel {
             output: BTreeMap::new(),
             files: Files::default(),
             descriptors: BTreeMap::new(),
+            locks: Vec::new(),
             pipes: Pipes::default(),
             network: Network::default(),
             connections: Connections::default(),

@@ -68,10 +68,23 @@
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
 //!
 //! `SIM_SEED=6 cargo test NAME` plays that seed alone. If another run of a seed differs, the failure names no faults, but the first
-//! line of code that sends something else. A deadlock, a thread that never yields, and a system call that is not
-//! simulated end the run with the line of code, and so does a packet to an address outside. No call reaches a real network: a
+//! line of code that sends something else. A deadlock, a thread that never yields, and a system call that is
+//! refused end the run with the line of code, and so does a packet to an address outside. No call reaches a real network: a
 //! filter of the kernel (`seccomp`) returns all of them, also those of C libraries. [`run_twice`] shows whether a program is
 //! deterministic.
+//!
+//! # System calls
+//!
+//! Each system call and socket option has a class, which `src/class.rs` lists:
+//!
+//! | class | examples | effect |
+//! |---|---|---|
+//! | simulated | files, locks, sockets, `epoll`, futexes, signals | as on Linux |
+//! | harmless | `mlock`, `setpriority`, `TCP_NODELAY` | succeeds, and changes nothing |
+//! | absent | `io_uring`, `inotify`, `pidfd_open`, segmentation offload | fails as on an old kernel, so libraries fall back |
+//! | refused | `fork`, `mount`, `setitimer` | ends the run with a reason |
+//!
+//! [`Sim::answer_call`] answers a call of the last three classes.
 //!
 //! # Limits
 //!
@@ -85,9 +98,11 @@
 
 mod address;
 mod calls;
+mod class;
 mod clock;
 mod counter;
 mod crash;
+mod data;
 mod descriptor;
 mod disk;
 mod epoll;
@@ -96,7 +111,9 @@ mod file;
 mod gate;
 mod host;
 mod kernel;
+mod lock;
 mod network;
+mod options;
 mod panic;
 mod pipe;
 mod process;

@@ -15,6 +15,9 @@ use crate::thread::Turn;
 /// Processors of each host. A fixed number gives the same run on every machine.
 const PROCESSORS: u32 = 4;
 
+/// Stack size of the main thread, as on Linux.
+pub(crate) const STACK: usize = 8 << 20;
+
 /// Runs the constructors of the program and its libraries, as libc does before `main`. That of std keeps the arguments.
 pub(crate) fn construct(arguments: &[String]) {
     type Constructor = unsafe extern "C" fn(i32, *const *const libc::c_char, *const *const libc::c_char);
@@ -47,14 +50,28 @@ pub(crate) fn sched_getaffinity(args: Args) -> Answer {
     Ok(8)
 }
 
-/// `prlimit(2)`: limits can be read, and setting them changes nothing.
-pub(crate) fn prlimit(kernel: &Turn, args: Args) -> Answer {
-    let limit = match args.int(1) as u32 {
-        libc::RLIMIT_STACK => 8 << 20,
+/// `sysinfo(2)`: 16 GiB of memory, half of it free
+pub(crate) fn sysinfo(kernel: &mut Turn, args: Args) -> Answer {
+    // SAFETY: zeros are valid.
+    let mut information: libc::sysinfo = unsafe { std::mem::zeroed() };
+    information.uptime = crate::clock::clock_gettime(kernel, libc::CLOCK_BOOTTIME).tv_sec;
+    information.totalram = 16 << 30;
+    information.freeram = 8 << 30;
+    information.procs = 1;
+    information.mem_unit = 1;
+    args.write(0, information);
+    Ok(0)
+}
+
+/// `getrlimit(2)` and `prlimit(2)`: limits can be read, and setting them changes nothing.
+pub(crate) fn getrlimit(kernel: &Turn, resource: i32, to: Args) -> Answer {
+    let limit = match resource as u32 {
+        libc::RLIMIT_STACK => STACK as u64,
         libc::RLIMIT_NOFILE => kernel.hosts[kernel.host().0].descriptor_limit as u64,
+        libc::RLIMIT_AS | libc::RLIMIT_DATA | libc::RLIMIT_FSIZE | libc::RLIMIT_CPU => libc::RLIM_INFINITY,
         _ => 1 << 20,
     };
-    args.write(3, libc::rlimit { rlim_cur: limit, rlim_max: limit });
+    to.write(0, libc::rlimit { rlim_cur: limit, rlim_max: limit });
     Ok(0)
 }
 

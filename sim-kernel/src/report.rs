@@ -12,20 +12,6 @@ use crate::kernel::{Kernel, SECOND};
 use crate::thread::{State, Thread, ThreadId, Turn};
 use crate::timeline::write;
 
-/// The names of the system calls, from `asm/unistd_64.h`: those from 0 on, and after an empty line those from 424 on.
-const NAMES: &str = include_str!("names.txt");
-const SECOND_PART: usize = 424;
-
-pub(crate) fn name_of_call(number: i64) -> &'static str {
-    let number = usize::try_from(number).unwrap_or(usize::MAX);
-    let (first, second) = NAMES.split_once("\n\n").unwrap_or_default();
-    let name = match number.checked_sub(SECOND_PART) {
-        Some(index) => second.split_whitespace().nth(index),
-        None => first.split_whitespace().nth(number),
-    };
-    name.unwrap_or("an unknown system call")
-}
-
 /// Ends the run because the simulated kernel has no answer for a call of the program.
 pub(crate) fn refuse(what: &str, cure: &str) -> ! {
     end(&format!("{what} is not simulated, but was called {}: {cure}", place()))
@@ -61,8 +47,13 @@ pub(crate) fn deadlock(kernel: &Kernel) -> ! {
         .collect();
     // The first thread only waits for the second, which runs the test.
     let test = kernel.threads.get(1).filter(is_waiting).map_or_else(String::new, place);
+    let hint = if others.len() > 1 {
+        "\nif hosts share a channel or lock, it must be one of std: those of tokio and parking_lot cannot wake another host"
+    } else {
+        ""
+    };
     end(&format!(
-        "deadlock: the test waits {test}, and no thread, timer or packet can wake it: give the wait a timeout, or end it{}",
+        "deadlock: the test waits {test}, and no thread, timer or packet can wake it: give the wait a timeout, or end it{}{hint}",
         others.get(1..).unwrap_or_default().concat(),
     ))
 }
@@ -194,8 +185,13 @@ pub(crate) static CALLS: AtomicU64 = AtomicU64::new(0);
 /// The real number of the thread whose turn it is.
 #[unsafe(link_section = "sim_kernel")]
 pub(crate) static RUNNING: AtomicU64 = AtomicU64::new(0);
-/// Processor time without a system call after which a thread counts as stuck. No computation in a test takes as long.
-const STUCK_AFTER: u64 = 3 * SECOND;
+/// Nanoseconds of processor time without a system call after which a thread counts as stuck.
+#[unsafe(link_section = "sim_kernel")]
+static STUCK_AFTER: AtomicU64 = AtomicU64::new(3 * SECOND);
+
+pub(crate) fn set_compute_limit(limit: Duration) {
+    STUCK_AFTER.store(limit.as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+}
 
 /// Starts to watch for a thread that never yields. Processor time counts, so a busy machine changes nothing.
 pub(crate) fn watch() {
@@ -223,10 +219,11 @@ extern "C" fn guard(_argument: *mut libc::c_void) -> *mut libc::c_void {
         let new_calls = CALLS.load(Ordering::Relaxed);
         if new_calls != calls {
             (calls, since) = (new_calls, now);
-        } else if now > since + STUCK_AFTER {
+        } else if now - since > STUCK_AFTER.load(Ordering::Relaxed) {
             let place = place_of(RUNNING.load(Ordering::Relaxed) as i32);
             end(&format!(
-                "a thread computes {} and makes no system call, so no other can run: let it sleep or yield in its loop",
+                "a thread computes {} and makes no system call, so no other can run: let it sleep or yield in its loop, or \
+                 allow more with Sim::set_compute_limit",
                 place.unwrap_or_else(|| "at an unknown place".to_owned()),
             ));
         }

@@ -178,7 +178,10 @@ impl Run {
         // A new thread, because this one may have drawn real random numbers before, as each thread does for its hash maps.
         let result = std::thread::scope(|scope| {
             let test = move || std::panic::catch_unwind(AssertUnwindSafe(|| test(&sim)));
-            let thread = std::thread::Builder::new().name("test".to_owned()).spawn_scoped(scope, test);
+            let thread = std::thread::Builder::new()
+                .name("test".to_owned())
+                .stack_size(crate::process::STACK)
+                .spawn_scoped(scope, test);
             thread.expect("a thread for the test").join()
         });
         let _ = std::io::stdout().flush();

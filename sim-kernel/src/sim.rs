@@ -6,6 +6,7 @@ use std::process::{ExitCode, Termination};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::class::{self, Class};
 use crate::faults::Plan;
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, SECOND};
@@ -124,6 +125,37 @@ impl Sim {
     /// Sets how many system calls a run may make before it counts as endless. It is 10 million at first.
     pub fn set_call_limit(&self, calls: u64) {
         kernel().call_limit = calls;
+    }
+
+    /// Sets how much processor time a thread may use without a system call before it counts as stuck. It is 3 s at first.
+    pub fn set_compute_limit(&self, limit: Duration) {
+        report::set_compute_limit(limit);
+    }
+
+    /// Answers a system call that is not simulated, on all hosts.
+    ///
+    /// `handler` runs in the calling thread, and gets the six argument registers. An error without a number becomes `EIO`.
+    ///
+    /// ```
+    /// # sim_kernel::run(1, |sim| {
+    /// sim.answer_call(libc::SYS_chroot, |_arguments| Ok(0));
+    /// # });
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// If the call is simulated, or manages the memory or the threads of the program.
+    pub fn answer_call(
+        &self,
+        number: i64,
+        handler: impl Fn([usize; 6]) -> std::io::Result<usize> + Send + Sync + 'static,
+    ) {
+        let class = class::of_call(number);
+        assert!(
+            !matches!(class, Class::Simulated | Class::Own),
+            "system call {number} is answered by sim-kernel"
+        );
+        kernel().handlers.insert(number, Arc::new(handler));
     }
 
     /// Sets how long packets take from host to host. It is 1 to 2 ms at first.
@@ -301,7 +333,11 @@ fn start(host: HostId, delay: Duration) {
         process::construct(&arguments);
         panic::install_hook();
         // Not this thread, whose number comes from the statics of the test.
-        std::thread::Builder::new().name(name).spawn(main).expect("a thread for the program");
+        std::thread::Builder::new()
+            .name(name)
+            .stack_size(process::STACK)
+            .spawn(main)
+            .expect("a thread for the program");
     };
     std::thread::Builder::new().spawn(begin).expect("a thread that starts the program");
 }

@@ -81,8 +81,8 @@ pub(crate) struct Options {
     pub(crate) probes: u32,
     /// `TCP_USER_TIMEOUT` in milliseconds, 0 for none.
     pub(crate) user_timeout: u32,
-    /// `SO_LINGER` with no time: `close` resets the connection.
-    pub(crate) reset_on_close: bool,
+    /// `SO_LINGER` in seconds. With 0, `close` resets the connection.
+    pub(crate) linger: Option<i32>,
 }
 
 enum State {
@@ -142,7 +142,7 @@ pub(crate) enum Segment {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { keepalive: false, idle: 7200, interval: 75, probes: 9, user_timeout: 0, reset_on_close: false }
+        Self { keepalive: false, idle: 7200, interval: 75, probes: 9, user_timeout: 0, linger: None }
     }
 }
 
@@ -363,7 +363,7 @@ impl Kernel {
         let Ok(socket) = self.tcp(id) else { return };
         socket.holder = Holder::Closed;
         let (host, local) = (socket.host, socket.local);
-        let resets = !socket.receiver.bytes.is_empty() || socket.options.reset_on_close;
+        let resets = !socket.receiver.bytes.is_empty() || socket.options.linger == Some(0);
         match &mut socket.state {
             State::Connected(_) if resets => {
                 self.send_segment(id, Segment::Reset);

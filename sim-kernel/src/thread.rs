@@ -59,10 +59,15 @@ pub(crate) enum State {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Wait {
     Time,
-    Futex { address: usize, mask: u32 },
+    Futex {
+        address: usize,
+        mask: u32,
+    },
     Files(Vec<FileId>),
     Thread(ThreadId),
     Host(HostId),
+    /// The release of any file lock.
+    Lock,
 }
 
 thread_local! {

@@ -4,14 +4,13 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crate::calls::{Answer, Errno};
+use crate::class::SOCKET_BUFFER;
 use crate::descriptor::{FileId, Kind};
 use crate::host::HostId;
 use crate::kernel::Kernel;
 use crate::network::{Binding, Content, Owner, Packet, Protocol};
 use crate::report::refuse_outside;
 
-/// Bytes of datagrams that wait for the program. More are lost.
-const BUFFER: usize = 208 << 10;
 /// The longest content of a datagram over IPv4.
 const LONGEST: usize = 65507;
 
@@ -23,12 +22,23 @@ pub(crate) struct Udp {
     pub(crate) v6: bool,
     pub(crate) only_v6: bool,
     pub(crate) shared: bool,
+    /// `SO_RCVBUF`: memory for datagrams that wait for the program. More are lost.
+    pub(crate) capacity: usize,
     queue: VecDeque<(SocketAddr, Vec<u8>)>,
+}
+
+/// Returns about how much memory Linux charges for a datagram: its allocation and its bookkeeping.
+fn memory(length: usize) -> usize {
+    match length {
+        0..192 => 832,
+        192..16_000 => (length + 384).next_power_of_two() + 256,
+        _ => length + 832,
+    }
 }
 
 impl Udp {
     pub(crate) fn new(v6: bool) -> Self {
-        Self { v6, ..Self::default() }
+        Self { v6, capacity: SOCKET_BUFFER, ..Self::default() }
     }
 
     pub(crate) fn readiness(&self) -> i32 {
@@ -130,8 +140,8 @@ impl Kernel {
             return self.send(Packet { source: host, from: to, to: from, content: Content::Unreachable });
         };
         let Ok((_, udp)) = self.udp(file) else { return };
-        let waiting: usize = udp.queue.iter().map(|(_, bytes)| bytes.len()).sum();
-        if udp.remote.is_some_and(|remote| remote != from) || waiting + bytes.len() > BUFFER {
+        let waiting: usize = udp.queue.iter().map(|(_, bytes)| memory(bytes.len())).sum();
+        if udp.remote.is_some_and(|remote| remote != from) || waiting >= udp.capacity {
             return;
         }
         udp.queue.push_back((from, bytes));

@@ -79,7 +79,8 @@ fn a_deadlock_names_who_waits() {
 
 #[test]
 fn a_thread_that_never_yields_is_found() {
-    let message = failure(|_| {
+    let message = failure(|sim| {
+        sim.set_compute_limit(std::time::Duration::from_millis(500));
         let ready = AtomicBool::new(false);
         std::thread::scope(|scope| {
             scope.spawn(|| ready.store(true, Ordering::SeqCst));
@@ -210,11 +211,11 @@ fn a_thread_that_waits_for_ever_is_found_by_who_joins_it() {
 #[test]
 fn an_unknown_call_names_the_crate_that_made_it_and_the_cure() {
     // rustix makes its system calls without libc.
-    let message = failure(|_| assert!(rustix::process::getpgid(None).is_ok()));
+    let message = failure(|_| assert!(rustix::process::fchdir(std::io::stdin()).is_ok()));
     let line = message.lines().next().unwrap();
-    assert!(line.contains("getpgid is not simulated, but was called at tests/it/failures.rs:"), "{message}");
+    assert!(line.contains("fchdir is not simulated, but was called at tests/it/failures.rs:"), "{message}");
     assert!(line.contains(" through rustix-"), "{message}");
-    assert!(line.ends_with(": put it behind a trait that the test replaces"), "{message}");
+    assert!(line.ends_with(": use chdir, or answer it with Sim::answer_call"), "{message}");
 }
 
 #[test]

@@ -358,7 +358,7 @@ fn a_truncation_may_reach_the_disk_alone() {
             File::open("/var/file").unwrap().sync_all().unwrap();
             fs::write("/var/file", "new").unwrap();
         });
-        assert_eq!(Vec::from_iter(lines), [r#""""#, r#""new""#, r#""old""#]);
+        assert_eq!(Vec::from_iter(lines), [r#""""#, r#""\0\0\0""#, r#""new""#, r#""old""#]);
     });
 }
 

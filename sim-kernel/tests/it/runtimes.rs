@@ -179,3 +179,16 @@ fn a_thread_that_is_never_joined_ends_with_its_program() {
         assert_eq!(host.output(), "tick\n");
     });
 }
+
+#[test]
+fn the_global_executor_of_smol_runs_tasks() {
+    run_twice(0..3, |sim| {
+        let task = || smol::spawn(async { smol::Timer::after(60 * SECOND).await });
+        sim.host("host", move || _ = smol::block_on(task())).join();
+    });
+}
+
+#[test]
+fn the_main_thread_has_the_stack_that_linux_gives_it() {
+    run(1, |sim| sim.host("host", || _ = std::hint::black_box(&mut [1_u8; 3 << 20])).join());
+}

@@ -8,7 +8,7 @@ use std::ptr::null_mut;
 use super::{Results, same_as_linux};
 
 /// Runs a program in a new folder, and removes it.
-fn in_folder(results: &mut Results, program: fn(&mut Results, &Path)) {
+pub(super) fn in_folder(results: &mut Results, program: fn(&mut Results, &Path)) {
     let folder = std::env::temp_dir().join(format!(
         "sim-kernel-{}-{:?}",
         std::process::id(),

@@ -2,6 +2,7 @@
 //!
 //! Their results are errors, lengths, bits and orders, never times or numbers that the kernel is free to choose.
 
+mod calls;
 mod files;
 mod signals;
 mod sockets;
