@@ -149,11 +149,22 @@ impl Disk {
         }
     }
 
-    /// Puts a file on the disk that was always there.
-    pub(crate) fn preset(&mut self, path: &str, text: &str) {
-        let Ok(place) = self.find(ROOT, Path::new(path), true) else { return };
-        let node = self.add(Content::File(Data::durable(text.as_bytes())), 0o644, 0);
+    /// Puts a file on the disk that was always there, with its directories. It replaces a symbolic link.
+    pub(crate) fn preset(&mut self, path: &Path, bytes: &[u8]) -> Result<NodeId, Errno> {
+        let parents: Vec<_> = path.ancestors().skip(1).collect();
+        for parent in parents.into_iter().rev() {
+            if let Place { directory, name, node: None } = self.find(ROOT, parent, true)? {
+                let node = self.add(Content::Directory(Directory::new(directory, None)), 0o755, 0);
+                self.set_durable(directory, &name, node);
+            }
+        }
+        let place = self.find(ROOT, path, false)?;
+        if place.node.is_some_and(|node| self.directory(node).is_ok()) {
+            return Err(Errno(libc::EISDIR));
+        }
+        let node = self.add(Content::File(Data::durable(bytes)), 0o644, 0);
         self.set_durable(place.directory, &place.name, node);
+        Ok(node)
     }
 
     /// Returns the node with a name, from the machine if the host has not seen it yet.

@@ -1,7 +1,6 @@
 //! Hosts: an address, a disk, a program.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use std::sync::Arc;
 use crate::clock::Drift;
 use crate::crash::Crash;
 use crate::descriptor::FileId;
-use crate::disk::Disk;
+use crate::disk::{Disk, NodeId};
 use crate::kernel::Kernel;
 use crate::panic::Policy;
 use crate::thread::{ThreadId, Wait};
@@ -23,6 +22,11 @@ pub(crate) struct Host {
     /// Returns false if it has failed. The test itself has none.
     pub(crate) program: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) arguments: Vec<String>,
+    /// Variables besides those of the test.
+    pub(crate) environment: Vec<(String, String)>,
+    pub(crate) aliases: Vec<String>,
+    /// The `/etc/hosts` that the simulator keeps up to date.
+    pub(crate) hosts_file: Option<NodeId>,
     /// Whether the program starts again after a failure, which would end the test otherwise.
     pub(crate) restarts: bool,
     pub(crate) panics: Policy,
@@ -71,7 +75,7 @@ impl Host {
 
 impl Kernel {
     /// Adds a host. The first has the addresses 10.0.0.1 and `fd00::1`.
-    pub(crate) fn add_host(&mut self, name: &str) -> HostId {
+    pub(crate) fn add_host(&mut self, name: &str, aliases: Vec<String>) -> HostId {
         let number = match self.hosts.len() as u32 {
             // The test itself.
             0 => 0xff_fffe,
@@ -81,6 +85,9 @@ impl Kernel {
             name: name.to_owned(),
             program: None,
             arguments: Vec::new(),
+            environment: Vec::new(),
+            aliases,
+            hosts_file: None,
             restarts: false,
             panics: Policy::Fail,
             v4: Ipv4Addr::from(0x0a00_0000 | number),
@@ -96,21 +103,8 @@ impl Kernel {
             line: Vec::new(),
         });
         let host = HostId(self.hosts.len() - 1);
-        self.write_names();
+        self.publish_names(host);
         host
-    }
-
-    /// Lets each host find the others by name. `getaddrinfo(3)` reads these files.
-    fn write_names(&mut self) {
-        let mut names = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
-        for host in &self.hosts {
-            let _ = writeln!(names, "{} {}\n{} {}", host.v4, host.name, host.v6, host.name);
-        }
-        for host in &mut self.hosts {
-            host.disk.preset("/etc/hosts", &names);
-            host.disk.preset("/etc/nsswitch.conf", "hosts: files\n");
-            host.disk.preset("/etc/resolv.conf", "");
-        }
     }
 
     /// Ends the process of a host, as `exit(3)` does: its files are closed, and its peers learn of it.

@@ -150,7 +150,7 @@ impl Kernel {
             *CURRENT.0.get() = Some(kernel);
             Self::current()
         };
-        let test = kernel.add_host("test");
+        let test = kernel.add_host("test", Vec::new());
         let console = kernel.open_file(test, Kind::Console, false);
         for _ in 0..3 {
             let _ = kernel.add_descriptor(console, 0, false);

@@ -37,7 +37,10 @@
 //! run on every machine. Of the machine's devices it can open only `null`, `zero`, `full` and `(u)random`. The test itself is a
 //! host, too.
 //!
-//! Each start of a program has its own statics, as a process has. Programs and test share what the closures capture.
+//! A [`HostBuilder`] gives a host arguments, environment variables, files and further names. Resolvers that bypass libc find a
+//! name server in `/etc/resolv.conf`, which answers over UDP and is not subject to faults.
+//!
+//! Each start of a program has its own statics and environment, as a process has. Programs and test share what the closures capture.
 //!
 //! # Faults
 //!
@@ -88,7 +91,7 @@
 //!
 //! # Limits
 //!
-//! * Hosts share the environment variables, and the statics of shared libraries (`.so`). What a closure shares between them needs
+//! * Hosts share the statics of shared libraries (`.so`). What a closure shares between them needs
 //!   std's locks, because those of `parking_lot` use statics. So does jemalloc, which cannot be the allocator here.
 //! * Threads switch only at system calls and when they read the clock, so a race between two uncontended locks or atomics is not found.
 //! * A program cannot start another one.
@@ -97,6 +100,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 mod address;
+mod builder;
 mod calls;
 mod class;
 mod clock;
@@ -105,6 +109,7 @@ mod crash;
 mod data;
 mod descriptor;
 mod disk;
+mod environment;
 mod epoll;
 mod faults;
 mod file;
@@ -112,6 +117,7 @@ mod gate;
 mod host;
 mod kernel;
 mod lock;
+mod names;
 mod network;
 mod options;
 mod panic;
@@ -129,5 +135,6 @@ mod timeline;
 mod udp;
 mod unix;
 
+pub use builder::HostBuilder;
 pub use run::{Seeds, run, run_twice};
 pub use sim::{Host, Sim};

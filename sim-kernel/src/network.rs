@@ -8,6 +8,7 @@ use crate::calls::Errno;
 use crate::descriptor::FileId;
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND, MILLISECOND};
+use crate::names::NAME_SERVER;
 use crate::tcp::{Segment, SocketId};
 
 /// Content of a TCP segment on Ethernet.
@@ -192,6 +193,14 @@ impl Kernel {
     }
 
     pub(crate) fn send(&mut self, packet: Packet) {
+        if packet.to == NAME_SERVER
+            && let Content::Udp(query) = &packet.content
+            && let Some(response) = self.resolve(query)
+        {
+            let response =
+                Packet { from: packet.to, to: packet.from, content: Content::Udp(response), ..packet };
+            return self.schedule(self.now + MILLISECOND, Event::Arrival(Box::new(response)));
+        }
         let Some(target) = self.host_at(packet.to.ip(), packet.source) else { return };
         let mut delay = 10 * MICROSECOND;
         if target != packet.source {

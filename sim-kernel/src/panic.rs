@@ -14,7 +14,7 @@ use crate::{report, timeline};
 pub(crate) const PANIC: &str = "sim-kernel panic: ";
 
 /// Effect of a panic on the test.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Policy {
     Fail,
     /// The test continues, and prints the panic even if it passes.

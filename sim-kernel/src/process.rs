@@ -7,6 +7,7 @@ use std::ptr::{null_mut, with_exposed_provenance_mut};
 use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
+use crate::environment::Environment;
 use crate::gate::{original, real};
 use crate::host::HostId;
 use crate::report;
@@ -182,12 +183,36 @@ pub(crate) struct Statics {
     /// The host whose statics are in place. None if its program has ended.
     current: Option<HostId>,
     others: BTreeMap<HostId, Vec<u8>>,
+    environments: BTreeMap<HostId, Environment>,
 }
 
 impl Statics {
     /// Starts with those that are in place, for the test itself.
     pub(crate) fn new() -> Self {
-        Self { memory: memory(), current: Some(HostId(0)), others: BTreeMap::new() }
+        Self {
+            memory: memory(),
+            current: Some(HostId(0)),
+            others: BTreeMap::new(),
+            environments: BTreeMap::new(),
+        }
+    }
+
+    /// Keeps the environment of the current host, if libc has replaced its list.
+    fn save_environment(&mut self) {
+        if let Some(host) = self.current
+            && !self.environments.get(&host).is_some_and(Environment::is_installed)
+        {
+            let environment = Environment::current();
+            environment.install();
+            self.environments.insert(host, environment);
+        }
+    }
+
+    /// Gives a program that is about to start the environment of the test, and these variables.
+    pub(crate) fn prepare_environment(&mut self, host: HostId, variables: &[(String, String)]) {
+        self.save_environment();
+        let environment = self.environments[&HostId(0)].with(variables);
+        self.environments.insert(host, environment);
     }
 
     /// Puts the statics of a host in place. A program that has just started finds them as they were compiled.
@@ -195,6 +220,7 @@ impl Statics {
         if self.current == Some(host) {
             return;
         }
+        self.save_environment();
         let mut next = self.others.remove(&host).unwrap_or_else(|| {
             // SAFETY: `keep_initial` has made it, with this length.
             unsafe { std::slice::from_raw_parts(INITIAL.load(Ordering::Relaxed), self.memory.len()) }.to_vec()
@@ -208,6 +234,7 @@ impl Statics {
                 std::ptr::swap_nonoverlapping(with_exposed_provenance_mut(part.start), copy, part.len());
             }
         }
+        self.environments[&host].install();
         if let Some(last) = self.current.replace(host) {
             self.others.insert(last, next);
         }

@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::{ExitCode, Termination};
+use std::process::Termination;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::builder::HostBuilder;
 use crate::class::{self, Class};
 use crate::faults::Plan;
 use crate::host::{HostId, Power};
@@ -15,7 +16,7 @@ use crate::thread::{Turn, Wait, leave_call};
 use crate::{panic, process, report};
 
 /// Time until a program runs. In it the test can reach `sleep_with_faults`, which then aims at the first start.
-const LAUNCH: Duration = Duration::from_micros(200);
+pub(crate) const LAUNCH: Duration = Duration::from_micros(200);
 
 /// The simulation, for the test that runs in it. Its time passes while the test waits, such as in `thread::sleep`.
 pub struct Sim {
@@ -24,9 +25,9 @@ pub struct Sim {
 
 /// A computer of the simulation, with an address, a disk, and a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Host(HostId);
+pub struct Host(pub(crate) HostId);
 
-fn kernel() -> Turn {
+pub(crate) fn kernel() -> Turn {
     Turn::take().expect("only threads of the simulation use it")
 }
 
@@ -38,7 +39,12 @@ impl Sim {
     /// Adds a host and starts its program, such as the `main` of a server. Others reach it by its name. The test fails if the
     /// program returns an error, or panics in any of its threads or tasks.
     pub fn host<T: Termination>(&self, name: &str, program: impl Fn() -> T + Send + Sync + 'static) -> Host {
-        self.host_with_arguments(name, &[name], program)
+        self.build_host(name).start(program)
+    }
+
+    /// Prepares a host with its own arguments, environment variables, files or further names.
+    pub fn build_host(&self, name: &str) -> HostBuilder {
+        HostBuilder::new(name)
     }
 
     /// Adds a host and starts its program with arguments, of which the first is the program's name.
@@ -48,18 +54,23 @@ impl Sim {
         arguments: &[&str],
         program: impl Fn() -> T + Send + Sync + 'static,
     ) -> Host {
-        add_host(name, arguments, program, false)
+        let mut builder = self.build_host(name);
+        builder.arguments.clear();
+        builder.args(arguments.iter().copied()).start(program)
     }
 
     /// Adds a host whose program starts again a second after it has failed, as service managers do.
     ///
-    /// Its panics do not fail the test. They are printed as warnings, also if the test passes.
+    /// Its panics do not fail the test. They are printed as warnings, also if the test passes. Prefer
+    /// [`HostBuilder::restart_on_error`], with which they fail it.
     pub fn service<T: Termination>(
         &self,
         name: &str,
         program: impl Fn() -> T + Send + Sync + 'static,
     ) -> Host {
-        add_host(name, &[name], program, true)
+        let mut builder = self.build_host(name).restart_on_error();
+        builder.panics = Policy::Report;
+        builder.start(program)
     }
 
     /// Lets time pass, with faults that the seed chooses: hosts lose their power, are paused or cut off, programs are killed, the
@@ -287,31 +298,14 @@ impl Host {
     }
 }
 
-fn add_host<T: Termination>(
-    name: &str,
-    arguments: &[&str],
-    program: impl Fn() -> T + Send + Sync + 'static,
-    restarts: bool,
-) -> Host {
-    let host = {
-        let mut kernel = kernel();
-        let host = kernel.add_host(name);
-        kernel.hosts[host.0].program = Some(Arc::new(move || program().report() == ExitCode::SUCCESS));
-        kernel.hosts[host.0].arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        kernel.hosts[host.0].restarts = restarts;
-        kernel.hosts[host.0].panics = if restarts { Policy::Report } else { Policy::Fail };
-        host
-    };
-    start(host, LAUNCH);
-    Host(host)
-}
-
 /// Starts the program of a host after this time.
-fn start(host: HostId, delay: Duration) {
+pub(crate) fn start(host: HostId, delay: Duration) {
     let (name, program, arguments) = {
         let mut kernel = kernel();
         let me = kernel.me();
         kernel.threads[me.0].next_host = Some(host);
+        let variables = kernel.hosts[host.0].environment.clone();
+        kernel.statics.prepare_environment(host, &variables);
         let host = &mut kernel.hosts[host.0];
         host.power = Power::On;
         (host.name.clone(), host.program.clone().expect("a host with a program"), host.arguments.clone())

@@ -108,6 +108,7 @@ pub(crate) fn connect(kernel: &mut Turn, args: Args) -> Answer {
                 result => result,
             }
         }
+        (file, Socket::Udp) if args.read(1) == Some(libc::AF_UNSPEC as u16) => kernel.disconnect_udp(file),
         (file, Socket::Udp) => kernel.connect_udp(file, read_inet(args.0[1], args.0[2])?),
         (file, Socket::Unix) => kernel.connect_unix(file, &read_unix(args.0[1], args.0[2])?),
     }

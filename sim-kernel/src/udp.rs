@@ -24,6 +24,8 @@ pub(crate) struct Udp {
     pub(crate) shared: bool,
     /// `SO_RCVBUF`: memory for datagrams that wait for the program. More are lost.
     pub(crate) capacity: usize,
+    /// The unspecified address that the socket was bound to before `connect` chose its source address.
+    wildcard: Option<IpAddr>,
     queue: VecDeque<(SocketAddr, Vec<u8>)>,
 }
 
@@ -86,22 +88,33 @@ impl Kernel {
     /// Sets the peer of a socket: the only one that it hears, and the one that `send` goes to.
     pub(crate) fn connect_udp(&mut self, file: FileId, to: SocketAddr) -> Answer {
         let (host, udp) = self.udp(file)?;
-        let local = udp.local;
+        if udp.local.is_none() {
+            let any = if udp.v6 { [0; 16].into() } else { [0; 4].into() };
+            self.bind_udp(file, SocketAddr::new(any, 0))?;
+        }
         // Programs learn their own address from a connection to the outside, which sends nothing.
         let source = self.source_address(host, to.ip()).unwrap_or_else(|_| {
             let host = &self.hosts[host.0];
             if to.is_ipv4() { host.v4.into() } else { host.v6.into() }
         });
-        let local = match local {
-            Some(local) if !local.ip().is_unspecified() => local,
-            Some(local) => SocketAddr::new(source, local.port()),
-            None => {
-                self.bind_udp(file, SocketAddr::new(source, 0))?;
-                self.udp(file)?.1.local.ok_or(Errno(libc::EINVAL))?
-            }
-        };
         let (_, udp) = self.udp(file)?;
-        (udp.local, udp.remote) = (Some(local), Some(to));
+        if let Some(local) = &mut udp.local
+            && local.ip().is_unspecified()
+        {
+            udp.wildcard = Some(local.ip());
+            local.set_ip(source);
+        }
+        udp.remote = Some(to);
+        Ok(0)
+    }
+
+    /// Undoes `connect`. `getaddrinfo(3)` does so to try several addresses with one socket.
+    pub(crate) fn disconnect_udp(&mut self, file: FileId) -> Answer {
+        let (_, udp) = self.udp(file)?;
+        if let (Some(local), Some(wildcard)) = (&mut udp.local, udp.wildcard.take()) {
+            local.set_ip(wildcard);
+        }
+        udp.remote = None;
         Ok(0)
     }
 

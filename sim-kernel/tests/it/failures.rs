@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use sim_kernel::Sim;
 
 /// Returns the message with which a test fails.
-fn failure(test: impl FnOnce(&Sim) + Send) -> String {
+pub(crate) fn failure(test: impl FnOnce(&Sim) + Send) -> String {
     let result = catch_unwind(AssertUnwindSafe(|| sim_kernel::run(1, test)));
     let message = *result.expect_err("the run fails").downcast::<String>().unwrap();
     println!("{message}");

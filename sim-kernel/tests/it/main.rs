@@ -6,6 +6,7 @@ mod agent;
 mod bugs;
 mod failures;
 mod faults;
+mod hosts;
 mod linux;
 mod members;
 mod programs;

@@ -1,0 +1,80 @@
+//! One `main` on several hosts, each with its own configuration.
+
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::thread::sleep;
+use std::time::Duration;
+use std::{env, fs};
+
+use sim_kernel::run;
+
+use crate::failures::failure;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn each_host_has_its_own_arguments_environment_files_and_name() {
+    fn node() -> std::io::Result<()> {
+        assert!(env::var("COPY").is_err(), "neither another host nor an earlier start has set it here");
+        // SAFETY: the program has one thread.
+        unsafe { env::set_var("COPY", env::var("NODE_ID").unwrap()) };
+        sleep(SECOND);
+        let config = fs::read_to_string(env::args().nth(1).unwrap())?;
+        print!("{} {config} {}", env::var("COPY").unwrap(), fs::read_to_string("/etc/hostname")?);
+        Ok(())
+    }
+    run(0..3, |sim| {
+        let hosts = [("a", "1"), ("b", "2")].map(|(name, id)| {
+            let path = format!("/etc/shop/{id}/config");
+            sim.build_host(name).args([&path]).env("NODE_ID", id).file(path, name.repeat(2)).start(node)
+        });
+        sleep(2 * SECOND);
+        hosts[1].power_off();
+        hosts[1].power_on();
+        hosts[1].join();
+        assert_eq!(hosts.map(|host| host.output()), ["1 aa a\n", "2 bb b\n2 bb b\n"]);
+        assert!(env::var("NODE_ID").is_err());
+    });
+}
+
+#[test]
+fn a_shared_alias_resolves_to_all_its_hosts_through_libc_and_dns() {
+    run(0..3, |sim| {
+        for name in ["a", "b"] {
+            sim.build_host(name).alias("db.internal").start(|| ());
+        }
+        assert_eq!("db.internal:80".to_socket_addrs().unwrap().filter(SocketAddr::is_ipv4).count(), 2);
+
+        let config = fs::read_to_string("/etc/resolv.conf").unwrap();
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        socket.connect((config.trim().strip_prefix("nameserver ").unwrap(), 53)).unwrap();
+        let ask = |name: &[u8]| {
+            socket.send(&[b"id\x01\0\0\x01\0\0\0\0\0\0", name, b"\0\0\x01\0\x01"].concat()).unwrap();
+            let mut response = [0; 512];
+            let length = socket.recv(&mut response).unwrap();
+            response[..length].to_vec()
+        };
+        socket.send(b"malformed").unwrap();
+        let response = ask(b"\x02DB\x08internal");
+        assert!(response.starts_with(b"id\x85\x80\0\x01\0\x02") && response.ends_with(&[4, 10, 0, 0, 2]));
+        assert!(ask(b"\x07missing").starts_with(b"id\x85\x83\0\x01\0\0"));
+    });
+}
+
+#[test]
+fn a_host_that_restarts_on_errors_still_fails_the_test_with_a_panic() {
+    let message = failure(|sim| {
+        sim.build_host("server").restart_on_error().start(|| {
+            assert!(!fs::exists("/var/started").unwrap(), "second start");
+            fs::write("/var/started", "").unwrap();
+            Err::<(), _>("first start")
+        });
+        sleep(2 * SECOND);
+    });
+    assert!(message.contains("the program panicked on host server: second start"), "{message}");
+}
+
+#[test]
+fn a_file_in_place_of_a_directory_is_refused() {
+    let message = failure(|sim| sim.build_host("server").file("/etc", "").start(|| ()).join());
+    assert!(message.contains("cannot create /etc: Is a directory"), "{message}");
+}
