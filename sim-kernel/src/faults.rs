@@ -15,6 +15,82 @@ const INTERVAL: u64 = 16 * SECOND;
 const SHORTEST: u64 = SECOND / 2;
 const LONGEST: u64 = 20 * SECOND;
 
+/// Selects the faults of [`Sim::sleep_with`](crate::Sim::sleep_with). The default has all kinds, on all hosts.
+///
+/// ```
+/// use sim_kernel::{FaultKind, Faults};
+/// # use std::time::Duration;
+/// # sim_kernel::run(1, |sim| {
+/// # let store = sim.host("store", || ());
+/// sim.sleep_with(&Faults::default().without([FaultKind::Clock]).on([store]), Duration::from_secs(60));
+/// # });
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Faults {
+    only: Option<Vec<FaultKind>>,
+    without: Vec<FaultKind>,
+    hosts: Option<Vec<HostId>>,
+}
+
+/// A group of faults that [`Faults`] can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// A host loses power.
+    PowerLoss,
+    /// A program is killed or stopped.
+    Kill,
+    /// A program is paused.
+    Pause,
+    /// Hosts cannot reach each other, in one direction or both.
+    Partition,
+    /// Packets between any hosts are slow, lost, duplicated or split.
+    Network,
+    /// A disk is full or slow, or a flush fails.
+    Disk,
+    /// A program that restarts on errors has no free descriptor.
+    Descriptors,
+    /// A date jumps, or clocks drift.
+    Clock,
+}
+
+impl Faults {
+    /// Leaves out all other kinds. The remaining faults do not become more frequent.
+    pub fn only(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        self.only = Some(kinds.into_iter().collect());
+        self
+    }
+
+    /// Leaves out these kinds.
+    pub fn without(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        self.without.extend(kinds);
+        self
+    }
+
+    /// Directs all faults at these hosts. Those of the kind [`FaultKind::Network`] still affect every host.
+    pub fn on(mut self, hosts: impl IntoIterator<Item = crate::Host>) -> Self {
+        self.hosts = Some(hosts.into_iter().map(|host| host.0).collect());
+        self
+    }
+
+    fn includes(&self, kind: &Kind) -> bool {
+        let kind = match kind {
+            Kind::PowerOff(_) | Kind::Aimed(_, Crash { loses_power: true, .. }) => FaultKind::PowerLoss,
+            Kind::Killed(_) | Kind::Stopped(_) | Kind::Aimed(..) => FaultKind::Kill,
+            Kind::Paused(_) => FaultKind::Pause,
+            Kind::CutOff(_) | Kind::Split(_) | Kind::OneWay(..) => FaultKind::Partition,
+            Kind::Slow(_) | Kind::Duplicates | Kind::Fragments => FaultKind::Network,
+            Kind::FullDisk(..) | Kind::FailedFlush(_) | Kind::SlowDisk(..) | Kind::FlushTime(..) => {
+                FaultKind::Disk
+            }
+            Kind::NoDescriptors(..) => FaultKind::Descriptors,
+            Kind::Clock(..) | Kind::Drift(..) => FaultKind::Clock,
+        };
+        self.only.as_ref().is_none_or(|only| only.contains(&kind)) && !self.without.contains(&kind)
+    }
+}
+
 /// Draws the faults of a run.
 pub(crate) struct Plan {
     frequent: Random,
@@ -77,7 +153,9 @@ impl Plan {
     }
 
     /// Draws faults from now until `end`, and reports them to the process that started this one.
-    pub(crate) fn draw(&mut self, kernel: &Kernel, end: u64, hosts: &[HostId]) -> Vec<Fault> {
+    pub(crate) fn draw(&mut self, kernel: &Kernel, end: u64, selection: &Faults) -> Vec<Fault> {
+        let all: Vec<_> = (1..kernel.hosts.len()).map(HostId).collect();
+        let hosts = selection.hosts.as_deref().unwrap_or(&all);
         let mut faults = Vec::new();
         let mut draw =
             |random: &mut Random, interval, end: u64, draw_kind: &dyn Fn(&mut Random, HostId) -> Kind| {
@@ -110,6 +188,7 @@ impl Plan {
                 }
             }
         }
+        faults.retain(|fault| selection.includes(&fault.kind));
         faults.sort_by_key(|fault| fault.start);
         faults.retain_mut(|fault| {
             fault.number = self.count;

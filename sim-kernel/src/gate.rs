@@ -6,6 +6,7 @@ use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
+use crate::descriptor::Kind;
 use crate::thread::Turn;
 use crate::{address, calls, clock, panic, process, random, signal, thread};
 
@@ -47,7 +48,13 @@ pub(crate) fn real(number: i64, args: [usize; 6]) -> Answer {
 pub(crate) fn call(number: i64, args: Args) -> Answer {
     loop {
         let Some(mut turn) = Turn::take() else { return real(number, args.0) };
-        turn.tick();
+        let prints = matches!(number, libc::SYS_write | libc::SYS_writev)
+            && turn.open(args.int(0)).is_ok_and(|(_, file)| matches!(file.kind, Kind::Console));
+        turn.prints = if prints { turn.prints + 1 } else { 0 };
+        // Output takes no time and draws nothing, so an added `println!` changes no run. A loop that only prints still yields.
+        if turn.prints.is_multiple_of(1000) {
+            turn.tick();
+        }
         if let Some(handler) = turn.handlers.get(&number).cloned() {
             drop(turn);
             return handler(args.0).map_err(|error| Errno(error.raw_os_error().unwrap_or(libc::EIO)));

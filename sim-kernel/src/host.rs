@@ -11,6 +11,7 @@ use crate::descriptor::FileId;
 use crate::disk::{Disk, NodeId};
 use crate::kernel::Kernel;
 use crate::panic::Policy;
+use crate::random::{Random, Stream};
 use crate::thread::{ThreadId, Wait};
 use crate::unix;
 
@@ -36,6 +37,9 @@ pub(crate) struct Host {
     /// While the host is paused, its threads that could run.
     pub(crate) paused: Option<Vec<ThreadId>>,
     pub(crate) disk: Disk,
+    /// Decides what a loss of power leaves on the disk.
+    disk_random: Random,
+    pub(crate) entropy: Random,
     /// Aimed crashes that have not happened yet, by the number of their fault.
     pub(crate) crashes: BTreeMap<usize, Crash>,
     pub(crate) drift: Drift,
@@ -81,6 +85,7 @@ impl Kernel {
             0 => 0xff_fffe,
             number => number,
         };
+        let host = HostId(self.hosts.len());
         self.hosts.push(Host {
             name: name.to_owned(),
             program: None,
@@ -95,6 +100,8 @@ impl Kernel {
             power: Power::Idle,
             paused: None,
             disk: Disk::new(),
+            disk_random: Random::stream(self.seed, Stream::Disk(host)),
+            entropy: Random::stream(self.seed, Stream::Entropy(host)),
             crashes: BTreeMap::new(),
             drift: Drift::default(),
             descriptor_limit: 1 << 20,
@@ -102,7 +109,6 @@ impl Kernel {
             unix_names: BTreeMap::new(),
             line: Vec::new(),
         });
-        let host = HostId(self.hosts.len() - 1);
         self.publish_names(host);
         host
     }
@@ -118,7 +124,8 @@ impl Kernel {
     pub(crate) fn power_off(&mut self, host: HostId) {
         self.stop_threads(host);
         self.close_files(host, false);
-        self.hosts[host.0].disk.lose_power(&mut self.random);
+        let Host { disk, disk_random, .. } = &mut self.hosts[host.0];
+        disk.lose_power(disk_random);
         self.forget_tcp(host);
         self.unbind_all(host);
         self.leave(host, Power::Off);

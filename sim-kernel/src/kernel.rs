@@ -26,7 +26,11 @@ pub(crate) type CallHandler = Arc<dyn Fn([usize; 6]) -> std::io::Result<usize> +
 pub(crate) struct Kernel {
     /// Nanoseconds since the run began.
     pub(crate) now: u64,
+    pub(crate) seed: u64,
+    /// Decides the order of threads.
     pub(crate) random: Random,
+    /// Number of consecutive system calls that only printed.
+    pub(crate) prints: u64,
     pub(crate) trace: Trace,
     /// Number of system calls so far, and how many the run may make.
     pub(crate) calls: u64,
@@ -119,7 +123,9 @@ impl Kernel {
     pub(crate) fn boot(seed: u64) -> &'static mut Self {
         let kernel = Self {
             now: 0,
+            seed,
             random: Random::new(seed),
+            prints: 0,
             trace: Trace::default(),
             calls: 0,
             // Half a minute of processor time.
@@ -140,7 +146,7 @@ impl Kernel {
             descriptors: BTreeMap::new(),
             locks: Vec::new(),
             pipes: Pipes::default(),
-            network: Network::default(),
+            network: Network::new(seed),
             connections: Connections::default(),
             events: BinaryHeap::new(),
             event_count: 0,

@@ -61,7 +61,8 @@
 //! | [`Host::shift_clock`] | the date jumps, an `Instant` does not |
 //!
 //! [`Sim::sleep_with_faults`] lets the seed choose among these, aims crashes at disk operations, and adds duplicates, partial reads
-//! and writes, one-way failures and drift. [`Sim::service`] restarts a program that fails.
+//! and writes, one-way failures and drift. [`Sim::sleep_with`] takes a selection.
+//! [`HostBuilder::restart_on_error`] restarts a program that fails.
 //!
 //! # When a run fails
 //!
@@ -70,11 +71,18 @@
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
 //!
-//! `SIM_SEED=6 cargo test NAME` plays that seed alone. If another run of a seed differs, the failure names no faults, but the first
+//! `SIM_SEED=6 cargo test NAME` plays that seed alone, and prints its timeline also if it passes. An added `println!` does not
+//! change a run. [`failing_seeds`] shows how rare a failure is. If another run of a seed differs, the failure names no faults, but the first
 //! line of code that sends something else. A deadlock, a thread that never yields, and a system call that is
 //! refused end the run with the line of code, and so does a packet to an address outside. No call reaches a real network: a
 //! filter of the kernel (`seccomp`) returns all of them, also those of C libraries. [`run_twice`] shows whether a program is
 //! deterministic.
+//!
+//! A run is a child process whose system calls raise `SIGSYS`. To debug one, with the test program that `cargo test` names:
+//!
+//! ```sh
+//! SIM_SEED=6 gdb -ex 'set follow-fork-mode child' -ex 'handle SIGSYS nostop noprint pass' --args PROGRAM NAME
+//! ```
 //!
 //! # System calls
 //!
@@ -136,5 +144,6 @@ mod udp;
 mod unix;
 
 pub use builder::HostBuilder;
-pub use run::{Seeds, run, run_twice};
+pub use faults::{FaultKind, Faults};
+pub use run::{Seeds, failing_seeds, run, run_twice};
 pub use sim::{Host, Sim};

@@ -9,6 +9,7 @@ use crate::descriptor::FileId;
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND, MILLISECOND};
 use crate::names::NAME_SERVER;
+use crate::random::{Random, Stream};
 use crate::tcp::{Segment, SocketId};
 
 /// Content of a TCP segment on Ethernet.
@@ -17,6 +18,7 @@ const MSS: u64 = 1448;
 const GAP: u64 = 50 * MICROSECOND;
 
 pub(crate) struct Network {
+    pub(crate) random: Random,
     /// Between all hosts, while `slow` is empty.
     pub(crate) link: Link,
     /// Faults that replace the link. The last one holds.
@@ -79,9 +81,10 @@ pub(crate) enum Content {
     Unreachable,
 }
 
-impl Default for Network {
-    fn default() -> Self {
+impl Network {
+    pub(crate) fn new(seed: u64) -> Self {
         Self {
+            random: Random::stream(seed, Stream::Network),
             link: Link { latency: MILLISECOND..2 * MILLISECOND, loss: 0 },
             slow: Vec::new(),
             cut: Vec::new(),
@@ -151,7 +154,7 @@ impl Kernel {
     /// Returns a port that no socket is bound to, from the range that Linux uses.
     pub(crate) fn free_port(&mut self, host: HostId, protocol: Protocol) -> u16 {
         loop {
-            let port = 32768 + self.random.below(28232) as u16;
+            let port = 32768 + self.network.random.below(28232) as u16;
             if !self.network.ports.contains_key(&(host, protocol, port)) {
                 return port;
             }
@@ -205,21 +208,21 @@ impl Kernel {
         let mut delay = 10 * MICROSECOND;
         if target != packet.source {
             let Link { latency, loss } = self.network.slow.last().unwrap_or(&self.network.link).clone();
-            let is_lost = self.random.below(1_000_000) < loss;
+            let is_lost = self.network.random.below(1_000_000) < loss;
             if self.network.shows_requests {
                 self.show_request(&packet, target, is_lost);
             }
             if is_lost {
                 return;
             }
-            delay = latency.start + self.random.below(latency.end - latency.start);
+            delay = latency.start + self.network.random.below(latency.end - latency.start);
             if let Content::Udp(bytes) = &packet.content
                 && self.network.duplicating > 0
-                && self.random.below(16) == 0
+                && self.network.random.below(16) == 0
             {
                 let copy = Packet { content: Content::Udp(bytes.clone()), ..packet };
                 // Up to half a second late, so that it also arrives after newer datagrams.
-                let arrival = self.now + delay + (MILLISECOND << self.random.below(10));
+                let arrival = self.now + delay + (MILLISECOND << self.network.random.below(10));
                 self.schedule(arrival, Event::Arrival(Box::new(copy)));
             }
         }
@@ -235,10 +238,10 @@ impl Kernel {
     /// Returns how many of the next bytes of a stream arrive together.
     pub(crate) fn segment_length(&mut self, source: HostId, to: IpAddr, length: u64) -> u64 {
         let unit = if self.network.fragmenting > 0 { 1 } else { MSS };
-        if length <= unit || self.host_at(to, source) == Some(source) || self.random.below(2) == 0 {
+        if length <= unit || self.host_at(to, source) == Some(source) || self.network.random.below(2) == 0 {
             return length;
         }
-        unit * (1 + self.random.below((length - 1) / unit))
+        unit * (1 + self.network.random.below((length - 1) / unit))
     }
 
     /// Delays the next segment from a host to an address, so that it arrives apart from the last one.

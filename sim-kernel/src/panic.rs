@@ -2,6 +2,7 @@
 //!
 //! A program may replace the panic hook, so the hook only supplies the message. A panic is detected when it starts to unwind.
 
+use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -12,6 +13,9 @@ use crate::{report, timeline};
 
 /// Begins a line for each panic of a service.
 pub(crate) const PANIC: &str = "sim-kernel panic: ";
+
+/// Begins a line with the location of a panic that may end the run.
+pub(crate) const SITE: &str = "sim-kernel site: ";
 
 /// Effect of a panic on the test.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,6 +39,10 @@ pub(crate) fn install_hook() {
     std::panic::set_hook(Box::new(move |info| {
         previous(info);
         if let Some(mut kernel) = Turn::take() {
+            if kernel.trace.shows_backtraces {
+                // Inside the simulator, where reading the debug information does not change the run.
+                timeline::write(&Backtrace::force_capture().to_string());
+            }
             let me = kernel.me();
             let location = info.location().map(|location| format!(" at {location}")).unwrap_or_default();
             kernel.threads[me.0].panic = Some(Panic { text: text(info.payload()), location });
@@ -67,6 +75,7 @@ fn handle_panic() {
     let Panic { text, location } = kernel.threads[me.0].panic.take().unwrap_or_default();
     // The test's own thread may catch its panics. It fails the run when it ends with one.
     if me == TEST {
+        timeline::write(&format!("{SITE}{location}\n"));
         return;
     }
     let name = &kernel.hosts[host.0].name;
@@ -77,7 +86,7 @@ fn handle_panic() {
         }
         Policy::Fail if kernel.allows_panics => {}
         Policy::Fail => {
-            timeline::write(&kernel.summary());
+            timeline::write(&format!("{SITE}{location}\n{}", kernel.summary()));
             if host == HostId(0) {
                 report::end(&format!("the test panicked{text}"));
             }

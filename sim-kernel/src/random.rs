@@ -2,7 +2,16 @@
 
 use crate::calls::Answer;
 use crate::gate::{real, with_errno};
+use crate::host::HostId;
 use crate::thread::Turn;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Stream {
+    Network,
+    Disk(HostId),
+    /// The random numbers that programs get.
+    Entropy(HostId),
+}
 
 /// SplitMix64, from Steele, Lea and Flood: Fast splittable pseudorandom number generators.
 pub(crate) struct Random(u64);
@@ -10,6 +19,16 @@ pub(crate) struct Random(u64);
 impl Random {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
+    }
+
+    /// Returns a separate generator for one part of the simulation, so that its draws do not shift those of the others.
+    pub(crate) fn stream(seed: u64, stream: Stream) -> Self {
+        let number = match stream {
+            Stream::Network => 0,
+            Stream::Disk(host) => 1 + 2 * host.0 as u64,
+            Stream::Entropy(host) => 2 + 2 * host.0 as u64,
+        };
+        Self(Self(Self(seed).next() ^ number).next())
     }
 
     pub(crate) fn next(&mut self) -> u64 {
@@ -35,7 +54,8 @@ impl Random {
 
 /// `getrandom(2)`
 pub(crate) fn getrandom(kernel: &mut Turn, buffer: &mut [u8]) -> Answer {
-    kernel.random.fill(buffer);
+    let host = kernel.host();
+    kernel.hosts[host.0].entropy.fill(buffer);
     Ok(buffer.len())
 }
 

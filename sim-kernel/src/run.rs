@@ -1,7 +1,7 @@
 //! Runs of a test, each in a process of its own: the test program starts itself again and plays one seed.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::ops::{Range, RangeInclusive};
@@ -12,7 +12,7 @@ use std::sync::Mutex;
 
 use crate::faults::Plan;
 use crate::kernel::Kernel;
-use crate::panic::{PANIC, Reported};
+use crate::panic::{PANIC, Reported, SITE};
 use crate::report::{self, end};
 use crate::sim::Sim;
 use crate::{gate, panic, thread, timeline};
@@ -21,6 +21,8 @@ use crate::{gate, panic, thread, timeline};
 const VARIABLE: &str = "SIM_KERNEL_RUN";
 /// Tells it what to print of the network.
 const SHOWN: &str = "SIM_KERNEL_SHOWN";
+/// Has the value of `RUST_BACKTRACE`, which is 0 in a run: printing a backtrace makes system calls, and is slower than most runs.
+const BACKTRACE: &str = "SIM_KERNEL_BACKTRACE";
 /// Plays one seed instead of those of the test.
 const SEED: &str = "SIM_SEED";
 /// Exit codes of that process. Any other means that the run did not come to its end.
@@ -63,9 +65,21 @@ struct Outcome {
     faults: Vec<String>,
     /// The panics of services.
     panics: Vec<String>,
+    /// Location of the panic that ended the run.
+    site: String,
 }
 
 impl Outcome {
+    /// Returns whether this run failed like another one: for the same kind of reason, and at the same place. The values in the
+    /// messages may differ.
+    fn fails_like(&self, other: &Self) -> bool {
+        let kind = |outcome: &Self| {
+            let (_, reason) = outcome.output.split_once(REASON).unwrap_or_default();
+            reason.chars().take_while(|letter| *letter != ':' && !letter.is_ascii_digit()).collect::<String>()
+        };
+        !self.passed && self.site == other.site && kind(self) == kind(other)
+    }
+
     /// Returns the fingerprint and the failure.
     fn end(&self) -> &str {
         self.output
@@ -117,34 +131,46 @@ pub fn run_twice(seeds: impl Into<Seeds>, test: impl FnOnce(&Sim) + Send) {
     });
 }
 
+/// Plays all seeds, and returns those that fail, in order. That shows how rare a failure is.
+///
+/// The process of a later run passes this call and gets an empty list, so assert on the result after the last run of a test.
+pub fn failing_seeds(seeds: impl Into<Seeds>, test: impl FnOnce(&Sim) + Send) -> Vec<u64> {
+    let Some(call) = enter(test) else { return Vec::new() };
+    let play = |seed| call.play(seed, &BTreeSet::new(), Shown::Nothing);
+    failures(chosen_seed().map_or(seeds.into(), Seeds::from), usize::MAX, play).into_keys().collect()
+}
+
+fn chosen_seed() -> Option<u64> {
+    std::env::var(SEED).ok().map(|seed| seed.parse().expect("SIM_SEED is a number"))
+}
+
 /// Plays the seeds in processes of their own, or in such a process its seed.
 fn each_seed(seeds: Seeds, test: impl FnOnce(&Sim) + Send, play_seed: impl Fn(&Call, u64) -> Outcome + Sync) {
+    let Some(call) = enter(test) else { return };
+    let seeds = chosen_seed().map_or(seeds, Seeds::from);
+    if let Some((seed, outcome)) = failures(seeds, 1, |seed| play_seed(&call, seed)).pop_first() {
+        fail(&call, seed, outcome);
+    }
+    if let Some(seed) = chosen_seed() {
+        // Not `print!`, which the test harness discards when the test passes.
+        let _ =
+            std::io::stderr().write_all(call.play(seed, &BTreeSet::new(), Shown::Requests).output.as_bytes());
+    }
+}
+
+/// Plays the run if this process was started for this call. Returns the call in the process of the test itself.
+fn enter(test: impl FnOnce(&Sim) + Send) -> Option<Call> {
     if let Some(_kernel) = thread::Turn::take() {
         end(&format!(
             "a second run begins {}, inside the first: add hosts to the first one",
             report::place()
         ));
     }
-    let Some((call, run)) = begin() else { return };
+    let (call, run) = begin()?;
     if let Some(run) = run {
         run.play(test);
     }
-    let seeds = match std::env::var(SEED) {
-        Ok(seed) => Seeds::from(seed.parse::<u64>().expect("SIM_SEED is a number")),
-        Err(_) => seeds,
-    };
-    let reported = Mutex::new(Reported::default());
-    let failure = first_failure(seeds.0, |seed| {
-        let outcome = play_seed(&call, seed);
-        for line in &outcome.panics {
-            reported.lock().unwrap().add(seed, line);
-        }
-        outcome
-    });
-    reported.into_inner().unwrap().print();
-    if let Some((seed, outcome)) = failure {
-        fail(&call, seed, outcome);
-    }
+    Some(call)
 }
 
 /// A call of [`run`], as a new process finds it again.
@@ -171,6 +197,8 @@ impl Run {
         let shown = std::env::var(SHOWN).unwrap_or_default();
         kernel.trace.shows_content = shown == (Shown::Content as u8).to_string();
         kernel.network.shows_requests = shown == (Shown::Requests as u8).to_string();
+        kernel.trace.shows_backtraces =
+            kernel.network.shows_requests && std::env::var(BACKTRACE).is_ok_and(|value| value != "0");
         panic::install_hook();
         thread::enter(kernel);
         gate::close();
@@ -217,25 +245,29 @@ fn begin() -> Option<(Call, Option<Run>)> {
     (wanted.parse() == Ok(number)).then(|| (call, seed.parse().ok().map(|seed| Run { seed, left_out })))
 }
 
-/// Plays seeds on all processors. Returns the failure with the smallest seed of those that were found.
-fn first_failure(seeds: RangeInclusive<u64>, play: impl Fn(u64) -> Outcome + Sync) -> Option<(u64, Outcome)> {
-    let seeds = Mutex::new(seeds);
-    let failure = Mutex::new(None::<(u64, Outcome)>);
-    let next = || if failure.lock().unwrap().is_some() { None } else { seeds.lock().unwrap().next() };
+/// Plays seeds on all processors until `limit` of them have failed, and reports the panics of services. Returns the failures.
+fn failures(seeds: Seeds, limit: usize, play: impl Fn(u64) -> Outcome + Sync) -> BTreeMap<u64, Outcome> {
+    let seeds = Mutex::new(seeds.0);
+    let failures = Mutex::new(BTreeMap::new());
+    let reported = Mutex::new(Reported::default());
+    let next = || if failures.lock().unwrap().len() >= limit { None } else { seeds.lock().unwrap().next() };
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 while let Some(seed) = next() {
                     let outcome = play(seed);
-                    let mut failure = failure.lock().unwrap();
-                    if !outcome.passed && failure.as_ref().is_none_or(|(other, _)| seed < *other) {
-                        *failure = Some((seed, outcome));
+                    for line in &outcome.panics {
+                        reported.lock().unwrap().add(seed, line);
+                    }
+                    if !outcome.passed {
+                        failures.lock().unwrap().insert(seed, outcome);
                     }
                 }
             });
         }
     });
-    failure.into_inner().unwrap()
+    reported.into_inner().unwrap().print();
+    failures.into_inner().unwrap()
 }
 
 /// Fails the test. The message has the faults that the failure needs or, if the seed does not repeat it, what differs.
@@ -264,13 +296,20 @@ fn fail(call: &Call, seed: u64, first: Outcome) -> ! {
 }
 
 impl Call {
-    /// Leaves out one fault after another, as long as the run fails. Returns the rest, or none if chance decides, too.
+    /// Leaves out one fault after another, as long as the run fails in the same way. Returns the rest, or none if chance decides, too.
     fn needed_faults(&self, seed: u64, failure: &Outcome) -> Option<BTreeSet<usize>> {
         let all: BTreeSet<_> = (0..failure.faults.len()).collect();
         let passes = |needed: &BTreeSet<usize>| {
-            self.play(seed, &all.difference(needed).copied().collect(), Shown::Nothing).passed
+            !self.play(seed, &all.difference(needed).copied().collect(), Shown::Nothing).fails_like(failure)
         };
         let mut needed = all.clone();
+        // Most failures need one fault, which halving finds with few runs.
+        while needed.len() > 2 {
+            let early: BTreeSet<_> = needed.iter().copied().take(needed.len() / 2).collect();
+            let late = &needed - &early;
+            let Some(half) = [early, late].into_iter().find(|half| !passes(half)) else { break };
+            needed = half;
+        }
         // Leaving out one fault changes the timing, so one that was needed before may no longer be.
         loop {
             let before = needed.clone();
@@ -299,6 +338,8 @@ impl Call {
         command
             .args(&self.arguments)
             .env(VARIABLE, format!("{}:{seed}:{}", self.number, left_out.join(",")))
+            .env(BACKTRACE, std::env::var_os("RUST_BACKTRACE").unwrap_or("0".into()))
+            .env("RUST_BACKTRACE", "0")
             .env(SHOWN, (shown as u8).to_string())
             // Before the allocator of libc gives back memory of a thread, it reads a file while it holds the lock of that memory, for
             // which the simulation would wait. So it keeps all.
@@ -324,11 +365,14 @@ impl Call {
         child.stderr.take().expect("a pipe").read_to_end(&mut bytes).expect("read the output of a run");
         let status = child.wait().expect("the end of a run");
         let (mut output, mut faults, mut panics) = (String::new(), Vec::new(), Vec::new());
+        let mut site = String::new();
         for line in String::from_utf8_lossy(&bytes).lines() {
             if let Some(fault) = line.strip_prefix(FAULT) {
                 faults.push(fault.to_owned());
             } else if let Some(panic) = line.strip_prefix(PANIC) {
                 panics.push(panic.to_owned());
+            } else if let Some(location) = line.strip_prefix(SITE) {
+                location.clone_into(&mut site);
             } else {
                 output.extend([line, "\n"]);
             }
@@ -342,7 +386,7 @@ impl Call {
         } else if !matches!(status.code(), Some(PASSED | FAILED)) {
             output += &format!("{REASON}the test did not reach this call when it ran again\n");
         }
-        Outcome { passed: status.code() == Some(PASSED), output, faults, panics }
+        Outcome { passed: status.code() == Some(PASSED), output, faults, panics, site }
     }
 
     /// Returns where two runs of a seed begin to differ.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::builder::HostBuilder;
 use crate::class::{self, Class};
-use crate::faults::Plan;
+use crate::faults::{Faults, Plan};
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, SECOND};
 use crate::panic::Policy;
@@ -83,11 +83,15 @@ impl Sim {
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
+        self.sleep_with(&Faults::default(), duration);
+    }
+
+    /// Lets time pass as [`Sim::sleep_with_faults`] does, with a selection of its faults.
+    pub fn sleep_with(&self, selection: &Faults, duration: Duration) {
         let (end, mut faults) = {
             let kernel = kernel();
             let end = kernel.now + duration.as_nanos() as u64;
-            let hosts: Vec<_> = (1..kernel.hosts.len()).map(HostId).collect();
-            (end, self.faults.lock().unwrap().draw(&kernel, end, &hosts))
+            (end, self.faults.lock().unwrap().draw(&kernel, end, selection))
         };
         let steps = faults.iter().enumerate();
         let mut steps: Vec<_> = steps
@@ -109,6 +113,15 @@ impl Sim {
         }
         let mut kernel = kernel();
         while kernel.wait(Wait::Time, Some(end)) {}
+    }
+
+    /// Returns the seed of this run.
+    ///
+    /// Generate the input of a test from it, or from any random generator inside the run. A generator around [`run`](crate::run),
+    /// such as `proptest!`, would draw another input in the process of each run.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        kernel().seed
     }
 
     /// Cuts the network between two hosts. Packets are lost, and neither gets a notice.

@@ -285,9 +285,12 @@ pub(crate) fn send(
         && matches!(socket, Socket::Tcp(_))
         && kernel.network.fragmenting > 0
         && bytes.len() > 1
-        && kernel.random.below(4) == 0;
-    let bytes =
-        if is_partial { &bytes[..=kernel.random.below(bytes.len() as u64 - 1) as usize] } else { bytes };
+        && kernel.network.random.below(4) == 0;
+    let bytes = if is_partial {
+        &bytes[..=kernel.network.random.below(bytes.len() as u64 - 1) as usize]
+    } else {
+        bytes
+    };
     kernel.note_content(host, bytes);
     let to = |read: fn(usize, usize) -> Result<SocketAddr, Errno>| {
         (name.0 != 0).then(|| read(name.0, name.1)).transpose()

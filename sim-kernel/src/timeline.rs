@@ -15,6 +15,7 @@ pub(crate) struct Trace {
     hash: u64,
     /// Prints what hosts send, to find where two runs differ.
     pub(crate) shows_content: bool,
+    pub(crate) shows_backtraces: bool,
 }
 
 impl Trace {

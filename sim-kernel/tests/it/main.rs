@@ -11,4 +11,5 @@ mod linux;
 mod members;
 mod programs;
 mod runtimes;
+mod search;
 mod swim;
