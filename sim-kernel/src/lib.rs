@@ -147,3 +147,7 @@ pub use builder::HostBuilder;
 pub use faults::{FaultKind, Faults};
 pub use run::{Seeds, failing_seeds, run, run_twice};
 pub use sim::{Host, Sim};
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/sim-kernel.md")]
+struct Manual;
