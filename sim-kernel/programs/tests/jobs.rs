@@ -21,7 +21,8 @@ fn queue(synchronous: &str) -> rusqlite::Result<()> {
         while stream.read_line(&mut line).is_ok_and(|length| length > 0) {
             let answer = match line.trim_end() {
                 "" => {
-                    jobs.query_row("SELECT group_concat(id) FROM jobs", [], |row| row.get::<_, String>(0))?
+                    let query = "SELECT coalesce(group_concat(id), '') FROM jobs";
+                    jobs.query_row(query, [], |row| row.get::<_, String>(0))?
                 }
                 id => {
                     jobs.execute("INSERT OR IGNORE INTO jobs VALUES (?)", [id])?;
@@ -78,7 +79,7 @@ fn jobs_survive_a_loss_of_power() {
 
 /// SQLite's manual: with WAL, a transaction of this mode may be rolled back after a loss of power.
 #[test]
-#[should_panic(expected = "the test panicked")]
+#[should_panic(expected = "is lost")]
 fn jobs_are_lost_without_full_synchronisation() {
     keeps_jobs("NORMAL");
 }
