@@ -204,7 +204,11 @@ pub(crate) fn server() -> io::Result<()> {
 pub(crate) async fn gateway(right: bool) -> io::Result<()> {
     let listener = tokio::net::TcpListener::bind("0.0.0.0:80").await?;
     loop {
-        let (mut stream, _) = listener.accept().await?;
+        // Returning the error would drop the runtime, which waits for all blocking jobs, also for one that never ends.
+        let Ok((mut stream, _)) = listener.accept().await else {
+            tokio::time::sleep(SECOND).await;
+            continue;
+        };
         tokio::spawn(async move {
             let (reader, mut writer) = stream.split();
             let mut requests = BufReader::new(reader).lines();
