@@ -4,7 +4,8 @@ use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::calls::{Args, Errno};
-use crate::thread::Turn;
+use crate::gate::original;
+use crate::thread::{Turn, without_preemption};
 
 /// Offset of the path in a `sockaddr_un`.
 const PATH: usize = 2;
@@ -117,12 +118,7 @@ struct Interface {
 pub(crate) unsafe extern "C" fn getifaddrs(list: *mut *mut libc::ifaddrs) -> i32 {
     let Some(kernel) = Turn::take() else {
         // SAFETY: libc has this function, and its caller vouches for the argument.
-        return unsafe {
-            let real = libc::dlsym(libc::RTLD_NEXT, c"getifaddrs".as_ptr());
-            std::mem::transmute::<*mut libc::c_void, extern "C" fn(*mut *mut libc::ifaddrs) -> i32>(real)(
-                list,
-            )
-        };
+        return unsafe { original!(c"getifaddrs", extern "C" fn(*mut *mut libc::ifaddrs) -> i32)(list) };
     };
     let host = &kernel.hosts[kernel.host().0];
     let [loopback, network] = INTERFACES;
@@ -161,8 +157,15 @@ pub(crate) unsafe extern "C" fn freeifaddrs(list: *mut libc::ifaddrs) {
         if Turn::take().is_some() {
             drop(Box::from_raw(list.cast::<[Interface; 4]>()));
         } else {
-            let real = libc::dlsym(libc::RTLD_NEXT, c"freeifaddrs".as_ptr());
-            std::mem::transmute::<*mut libc::c_void, extern "C" fn(*mut libc::ifaddrs)>(real)(list);
+            original!(c"freeifaddrs", extern "C" fn(*mut libc::ifaddrs))(list);
         }
     }
+}
+
+/// `getaddrinfo(3)`
+#[unsafe(no_mangle)]
+pub(crate) unsafe extern "C" fn getaddrinfo(name: usize, service: usize, hints: usize, list: usize) -> i32 {
+    // SAFETY: libc has this function, and its caller vouches for the arguments.
+    let resolve = unsafe { original!(c"getaddrinfo", extern "C" fn(usize, usize, usize, usize) -> i32) };
+    without_preemption(|| resolve(name, service, hints, list))
 }

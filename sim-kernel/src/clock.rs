@@ -1,7 +1,7 @@
 //! Virtual time, as programs see it.
 
 use crate::calls::{Answer, Args, Errno};
-use crate::gate::{real, with_errno};
+use crate::gate::original;
 use crate::host::HostId;
 use crate::kernel::{Kernel, SECOND};
 use crate::thread::{Turn, Wait};
@@ -11,16 +11,40 @@ const UPTIME: u64 = 1_000_000 * SECOND;
 /// The date at the start of a run: 1 January 2026.
 pub(crate) const DATE: u64 = 1_767_225_600 * SECOND;
 
+/// Gain of the clocks of a host over the time of the run.
+///
+/// Drift is relative, so clocks only ever run fast. That way no timeout ends before the host's clock says that it is due.
+#[derive(Default)]
+pub(crate) struct Drift {
+    /// Nanoseconds gained until `since`.
+    gained: u64,
+    since: u64,
+    /// Parts per million.
+    rate: u64,
+}
+
+impl Drift {
+    fn lead(&self, now: u64) -> u64 {
+        self.gained + (u128::from(now - self.since) * u128::from(self.rate) / 1_000_000) as u64
+    }
+
+    /// Changes the rate by so many parts per million.
+    pub(crate) fn adjust(&mut self, now: u64, change: i64) {
+        *self = Self { gained: self.lead(now), since: now, rate: self.rate.saturating_add_signed(change) };
+    }
+}
+
 impl Turn {
     /// Returns what a clock of this host showed at the start of the run, or would have shown if it was set since.
     fn origin(&self, clock: i32) -> u64 {
-        match clock {
+        let origin = match clock {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => {
                 let shift = self.clock_shifts.get(&self.host()).copied().unwrap_or_default();
                 DATE.saturating_add_signed(shift)
             }
             _ => UPTIME,
-        }
+        };
+        origin + self.hosts[self.host().0].drift.lead(self.now)
     }
 
     /// Returns when, in the run's time, a clock shows a time.
@@ -54,10 +78,22 @@ pub(crate) fn from_timespec(time: libc::timespec) -> Result<u64, Errno> {
 pub(crate) fn clock_gettime(kernel: &mut Turn, clock: i32) -> libc::timespec {
     // A loop that waits for a time makes progress, and one that waits for another thread while it looks at the clock lets it run.
     kernel.advance(100);
-    if kernel.random.below(1024) == 0 {
-        kernel.yield_turn();
-    }
+    kernel.preempt(1024);
     to_timespec(kernel.now + kernel.origin(clock))
+}
+
+/// `gettimeofday(2)`
+pub(crate) fn gettimeofday(kernel: &mut Turn, args: Args) -> usize {
+    let time = clock_gettime(kernel, libc::CLOCK_REALTIME);
+    args.write(0, libc::timeval { tv_sec: time.tv_sec, tv_usec: time.tv_nsec / 1000 });
+    0
+}
+
+/// `time(2)`
+pub(crate) fn time(kernel: &mut Turn, args: Args) -> usize {
+    let seconds = clock_gettime(kernel, libc::CLOCK_REALTIME).tv_sec;
+    args.write(0, seconds);
+    seconds as usize
 }
 
 /// `nanosleep(2)`, and `clock_nanosleep(2)` with the arguments that it has before the others
@@ -86,7 +122,10 @@ pub(crate) fn sleep(kernel: &mut Turn, clock: i32, flags: i32, args: Args) -> An
 #[unsafe(export_name = "clock_gettime")]
 pub(crate) unsafe extern "C" fn clock_gettime_of_libc(clock: i32, to: *mut libc::timespec) -> i32 {
     let Some(mut kernel) = Turn::take() else {
-        return with_errno(real(libc::SYS_clock_gettime, [clock as usize, to as usize, 0, 0, 0, 0])) as i32;
+        // SAFETY: libc has this function, and its caller vouches for the arguments.
+        return unsafe {
+            original!(c"clock_gettime", extern "C" fn(i32, *mut libc::timespec) -> i32)(clock, to)
+        };
     };
     let time = clock_gettime(&mut kernel, clock);
     Args([to as usize; 6]).write(0, time);
@@ -97,20 +136,20 @@ pub(crate) unsafe extern "C" fn clock_gettime_of_libc(clock: i32, to: *mut libc:
 #[unsafe(export_name = "gettimeofday")]
 pub(crate) unsafe extern "C" fn gettimeofday_of_libc(to: *mut libc::timeval, zone: usize) -> i32 {
     let Some(mut kernel) = Turn::take() else {
-        return with_errno(real(libc::SYS_gettimeofday, [to as usize, zone, 0, 0, 0, 0])) as i32;
+        // SAFETY: libc has this function, and its caller vouches for the arguments.
+        return unsafe {
+            original!(c"gettimeofday", extern "C" fn(*mut libc::timeval, usize) -> i32)(to, zone)
+        };
     };
-    let time = clock_gettime(&mut kernel, libc::CLOCK_REALTIME);
-    Args([to as usize; 6]).write(0, libc::timeval { tv_sec: time.tv_sec, tv_usec: time.tv_nsec / 1000 });
-    0
+    gettimeofday(&mut kernel, Args([to as usize; 6])) as i32
 }
 
 /// `time(2)`
 #[unsafe(export_name = "time")]
 pub(crate) unsafe extern "C" fn time_of_libc(to: *mut i64) -> i64 {
     let Some(mut kernel) = Turn::take() else {
-        return with_errno(real(libc::SYS_time, [to as usize, 0, 0, 0, 0, 0])) as i64;
+        // SAFETY: libc has this function, and its caller vouches for the arguments.
+        return unsafe { original!(c"time", extern "C" fn(*mut i64) -> i64)(to) };
     };
-    let time = clock_gettime(&mut kernel, libc::CLOCK_REALTIME);
-    Args([to as usize; 6]).write(0, time.tv_sec);
-    time.tv_sec
+    time(&mut kernel, Args([to as usize; 6])) as i64
 }

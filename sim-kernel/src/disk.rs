@@ -2,19 +2,16 @@
 //!
 //! A host finds the files of the machine that runs the test, and changes copies of them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
-use std::os::fd::{AsRawFd, FromRawFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 use crate::calls::{Answer, Errno};
-use crate::gate::real;
+use crate::crash::Point;
+use crate::data::Data;
 use crate::random::Random;
 
-/// Bytes that a disk writes at once. A loss of power leaves each sector old or new.
-const SECTOR: usize = 512;
 /// Symbolic links that a path may lead through.
 const LINKS: usize = 40;
 /// Empty at first, because what the machine has there differs from run to run.
@@ -35,6 +32,8 @@ pub(crate) struct Disk {
     pub(crate) fails: bool,
     /// Nanoseconds that a flush takes.
     pub(crate) latency: u64,
+    /// Kind of change that the current system call has made.
+    pub(crate) last_change: Option<Point>,
 }
 
 pub(crate) struct Node {
@@ -50,8 +49,33 @@ pub(crate) enum Content {
     File(Data),
     /// A file of the machine, which the host has not changed.
     Machine(PathBuf),
+    /// A device, FIFO or socket of the machine.
+    Special(PathBuf, Device),
     Link(PathBuf),
     Socket,
+}
+
+pub(crate) enum Device {
+    /// `/dev/null`, `/dev/zero` and `/dev/full`, whose use cannot change the machine.
+    Stateless,
+    Random,
+    /// Fails to open, like a device without a driver.
+    Absent,
+}
+
+impl Device {
+    /// Identifies a device by its numbers, which `null(4)`, `full(4)` and `random(4)` list.
+    fn of(metadata: &std::fs::Metadata) -> Self {
+        match (
+            metadata.file_type().is_char_device(),
+            libc::major(metadata.rdev()),
+            libc::minor(metadata.rdev()),
+        ) {
+            (true, 1, 3 | 5 | 7) => Self::Stateless,
+            (true, 1, 8 | 9) => Self::Random,
+            _ => Self::Absent,
+        }
+    }
 }
 
 pub(crate) struct Directory {
@@ -61,17 +85,6 @@ pub(crate) struct Directory {
     durable: BTreeMap<OsString, Option<NodeId>>,
     /// The directory of the machine that has the other names.
     machine: Option<PathBuf>,
-}
-
-#[derive(Default)]
-pub(crate) struct Data {
-    pub(crate) bytes: Vec<u8>,
-    /// The content after a loss of power.
-    durable: Vec<u8>,
-    /// Sectors that the kernel has yet to write.
-    dirty: BTreeSet<usize>,
-    /// A real file without a name, for programs that have the content in their memory. It has the same bytes.
-    memory: Option<File>,
 }
 
 struct Change {
@@ -93,91 +106,16 @@ impl Directory {
     }
 }
 
-impl Data {
-    /// Returns a content that the disk has.
-    fn durable(bytes: Vec<u8>) -> Self {
-        Self { durable: bytes.clone(), bytes, ..Self::default() }
-    }
-
-    /// Writes bytes at an offset. A gap before it is filled with zeros.
-    fn write(&mut self, offset: usize, bytes: &[u8]) {
-        let start = offset.min(self.bytes.len());
-        let end = offset + bytes.len();
-        self.bytes.resize(self.bytes.len().max(end), 0);
-        self.bytes[offset..end].copy_from_slice(bytes);
-        self.dirty.extend(start / SECTOR..end.div_ceil(SECTOR));
-        if let Some(memory) = &self.memory {
-            let _ = memory.write_all_at(&self.bytes[start..end], start as u64);
-        }
-    }
-
-    fn resize(&mut self, length: usize) {
-        let before = self.bytes.len();
-        self.bytes.resize(length, 0);
-        self.dirty.extend(before.min(length) / SECTOR..length.div_ceil(SECTOR));
-        if let Some(memory) = &self.memory {
-            let _ = memory.set_len(length as u64);
-        }
-    }
-
-    /// Returns a real descriptor of the content, which a program can have in its memory.
-    pub(crate) fn map(&mut self) -> Result<i32, Errno> {
-        if self.memory.is_none() {
-            let name = c"file".as_ptr() as usize;
-            let descriptor = real(libc::SYS_memfd_create, [name, libc::MFD_CLOEXEC as usize, 0, 0, 0, 0])?;
-            // SAFETY: the descriptor is new.
-            let memory = unsafe { File::from_raw_fd(descriptor as i32) };
-            memory.write_all_at(&self.bytes, 0).map_err(|_| Errno(libc::ENOMEM))?;
-            self.memory = Some(memory);
-        }
-        Ok(self.memory.as_ref().map_or(-1, AsRawFd::as_raw_fd))
-    }
-
-    /// Takes over what programs have written to the file in their memory.
-    fn read_memory(&mut self) {
-        let Some(memory) = &self.memory else { return };
-        let mut bytes = vec![0; self.bytes.len()];
-        if memory.read_exact_at(&mut bytes, 0).is_ok() && bytes != self.bytes {
-            let sectors = self.bytes.chunks(SECTOR).zip(bytes.chunks(SECTOR)).enumerate();
-            self.dirty.extend(sectors.filter(|(_, (old, new))| old != new).map(|(sector, _)| sector));
-            self.bytes = bytes;
-        }
-    }
-
-    /// Copies a sector to the disk.
-    fn flush_sector(&mut self, sector: usize) {
-        let start = sector * SECTOR;
-        let end = (start + SECTOR).min(self.bytes.len());
-        if start < end {
-            self.durable.resize(self.durable.len().max(end), 0);
-            self.durable[start..end].copy_from_slice(&self.bytes[start..end]);
-        }
-    }
-
-    fn flush(&mut self) {
-        self.read_memory();
-        for sector in std::mem::take(&mut self.dirty) {
-            self.flush_sector(sector);
-        }
-        self.durable.resize(self.bytes.len(), 0);
-    }
-
-    fn lose_power(&mut self, random: &mut Random) {
-        self.read_memory();
-        self.memory = None;
-        for sector in std::mem::take(&mut self.dirty) {
-            if random.below(2) == 0 {
-                self.flush_sector(sector);
-            }
-        }
-        self.bytes = self.durable.clone();
-    }
-}
-
 impl Disk {
     pub(crate) fn new() -> Self {
-        let mut disk =
-            Self { nodes: Vec::new(), journal: Vec::new(), free: 1 << 40, fails: false, latency: 0 };
+        let mut disk = Self {
+            nodes: Vec::new(),
+            journal: Vec::new(),
+            free: 1 << 40,
+            fails: false,
+            latency: 0,
+            last_change: None,
+        };
         disk.add(Content::Directory(Directory::new(ROOT, Some("/".into()))), 0o755, 0);
         for path in EMPTY {
             if let Ok(Place { directory, name, .. }) = disk.find(ROOT, Path::new(path), true) {
@@ -211,12 +149,22 @@ impl Disk {
         }
     }
 
-    /// Puts a file on the disk that was always there.
-    pub(crate) fn preset(&mut self, path: &str, text: &str) {
-        let Ok(place) = self.find(ROOT, Path::new(path), true) else { return };
-        let bytes = text.as_bytes().to_vec();
+    /// Puts a file on the disk that was always there, with its directories. It replaces a symbolic link.
+    pub(crate) fn preset(&mut self, path: &Path, bytes: &[u8]) -> Result<NodeId, Errno> {
+        let parents: Vec<_> = path.ancestors().skip(1).collect();
+        for parent in parents.into_iter().rev() {
+            if let Place { directory, name, node: None } = self.find(ROOT, parent, true)? {
+                let node = self.add(Content::Directory(Directory::new(directory, None)), 0o755, 0);
+                self.set_durable(directory, &name, node);
+            }
+        }
+        let place = self.find(ROOT, path, false)?;
+        if place.node.is_some_and(|node| self.directory(node).is_ok()) {
+            return Err(Errno(libc::EISDIR));
+        }
         let node = self.add(Content::File(Data::durable(bytes)), 0o644, 0);
         self.set_durable(place.directory, &place.name, node);
+        Ok(node)
     }
 
     /// Returns the node with a name, from the machine if the host has not seen it yet.
@@ -231,10 +179,12 @@ impl Disk {
             Content::Directory(Directory::new(directory, Some(path)))
         } else if metadata.is_symlink() {
             Content::Link(std::fs::read_link(path).unwrap_or_default())
-        } else {
+        } else if metadata.is_file() {
             Content::Machine(path)
+        } else {
+            Content::Special(path, Device::of(&metadata))
         };
-        let permissions = std::os::unix::fs::MetadataExt::mode(&metadata) & 0o7777;
+        let permissions = metadata.mode() & 0o7777;
         let node = self.add(content, permissions, 0);
         self.set_durable(directory, name, node);
         Ok(Some(node))
@@ -370,13 +320,14 @@ impl Disk {
             self.node(change.directory).modified = now;
         }
         self.journal.push(changes);
+        self.last_change = Some(Point::Name);
     }
 
     fn unlink(&mut self, node: NodeId) {
         let node = self.node(node);
         node.links = node.links.saturating_sub(1);
         let size = match &node.content {
-            Content::File(data) if node.links == 0 => data.bytes.len() as u64,
+            Content::File(data) if node.links == 0 => data.len() as u64,
             _ => 0,
         };
         self.free += size;
@@ -397,7 +348,7 @@ impl Disk {
     pub(crate) fn data(&mut self, id: NodeId) -> Result<&mut Data, Errno> {
         if let Content::Machine(path) = &self.node(id).content {
             let bytes = std::fs::read(path).map_err(|_| Errno(libc::EACCES))?;
-            self.node(id).content = Content::File(Data::durable(bytes));
+            self.node(id).content = Content::File(Data::durable(&bytes));
         }
         match &mut self.node(id).content {
             Content::File(data) => {
@@ -413,15 +364,16 @@ impl Disk {
     pub(crate) fn write(&mut self, id: NodeId, offset: usize, bytes: &[u8], now: u64) -> Answer {
         let free = self.free as usize;
         let data = self.data(id)?;
-        let room = (data.bytes.len() + free).saturating_sub(offset);
+        let room = (data.len() + free).saturating_sub(offset);
         if room == 0 && !bytes.is_empty() {
             return Err(Errno(libc::ENOSPC));
         }
         let length = bytes.len().min(room);
-        let before = data.bytes.len();
+        let before = data.len();
         data.write(offset, &bytes[..length]);
-        let growth = data.bytes.len() - before;
+        let growth = data.len() - before;
         self.free -= growth as u64;
+        self.last_change = Some(Point::Write);
         self.node(id).modified = now;
         Ok(length)
     }
@@ -429,12 +381,14 @@ impl Disk {
     pub(crate) fn resize(&mut self, id: NodeId, length: usize, now: u64) -> Answer {
         let free = self.free as usize;
         let data = self.data(id)?;
-        let before = data.bytes.len();
+        let before = data.len();
         if length > before + free {
             return Err(Errno(libc::ENOSPC));
         }
         data.resize(length);
         self.free = (free + before - length) as u64;
+        // The `open` that creates a file also truncates it.
+        self.last_change.get_or_insert(Point::Write);
         self.node(id).modified = now;
         Ok(0)
     }
@@ -444,7 +398,7 @@ impl Disk {
     pub(crate) fn flush(&mut self, id: NodeId) -> Answer {
         if std::mem::take(&mut self.fails) {
             if let Ok(data) = self.data(id) {
-                data.dirty.clear();
+                data.fail_flush();
             }
             return Err(Errno(libc::EIO));
         }
@@ -465,8 +419,19 @@ impl Disk {
     /// Brings all files that programs have in their memory to the disk.
     pub(crate) fn flush_mapped(&mut self) -> Answer {
         for id in 0..self.nodes.len() {
-            if matches!(&self.nodes[id].content, Content::File(data) if data.memory.is_some()) {
+            if matches!(&self.nodes[id].content, Content::File(data) if data.is_mapped()) {
                 self.flush(NodeId(id as u64))?;
+            }
+        }
+        Ok(0)
+    }
+
+    /// Brings all files and names to the disk.
+    pub(crate) fn flush_all(&mut self) -> Answer {
+        self.flush(ROOT)?;
+        for node in &mut self.nodes {
+            if let Content::File(data) = &mut node.content {
+                data.flush();
             }
         }
         Ok(0)
@@ -489,7 +454,7 @@ impl Disk {
             match &mut node.content {
                 Content::Directory(directory) => directory.names = directory.durable.clone(),
                 Content::File(data) => data.lose_power(random),
-                Content::Machine(_) | Content::Link(_) | Content::Socket => {}
+                Content::Machine(_) | Content::Special(..) | Content::Link(_) | Content::Socket => {}
             }
         }
     }

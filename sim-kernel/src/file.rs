@@ -4,10 +4,11 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::calls::{Answer, Args, Errno, scatter};
+use crate::calls::{Answer, Args, Errno};
 use crate::clock::{DATE, to_timespec};
+use crate::crash::Point;
 use crate::descriptor::{FileId, Kind};
-use crate::disk::{Content, Directory, Disk, NodeId, Place};
+use crate::disk::{Content, Device, Directory, Disk, NodeId, Place};
 use crate::gate::real;
 use crate::pipe::PipeEnd;
 use crate::thread::{Turn, Wait};
@@ -88,7 +89,7 @@ pub(crate) fn read_at(
         _ => return Err(Errno(libc::ESPIPE)),
     };
     let data = kernel.disk().data(node)?;
-    Ok(scatter(data.bytes.get(position..).unwrap_or_default(), buffers))
+    Ok(data.read(position, buffers))
 }
 
 /// `write(2)` and `writev(2)`
@@ -107,7 +108,7 @@ pub(crate) fn write(kernel: &mut Turn, descriptor: i32, bytes: &[u8]) -> Answer 
         }
         Kind::Disk(open) => {
             let (node, position, appends) = (open.node, open.position, open.flags & libc::O_APPEND != 0);
-            let position = if appends { kernel.disk().data(node)?.bytes.len() } else { position };
+            let position = if appends { kernel.disk().data(node)?.len() } else { position };
             let length = write_at(kernel, descriptor, bytes, position)?;
             if let Kind::Disk(open) = &mut kernel.open(descriptor)?.1.kind {
                 open.position = position + length;
@@ -178,23 +179,25 @@ pub(crate) fn mmap(kernel: &mut Turn, args: Args) -> Answer {
     real(libc::SYS_mmap, [address, length, access as usize, flags as usize, descriptor as usize, offset])
 }
 
+/// Returns the position in a file on a simulated disk from which `SEEK_SET`, `SEEK_CUR` or `SEEK_END` counts.
+pub(crate) fn origin(kernel: &mut Turn, descriptor: i32, whence: i32) -> Answer {
+    let Kind::Disk(open) = &kernel.open(descriptor)?.1.kind else { return Err(Errno(libc::ESPIPE)) };
+    let (node, position) = (open.node, open.position);
+    match (whence, &kernel.disk().node(node).content) {
+        (libc::SEEK_SET, _) => Ok(0),
+        (libc::SEEK_CUR, _) => Ok(position),
+        (libc::SEEK_END, Content::File(data)) => Ok(data.len()),
+        _ => Err(Errno(libc::EINVAL)),
+    }
+}
+
 /// `lseek(2)`
 pub(crate) fn lseek(kernel: &mut Turn, args: Args) -> Answer {
-    let (offset, whence) = (args.0[1] as i64, args.int(2));
-    let (node, position) = match &kernel.open(args.int(0))?.1.kind {
-        Kind::Disk(open) => (open.node, open.position),
-        Kind::Real(descriptor) => {
-            return real(libc::SYS_lseek, [*descriptor as usize, args.0[1], args.0[2], 0, 0, 0]);
-        }
-        _ => return Err(Errno(libc::ESPIPE)),
-    };
-    let base = match (whence, &kernel.disk().node(node).content) {
-        (libc::SEEK_SET, _) => 0,
-        (libc::SEEK_CUR, _) => position,
-        (libc::SEEK_END, Content::File(data)) => data.bytes.len(),
-        _ => return Err(Errno(libc::EINVAL)),
-    };
-    let new = usize::try_from(base as i64 + offset).map_err(|_| Errno(libc::EINVAL))?;
+    if let Kind::Real(descriptor) = &kernel.open(args.int(0))?.1.kind {
+        return real(libc::SYS_lseek, [*descriptor as usize, args.0[1], args.0[2], 0, 0, 0]);
+    }
+    let base = origin(kernel, args.int(0), args.int(2))?;
+    let new = usize::try_from(base as i64 + args.0[1] as i64).map_err(|_| Errno(libc::EINVAL))?;
     if let Kind::Disk(open) = &mut kernel.open(args.int(0))?.1.kind {
         // A directory is read again from its beginning.
         (open.position, open.names) = (new, None);
@@ -221,7 +224,7 @@ pub(crate) fn fallocate(kernel: &mut Turn, args: Args) -> Answer {
         return Err(Errno(libc::EOPNOTSUPP));
     }
     let node = open.node;
-    let length = kernel.disk().data(node)?.bytes.len().max(args.0[2] + args.0[3]);
+    let length = kernel.disk().data(node)?.len().max(args.0[2] + args.0[3]);
     kernel.disk().resize(node, length, now)
 }
 
@@ -266,6 +269,7 @@ pub(crate) fn getdents(kernel: &mut Turn, args: Args) -> Answer {
         let kind = match &kernel.disk().node(*node).content {
             Content::Directory(_) => libc::DT_DIR,
             Content::File(_) | Content::Machine(_) => libc::DT_REG,
+            Content::Special(..) => libc::DT_UNKNOWN,
             Content::Link(_) => libc::DT_LNK,
             Content::Socket => libc::DT_SOCK,
         };
@@ -295,6 +299,7 @@ impl Turn {
 
     /// Waits for the disk to complete a flush, and returns it. No signal interrupts this wait.
     pub(crate) fn wait_for_disk(&mut self) -> &mut Disk {
+        self.pass(Point::Flush);
         let until = self.now + self.disk().latency;
         while self.now < until {
             self.wait(Wait::Time, Some(until));
@@ -327,11 +332,9 @@ impl Turn {
 /// `open(2)`
 pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, permissions: usize) -> Answer {
     let exclusive = flags & libc::O_CREAT != 0 && flags & libc::O_EXCL != 0;
-    if path == Path::new("/dev/urandom") || path == Path::new("/dev/random") {
-        return kernel.install(Kind::Random, flags);
-    }
     let place = kernel.find(directory, path, flags & libc::O_NOFOLLOW == 0 && !exclusive)?;
-    let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
+    // Linux also truncates a file that is opened for reading.
+    let writes = flags & libc::O_ACCMODE != libc::O_RDONLY || flags & libc::O_TRUNC != 0;
     let now = kernel.now;
     let node = match place.node {
         Some(_) if exclusive => return Err(Errno(libc::EEXIST)),
@@ -346,22 +349,36 @@ pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, p
         Content::Directory(_) | Content::File(_) => {}
         Content::Link(_) => return Err(Errno(libc::ELOOP)),
         Content::Socket => return Err(Errno(libc::ENXIO)),
-        // Devices have no content that could be copied.
-        Content::Machine(path) if !writes || path.starts_with("/dev") => {
-            let path = c_path(path)?;
-            let flags = flags & !libc::O_CREAT | libc::O_CLOEXEC;
-            let descriptor = real(libc::SYS_open, [path.as_ptr() as usize, flags as usize, 0, 0, 0, 0])?;
-            return kernel.install(Kind::Real(descriptor as i32), flags);
+        Content::Machine(_) | Content::Special(..) if flags & libc::O_DIRECTORY != 0 => {
+            return Err(Errno(libc::ENOTDIR));
+        }
+        Content::Special(_, Device::Random) => return kernel.install(Kind::Random, flags),
+        Content::Special(_, Device::Absent) => return Err(Errno(libc::ENXIO)),
+        Content::Special(path, Device::Stateless) => {
+            let descriptor = open_real(path, flags & libc::O_ACCMODE)?;
+            return kernel.install(Kind::Real(descriptor), flags);
+        }
+        Content::Machine(path) if !writes => {
+            let descriptor = open_real(path, libc::O_RDONLY)?;
+            return kernel.install(Kind::Real(descriptor), flags);
         }
         Content::Machine(_) => {}
     }
     if flags & libc::O_DIRECTORY != 0 && !matches!(kernel.disk().node(node).content, Content::Directory(_)) {
         return Err(Errno(libc::ENOTDIR));
     }
-    if flags & libc::O_TRUNC != 0 && writes {
+    if flags & libc::O_TRUNC != 0 {
         kernel.disk().resize(node, 0, now)?;
     }
     kernel.install(Kind::Disk(OpenFile::new(node, flags)), flags)
+}
+
+/// Opens a file of the machine. No flag of the program reaches the real kernel.
+fn open_real(path: &Path, access: i32) -> Result<i32, Errno> {
+    let path = c_path(path)?;
+    let flags = access | libc::O_CLOEXEC | libc::O_NOFOLLOW;
+    real(libc::SYS_open, [path.as_ptr() as usize, flags as usize, 0, 0, 0, 0])
+        .map(|descriptor| descriptor as i32)
 }
 
 fn c_path(path: &Path) -> Result<std::ffi::CString, Errno> {
@@ -391,11 +408,11 @@ pub(crate) fn stat(kernel: &mut Turn, directory: i32, path: &Path, to: Args, fla
     };
     let found = kernel.disk().node(node);
     let (kind, size) = match &found.content {
-        Content::Machine(path) => {
+        Content::Machine(path) | Content::Special(path, _) => {
             return real(libc::SYS_lstat, [c_path(path)?.as_ptr() as usize, to.0[0], 0, 0, 0, 0]);
         }
         Content::Directory(_) => (libc::S_IFDIR, 4096),
-        Content::File(data) => (libc::S_IFREG, data.bytes.len()),
+        Content::File(data) => (libc::S_IFREG, data.len()),
         Content::Link(target) => (libc::S_IFLNK, target.as_os_str().len()),
         Content::Socket => (libc::S_IFSOCK, 0),
     };
@@ -414,6 +431,20 @@ fn write_stat(to: Args, mode: u32, size: usize, number: u64, modified: u64, link
     (stat.st_ctime, stat.st_atime) = (time.tv_sec, time.tv_sec);
     (stat.st_blksize, stat.st_blocks) = (4096, size.div_ceil(512) as i64);
     to.write(0, stat);
+}
+
+/// `statfs(2)` and `fstatfs(2)`: a host has one file system, which calls itself ext4.
+pub(crate) fn statfs(kernel: &mut Turn, args: Args) -> Answer {
+    const BLOCK: u64 = 4096;
+    // SAFETY: a zeroed `statfs` is valid.
+    let mut status: libc::statfs = unsafe { std::mem::zeroed() };
+    let free = kernel.disk().free / BLOCK;
+    status.f_type = libc::EXT4_SUPER_MAGIC;
+    (status.f_bsize, status.f_frsize, status.f_namelen) = (BLOCK as i64, BLOCK as i64, 255);
+    (status.f_blocks, status.f_bfree, status.f_bavail) = (free.max((1 << 40) / BLOCK), free, free);
+    (status.f_files, status.f_ffree) = (1 << 26, 1 << 26);
+    args.write(1, status);
+    Ok(0)
 }
 
 /// `mkdir(2)`

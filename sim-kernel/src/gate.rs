@@ -3,10 +3,12 @@
 
 use std::arch::global_asm;
 use std::hint::black_box;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
+use crate::descriptor::Kind;
 use crate::thread::Turn;
-use crate::{address, calls, clock, process, random, signal, thread};
+use crate::{address, calls, clock, panic, process, random, signal, thread};
 
 // `syscall(2)`, with a label behind the only instruction from which system calls pass the filter.
 global_asm!(
@@ -46,8 +48,21 @@ pub(crate) fn real(number: i64, args: [usize; 6]) -> Answer {
 pub(crate) fn call(number: i64, args: Args) -> Answer {
     loop {
         let Some(mut turn) = Turn::take() else { return real(number, args.0) };
-        turn.tick();
+        let prints = matches!(number, libc::SYS_write | libc::SYS_writev)
+            && turn.open(args.int(0)).is_ok_and(|(_, file)| matches!(file.kind, Kind::Console));
+        turn.prints = if prints { turn.prints + 1 } else { 0 };
+        // Output takes no time and draws nothing, so an added `println!` changes no run. A loop that only prints still yields.
+        if turn.prints.is_multiple_of(1000) {
+            turn.tick();
+        }
+        if let Some(handler) = turn.handlers.get(&number).cloned() {
+            drop(turn);
+            return handler(args.0).map_err(|error| Errno(error.raw_os_error().unwrap_or(libc::EIO)));
+        }
         let answer = calls::answer(&mut turn, number, args);
+        if let Some(point) = turn.disk().last_change.take() {
+            turn.pass(point);
+        }
         drop(turn);
         let restarts = signal::run_handlers();
         if answer != Err(Errno(libc::EINTR)) || !restarts || NEVER_RESTARTED.contains(&number) {
@@ -80,8 +95,31 @@ pub(crate) fn with_errno(answer: Answer) -> isize {
     }
 }
 
+/// Returns the function of a shared library that this crate replaces, given its name and type.
+macro_rules! original {
+    ($name:literal, $type:ty) => {{
+        use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
+        #[unsafe(link_section = "sim_kernel")]
+        static FUNCTION: AtomicPtr<libc::c_void> = AtomicPtr::new(std::ptr::null_mut());
+        if FUNCTION.load(Relaxed).is_null() {
+            FUNCTION.store(libc::dlsym(libc::RTLD_NEXT, $name.as_ptr()), Relaxed);
+        }
+        std::mem::transmute::<*mut libc::c_void, $type>(FUNCTION.load(Relaxed))
+    }};
+}
+pub(crate) use original;
+
+#[unsafe(link_section = "sim_kernel")]
+static IS_CLOSED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether this process plays a run.
+pub(crate) fn is_closed() -> bool {
+    IS_CLOSED.load(Ordering::Relaxed)
+}
+
 /// Filters the system calls of this thread and of those that it starts. Cannot be undone.
 pub(crate) fn close() {
+    IS_CLOSED.store(true, Ordering::Relaxed);
     // SAFETY: a zeroed `sigaction` is valid, and `trapped` has the type that SA_SIGINFO asks for.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
@@ -208,11 +246,13 @@ macro_rules! system_calls {
             black_box([
                 $($name as *const (),)*
                 syscall as *const (),
+                address::getaddrinfo as *const (),
                 address::getifaddrs as *const (),
                 address::freeifaddrs as *const (),
                 clock::clock_gettime_of_libc as *const (),
                 clock::gettimeofday_of_libc as *const (),
                 clock::time_of_libc as *const (),
+                panic::raise_exception as *const (),
                 random::getrandom_of_libc as *const (),
                 thread::pthread_create as *const (),
                 thread::pthread_join as *const (),

@@ -1,14 +1,17 @@
 //! Hosts: an address, a disk, a program.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::clock::Drift;
+use crate::crash::Crash;
 use crate::descriptor::FileId;
-use crate::disk::Disk;
+use crate::disk::{Disk, NodeId};
 use crate::kernel::Kernel;
+use crate::panic::Policy;
+use crate::random::{Random, Stream};
 use crate::thread::{ThreadId, Wait};
 use crate::unix;
 
@@ -20,14 +23,26 @@ pub(crate) struct Host {
     /// Returns false if it has failed. The test itself has none.
     pub(crate) program: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) arguments: Vec<String>,
+    /// Variables besides those of the test.
+    pub(crate) environment: Vec<(String, String)>,
+    pub(crate) aliases: Vec<String>,
+    /// The `/etc/hosts` that the simulator keeps up to date.
+    pub(crate) hosts_file: Option<NodeId>,
     /// Whether the program starts again after a failure, which would end the test otherwise.
     pub(crate) restarts: bool,
+    pub(crate) panics: Policy,
     pub(crate) v4: Ipv4Addr,
     pub(crate) v6: Ipv6Addr,
     pub(crate) power: Power,
     /// While the host is paused, its threads that could run.
     pub(crate) paused: Option<Vec<ThreadId>>,
     pub(crate) disk: Disk,
+    /// Decides what a loss of power leaves on the disk.
+    disk_random: Random,
+    pub(crate) entropy: Random,
+    /// Aimed crashes that have not happened yet, by the number of their fault.
+    pub(crate) crashes: BTreeMap<usize, Crash>,
+    pub(crate) drift: Drift,
     /// `RLIMIT_NOFILE`
     pub(crate) descriptor_limit: usize,
     pub(crate) current_directory: PathBuf,
@@ -64,43 +79,38 @@ impl Host {
 
 impl Kernel {
     /// Adds a host. The first has the addresses 10.0.0.1 and `fd00::1`.
-    pub(crate) fn add_host(&mut self, name: &str) -> HostId {
+    pub(crate) fn add_host(&mut self, name: &str, aliases: Vec<String>) -> HostId {
         let number = match self.hosts.len() as u32 {
             // The test itself.
             0 => 0xff_fffe,
             number => number,
         };
+        let host = HostId(self.hosts.len());
         self.hosts.push(Host {
             name: name.to_owned(),
             program: None,
             arguments: Vec::new(),
+            environment: Vec::new(),
+            aliases,
+            hosts_file: None,
             restarts: false,
+            panics: Policy::Fail,
             v4: Ipv4Addr::from(0x0a00_0000 | number),
             v6: Ipv6Addr::from((0xfd00 << 112) | u128::from(number)),
             power: Power::Idle,
             paused: None,
             disk: Disk::new(),
+            disk_random: Random::stream(self.seed, Stream::Disk(host)),
+            entropy: Random::stream(self.seed, Stream::Entropy(host)),
+            crashes: BTreeMap::new(),
+            drift: Drift::default(),
             descriptor_limit: 1 << 20,
             current_directory: std::env::current_dir().unwrap_or_default(),
             unix_names: BTreeMap::new(),
             line: Vec::new(),
         });
-        let host = HostId(self.hosts.len() - 1);
-        self.write_names();
+        self.publish_names(host);
         host
-    }
-
-    /// Lets each host find the others by name. `getaddrinfo(3)` reads these files.
-    fn write_names(&mut self) {
-        let mut names = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
-        for host in &self.hosts {
-            let _ = writeln!(names, "{} {}\n{} {}", host.v4, host.name, host.v6, host.name);
-        }
-        for host in &mut self.hosts {
-            host.disk.preset("/etc/hosts", &names);
-            host.disk.preset("/etc/nsswitch.conf", "hosts: files\n");
-            host.disk.preset("/etc/resolv.conf", "");
-        }
     }
 
     /// Ends the process of a host, as `exit(3)` does: its files are closed, and its peers learn of it.
@@ -114,7 +124,8 @@ impl Kernel {
     pub(crate) fn power_off(&mut self, host: HostId) {
         self.stop_threads(host);
         self.close_files(host, false);
-        self.hosts[host.0].disk.lose_power(&mut self.random);
+        let Host { disk, disk_random, .. } = &mut self.hosts[host.0];
+        disk.lose_power(disk_random);
         self.forget_tcp(host);
         self.unbind_all(host);
         self.leave(host, Power::Off);

@@ -3,9 +3,11 @@
 use std::cell::UnsafeCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
 
 use crate::descriptor::{Descriptor, Files, Kind};
 use crate::host::{Host, HostId};
+use crate::lock::Lock;
 use crate::network::{Network, Packet};
 use crate::pipe::Pipes;
 use crate::process::Statics;
@@ -19,14 +21,24 @@ pub(crate) const MICROSECOND: u64 = 1_000;
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000_000_000;
 
+pub(crate) type CallHandler = Arc<dyn Fn([usize; 6]) -> std::io::Result<usize> + Send + Sync>;
+
 pub(crate) struct Kernel {
     /// Nanoseconds since the run began.
     pub(crate) now: u64,
+    pub(crate) seed: u64,
+    /// Decides the order of threads.
     pub(crate) random: Random,
+    /// Number of consecutive system calls that only printed.
+    pub(crate) prints: u64,
     pub(crate) trace: Trace,
     /// Number of system calls so far, and how many the run may make.
     pub(crate) calls: u64,
     pub(crate) call_limit: u64,
+    /// Set by `Sim::allow_panics`.
+    pub(crate) allows_panics: bool,
+    /// Functions of the test that answer system calls, by their number.
+    pub(crate) handlers: BTreeMap<i64, CallHandler>,
 
     pub(crate) threads: Vec<Thread>,
     pub(crate) ready: Vec<ThreadId>,
@@ -45,6 +57,7 @@ pub(crate) struct Kernel {
     pub(crate) output: BTreeMap<HostId, String>,
     pub(crate) files: Files,
     pub(crate) descriptors: BTreeMap<i32, Descriptor>,
+    pub(crate) locks: Vec<Lock>,
     pub(crate) pipes: Pipes,
     pub(crate) network: Network,
     pub(crate) connections: Connections,
@@ -110,11 +123,15 @@ impl Kernel {
     pub(crate) fn boot(seed: u64) -> &'static mut Self {
         let kernel = Self {
             now: 0,
+            seed,
             random: Random::new(seed),
+            prints: 0,
             trace: Trace::default(),
             calls: 0,
             // Half a minute of processor time.
             call_limit: 10_000_000,
+            allows_panics: false,
+            handlers: BTreeMap::new(),
             threads: Vec::new(),
             ready: Vec::new(),
             waiting: BTreeMap::new(),
@@ -127,8 +144,9 @@ impl Kernel {
             output: BTreeMap::new(),
             files: Files::default(),
             descriptors: BTreeMap::new(),
+            locks: Vec::new(),
             pipes: Pipes::default(),
-            network: Network::default(),
+            network: Network::new(seed),
             connections: Connections::default(),
             events: BinaryHeap::new(),
             event_count: 0,
@@ -138,7 +156,7 @@ impl Kernel {
             *CURRENT.0.get() = Some(kernel);
             Self::current()
         };
-        let test = kernel.add_host("test");
+        let test = kernel.add_host("test", Vec::new());
         let console = kernel.open_file(test, Kind::Console, false);
         for _ in 0..3 {
             let _ = kernel.add_descriptor(console, 0, false);

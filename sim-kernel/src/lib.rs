@@ -34,9 +34,13 @@
 //!
 //! Each [`Host`] has a name, which the others resolve, an address, and a disk. It finds the files of your machine and changes
 //! copies of them; `/tmp` and `/run` are empty at first. Four processors, a fixed date and the seed's randomness give the same
-//! run on every machine. The test itself is a host, too.
+//! run on every machine. Of the machine's devices it can open only `null`, `zero`, `full` and `(u)random`. The test itself is a
+//! host, too.
 //!
-//! Each start of a program has its own statics, as a process has. Programs and test share what the closures capture.
+//! A [`HostBuilder`] gives a host arguments, environment variables, files and further names. Resolvers that bypass libc find a
+//! name server in `/etc/resolv.conf`, which answers over UDP and is not subject to faults.
+//!
+//! Each start of a program has its own statics and environment, as a process has. Programs and test share what the closures capture.
 //!
 //! # Faults
 //!
@@ -56,41 +60,75 @@
 //! | [`Host::set_descriptor_limit`] | `open` and `accept` fail with `EMFILE` |
 //! | [`Host::shift_clock`] | the date jumps, an `Instant` does not |
 //!
-//! [`Sim::sleep_with_faults`] lets the seed choose among these. [`Sim::service`] restarts a program that fails.
+//! [`Sim::sleep_with_faults`] lets the seed choose among these, aims crashes at disk operations, and adds duplicates, partial reads
+//! and writes, one-way failures and drift. [`Sim::sleep_with`] takes a selection.
+//! [`HostBuilder::restart_on_error`] restarts a program that fails.
 //!
 //! # When a run fails
+//!
+//! A panic in any thread or task of a host fails the run, unless the test calls [`Sim::allow_panics`].
 //!
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
 //!
-//! `SIM_SEED=6 cargo test NAME` plays that seed alone. If another run of a seed differs, the failure names no faults, but the first
-//! line of code that sends something else. A deadlock, a thread that never yields, and a system call that is not
-//! simulated end the run with the line of code, and so does a packet to an address outside. No call reaches a real network: a
+//! `SIM_SEED=6 cargo test NAME` plays that seed alone, and prints its timeline also if it passes. An added `println!` does not
+//! change a run. [`failing_seeds`] shows how rare a failure is. If another run of a seed differs, the failure names no faults, but the first
+//! line of code that sends something else. A deadlock, a thread that never yields, and a system call that is
+//! refused end the run with the line of code, and so does a packet to an address outside. No call reaches a real network: a
 //! filter of the kernel (`seccomp`) returns all of them, also those of C libraries. [`run_twice`] shows whether a program is
 //! deterministic.
 //!
+//! A run is a child process whose system calls raise `SIGSYS`. To debug one, with the test program that `cargo test` names:
+//!
+//! ```sh
+//! SIM_SEED=6 gdb -ex 'set follow-fork-mode child' -ex 'handle SIGSYS nostop noprint pass' --args PROGRAM NAME
+//! ```
+//!
+//! # System calls
+//!
+//! Each system call and socket option has a class, which `src/class.rs` lists:
+//!
+//! | class | examples | effect |
+//! |---|---|---|
+//! | simulated | files, locks, sockets, `epoll`, futexes, signals | as on Linux |
+//! | harmless | `mlock`, `setpriority`, `TCP_NODELAY` | succeeds, and changes nothing |
+//! | absent | `io_uring`, `inotify`, `pidfd_open`, segmentation offload | fails as on an old kernel, so libraries fall back |
+//! | refused | `fork`, `mount`, `setitimer` | ends the run with a reason |
+//!
+//! [`Sim::answer_call`] answers a call of the last three classes.
+//!
 //! # Limits
 //!
-//! * Hosts share the environment variables, and the statics of shared libraries (`.so`). What a closure shares between them needs
+//! * Hosts share the statics of shared libraries (`.so`). What a closure shares between them needs
 //!   std's locks, because those of `parking_lot` use statics. So does jemalloc, which cannot be the allocator here.
+//! * Threads switch only at system calls and when they read the clock, so a race between two uncontended locks or atomics is not found.
 //! * A program cannot start another one.
 //! * Random numbers and the clock of the processor (`rdrand`, `rdtsc`) do not follow the seed. aws-lc-rs uses them, ring does not.
 //! * It needs Linux with glibc on x86-64. Elsewhere the crate is empty.
 #![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
 mod address;
+mod builder;
 mod calls;
+mod class;
 mod clock;
 mod counter;
+mod crash;
+mod data;
 mod descriptor;
 mod disk;
+mod environment;
 mod epoll;
 mod faults;
 mod file;
 mod gate;
 mod host;
 mod kernel;
+mod lock;
+mod names;
 mod network;
+mod options;
+mod panic;
 mod pipe;
 mod process;
 mod random;
@@ -105,5 +143,11 @@ mod timeline;
 mod udp;
 mod unix;
 
-pub use run::{Seeds, run, run_twice};
+pub use builder::HostBuilder;
+pub use faults::{FaultKind, Faults};
+pub use run::{Seeds, failing_seeds, run, run_twice};
 pub use sim::{Host, Sim};
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/sim-kernel.md")]
+struct Manual;

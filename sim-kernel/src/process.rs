@@ -7,13 +7,17 @@ use std::ptr::{null_mut, with_exposed_provenance_mut};
 use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crate::calls::{Answer, Args, Errno};
-use crate::gate::{real, with_errno};
+use crate::environment::Environment;
+use crate::gate::{original, real};
 use crate::host::HostId;
 use crate::report;
 use crate::thread::Turn;
 
 /// Processors of each host. A fixed number gives the same run on every machine.
 const PROCESSORS: u32 = 4;
+
+/// Stack size of the main thread, as on Linux.
+pub(crate) const STACK: usize = 8 << 20;
 
 /// Runs the constructors of the program and its libraries, as libc does before `main`. That of std keeps the arguments.
 pub(crate) fn construct(arguments: &[String]) {
@@ -47,14 +51,28 @@ pub(crate) fn sched_getaffinity(args: Args) -> Answer {
     Ok(8)
 }
 
-/// `prlimit(2)`: limits can be read, and setting them changes nothing.
-pub(crate) fn prlimit(kernel: &Turn, args: Args) -> Answer {
-    let limit = match args.int(1) as u32 {
-        libc::RLIMIT_STACK => 8 << 20,
+/// `sysinfo(2)`: 16 GiB of memory, half of it free
+pub(crate) fn sysinfo(kernel: &mut Turn, args: Args) -> Answer {
+    // SAFETY: zeros are valid.
+    let mut information: libc::sysinfo = unsafe { std::mem::zeroed() };
+    information.uptime = crate::clock::clock_gettime(kernel, libc::CLOCK_BOOTTIME).tv_sec;
+    information.totalram = 16 << 30;
+    information.freeram = 8 << 30;
+    information.procs = 1;
+    information.mem_unit = 1;
+    args.write(0, information);
+    Ok(0)
+}
+
+/// `getrlimit(2)` and `prlimit(2)`: limits can be read, and setting them changes nothing.
+pub(crate) fn getrlimit(kernel: &Turn, resource: i32, to: Args) -> Answer {
+    let limit = match resource as u32 {
+        libc::RLIMIT_STACK => STACK as u64,
         libc::RLIMIT_NOFILE => kernel.hosts[kernel.host().0].descriptor_limit as u64,
+        libc::RLIMIT_AS | libc::RLIMIT_DATA | libc::RLIMIT_FSIZE | libc::RLIMIT_CPU => libc::RLIM_INFINITY,
         _ => 1 << 20,
     };
-    args.write(3, libc::rlimit { rlim_cur: limit, rlim_max: limit });
+    to.write(0, libc::rlimit { rlim_cur: limit, rlim_max: limit });
     Ok(0)
 }
 
@@ -91,10 +109,7 @@ pub(crate) unsafe extern "C" fn exit_of_libc(code: i32) -> ! {
         exit(&mut kernel, code);
     }
     // SAFETY: libc has this function, and it does not return.
-    unsafe {
-        let real = libc::dlsym(libc::RTLD_NEXT, c"exit".as_ptr());
-        std::mem::transmute::<*mut libc::c_void, extern "C" fn(i32) -> !>(real)(code)
-    }
+    unsafe { original!(c"exit", extern "C" fn(i32) -> !)(code) }
 }
 
 // libc starts a process with all signals blocked, when its system calls cannot be returned to us.
@@ -103,7 +118,8 @@ pub(crate) unsafe extern "C" fn exit_of_libc(code: i32) -> ! {
 #[unsafe(export_name = "fork")]
 pub(crate) unsafe extern "C" fn fork_of_libc() -> i32 {
     refuse_process("fork");
-    with_errno(real(libc::SYS_fork, [0; 6])) as i32
+    // SAFETY: libc has this function, with this type.
+    unsafe { original!(c"fork", extern "C" fn() -> i32)() }
 }
 
 fn refuse_process(name: &str) {
@@ -167,12 +183,36 @@ pub(crate) struct Statics {
     /// The host whose statics are in place. None if its program has ended.
     current: Option<HostId>,
     others: BTreeMap<HostId, Vec<u8>>,
+    environments: BTreeMap<HostId, Environment>,
 }
 
 impl Statics {
     /// Starts with those that are in place, for the test itself.
     pub(crate) fn new() -> Self {
-        Self { memory: memory(), current: Some(HostId(0)), others: BTreeMap::new() }
+        Self {
+            memory: memory(),
+            current: Some(HostId(0)),
+            others: BTreeMap::new(),
+            environments: BTreeMap::new(),
+        }
+    }
+
+    /// Keeps the environment of the current host, if libc has replaced its list.
+    fn save_environment(&mut self) {
+        if let Some(host) = self.current
+            && !self.environments.get(&host).is_some_and(Environment::is_installed)
+        {
+            let environment = Environment::current();
+            environment.install();
+            self.environments.insert(host, environment);
+        }
+    }
+
+    /// Gives a program that is about to start the environment of the test, and these variables.
+    pub(crate) fn prepare_environment(&mut self, host: HostId, variables: &[(String, String)]) {
+        self.save_environment();
+        let environment = self.environments[&HostId(0)].with(variables);
+        self.environments.insert(host, environment);
     }
 
     /// Puts the statics of a host in place. A program that has just started finds them as they were compiled.
@@ -180,6 +220,7 @@ impl Statics {
         if self.current == Some(host) {
             return;
         }
+        self.save_environment();
         let mut next = self.others.remove(&host).unwrap_or_else(|| {
             // SAFETY: `keep_initial` has made it, with this length.
             unsafe { std::slice::from_raw_parts(INITIAL.load(Ordering::Relaxed), self.memory.len()) }.to_vec()
@@ -193,6 +234,7 @@ impl Statics {
                 std::ptr::swap_nonoverlapping(with_exposed_provenance_mut(part.start), copy, part.len());
             }
         }
+        self.environments[&host].install();
         if let Some(last) = self.current.replace(host) {
             self.others.insert(last, next);
         }

@@ -1,17 +1,22 @@
 //! Hosts, and the functions with which a test starts them and lets them fail.
 
-use std::any::Any;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::{ExitCode, Termination};
+use std::process::Termination;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::faults::Plan;
+use crate::builder::HostBuilder;
+use crate::class::{self, Class};
+use crate::faults::{Faults, Plan};
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, SECOND};
+use crate::panic::Policy;
 use crate::thread::{Turn, Wait, leave_call};
-use crate::{process, report};
+use crate::{panic, process, report};
+
+/// Time until a program runs. In it the test can reach `sleep_with_faults`, which then aims at the first start.
+pub(crate) const LAUNCH: Duration = Duration::from_micros(200);
 
 /// The simulation, for the test that runs in it. Its time passes while the test waits, such as in `thread::sleep`.
 pub struct Sim {
@@ -20,9 +25,9 @@ pub struct Sim {
 
 /// A computer of the simulation, with an address, a disk, and a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Host(HostId);
+pub struct Host(pub(crate) HostId);
 
-fn kernel() -> Turn {
+pub(crate) fn kernel() -> Turn {
     Turn::take().expect("only threads of the simulation use it")
 }
 
@@ -32,9 +37,14 @@ impl Sim {
     }
 
     /// Adds a host and starts its program, such as the `main` of a server. Others reach it by its name. The test fails if the
-    /// program panics or returns an error.
+    /// program returns an error, or panics in any of its threads or tasks.
     pub fn host<T: Termination>(&self, name: &str, program: impl Fn() -> T + Send + Sync + 'static) -> Host {
-        self.host_with_arguments(name, &[name], program)
+        self.build_host(name).start(program)
+    }
+
+    /// Prepares a host with its own arguments, environment variables, files or further names.
+    pub fn build_host(&self, name: &str) -> HostBuilder {
+        HostBuilder::new(name)
     }
 
     /// Adds a host and starts its program with arguments, of which the first is the program's name.
@@ -44,29 +54,44 @@ impl Sim {
         arguments: &[&str],
         program: impl Fn() -> T + Send + Sync + 'static,
     ) -> Host {
-        add_host(name, arguments, program, false)
+        let mut builder = self.build_host(name);
+        builder.arguments.clear();
+        builder.args(arguments.iter().copied()).start(program)
     }
 
     /// Adds a host whose program starts again a second after it has failed, as service managers do.
+    ///
+    /// Its panics do not fail the test. They are printed as warnings, also if the test passes. Prefer
+    /// [`HostBuilder::restart_on_error`], with which they fail it.
     pub fn service<T: Termination>(
         &self,
         name: &str,
         program: impl Fn() -> T + Send + Sync + 'static,
     ) -> Host {
-        add_host(name, &[name], program, true)
+        let mut builder = self.build_host(name).restart_on_error();
+        builder.panics = Policy::Report;
+        builder.start(program)
     }
 
     /// Lets time pass, with faults that the seed chooses: hosts lose their power, are paused or cut off, programs are killed, the
     /// network is split or slow, disks are full, slow or fail, services run out of descriptors, and dates jump. In the end all are
-    /// repaired, except for the dates.
+    /// repaired, except for the clocks.
+    ///
+    /// Some crashes are aimed at flushes, renames and writes, also at those of a program that is starting. To cover its first start,
+    /// call this right after adding its host. Links also fail in one direction, and clocks drift. In half of the seeds each,
+    /// flushes take time, datagrams are duplicated, and streams are written and received in arbitrary parts.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
+        self.sleep_with(&Faults::default(), duration);
+    }
+
+    /// Lets time pass as [`Sim::sleep_with_faults`] does, with a selection of its faults.
+    pub fn sleep_with(&self, selection: &Faults, duration: Duration) {
         let (end, mut faults) = {
             let kernel = kernel();
             let end = kernel.now + duration.as_nanos() as u64;
-            let hosts: Vec<_> = (1..kernel.hosts.len()).map(HostId).collect();
-            (end, self.faults.lock().unwrap().draw(&kernel, end, &hosts))
+            (end, self.faults.lock().unwrap().draw(&kernel, end, selection))
         };
         let steps = faults.iter().enumerate();
         let mut steps: Vec<_> = steps
@@ -83,11 +108,20 @@ impl Sim {
                 && let Some(host) = faults[number].end(&mut kernel)
             {
                 drop(kernel);
-                start(host, Duration::ZERO);
+                start(host, LAUNCH);
             }
         }
         let mut kernel = kernel();
         while kernel.wait(Wait::Time, Some(end)) {}
+    }
+
+    /// Returns the seed of this run.
+    ///
+    /// Generate the input of a test from it, or from any random generator inside the run. A generator around [`run`](crate::run),
+    /// such as `proptest!`, would draw another input in the process of each run.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        kernel().seed
     }
 
     /// Cuts the network between two hosts. Packets are lost, and neither gets a notice.
@@ -106,9 +140,46 @@ impl Sim {
         kernel.say(a.0, &format!("-- reaches {name} again"));
     }
 
+    /// Lets the test continue after a panic that a program survives on Linux: in a thread other than the main one, in a task, or
+    /// inside `catch_unwind`.
+    pub fn allow_panics(&self) {
+        kernel().allows_panics = true;
+    }
+
     /// Sets how many system calls a run may make before it counts as endless. It is 10 million at first.
     pub fn set_call_limit(&self, calls: u64) {
         kernel().call_limit = calls;
+    }
+
+    /// Sets how much processor time a thread may use without a system call before it counts as stuck. It is 3 s at first.
+    pub fn set_compute_limit(&self, limit: Duration) {
+        report::set_compute_limit(limit);
+    }
+
+    /// Answers a system call that is not simulated, on all hosts.
+    ///
+    /// `handler` runs in the calling thread, and gets the six argument registers. An error without a number becomes `EIO`.
+    ///
+    /// ```
+    /// # sim_kernel::run(1, |sim| {
+    /// sim.answer_call(libc::SYS_chroot, |_arguments| Ok(0));
+    /// # });
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// If the call is simulated, or manages the memory or the threads of the program.
+    pub fn answer_call(
+        &self,
+        number: i64,
+        handler: impl Fn([usize; 6]) -> std::io::Result<usize> + Send + Sync + 'static,
+    ) {
+        let class = class::of_call(number);
+        assert!(
+            !matches!(class, Class::Simulated | Class::Own),
+            "system call {number} is answered by sim-kernel"
+        );
+        kernel().handlers.insert(number, Arc::new(handler));
     }
 
     /// Sets how long packets take from host to host. It is 1 to 2 ms at first.
@@ -171,7 +242,7 @@ impl Host {
     pub fn power_on(&self) {
         assert!(!self.is_running(), "the program still runs");
         kernel().say(self.0, "-- power on");
-        start(self.0, Duration::ZERO);
+        start(self.0, LAUNCH);
     }
 
     /// Stops the program until [`Host::resume`], as a machine that is moved or out of memory does.
@@ -240,30 +311,14 @@ impl Host {
     }
 }
 
-fn add_host<T: Termination>(
-    name: &str,
-    arguments: &[&str],
-    program: impl Fn() -> T + Send + Sync + 'static,
-    restarts: bool,
-) -> Host {
-    let host = {
-        let mut kernel = kernel();
-        let host = kernel.add_host(name);
-        kernel.hosts[host.0].program = Some(Arc::new(move || program().report() == ExitCode::SUCCESS));
-        kernel.hosts[host.0].arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        kernel.hosts[host.0].restarts = restarts;
-        host
-    };
-    start(host, Duration::ZERO);
-    Host(host)
-}
-
 /// Starts the program of a host after this time.
-fn start(host: HostId, delay: Duration) {
+pub(crate) fn start(host: HostId, delay: Duration) {
     let (name, program, arguments) = {
         let mut kernel = kernel();
         let me = kernel.me();
         kernel.threads[me.0].next_host = Some(host);
+        let variables = kernel.hosts[host.0].environment.clone();
+        kernel.statics.prepare_environment(host, &variables);
         let host = &mut kernel.hosts[host.0];
         host.power = Power::On;
         (host.name.clone(), host.program.clone().expect("a host with a program"), host.arguments.clone())
@@ -275,7 +330,7 @@ fn start(host: HostId, delay: Duration) {
             Ok(true) => kernel.end_process(host),
             Ok(false) => report::fail(&mut kernel, host, "the program returned an error"),
             Err(panic) => {
-                report::fail(&mut kernel, host, &format!("the program panicked{}", panic_text(&*panic)));
+                report::fail(&mut kernel, host, &format!("the program panicked{}", panic::text(&*panic)));
             }
         }
         kernel.wait_for_ever();
@@ -283,8 +338,13 @@ fn start(host: HostId, delay: Duration) {
     let begin = move || {
         std::thread::sleep(delay);
         process::construct(&arguments);
+        panic::install_hook();
         // Not this thread, whose number comes from the statics of the test.
-        std::thread::Builder::new().name(name).spawn(main).expect("a thread for the program");
+        std::thread::Builder::new()
+            .name(name)
+            .stack_size(process::STACK)
+            .spawn(main)
+            .expect("a thread for the program");
     };
     std::thread::Builder::new().spawn(begin).expect("a thread that starts the program");
 }
@@ -294,10 +354,4 @@ pub(crate) fn restart(kernel: &mut Kernel, host: HostId, failure: &str) -> ! {
     kernel.say(host, &format!("-- {failure}, and starts again in a second"));
     kernel.end_process(host);
     leave_call(|| start(host, Duration::from_secs(1)))
-}
-
-/// Returns the text of a panic behind a colon, or nothing if it has none.
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-    text.map_or_else(String::new, |text| format!(": {text}"))
 }

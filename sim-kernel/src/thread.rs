@@ -13,11 +13,15 @@ use crate::descriptor::FileId;
 use crate::gate::real;
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND};
+use crate::panic::Panic;
 use crate::report::{CALLS, endless, set_running};
 use crate::signal::run_handlers;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ThreadId(pub(crate) usize);
+
+/// The thread that runs the test. The first thread only waits for it.
+pub(crate) const TEST: ThreadId = ThreadId(1);
 
 impl ThreadId {
     /// Returns the number that the program sees, as `gettid(2)` does.
@@ -37,6 +41,8 @@ pub(crate) struct Thread {
     pub(crate) next_host: Option<HostId>,
     /// Handle from `pthread_create(3)`.
     pub(crate) handle: libc::pthread_t,
+    /// Set from the panic hook until unwinding starts.
+    pub(crate) panic: Option<Panic>,
 }
 
 #[derive(Debug)]
@@ -53,16 +59,31 @@ pub(crate) enum State {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Wait {
     Time,
-    Futex { address: usize, mask: u32 },
+    Futex {
+        address: usize,
+        mask: u32,
+    },
     Files(Vec<FileId>),
     Thread(ThreadId),
     Host(HostId),
+    /// The release of any file lock.
+    Lock,
 }
 
 thread_local! {
     static ME: Cell<Option<ThreadId>> = const { Cell::new(None) };
     /// Set while the simulator runs, whose own system calls are real.
     static INSIDE: Cell<bool> = const { Cell::new(false) };
+    static IS_PREEMPTIBLE: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Calls a function of libc that holds one of its locks across system calls. All hosts share these locks, so no host may be paused
+/// or killed while it has one.
+pub(crate) fn without_preemption<T>(function: impl FnOnce() -> T) -> T {
+    let before = IS_PREEMPTIBLE.replace(false);
+    let result = function();
+    IS_PREEMPTIBLE.set(before);
+    result
 }
 
 /// Access to the kernel for the one thread whose turn it is.
@@ -92,7 +113,12 @@ impl Turn {
         }
         self.advance(MICROSECOND);
         // Rare enough to cost little, and frequent enough that a few seeds show a race.
-        if self.random.below(32) == 0 {
+        self.preempt(32);
+    }
+
+    /// Lets another thread run at one in so many calls.
+    pub(crate) fn preempt(&mut self, interval: u64) {
+        if IS_PREEMPTIBLE.get() && self.random.below(interval) == 0 {
             self.yield_turn();
         }
     }
@@ -231,7 +257,15 @@ impl Kernel {
     pub(crate) fn add_thread(&mut self, host: HostId) -> ThreadId {
         // Each thread waits at its word until the process ends.
         let turn = Box::leak(Box::new(AtomicU32::new(0)));
-        self.threads.push(Thread { host, state: State::Ended, turn, real_id: 0, next_host: None, handle: 0 });
+        self.threads.push(Thread {
+            host,
+            state: State::Ended,
+            turn,
+            real_id: 0,
+            next_host: None,
+            handle: 0,
+            panic: None,
+        });
         ThreadId(self.threads.len() - 1)
     }
 

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use swim_core::{Addr, Instant, Machine, StreamId};
+use swim_core::{Addr, Instant, Machine};
 
 use super::{Cluster, Task};
 use crate::engine::network::Held;
@@ -203,7 +203,7 @@ impl<M: Machine> Cluster<M> {
 
     /// Sends a FIN to both ends of an idle stream, like a proxy that closes it.
     #[cfg(feature = "scenarios")]
-    pub(crate) fn finish_stream(&mut self, node: NodeId, stream: StreamId) {
+    pub(crate) fn finish_stream(&mut self, node: NodeId, stream: swim_core::StreamId) {
         self.streams.finish_both(self.calendar.now(), (node, stream), &mut self.network);
         self.schedule_streams();
     }
