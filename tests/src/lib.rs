@@ -3,6 +3,8 @@
 //! It differs from the built-in harness in two ways. A test can find at run time that this machine lacks something, and is
 //! then reported as ignored, with the reason. And many tests run at once, because they mostly wait for processes and sockets.
 
+pub mod udp;
+
 use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 

@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
+use tests::udp;
 
 use crate::Release;
 use crate::process::{PROGRAM, Swim, TIMEOUT, eventually, free_addr};
@@ -144,12 +145,9 @@ fn resolve(server: SocketAddr, name: &str) -> Vec<Ipv4Addr> {
         CLASS::IN.into(),
         false,
     ));
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    socket.send_to(&query.build_bytes_vec().expect("a question"), server).expect("it is sent");
-    let mut answer = [0; 1_500];
-    let len = socket.recv(&mut answer).expect("an answer");
-    let answer = Packet::parse(&answer[..len]).expect("an answer");
+    let query = query.build_bytes_vec().expect("a question");
+    let (answer, _) = udp::request(server, &query, TIMEOUT).expect("an answer");
+    let answer = Packet::parse(&answer).expect("an answer");
     assert_eq!(answer.rcode(), RCODE::NoError, "{name}");
     let address =
         |data: &RData<'_>| if let RData::A(a) = data { Some(Ipv4Addr::from(a.address)) } else { None };

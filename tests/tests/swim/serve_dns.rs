@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
+use tests::udp;
 
 use crate::http::{site, troubles};
 use crate::identities::Operator;
@@ -30,12 +31,8 @@ fn read(answer: &[u8]) -> (RCODE, usize) {
 }
 
 fn ask(server: SocketAddr, name: &str, kind: TYPE) -> (RCODE, usize) {
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    socket.send_to(&question(name, kind), server).expect("it is sent");
-    let mut answer = [0; 1_500];
-    let len = socket.recv(&mut answer).expect("an answer");
-    read(&answer[..len])
+    let (answer, _) = udp::request(server, &question(name, kind), TIMEOUT).expect("an answer");
+    read(&answer)
 }
 
 fn send(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
@@ -150,10 +147,7 @@ fn no_name_resolves_to_a_banned_member() {
 fn a_response_comes_from_the_address_that_was_asked() {
     let mut alice = Swim::node("alice", "--plain --serve-dns 0.0.0.0:0");
     let second = SocketAddr::from(([127, 0, 0, 2], name_server(&mut alice).port()));
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    socket.send_to(&question("alice.node.swim", TYPE::A), second).expect("it is sent");
-    let mut answer = [0; 1_500];
-    let (len, from) = socket.recv_from(&mut answer).expect("an answer");
-    assert_eq!((from, read(&answer[..len])), (second, (RCODE::NoError, 1)));
+    let (answer, from) =
+        udp::request(second, &question("alice.node.swim", TYPE::A), TIMEOUT).expect("an answer");
+    assert_eq!((from, read(&answer)), (second, (RCODE::NoError, 1)));
 }
