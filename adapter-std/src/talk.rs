@@ -432,7 +432,7 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
 
 /// Key-values.
 impl Handle<Talk> {
-    /// Starts to publish key-values of any size, and to copy those of the other members that do.
+    /// Starts to publish key-values of up to 1 MiB, and to copy those of the other members that do.
     ///
     /// ```
     /// use adapter_std::Key;

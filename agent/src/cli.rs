@@ -113,8 +113,8 @@ Examples:
   swim keygen --operator operator.key
   swim keygen --member db-1 --signed-by operator.key db-1.id
 
-A key file contains 64 hexadecimal digits and a newline. Any program with the key can send messages in the name of any \
-member, unless identities are required.";
+A key file contains the suite and a colon (not for hmac-sha256), 64 hexadecimal digits and a newline. Any program with \
+the key can send messages in the name of any member, unless identities are required.";
 
 const COMPLETIONS_EXAMPLES: &str = "\
 Examples:

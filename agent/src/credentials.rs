@@ -214,7 +214,8 @@ const KEY_FILE_MAX: usize = 1_024;
 /// Text with at least this many hexadecimal digits is probably a key, or most of one, and not the name of a file.
 const KEY_LIKE_DIGITS: usize = 48;
 
-const KEY_REMEDY: &str = "Copy the file from another node, or create the first one with: swim keygen FILE";
+const KEY_REMEDY: &str =
+    "Copy the file from another node, or create the first one with: swim keygen --suite aes-256-gcm FILE";
 
 /// A new key that has not been written yet. Its memory is overwritten on drop.
 pub(crate) struct Secret {

@@ -127,7 +127,9 @@ fn key_file_message(path: &Path, reason: &KeyFileError) -> String {
         KeyFileError::IsKey => {
             format!("{reason}: write it to a file, or parse it with \"...\".parse::<Key>()")
         }
-        _ => format!("cannot use the key file {path:?}: {reason}; make one with: swim keygen FILE"),
+        _ => format!(
+            "cannot use the key file {path:?}: {reason}; make one with: swim keygen --suite aes-256-gcm FILE"
+        ),
     }
 }
 

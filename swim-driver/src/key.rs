@@ -42,7 +42,8 @@ impl Key {
         text.parse().map_err(|error| fail(KeyFileError::Invalid(error)))
     }
 
-    /// Creates a key for the default suite from 32 random bytes.
+    /// Creates a key from 32 random bytes. It authenticates, but does not encrypt; for that, read a key from
+    /// `swim keygen --suite aes-256-gcm`.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(swim_core::Key::from_bytes(bytes))

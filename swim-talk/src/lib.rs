@@ -6,7 +6,7 @@
 //! * [`broadcast`](Talk::broadcast) an event to all members, including those that are cut off for a while;
 //! * [`ask`](Talk::ask) one member, any member that serves a topic, or all of them;
 //! * [`open`](Talk::open) an inbox to subscribe to topics and to serve requests;
-//! * [publish key-values](Talk::open_store) of any size, with a copy on every member.
+//! * [publish key-values](Talk::open_store) of up to 1 MiB, with a copy on every member.
 //!
 //! Every member knows all members and their topics, so each sender selects the receivers. Two members use at most two
 //! streams, which are opened for the first message and closed after a minute without messages.

@@ -135,7 +135,7 @@ impl Agent {
             }
             Some(_) if read_key(new)?.suite() == Suite::HmacSha256 => {
                 "this key does not encrypt, unlike those of this cluster: create one with swim keygen --suite \
-                 chacha20-poly1305 FILE"
+                 aes-256-gcm FILE"
             }
             Some(_) => return Ok(()),
         };

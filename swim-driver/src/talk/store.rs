@@ -18,7 +18,7 @@ use crate::state::Shared;
 
 /// Key-values.
 impl Handle<Talk> {
-    /// Starts to publish key-values of any size, and to copy those of the other members that do.
+    /// Starts to publish key-values of up to 1 MiB, and to copy those of the other members that do.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};

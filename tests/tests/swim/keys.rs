@@ -210,7 +210,7 @@ fn a_cluster_with_encryption_refuses_a_key_without_it() {
     let _nodes = cluster.pair();
     fs::write(cluster.scratch.path("new.key"), "7".repeat(64)).expect("a file");
     let ended = cluster.command("keys install new.key");
-    assert!(ended.refused(1).contains("swim keygen --suite chacha20-poly1305"), "{}", ended.stderr);
+    assert!(ended.refused(1).contains("swim keygen --suite aes-256-gcm"), "{}", ended.stderr);
     assert_eq!(cluster.keys().len(), 1);
 }
 

@@ -207,7 +207,7 @@ fn a_missing_file_with_a_relative_path_is_reported_with_its_folder() {
 
 #[test]
 fn a_node_needs_nothing_but_a_key() {
-    let why = "error: missing key. Create one with `swim keygen FILE` and add --key-file FILE; or add --plain to run \
+    let why = "error: missing key. Create one with `swim keygen --suite aes-256-gcm FILE` and add --key-file FILE; or add --plain to run \
                without authentication";
     let ended = Swim::run(["run"]);
     assert_eq!((ended.code(), ended.lines.len(), &*ended.stderr), (Some(2), 0, why));
