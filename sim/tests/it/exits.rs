@@ -69,6 +69,25 @@ fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
 }
 
 #[test]
+fn a_node_that_has_just_started_follows_the_hints_of_members_that_it_has_not_challenged() {
+    let mut nodes = Nodes::new(1).sealed(Suite::HmacSha256).watching().start(200);
+    nodes.run_for(SECOND * 20);
+    let started = 1..=20;
+    for id in started.clone() {
+        nodes.crash(NodeId(id));
+        nodes.restart(NodeId(id));
+    }
+    nodes.run_for(SECOND * 4);
+    for victim in 100..105 {
+        nodes.crash(NodeId(victim));
+        nodes.run_for(SOON);
+        for id in started.clone() {
+            assert!(kinds(&nodes, id, &format!("n{victim}")).contains(&"exited"), "n{id} about n{victim}");
+        }
+    }
+}
+
+#[test]
 fn watches_cost_an_idle_cluster_no_datagram_and_no_call() {
     let cost = |nodes: Nodes| {
         let mut nodes = nodes.start(8);

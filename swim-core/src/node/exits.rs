@@ -49,13 +49,13 @@ impl Node {
     }
 
     /// Handles the hint of a datagram. A correct node sends one at a time, so only the first counts.
-    pub(super) fn read_hint(&mut self, frame: &Frame<'_>) {
+    pub(super) fn read_hint(&mut self, frame: &Frame<'_>, is_accepted: bool) {
         match WatchMessages::new(frame.body).next() {
             Some(Ok(WatchMessage::Exit { member, epoch })) if self.watches.is_active(&self.cx) => {
                 self.detector.check_exit(&mut self.cx, member, epoch, Sign::Hint);
             }
-            // Unless the whole body is malformed, which is counted already.
-            Some(Err(_)) if frame.messages().all(|message| message.is_ok()) => {
+            // Unless the frame is dropped or its whole body is malformed, which is counted already.
+            Some(Err(_)) if is_accepted && frame.messages().all(|message| message.is_ok()) => {
                 self.cx.stats.drop(DropReason::Malformed);
             }
             _ => {}

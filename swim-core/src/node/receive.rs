@@ -48,11 +48,17 @@ impl Node {
             return self.verify.on_duplicate(&mut self.cx, from, &frame);
         }
         self.detector.on_datagram_from(&mut self.cx, sender);
-        let verdict = if is_paired || !self.cx.keyring.requires_identity() {
+        let may_act = is_paired || !self.cx.keyring.requires_identity();
+        let verdict = if may_act {
             self.replay.check(&mut self.cx, from, &frame, len)
         } else {
             self.replay.reject_unpaired(&mut self.cx, from, &frame, len)
         };
+        // A node that has just started has challenged few senders, and would miss all hints. A replayed hint does no
+        // more harm than a forged one.
+        if may_act && self.watches.has_connected {
+            self.read_hint(&frame, matches!(verdict, Verdict::Accept));
+        }
         match verdict {
             Verdict::Accept => {}
             Verdict::Drop => return,
@@ -70,9 +76,6 @@ impl Node {
             self.keep_payloads(&frame);
         }
         self.on_messages(from, &frame, len);
-        if self.watches.has_connected {
-            self.read_hint(&frame);
-        }
     }
 
     /// Handles the messages of a valid frame from a datagram of `len` bytes.
