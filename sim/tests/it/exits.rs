@@ -70,21 +70,16 @@ fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
 
 #[test]
 fn a_node_that_has_just_started_follows_the_hints_of_members_that_it_has_not_challenged() {
-    let mut nodes = Nodes::new(1).sealed(Suite::HmacSha256).watching().start(200);
-    nodes.run_for(SECOND * 20);
-    let started = 1..=20;
-    for id in started.clone() {
-        nodes.crash(NodeId(id));
-        nodes.restart(NodeId(id));
+    // In this run, n127 gets hints about n116 only from such members.
+    let mut text = "cluster 200 sealed with watches\nexpect agreement within 20 s\nrun 20 s\n".to_owned();
+    for (phase, first, second) in [(868, 35, 146), (262, 196, 17), (780, 31, 127)] {
+        text += &format!(
+            "run {phase} ms\ncrash n{first}\ncrash n{second}\nrun 1 s\nexpect agreement within 60 s\n\
+             restart n{first}\nrestart n{second}\nexpect agreement within 60 s\nrun 5 s\n"
+        );
     }
-    nodes.run_for(SECOND * 4);
-    for victim in 100..105 {
-        nodes.crash(NodeId(victim));
-        nodes.run_for(SOON);
-        for id in started.clone() {
-            assert!(kinds(&nodes, id, &format!("n{victim}")).contains(&"exited"), "n{id} about n{victim}");
-        }
-    }
+    text += "run 668 ms\ncrash n116\ncrash n121\nexpect everyone believes n116 dead within 300 ms";
+    crate::scenarios::run(1, &text, Vec::new());
 }
 
 #[test]
