@@ -8,8 +8,8 @@
 //! * `write` builds a frame without sealing it, and `seal` also seals it.
 //! * `open` opens a frame.
 //! * `bare` runs the algorithm alone.
-//! * `wrong-first` and `wrong-last` open a frame in which the first or the last byte of the tag is wrong. Both must
-//!   take the same number of instructions.
+//! * `wrong-00` to `wrong-15` open a frame in which that byte of the tag is wrong. All must take the same number of
+//!   instructions. The names are equally long because the arguments shift the stack, whose alignment changes the count.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -137,10 +137,11 @@ impl Bench {
             "write" => drop(black_box(self.write())),
             "seal" => self.seal(),
             "open" => assert!(self.open(None)),
-            "wrong-first" => assert!(!self.open(Some(self.frame.len() - 16))),
-            "wrong-last" => assert!(!self.open(Some(self.frame.len() - 1))),
             "bare" => self.bare(),
-            _ => panic!("unknown operation {operation}"),
+            _ => {
+                let byte = operation.strip_prefix("wrong-").and_then(|byte| byte.parse::<usize>().ok());
+                assert!(!self.open(Some(self.frame.len() - 16 + byte.expect("a known operation"))));
+            }
         }
     }
 
