@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use swim_codec::{Nonce, Status};
+use swim_codec::{Header, Nonce, Status};
 use swim_core::{Addr, DropReason, Name, State, Transmit};
 
 use super::step::{Input, NodeStep};
@@ -154,6 +154,8 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
             continue;
         }
         let receiver = step.truth.member_at(to);
+        // Another member may have taken over the address of the one that the datagram is for.
+        let destination = Header::claimed_destination(&sent.bytes);
         let bound = u64::from(step.config.retransmit_limit(step.table.len() + 1));
         // Pings and acks that verify an address carry a claim about their sender.
         let introduces_sender = matches!(
@@ -164,7 +166,9 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
         );
         for message in messages {
             let WireMessage::Claim { member, addr, version, status } = message else { continue };
-            if receiver == Some(member) || to == addr || (introduces_sender && member == step.observer) {
+            let is_for_subject =
+                receiver == Some(member) || to == addr || destination == Some(member.id().destination());
+            if is_for_subject || (introduces_sender && member == step.observer) {
                 continue;
             }
             let known = sent_claims.get_mut(member);
@@ -222,7 +226,7 @@ mod tests {
     use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Machine as _, Node, Stats};
 
     use super::super::step::{all_nodes, each_run};
-    use super::super::test_step::{TestStep, addr, cluster_of, frame, name, ping, row, version};
+    use super::super::test_step::{TestStep, addr, cluster_of, frame, frame_to, name, ping, row, version};
     use super::*;
 
     #[test]
@@ -305,6 +309,11 @@ mod tests {
     }
 
     fn gossips_status(incarnation: u64, status: Status) -> TestStep {
+        sends_claim_to("x", incarnation, status)
+    }
+
+    /// A claim about `y` in a datagram for `member`, sent to the address of `x`.
+    fn sends_claim_to(member: &str, incarnation: u64, status: Status) -> TestStep {
         let claim = Claim {
             name: "y",
             addr: AddrRef::V4([127, 0, 0, 1], 3),
@@ -314,7 +323,7 @@ mod tests {
         };
         let mut step = TestStep::new();
         step.table.insert(name("x"), Row { addr: addr(2), ..row(1, 0, State::Alive) });
-        step.datagram(addr(2), frame(&[ping(), Message::Claim(claim)]))
+        step.datagram(addr(2), frame_to(member, &[ping(), Message::Claim(claim)]))
     }
 
     fn suspected_by(member: &str) -> Status {
@@ -350,6 +359,14 @@ mod tests {
         };
         (0..20).for_each(|_| to_member_with_the_same_address().obeys(law));
         (0..8).for_each(|_| gossips(0).obeys(law));
+        gossips(0).violates(law, "gossips 9 times that y is Alive at 1.0, the bound is 8");
+    }
+
+    #[test]
+    fn a_claim_for_its_subject_at_an_address_that_another_member_took_over_does_not_count() {
+        let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
+        (0..8).for_each(|_| gossips(0).obeys(law));
+        sends_claim_to("y", 0, Status::Alive).obeys(law);
         gossips(0).violates(law, "gossips 9 times that y is Alive at 1.0, the bound is 8");
     }
 
