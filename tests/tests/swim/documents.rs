@@ -19,8 +19,11 @@ const RUN_ELSEWHERE: [(&str, &str, &str); 7] = [
     ("cargo test --workspace", ".ci/run", "workspace test --no-fail-fast"),
     ("cargo run -p sim -- run split_in_half", "sim/tests/it/manual.rs", "README.md"),
     ("cargo install cargo-fuzz", ".ci/run", "cargo_tool fuzz"),
-    // The step runs each target that `cargo fuzz list` names, from one program for all of them.
-    ("cargo fuzz run -s none frame", "fuzz/Cargo.toml", "name = \"frame\""),
+    (
+        "cargo fuzz run -s none frame",
+        ".ci/run",
+        "cargo fuzz run --dev --target-dir target/fuzz -s none frame",
+    ),
     ("pip install ./python", ".ci/run", "wheel -q --no-deps -w \"$venv\" ./python"),
     ("cargo install --path agent --locked", ".ci/operate", "cargo install --path agent --locked"),
 ];
