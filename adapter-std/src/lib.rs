@@ -125,10 +125,8 @@
 //!
 //! Besides a member, this crate runs any other [`Machine`]. For async programs, see the other adapters.
 
-#[cfg(feature = "talk")]
 mod deprecated;
 mod driver;
-mod former_names;
 mod handle;
 #[cfg(feature = "server")]
 pub mod server;
