@@ -494,6 +494,6 @@ impl Request {
 impl Drop for Request {
     fn drop(&mut self) {
         // Has an effect only if the handler was cancelled, or ended with an exception such as `KeyboardInterrupt`.
-        let _forked = self.answer_with(Err(CallError::refused("the handler ended without an answer")));
+        let _forked = self.answer_with(Err(CallError::refused("the handler ended without a response")));
     }
 }

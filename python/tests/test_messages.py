@@ -219,7 +219,7 @@ async def count_in_the_event_loop(until):
 async def test_a_handler_that_yields_has_many_answers(member, handler):
     async with member("alice") as alice, member("bob", alice) as bob:
         alice.serve("count", handler)
-        with pytest.raises(swim.Refused, match="ask for many"):
+        with pytest.raises(swim.Refused, match="ask_many"):
             await bob.ask("count", 2)
         answers = [answer async for answer in bob.ask_many("count", 3)]
         assert answers == [("alice", 0, None), ("alice", 1, None), ("alice", 2, None)]

@@ -57,7 +57,7 @@ async def test_a_call_to_a_member_in_rust_that_is_killed_ends_as_lost(member, ru
         call = asyncio.create_task(alice.ask("rust/wait", timeout=100))
         assert await rust.read() == "waiting"
         rust.process.kill()
-        with pytest.raises(ConnectionError, match="before the answer came") as lost:
+        with pytest.raises(ConnectionError, match="before the response arrived") as lost:
             await call
         assert lost.value.may_have_run
 

@@ -107,7 +107,10 @@ impl Answers {
             }
             RawResponse::End => match number {
                 Some(part) => Payload::new(Header::End { call, part, load }, Bytes::new()),
-                None => Payload::fault(call, &CallError::refused("the answer came in parts: ask for many")),
+                None => Payload::fault(
+                    call,
+                    &CallError::refused("the handler streams its response; use `ask_many`"),
+                ),
             },
             RawResponse::Fault(fault) => Payload::fault(call, &fault),
         };

@@ -77,7 +77,7 @@ impl CallError {
 
     /// Creates the error that replaces a response which cannot be sent.
     pub(crate) fn unsent(error: SendError) -> Self {
-        Self::refused("the answer cannot be sent").with("reason", &error.to_string())
+        Self::refused("the response cannot be sent").with("reason", &error.to_string())
     }
 
     /// Adds context, such as the name of a file. Pairs beyond the 16th, or beyond 1 KiB of text in all, are ignored.
@@ -171,8 +171,8 @@ impl CallErrorKind {
             Self::Busy => "the member did not take the request",
             Self::Unreachable => "the member cannot be reached",
             Self::Cancelled => "the request was cancelled",
-            Self::TimedOut => "no answer came in time",
-            Self::Lost => "the connection to the member broke before the answer came",
+            Self::TimedOut => "no response arrived in time",
+            Self::Lost => "the connection to the member broke before the response arrived",
             Self::TooLong => "the request is too long",
         }
     }

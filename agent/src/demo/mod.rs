@@ -300,7 +300,7 @@ fn steps(roles: &Roles, config: &Config) -> [Step; 7] {
                 title: format!("the process of {victim} is killed, and its host continues"),
                 about: wrap(
                     "Every node keeps idle connections to two members. The kernel closes those of a process that ends, \
-                     and refuses new ones. Each node checks that itself, so no suspicion is needed.",
+                     and refuses new ones. Each node checks that itself, and waits for no suspicion to expire.",
                 ),
                 action: Some((victim.clone(), "is killed".into())),
                 goal: format!("all {others} survivors know that {victim} failed"),

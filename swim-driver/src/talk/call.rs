@@ -137,7 +137,9 @@ impl<A, F: Format<A>> Call<A, F> {
                     Err(CallErrorKind::NoHandler.into())
                 }
                 Some(CallEvent::Done { .. }) => Err(CallErrorKind::TimedOut.into()),
-                Some(CallEvent::End(_)) => Err(CallError::refused("the answer came in parts: ask for many")),
+                Some(CallEvent::End(_)) => {
+                    Err(CallError::refused("the handler streams its response; use `ask_many`"))
+                }
                 None => Err(CallError::new(CallErrorKind::Lost, "this member has ended")),
                 Some(_) => continue,
             };

@@ -278,7 +278,7 @@ impl<A, F: Format<A>> PendingRequest<A, F> {
     fn answer(&mut self, answer: Result<A, CallError>) {
         let answer = answer.and_then(|value| encode::<A, F>(&value).map_err(CallError::from));
         if let Ok(body) = &answer {
-            trace_message("an answer", body);
+            trace_message("a response", body);
         }
         self.is_answered = true;
         self.shared.answer(self.request, answer.map_or_else(RawResponse::Fault, RawResponse::Last));
@@ -311,7 +311,7 @@ impl<A, F> PendingRequest<A, F> {
 impl<A, F> Drop for PendingRequest<A, F> {
     fn drop(&mut self) {
         if !self.is_answered {
-            let fault = CallError::refused("the handler ended without an answer");
+            let fault = CallError::refused("the handler ended without a response");
             self.shared
                 .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Fault(fault)));
         }
@@ -343,7 +343,7 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
     /// [`CallError`], if the caller no longer waits or the response cannot be sent. The handler should return then.
     pub async fn send(&mut self, value: &A) -> Result<(), CallError> {
         let body = encode::<A, F>(value)?;
-        trace_message("an answer", &body);
+        trace_message("a response", &body);
         let part = RawResponse::Part(body);
         self.shared.answer_when_read(self.request, &part).await
     }

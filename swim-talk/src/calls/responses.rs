@@ -67,7 +67,7 @@ impl Calls {
             return violated!("only an open request accepts parts");
         };
         let why = match error {
-            PartsError::Gap => "a part of the answer is missing",
+            PartsError::Gap => "a part of the response is missing",
             PartsError::Unread => {
                 count(&mut cx.stats.replies_unread);
                 "more parts arrived than the caller has read"

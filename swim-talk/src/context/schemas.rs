@@ -169,7 +169,7 @@ impl Context {
     ) -> Result<(), CodecError> {
         let error = |why: &Difference| CodecError::new(&own.mismatch(why));
         let Some(text) = self.schemas.text(remote) else {
-            let text = "its type has another form, and its sender left before it had sent that".into();
+            let text = "its type has another schema, and its sender left before sending it".into();
             return Err(error(&Difference { is_in_answer: false, text }));
         };
         let compared = compare(text, own.text()).map_err(|why| error(&why));

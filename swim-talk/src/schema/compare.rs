@@ -31,7 +31,10 @@ pub(crate) struct Difference {
 /// Returns whether a reader can decode the values of a sender.
 pub(crate) fn compare(sent: &str, read: &str) -> Result<(), Difference> {
     let (Some(sent), Some(read)) = (Parts::parse(sent), Parts::parse(read)) else {
-        return Err(Difference { is_in_answer: false, text: "its sender has sent a malformed form".into() });
+        return Err(Difference {
+            is_in_answer: false,
+            text: "its sender has sent a malformed schema".into(),
+        });
     };
     let compare = |is_in_answer, [one, other]: [usize; 2], sides| {
         let (sent, read, seen) = (&sent, &read, BTreeSet::new());

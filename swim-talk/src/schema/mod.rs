@@ -119,7 +119,7 @@ impl Schema {
     /// Returns the error for a value of another type.
     pub(crate) fn mismatch(&self, why: &Difference) -> String {
         let Difference { is_in_answer, text } = why;
-        let what = if *is_in_answer { ("its answer", self.answer) } else { ("it", self.name) };
+        let what = if *is_in_answer { ("its response", self.answer) } else { ("it", self.name) };
         alloc::format!(
             "{} is no {}: {text}. Add variants at the end, and give other types a topic of another name",
             what.0,

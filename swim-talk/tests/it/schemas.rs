@@ -151,7 +151,7 @@ fn answers_of_another_type_are_refused_before_the_request_runs() {
     run(&mut cluster, ms(1_000));
     let Some(CallEvent::Fault(_, fault)) = cluster.app(nodes[0]).reply(call) else { panic!() };
     let text = fault.to_string();
-    assert!(text.contains("its answer is no u32: its caller has i32, and its server u32"), "{text}");
+    assert!(text.contains("its response is no u32: its caller has i32, and its server u32"), "{text}");
     assert_eq!(cluster.app(nodes[1]).served, 0);
 }
 
