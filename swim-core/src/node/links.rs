@@ -30,8 +30,11 @@ use crate::stats::DropReason;
 use crate::transport::exchange::{Exchange, Phase, Request};
 use crate::transport::{Outgoing, PAYLOADS_MAX};
 
-/// Maximum length of a frame, in bytes. With its prefix, it fits one read of a driver.
+/// Maximum length of a received frame, in bytes. With its prefix, it fits one read of a driver.
 const FRAME_MAX: usize = 65_535 - STREAM_PREFIX_LEN;
+/// Maximum length of a written frame, in bytes. Linux passes on at most 64 KiB at a time, with the headers of TCP/IP. The
+/// tail of a longer frame arrives alone, which costs a read and a copy.
+const WRITE_MAX: usize = 62_000;
 /// Minimum length of a frame, in bytes.
 const FRAME_MIN: usize = 40;
 
@@ -273,9 +276,9 @@ impl Node {
         }
         let header = self.cx.headers.next_on_link(peer.destination())?;
         let mut frame = if *is_paired {
-            self.cx.keyring.stream_frame_to(*peer, &header, FRAME_MAX, buf)
+            self.cx.keyring.stream_frame_to(*peer, &header, WRITE_MAX, buf)
         } else {
-            self.cx.keyring.stream_frame(&header, FRAME_MAX, buf)
+            self.cx.keyring.stream_frame(&header, WRITE_MAX, buf)
         };
         let cookie = |value: u64| Cookie::from_bytes(value.to_be_bytes());
         let mut fits = frame.push(&Message::Echo(Echo { cookie: cookie(*echo) }));

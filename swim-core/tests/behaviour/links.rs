@@ -101,6 +101,22 @@ fn a_link_carries_frames_in_both_directions() {
     }
 }
 
+/// Earlier releases fill their frames.
+#[test]
+fn a_link_accepts_longer_frames_than_it_writes() {
+    let mut pair = linked_pair([keyring(), keyring()]);
+    let (mut link, _) = pair.node(ALICE).dial_link(name("bob").id()).unwrap();
+    let header = Puppet::new("bob", BOB).in_epoch(1).header(name("alice").id().destination());
+    let (mut keyring, mut longest) = (keyring(), Vec::new());
+    let mut frame = keyring.stream_frame(&header, 65_531, &mut longest);
+    let challenge = Challenge { nonce: Nonce::from_u64(0), cookie: Cookie::from_bytes([1; 8]) };
+    assert!(frame.push(&Message::Challenge(challenge)) && frame.push_payload(&[&[7; 65_400]]));
+    frame.seal();
+    assert_eq!(read(pair.node(ALICE), &mut link, &longest), Ok(vec![vec![7; 65_400]]));
+    let mut bytes = Vec::new();
+    assert!(!pair.node(ALICE).link_frame(&mut link, &mut bytes).unwrap().push_payload(&[&[7; 62_000]]));
+}
+
 fn identity(of: &str) -> Identity {
     OperatorKey::new([7; 32], 0).identity(name(of), [of.as_bytes()[0]; 32], 1)
 }
