@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::problem::Problem;
 
 pub(crate) use swim_driver::internal::{
-    check_folder, folder_of, follow_links, replace, with_suffix, write_error,
+    check_folder, folder_of, follow_links, remove, replace, with_suffix, write_error,
 };
 
 /// Writes a new file that only this user can read. Returns an error if the file exists.

@@ -17,7 +17,6 @@
 //! settings when a command changed the register, and the one that the command set.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use zeroize::Zeroizing;
 
 use crate::adapter::Handle;
 use crate::credentials::{fingerprints, read_key};
-use crate::files::{self, follow_links, replace, with_suffix};
+use crate::files::{self, follow_links, remove, replace, with_suffix};
 use crate::problem::{Problem, warn};
 use crate::registers::is_maintenance;
 use crate::sync::Mutex;
@@ -180,10 +179,7 @@ impl KeyRecord {
     fn write(&self) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let Some(KeyChanges { ring, installed }) = &self.changes else {
-            return fs::remove_file(file).or_else(|error| match error.kind() {
-                io::ErrorKind::NotFound => Ok(()),
-                _ => Err(error),
-            });
+            return remove(file);
         };
         // Allocated once: a string that grows leaves copies of its secrets in memory.
         let mut text = Zeroizing::new(String::with_capacity(KEYS_MAX));

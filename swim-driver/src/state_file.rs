@@ -295,12 +295,25 @@ fn check_free(file: &Path) -> Result<(), StateError> {
 
 /// Replaces the content of a file atomically: after a power failure, it has either the old or the new content.
 pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    static SYNC_FAILED: Once = Once::new();
     let new = with_suffix(file, NEW);
     let mut opened = private().write(true).create(true).truncate(true).open(&new)?;
     opened.write_all(content)?;
     opened.sync_all()?;
     fs::rename(&new, file)?;
+    sync_folder_of(file)
+}
+
+/// Removes a file, if it exists, so that it does not return after a power failure.
+pub fn remove(file: &Path) -> io::Result<()> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        // An earlier attempt may have removed the file, and failed to sync its folder.
+        _ => sync_folder_of(file),
+    }
+}
+
+fn sync_folder_of(file: &Path) -> io::Result<()> {
+    static SYNC_FAILED: Once = Once::new();
     // Windows flushes renames by itself. Some other file systems cannot sync folders, but the file is complete.
     let folder = folder_of(file);
     if cfg!(unix)
