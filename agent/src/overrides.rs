@@ -276,7 +276,10 @@ impl TagOverrides {
     }
 
     /// Saves registers that a command has set, or removed if the value is `None`.
-    pub(crate) fn record<'a>(&self, changes: impl Iterator<Item = (&'a String, Option<&'a String>)>) {
+    pub(crate) fn record<'a>(
+        &self,
+        changes: impl Iterator<Item = (&'a String, Option<&'a String>)>,
+    ) -> Result<(), String> {
         let mut record = self.0.lock();
         // The state itself contains the registers about maintenance.
         for (key, value) in changes.filter(|(key, _)| !is_maintenance(key)) {
@@ -287,12 +290,12 @@ impl TagOverrides {
                 record.changes.insert(key.clone(), [configured, value.cloned()]);
             }
         }
-        let Some(file) = &record.file else { return };
+        let Some(file) = &record.file else { return Ok(()) };
         let written = serde_json::to_vec(&record.changes).map_err(io::Error::other);
-        if let Err(error) = written.and_then(|text| replace(file, &text)) {
+        written.and_then(|text| replace(file, &text)).map_err(|error| {
             let (file, why) = (file.display(), files::write_error(&error));
-            warn(&format!("a restart will undo the changes of tags by commands: cannot write {file}: {why}"));
-        }
+            format!("the tags have changed, but a restart will undo this: cannot write {file}: {why}")
+        })
     }
 }
 
@@ -323,7 +326,7 @@ mod tests {
         let settings = tags(&[("role", "web"), ("zone-x", "a")]);
         assert_eq!(overrides.apply(settings.clone()), settings);
         let (drain, yes, role) = ("drain".to_owned(), "yes".to_owned(), "role".to_owned());
-        overrides.record([(&drain, Some(&yes)), (&role, None)].into_iter());
+        overrides.record([(&drain, Some(&yes)), (&role, None)].into_iter()).expect("there is no file");
         assert_eq!(overrides.apply(settings), tags(&[("drain", "yes"), ("zone-x", "a")]));
         let other = tags(&[("role", "db"), ("zone-x", "a")]);
         assert_eq!(overrides.apply(other), tags(&[("drain", "yes"), ("role", "db"), ("zone-x", "a")]));

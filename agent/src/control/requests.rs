@@ -124,8 +124,7 @@ impl Agent {
         }
         self.handle.with(|member, now| registers::update(member, now, &tags.delete_tags, &tags.tags))?;
         let removed = tags.delete_tags.iter().map(|key| (key, None));
-        self.overrides.tags.record(removed.chain(tags.tags.iter().map(|(key, value)| (key, Some(value)))));
-        Ok(())
+        self.overrides.tags.record(removed.chain(tags.tags.iter().map(|(key, value)| (key, Some(value)))))
     }
 
     /// Removes the registers about maintenance when it ends, so that operators need not remember it.
