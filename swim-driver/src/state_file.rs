@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{mem, process};
@@ -19,7 +19,7 @@ use swim_core::{
 use crate::Error;
 use crate::handle::Handle;
 use crate::state::EndWaiter;
-use crate::system::files::{lock, private};
+use crate::system::files::{lock, private, sync_folder};
 
 /// Suffix of a file that is being written.
 const NEW: &str = ".new";
@@ -300,7 +300,7 @@ pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     opened.write_all(content)?;
     opened.sync_all()?;
     fs::rename(&new, file)?;
-    sync_folder_of(file)
+    sync_folder(folder_of(file))
 }
 
 /// Removes a file, if it exists, so that it does not return after a power failure.
@@ -308,25 +308,8 @@ pub fn remove(file: &Path) -> io::Result<()> {
     match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         // An earlier attempt may have removed the file, and failed to sync its folder.
-        _ => sync_folder_of(file),
+        _ => sync_folder(folder_of(file)),
     }
-}
-
-fn sync_folder_of(file: &Path) -> io::Result<()> {
-    static SYNC_FAILED: Once = Once::new();
-    // Windows flushes renames by itself. Some other file systems cannot sync folders, but the file is complete.
-    let folder = folder_of(file);
-    if cfg!(unix)
-        && let Err(error) = File::open(folder).and_then(|folder| folder.sync_all())
-    {
-        let folder = folder.display();
-        SYNC_FAILED.call_once(|| {
-            tracing::warn!(
-                "cannot sync {folder}: {error}. After a power failure, its files may be older versions"
-            );
-        });
-    }
-    Ok(())
 }
 
 /// Follows symbolic links, also to a file that does not exist.

@@ -1,4 +1,4 @@
-//! Private files and locks. On Windows, other users cannot open the profile folder of a user.
+//! Private files, locks, and syncing folders. On Windows, other users cannot open the profile folder of a user.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -34,4 +34,30 @@ pub(crate) fn lock(file: &Path) -> io::Result<Option<File>> {
         Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Ok(None),
         opened => opened.map(Some),
     }
+}
+
+/// Makes the renames and removals in a folder durable. Only warns if the folder can never be synced, as on some file systems.
+#[cfg(unix)]
+pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
+    use rustix::io::Errno;
+    const TRANSIENT: [Errno; 6] =
+        [Errno::IO, Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
+    static WARNING: std::sync::Once = std::sync::Once::new();
+    let Err(error) = File::open(folder).and_then(|folder| folder.sync_all()) else { return Ok(()) };
+    if Errno::from_io_error(&error).is_some_and(|errno| TRANSIENT.contains(&errno)) {
+        return Err(error);
+    }
+    let folder = folder.display();
+    WARNING.call_once(|| {
+        tracing::warn!(
+            "cannot sync {folder}: {error}. After a power failure, its files may be older versions"
+        );
+    });
+    Ok(())
+}
+
+/// Windows flushes renames by itself.
+#[cfg(windows)]
+pub(crate) fn sync_folder(_folder: &Path) -> io::Result<()> {
+    Ok(())
 }
