@@ -186,7 +186,9 @@ impl StateFile {
             let (end, snapshot) = (EndWaiter::new(&shared), || shared.lock().machine.node().snapshot());
             while !end.wait(CHECK_INTERVAL) {
                 elapsed = elapsed.saturating_add(CHECK_INTERVAL);
-                if has_important_change(shared.lock().machine.node(), &mut saved) || elapsed >= interval {
+                let has_changed = has_important_change(shared.lock().machine.node(), &mut saved);
+                // The change that a failed write was to save is still unsaved.
+                if has_changed || self.failure.is_some() || elapsed >= interval {
                     elapsed = Duration::ZERO;
                     let failure = self.write(&snapshot()).err().map(|error| error.to_string());
                     // One warning, even if the disk is full for hours.
