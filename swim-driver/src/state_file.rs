@@ -71,6 +71,8 @@ impl From<StateError> for Error {
 pub struct StateFile {
     file: PathBuf,
     lock: Option<File>,
+    /// Set while a full disk keeps the folder from being created.
+    lacks_folder: bool,
     warn: fn(&str),
     /// Reason why the last write failed.
     failure: Option<String>,
@@ -86,16 +88,19 @@ impl StateFile {
         name.and_then(|_| check_folder(&file)).map_err(|error| StateError::Write(file.clone(), error))?;
         check_free(&file)?;
         check_free(&with_suffix(&file, NEW))?;
-        Ok(Self { file, lock: None, warn, failure: None, configured: Vec::new() })
+        Ok(Self { file, lock: None, lacks_folder: false, warn, failure: None, configured: Vec::new() })
     }
 
     /// Creates the folder, and keeps others from using the file until the member with this name has ended.
     pub fn lock(&mut self, name: &Name) -> Result<(), StateError> {
         let file = with_suffix(&self.file, ".lock");
-        if let Err(error) = fs::create_dir_all(folder_of(&file))
-            && error.kind() != io::ErrorKind::StorageFull
-        {
-            return Err(StateError::Write(self.file.clone(), error));
+        match fs::create_dir_all(folder_of(&file)) {
+            // The first write reports it.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                self.lacks_folder = true;
+                return Ok(());
+            }
+            created => created.map_err(|error| StateError::Write(self.file.clone(), error))?,
         }
         match lock(&file) {
             Ok(Some(mut lock)) => {
@@ -214,7 +219,12 @@ impl StateFile {
         started.inspect_err(|_| handle.shared().lock().is_saving = false)
     }
 
-    fn write(&self, snapshot: &[u8]) -> Result<(), StateError> {
+    fn write(&mut self, snapshot: &[u8]) -> Result<(), StateError> {
+        if self.lacks_folder {
+            fs::create_dir_all(folder_of(&self.file))
+                .map_err(|error| StateError::Write(self.file.clone(), error))?;
+            self.lacks_folder = false;
+        }
         replace(&self.file, self.for_next_run(snapshot).as_deref().unwrap_or(snapshot))
             .map_err(|error| StateError::Write(self.file.clone(), error))
     }

@@ -240,3 +240,17 @@ fn a_command_fails_if_its_directory_cannot_be_flushed() {
         assert!(error.contains("a restart will undo this"), "{error}");
     });
 }
+
+#[test]
+fn a_node_starts_on_a_full_disk_and_creates_its_directory_later() {
+    sim_kernel::run(0, |sim| {
+        let host = start_node(sim, NAMES[0]);
+        host.set_free_space(0);
+        sleep(3 * SECOND);
+        let mut node = connect(NAMES[0]).unwrap();
+        host.set_free_space(1 << 20);
+        sleep(2 * SECOND);
+        node.tags(&[("role", "db")], &[]).unwrap();
+        assert_clean_starts(&[host]);
+    });
+}
