@@ -24,6 +24,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const TICK: Duration = Duration::from_millis(500);
 /// Ticks after which a call is overdue: its timeout, and some to handle it. A pause of the host counts as one tick.
 const CALL_TICKS: u32 = 7;
+/// Length of a text that exceeds the buffers of a connection, and so is written in parts.
+const LONG: usize = 300_000;
 
 type Name = &'static str;
 
@@ -43,7 +45,7 @@ struct Ledger {
     started: BTreeSet<u32>,
     /// Calls whose error says that no handler has started.
     rejected: BTreeSet<u32>,
-    /// Callers and members that have responded to them.
+    /// Callers and members that have responded to their long request.
     responded: BTreeSet<(Name, Name)>,
 }
 
@@ -133,6 +135,8 @@ impl Cluster {
             Ok(handle)
         };
         if name == "smol" {
+            // smol panics if it starts without free descriptors. Reading the key file has just shown that there are some.
+            smol::block_on(smol::spawn(async {}));
             return Ok(Self::Smol(spawn(adapter_smol::talk::member("test", name, key))?));
         }
         let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -153,7 +157,7 @@ impl Cluster {
     /// Leaves the cluster, and waits until the state is saved.
     fn leave(&self) {
         match self {
-            Self::Tokio(handle, _) | Self::Smol(handle) => smol::block_on(async {
+            Self::Tokio(handle, _) | Self::Smol(handle) => smol::future::block_on(async {
                 handle.leave().await;
                 handle.closed().await;
             }),
@@ -184,7 +188,7 @@ impl Cluster {
     }
 }
 
-/// Returns a number as text. Some texts are longer than a datagram, or than the buffer of a socket.
+/// Returns a number as text. Some texts are longer than a datagram.
 fn padded(number: u32) -> String {
     let length = [0, 0, 0, 0, 100, 2_000, 2_000, 70_000][random(8) as usize];
     number.to_string() + &" ".repeat(length)
@@ -194,7 +198,10 @@ fn padded(number: u32) -> String {
 fn call_members(name: Name, cluster: &Cluster, ledger: &SharedLedger, ticks: &AtomicU32) {
     for member in NAMES.into_iter().filter(|member| *member != name).cycle() {
         let number = ledger.next_number();
-        let request = (number, padded(number));
+        // Any call may fail during the faults, so only a later one can show that partial writes work.
+        let is_long =
+            ledger.lock().phase != Phase::Faults && !ledger.lock().responded.contains(&(name, member));
+        let request = (number, if is_long { "long".repeat(LONG / 4) } else { padded(number) });
         ticks.store(0, Relaxed);
         let result = cluster.ask(member, &request);
         ticks.store(0, Relaxed);
@@ -204,7 +211,9 @@ fn call_members(name: Name, cluster: &Cluster, ledger: &SharedLedger, ticks: &At
                     response == (member.to_owned(), number, request.1),
                     "a wrong response to call {number}"
                 );
-                ledger.lock().responded.insert((name, member));
+                if is_long {
+                    ledger.lock().responded.insert((name, member));
+                }
             }
             Err(error) if error.kind().may_have_run() => println!("call {number} to {member}: {error}"),
             Err(error) => {
