@@ -17,7 +17,6 @@
 //! settings when a command changed the register, and the one that the command set.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use zeroize::Zeroizing;
 
 use crate::adapter::Handle;
 use crate::credentials::{fingerprints, read_key};
-use crate::files::{self, follow_links, replace, with_suffix};
+use crate::files::{self, follow_links, remove, replace, with_suffix};
 use crate::problem::{Problem, warn};
 use crate::registers::is_maintenance;
 use crate::sync::Mutex;
@@ -180,10 +179,7 @@ impl KeyRecord {
     fn write(&self) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let Some(KeyChanges { ring, installed }) = &self.changes else {
-            return fs::remove_file(file).or_else(|error| match error.kind() {
-                io::ErrorKind::NotFound => Ok(()),
-                _ => Err(error),
-            });
+            return remove(file);
         };
         // Allocated once: a string that grows leaves copies of its secrets in memory.
         let mut text = Zeroizing::new(String::with_capacity(KEYS_MAX));
@@ -280,7 +276,10 @@ impl TagOverrides {
     }
 
     /// Saves registers that a command has set, or removed if the value is `None`.
-    pub(crate) fn record<'a>(&self, changes: impl Iterator<Item = (&'a String, Option<&'a String>)>) {
+    pub(crate) fn record<'a>(
+        &self,
+        changes: impl Iterator<Item = (&'a String, Option<&'a String>)>,
+    ) -> Result<(), String> {
         let mut record = self.0.lock();
         // The state itself contains the registers about maintenance.
         for (key, value) in changes.filter(|(key, _)| !is_maintenance(key)) {
@@ -291,12 +290,12 @@ impl TagOverrides {
                 record.changes.insert(key.clone(), [configured, value.cloned()]);
             }
         }
-        let Some(file) = &record.file else { return };
+        let Some(file) = &record.file else { return Ok(()) };
         let written = serde_json::to_vec(&record.changes).map_err(io::Error::other);
-        if let Err(error) = written.and_then(|text| replace(file, &text)) {
+        written.and_then(|text| replace(file, &text)).map_err(|error| {
             let (file, why) = (file.display(), files::write_error(&error));
-            warn(&format!("a restart will undo the changes of tags by commands: cannot write {file}: {why}"));
-        }
+            format!("the tags have changed, but a restart will undo this: cannot write {file}: {why}")
+        })
     }
 }
 
@@ -327,7 +326,7 @@ mod tests {
         let settings = tags(&[("role", "web"), ("zone-x", "a")]);
         assert_eq!(overrides.apply(settings.clone()), settings);
         let (drain, yes, role) = ("drain".to_owned(), "yes".to_owned(), "role".to_owned());
-        overrides.record([(&drain, Some(&yes)), (&role, None)].into_iter());
+        overrides.record([(&drain, Some(&yes)), (&role, None)].into_iter()).expect("there is no file");
         assert_eq!(overrides.apply(settings), tags(&[("drain", "yes"), ("zone-x", "a")]));
         let other = tags(&[("role", "db"), ("zone-x", "a")]);
         assert_eq!(overrides.apply(other), tags(&[("drain", "yes"), ("role", "db"), ("zone-x", "a")]));

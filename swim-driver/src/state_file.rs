@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{mem, process};
@@ -19,7 +19,7 @@ use swim_core::{
 use crate::Error;
 use crate::handle::Handle;
 use crate::state::EndWaiter;
-use crate::system::files::{lock, private};
+use crate::system::files::{lock, private, sync_folder};
 
 /// Suffix of a file that is being written.
 const NEW: &str = ".new";
@@ -71,6 +71,8 @@ impl From<StateError> for Error {
 pub struct StateFile {
     file: PathBuf,
     lock: Option<File>,
+    /// Set while a full disk keeps the folder from being created.
+    lacks_folder: bool,
     warn: fn(&str),
     /// Reason why the last write failed.
     failure: Option<String>,
@@ -86,16 +88,19 @@ impl StateFile {
         name.and_then(|_| check_folder(&file)).map_err(|error| StateError::Write(file.clone(), error))?;
         check_free(&file)?;
         check_free(&with_suffix(&file, NEW))?;
-        Ok(Self { file, lock: None, warn, failure: None, configured: Vec::new() })
+        Ok(Self { file, lock: None, lacks_folder: false, warn, failure: None, configured: Vec::new() })
     }
 
     /// Creates the folder, and keeps others from using the file until the member with this name has ended.
     pub fn lock(&mut self, name: &Name) -> Result<(), StateError> {
         let file = with_suffix(&self.file, ".lock");
-        if let Err(error) = fs::create_dir_all(folder_of(&file))
-            && error.kind() != io::ErrorKind::StorageFull
-        {
-            return Err(StateError::Write(self.file.clone(), error));
+        match fs::create_dir_all(folder_of(&file)) {
+            // The first write reports it.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                self.lacks_folder = true;
+                return Ok(());
+            }
+            created => created.map_err(|error| StateError::Write(self.file.clone(), error))?,
         }
         match lock(&file) {
             Ok(Some(mut lock)) => {
@@ -186,7 +191,9 @@ impl StateFile {
             let (end, snapshot) = (EndWaiter::new(&shared), || shared.lock().machine.node().snapshot());
             while !end.wait(CHECK_INTERVAL) {
                 elapsed = elapsed.saturating_add(CHECK_INTERVAL);
-                if has_important_change(shared.lock().machine.node(), &mut saved) || elapsed >= interval {
+                let has_changed = has_important_change(shared.lock().machine.node(), &mut saved);
+                // The change that a failed write was to save is still unsaved.
+                if has_changed || self.failure.is_some() || elapsed >= interval {
                     elapsed = Duration::ZERO;
                     let failure = self.write(&snapshot()).err().map(|error| error.to_string());
                     // One warning, even if the disk is full for hours.
@@ -212,7 +219,12 @@ impl StateFile {
         started.inspect_err(|_| handle.shared().lock().is_saving = false)
     }
 
-    fn write(&self, snapshot: &[u8]) -> Result<(), StateError> {
+    fn write(&mut self, snapshot: &[u8]) -> Result<(), StateError> {
+        if self.lacks_folder {
+            fs::create_dir_all(folder_of(&self.file))
+                .map_err(|error| StateError::Write(self.file.clone(), error))?;
+            self.lacks_folder = false;
+        }
         replace(&self.file, self.for_next_run(snapshot).as_deref().unwrap_or(snapshot))
             .map_err(|error| StateError::Write(self.file.clone(), error))
     }
@@ -295,25 +307,21 @@ fn check_free(file: &Path) -> Result<(), StateError> {
 
 /// Replaces the content of a file atomically: after a power failure, it has either the old or the new content.
 pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    static SYNC_FAILED: Once = Once::new();
     let new = with_suffix(file, NEW);
     let mut opened = private().write(true).create(true).truncate(true).open(&new)?;
     opened.write_all(content)?;
     opened.sync_all()?;
     fs::rename(&new, file)?;
-    // Windows flushes renames by itself. Some other file systems cannot sync folders, but the file is complete.
-    let folder = folder_of(file);
-    if cfg!(unix)
-        && let Err(error) = File::open(folder).and_then(|folder| folder.sync_all())
-    {
-        let folder = folder.display();
-        SYNC_FAILED.call_once(|| {
-            tracing::warn!(
-                "cannot sync {folder}: {error}. After a power failure, its files may be older versions"
-            );
-        });
+    sync_folder(folder_of(file))
+}
+
+/// Removes a file, if it exists, so that it does not return after a power failure.
+pub fn remove(file: &Path) -> io::Result<()> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        // An earlier attempt may have removed the file, and failed to sync its folder.
+        _ => sync_folder(folder_of(file)),
     }
-    Ok(())
 }
 
 /// Follows symbolic links, also to a file that does not exist.
