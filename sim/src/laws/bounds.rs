@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use swim_core::{Event, Fact, REGISTERS_MAX, Stats};
+use swim_core::{Event, Fact, Instant, REGISTERS_MAX, Stats};
 
 use super::step::{Attacker, Input, NodeStep};
+use crate::Arrival;
 
 /// B1: a member table has at most [`max_members`](swim_core::Config::max_members) rows. Remembers the highest setting, as
 /// the node forgets no member when the setting is lowered.
@@ -44,7 +45,17 @@ const STORED_RESPONSES: usize = 64;
 
 /// B7: in a quiet cluster a node has no gossip, no relayed probes, no streams except to departed members, and no deadlines
 /// except for probes and reconnects.
-pub(super) fn quiet_nodes_have_no_work(step: &NodeStep<'_>) -> Result<(), String> {
+///
+/// Remembers when streams were accepted. Each may last until its timeout: a node cannot keep others from connecting, and TCP
+/// repeats a SYN minutes after a partition.
+pub(super) fn quiet_nodes_have_no_work(
+    accepted: &mut Vec<Instant>,
+    step: &NodeStep<'_>,
+) -> Result<(), String> {
+    accepted.retain(|&at| step.time.since(at) <= step.config.stream_timeout);
+    if let Some((_, Arrival::Accepted { .. })) = step.arrival {
+        accepted.push(step.time);
+    }
     // Streams of before the quiet phase may last until their timeout.
     let is_settled =
         step.quiet_since.is_some_and(|since| step.time.since(since) > step.config.stream_timeout);
@@ -55,10 +66,10 @@ pub(super) fn quiet_nodes_have_no_work(step: &NodeStep<'_>) -> Result<(), String
     // Includes members that had departed before the node learned of them, which its table does not list.
     let departed = step.truth.addr_count().saturating_sub(step.live);
     let responses = if step.config.heal_interval > LONG_HEAL_INTERVAL { STORED_RESPONSES } else { 0 };
-    let deadlines = PROBING_DEADLINES + RECONNECTS + responses + departed;
+    let deadlines = PROBING_DEADLINES + RECONNECTS + responses + departed + accepted.len();
     // A node that knows no other keeps what it has announced for the first one that joins.
     let has_gossip = step.live > 1 && load.claims + load.registers + load.relays > 0;
-    if has_gossip || load.streams > RECONNECTS || load.deadlines > deadlines {
+    if has_gossip || load.streams > RECONNECTS + accepted.len() || load.deadlines > deadlines {
         return Err(format!(
             "has {load:?} in progress in a quiet cluster, where {departed} members are dead or left"
         ));
@@ -208,7 +219,7 @@ mod tests {
 
     #[test]
     fn work_in_a_quiet_cluster_is_reported() {
-        quiet(Load { deadlines: 3, ..Load::default() }).obeys(&mut quiet_nodes_have_no_work);
+        quiet(Load { deadlines: 3, ..Load::default() }).obeys(&mut each_run(quiet_nodes_have_no_work));
         for load in [
             Load { claims: 1, ..Load::default() },
             Load { registers: 1, ..Load::default() },
@@ -216,15 +227,25 @@ mod tests {
             Load { streams: 4, ..Load::default() },
             Load { deadlines: 9, ..Load::default() },
         ] {
-            quiet(load).violates(&mut quiet_nodes_have_no_work, "in a quiet cluster");
-            TestStep { now: at(20), ..quiet(load) }.obeys(&mut quiet_nodes_have_no_work);
+            quiet(load).violates(&mut each_run(quiet_nodes_have_no_work), "in a quiet cluster");
+            TestStep { now: at(20), ..quiet(load) }.obeys(&mut each_run(quiet_nodes_have_no_work));
         }
+    }
+
+    #[test]
+    fn an_accepted_stream_may_last_until_its_timeout() {
+        let law = &mut each_run(quiet_nodes_have_no_work);
+        let busy = || quiet(Load { streams: 4, ..Load::default() });
+        let arrival = Some((swim_core::StreamId::Accepted(1), Arrival::Accepted { from: addr(2) }));
+        TestStep { arrival, ..busy() }.obeys(law);
+        TestStep { now: at(40), ..busy() }.obeys(law);
+        TestStep { now: at(41), ..busy() }.violates(law, "in a quiet cluster");
     }
 
     #[test]
     fn a_node_alone_may_keep_its_gossip() {
         let step = quiet(Load { claims: 1, ..Load::default() });
-        TestStep { live: 1, ..step }.obeys(&mut quiet_nodes_have_no_work);
+        TestStep { live: 1, ..step }.obeys(&mut each_run(quiet_nodes_have_no_work));
     }
 
     #[test]
@@ -233,16 +254,16 @@ mod tests {
         step.live = 1;
         step.truth.set_addr(&name("me"), &addr(1));
         step.truth.set_addr(&name("x"), &addr(2));
-        step.obeys(&mut quiet_nodes_have_no_work);
+        step.obeys(&mut each_run(quiet_nodes_have_no_work));
     }
 
     #[test]
     fn responses_may_be_stored_for_a_long_heal_interval() {
         let mut step = quiet(Load { deadlines: 9, ..Load::default() });
         step.config.heal_interval = LONG_HEAL_INTERVAL * 2;
-        step.obeys(&mut quiet_nodes_have_no_work);
+        step.obeys(&mut each_run(quiet_nodes_have_no_work));
         step.load.deadlines += STORED_RESPONSES;
-        step.violates(&mut quiet_nodes_have_no_work, "in a quiet cluster");
+        step.violates(&mut each_run(quiet_nodes_have_no_work), "in a quiet cluster");
     }
 
     #[test]

@@ -205,7 +205,7 @@ fn laws() -> Vec<Law> {
         law("S19", WITHOUT_ATTACKER, each_run(datagrams::returned_pings_are_recognised)),
         law("S20", ALWAYS, each_run(datagrams::misdirected_frames_are_not_foreign)),
         law("B3", ALWAYS, bounds::work_is_bounded),
-        law("B7", ALWAYS, bounds::quiet_nodes_have_no_work),
+        law("B7", ALWAYS, each_run(bounds::quiet_nodes_have_no_work)),
         law("L8", ALWAYS, all_nodes(registers::own_registers_are_sent_soon)),
         law("S-BYZ", ATTACKER_ALONE, each_change(claims::addresses_are_real)),
         law("L11", WITHOUT_ATTACKER, all_nodes(events::flapping_slows_down)),
