@@ -13,8 +13,8 @@ use crate::epoll::Epoll;
 use crate::kernel::MILLISECOND;
 use crate::thread::Turn;
 use crate::{
-    class, clock, counter, descriptor, epoll, file, lock, options, pipe, process, random, signal, socket,
-    thread, unix,
+    class, clock, counter, descriptor, epoll, file, inotify, lock, options, pipe, process, random, signal,
+    socket, thread, unix,
 };
 
 /// The current directory, for calls that take a path only.
@@ -23,6 +23,10 @@ const HERE: i32 = libc::AT_FDCWD;
 /// Returns a timeout in nanoseconds. A negative one is none.
 fn milliseconds(timeout: i32) -> Option<u64> {
     u64::try_from(timeout).ok().map(|timeout| timeout * MILLISECOND)
+}
+
+fn from_timeval(time: libc::timeval) -> libc::timespec {
+    libc::timespec { tv_sec: time.tv_sec, tv_nsec: time.tv_usec.saturating_mul(1000) }
 }
 
 pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
@@ -100,6 +104,27 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_faccessat | libc::SYS_faccessat2 => file::access(kernel, args.int(0), &args.path(1)?),
         libc::SYS_chmod => file::chmod(kernel, HERE, &args.path(0)?, args.0[1]),
         libc::SYS_fchmodat => file::chmod(kernel, args.int(0), &args.path(1)?, args.0[2]),
+        libc::SYS_utime => {
+            let time = args
+                .read::<libc::utimbuf>(1)
+                .map(|times| libc::timespec { tv_sec: times.modtime, tv_nsec: 0 });
+            file::set_modified(kernel, HERE, args, time, 0)
+        }
+        libc::SYS_utimes => file::set_modified(
+            kernel,
+            HERE,
+            args,
+            args.read(1).map(|[_, time]: [_; 2]| from_timeval(time)),
+            0,
+        ),
+        libc::SYS_futimesat => {
+            let time = args.read(2).map(|[_, time]: [_; 2]| from_timeval(time));
+            file::set_modified(kernel, args.int(0), args.from(1), time, 0)
+        }
+        libc::SYS_utimensat => {
+            let time = args.read(2).map(|[_, time]: [libc::timespec; 2]| time);
+            file::set_modified(kernel, args.int(0), args.from(1), time, args.int(3))
+        }
         // All files belong to root.
         libc::SYS_chown | libc::SYS_lchown => file::access(kernel, HERE, &args.path(0)?),
         libc::SYS_fchownat => file::access(kernel, args.int(0), &args.path(1)?),
@@ -115,6 +140,10 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_timerfd_create => kernel.install(Kind::Timer(Timer::new(args.int(0))), args.int(1)),
         libc::SYS_timerfd_settime => counter::set_timer(kernel, args),
         libc::SYS_timerfd_gettime => counter::get_timer(kernel, args),
+        libc::SYS_inotify_init => inotify::init(kernel, 0),
+        libc::SYS_inotify_init1 => inotify::init(kernel, args.int(0)),
+        libc::SYS_inotify_add_watch => inotify::add_watch(kernel, args),
+        libc::SYS_inotify_rm_watch => inotify::remove_watch(kernel, args),
         libc::SYS_epoll_create => kernel.install(Kind::Epoll(Epoll::default()), 0),
         libc::SYS_epoll_create1 => kernel.install(Kind::Epoll(Epoll::default()), args.int(0)),
         libc::SYS_epoll_ctl => epoll::epoll_ctl(kernel, args),
@@ -127,12 +156,7 @@ pub(crate) fn answer(kernel: &mut Turn, number: i64, args: Args) -> Answer {
         libc::SYS_poll => epoll::poll(kernel, args, milliseconds(args.int(2))),
         libc::SYS_ppoll => epoll::poll(kernel, args, args.read(2).map(from_timespec).transpose()?),
         libc::SYS_select => {
-            let time = args.read::<libc::timeval>(4);
-            let time = time.map(|time| libc::timespec {
-                tv_sec: time.tv_sec,
-                tv_nsec: time.tv_usec.saturating_mul(1000),
-            });
-            epoll::select(kernel, args, time.map(from_timespec).transpose()?)
+            epoll::select(kernel, args, args.read(4).map(from_timeval).map(from_timespec).transpose()?)
         }
         libc::SYS_pselect6 => epoll::select(kernel, args, args.read(4).map(from_timespec).transpose()?),
 

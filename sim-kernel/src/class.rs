@@ -34,25 +34,26 @@ const CALLS: &[(Class, &str)] = &[
          epoll_wait epoll_ctl tgkill openat mkdirat fchownat newfstatat unlinkat renameat linkat symlinkat \
          readlinkat fchmodat faccessat pselect6 ppoll epoll_pwait timerfd_create eventfd fallocate \
          timerfd_settime timerfd_gettime accept4 eventfd2 epoll_create1 dup3 pipe2 preadv pwritev recvmmsg \
-         prlimit64 syncfs sendmmsg renameat2 getrandom faccessat2 epoll_pwait2",
+         prlimit64 syncfs sendmmsg renameat2 getrandom faccessat2 epoll_pwait2 inotify_init inotify_init1 \
+         inotify_add_watch inotify_rm_watch utime utimes futimesat utimensat",
     ),
     (
         Own,
         "munmap mprotect mremap madvise brk membarrier rt_sigprocmask rt_sigreturn sigaltstack \
          restart_syscall set_robust_list rseq arch_prctl prctl exit clone clone3",
     ),
-    // Hints, and settings of the scheduler and of memory.
+    // Hints, and settings of the scheduler and of memory. `sync_file_range` flushes neither metadata nor the cache of the disk.
     (
         Harmless(0),
         "fadvise64 readahead sync_file_range mlock mlock2 munlock mlockall munlockall setpriority \
          sched_setparam sched_setscheduler sched_getscheduler sched_get_priority_max sched_get_priority_min \
          sched_setaffinity ioprio_set ioprio_get personality setrlimit",
     ),
-    // Programs run as root, alone in their session, and the times of files are those of their changes.
+    // Programs run as root, alone in their session.
     (
         Harmless(0),
         "getuid geteuid getgid getegid getgroups setuid setgid setreuid setregid setresuid setresgid \
-         setfsuid setfsgid setgroups setpgid utime utimes futimesat utimensat",
+         setfsuid setfsgid setgroups setpgid",
     ),
     (Harmless(1), "getppid"),
     // The system call returns 20 minus the nice value.
@@ -69,8 +70,8 @@ const CALLS: &[(Class, &str)] = &[
         "statx copy_file_range sendfile splice tee vmsplice openat2 preadv2 pwritev2 close_range \
          memfd_create memfd_secret io_uring_setup io_uring_enter io_uring_register io_setup io_destroy \
          io_getevents io_pgetevents io_submit io_cancel pidfd_open pidfd_getfd pidfd_send_signal signalfd \
-         signalfd4 inotify_init inotify_init1 inotify_add_watch inotify_rm_watch fanotify_init \
-         fanotify_mark futex_waitv get_robust_list mincore mbind set_mempolicy get_mempolicy \
+         signalfd4 fanotify_init fanotify_mark \
+         futex_waitv get_robust_list mincore mbind set_mempolicy get_mempolicy \
          set_mempolicy_home_node migrate_pages move_pages remap_file_pages pkey_mprotect pkey_alloc \
          pkey_free userfaultfd process_madvise process_mrelease process_vm_readv process_vm_writev kcmp \
          sched_setattr sched_getattr sched_rr_get_interval perf_event_open bpf seccomp capget capset \

@@ -7,7 +7,7 @@ use crate::kernel::{Kernel, SECOND};
 use crate::thread::{Turn, Wait};
 
 /// The monotonic clock at the start of a run: hosts have been up for a while, so programs can subtract from an `Instant`.
-const UPTIME: u64 = 1_000_000 * SECOND;
+pub(crate) const UPTIME: u64 = 1_000_000 * SECOND;
 /// The date at the start of a run: 1 January 2026.
 pub(crate) const DATE: u64 = 1_767_225_600 * SECOND;
 

@@ -9,6 +9,7 @@ use crate::epoll::Epoll;
 use crate::file::OpenFile;
 use crate::gate::real;
 use crate::host::HostId;
+use crate::inotify::Inotify;
 use crate::kernel::{Kernel, MILLISECOND};
 use crate::network::{Owner, Protocol};
 use crate::pipe::PipeEnd;
@@ -46,6 +47,7 @@ pub(crate) enum Kind {
     Counter(Counter),
     Timer(Timer),
     Epoll(Epoll),
+    Inotify(Inotify),
     Pipe(PipeEnd),
     Tcp(SocketId),
     Udp(Udp),
@@ -140,6 +142,10 @@ impl Kernel {
                 }
             }
             Kind::Unix(unix) => self.close_unix(open.host, file, unix),
+            Kind::Inotify(_) => self.hosts[open.host.0].disk.watchers.retain(|watcher| *watcher != file),
+            Kind::Disk(disk) if disk.flags() & libc::O_ACCMODE != libc::O_RDONLY => {
+                self.hosts[open.host.0].disk.report(disk.node, libc::IN_CLOSE_WRITE);
+            }
             Kind::Console
             | Kind::Disk(_)
             | Kind::Random
@@ -158,6 +164,7 @@ impl Kernel {
             Kind::Counter(counter) => counter.readiness(),
             Kind::Timer(timer) => timer.readiness(),
             Kind::Epoll(epoll) => self.epoll_readiness(epoll),
+            Kind::Inotify(inotify) => inotify.readiness(),
             Kind::Pipe(end) => self.pipe_readiness(end),
             Kind::Tcp(socket) => self.tcp_readiness(*socket),
             Kind::Udp(udp) => udp.readiness(),
@@ -224,7 +231,10 @@ pub(crate) fn check_limit(kernel: &mut Turn, call: i64, args: Args) -> Result<()
         libc::SYS_pipe | libc::SYS_pipe2 | libc::SYS_socketpair => 2,
         libc::SYS_open | libc::SYS_openat | libc::SYS_creat | libc::SYS_dup => 1,
         libc::SYS_socket | libc::SYS_accept | libc::SYS_accept4 => 1,
-        libc::SYS_epoll_create | libc::SYS_epoll_create1 => 1,
+        libc::SYS_epoll_create
+        | libc::SYS_epoll_create1
+        | libc::SYS_inotify_init
+        | libc::SYS_inotify_init1 => 1,
         libc::SYS_eventfd | libc::SYS_eventfd2 | libc::SYS_timerfd_create => 1,
         libc::SYS_fcntl if matches!(args.int(1), libc::F_DUPFD | libc::F_DUPFD_CLOEXEC) => 1,
         _ => return Ok(()),
@@ -330,6 +340,7 @@ pub(crate) fn ioctl(kernel: &mut Turn, args: Args) -> Answer {
             let mut buffer = vec![0; 1 << 20];
             let length = match file.kind {
                 Kind::Pipe(PipeEnd::Read(pipe)) => kernel.read_pipe(pipe, &mut [&mut buffer], true),
+                Kind::Inotify(ref inotify) => Ok(inotify.len()),
                 // Peeking would consume the error.
                 Kind::Tcp(_) | Kind::Udp(_) | Kind::Unix(_) if readiness & libc::EPOLLERR as u32 != 0 => {
                     Ok(0)

@@ -10,6 +10,8 @@ use std::path::{Component, Path, PathBuf};
 use crate::calls::{Answer, Errno};
 use crate::crash::Point;
 use crate::data::Data;
+use crate::descriptor::FileId;
+use crate::inotify::Notice;
 use crate::random::Random;
 
 /// Symbolic links that a path may lead through.
@@ -34,12 +36,16 @@ pub(crate) struct Disk {
     pub(crate) latency: u64,
     /// Kind of change that the current system call has made.
     pub(crate) last_change: Option<Point>,
+    /// The inotify instances of the host, and the changes that they have yet to receive.
+    pub(crate) watchers: Vec<FileId>,
+    pub(crate) notices: Vec<Notice>,
+    renames: u32,
 }
 
 pub(crate) struct Node {
     pub(crate) content: Content,
     pub(crate) permissions: u32,
-    /// Nanoseconds since the run began.
+    /// Nanoseconds since the run began. It wraps for earlier times.
     pub(crate) modified: u64,
     pub(crate) links: u32,
 }
@@ -115,6 +121,9 @@ impl Disk {
             fails: false,
             latency: 0,
             last_change: None,
+            watchers: Vec::new(),
+            notices: Vec::new(),
+            renames: 0,
         };
         disk.add(Content::Directory(Directory::new(ROOT, Some("/".into()))), 0o755, 0);
         for path in EMPTY {
@@ -139,6 +148,45 @@ impl Disk {
         match &mut self.node(id).content {
             Content::Directory(directory) => Ok(directory),
             _ => Err(Errno(libc::ENOTDIR)),
+        }
+    }
+
+    pub(crate) fn is_directory(&mut self, id: NodeId) -> bool {
+        self.directory(id).is_ok()
+    }
+
+    pub(crate) fn set_permissions(&mut self, id: NodeId, permissions: u32) {
+        self.node(id).permissions = permissions & 0o7777;
+        self.report(id, libc::IN_ATTRIB);
+    }
+
+    /// Reports an event to the watches of a node, and of the directories that contain it.
+    pub(crate) fn report(&mut self, id: NodeId, mask: u32) {
+        if self.watchers.is_empty() {
+            return;
+        }
+        let mask = if self.is_directory(id) { mask | libc::IN_ISDIR } else { mask };
+        for (index, node) in self.nodes.iter().enumerate() {
+            let Content::Directory(directory) = &node.content else { continue };
+            for (name, _) in directory.names.iter().filter(|(_, entry)| **entry == Some(id)) {
+                self.notices.push(Notice { node: NodeId(index as u64), mask, name: name.clone(), cookie: 0 });
+            }
+        }
+        self.report_self(id, mask);
+    }
+
+    fn report_self(&mut self, node: NodeId, mask: u32) {
+        if !self.watchers.is_empty() {
+            self.notices.push(Notice { node, mask, name: OsString::new(), cookie: 0 });
+        }
+    }
+
+    /// Reports to the watches of a directory that an entry has come or gone.
+    fn report_entry(&mut self, place: &Place, id: NodeId, mask: u32) {
+        if !self.watchers.is_empty() {
+            let cookie = if mask & libc::IN_MOVE == 0 { 0 } else { self.renames };
+            let mask = if self.is_directory(id) { mask | libc::IN_ISDIR } else { mask };
+            self.notices.push(Notice { node: place.directory, mask, name: place.name.clone(), cookie });
         }
     }
 
@@ -167,6 +215,19 @@ impl Disk {
         Ok(node)
     }
 
+    /// Gives a process its directory in `/proc`. Its files are those of the real process, until they are preset.
+    pub(crate) fn preset_process(&mut self, process: i32) {
+        let Ok(Place { node: Some(proc), .. }) = self.find(ROOT, Path::new("/proc"), true) else { return };
+        let name = OsString::from(process.to_string());
+        let own = self.add(Content::Directory(Directory::new(proc, Some("/proc/self".into()))), 0o555, 0);
+        self.set_durable(proc, &name, own);
+        let threads = self.add(Content::Directory(Directory::new(own, None)), 0o555, 0);
+        self.set_durable(own, "task".as_ref(), threads);
+        let link = self.add(Content::Link(name.into()), 0o777, 0);
+        self.set_durable(proc, "self".as_ref(), link);
+        self.set_durable(proc, "thread-self".as_ref(), link);
+    }
+
     /// Returns the node with a name, from the machine if the host has not seen it yet.
     fn look_up(&mut self, directory: NodeId, name: &OsStr) -> Result<Option<NodeId>, Errno> {
         let found = self.directory(directory)?;
@@ -174,6 +235,11 @@ impl Disk {
             return Ok(*node);
         }
         let Some(path) = found.machine.as_ref().map(|machine| machine.join(name)) else { return Ok(None) };
+        // The processes of the machine.
+        if path.parent() == Some(Path::new("/proc")) && name.as_encoded_bytes().iter().all(u8::is_ascii_digit)
+        {
+            return Ok(None);
+        }
         let Ok(metadata) = std::fs::symlink_metadata(&path) else { return Ok(None) };
         let content = if metadata.is_dir() {
             Content::Directory(Directory::new(directory, Some(path)))
@@ -247,6 +313,7 @@ impl Disk {
             return Err(Errno(libc::ENOSPC));
         }
         let node = self.add(content, permissions, now);
+        self.report_entry(&place, node, libc::IN_CREATE);
         self.change(now, vec![Change { directory: place.directory, name: place.name, node: Some(node) }]);
         Ok(node)
     }
@@ -261,6 +328,7 @@ impl Disk {
             _ => {}
         }
         self.unlink(node);
+        self.report_entry(&place, node, libc::IN_DELETE);
         self.change(now, vec![Change { directory: place.directory, name: place.name, node: None }]);
         Ok(0)
     }
@@ -290,6 +358,10 @@ impl Disk {
         if let Ok(directory) = self.directory(node) {
             directory.parent = to.directory;
         }
+        self.renames += 1;
+        self.report_entry(&from, node, libc::IN_MOVED_FROM);
+        self.report_entry(&to, node, libc::IN_MOVED_TO);
+        self.report_self(node, libc::IN_MOVE_SELF);
         self.change(
             now,
             vec![
@@ -308,6 +380,8 @@ impl Disk {
             return Err(Errno(libc::EEXIST));
         }
         self.node(node).links += 1;
+        self.report_self(node, libc::IN_ATTRIB);
+        self.report_entry(&to, node, libc::IN_CREATE);
         self.change(now, vec![Change { directory: to.directory, name: to.name, node: Some(node) }]);
         Ok(0)
     }
@@ -323,8 +397,14 @@ impl Disk {
         self.last_change = Some(Point::Name);
     }
 
-    fn unlink(&mut self, node: NodeId) {
-        let node = self.node(node);
+    fn unlink(&mut self, id: NodeId) {
+        if !self.is_directory(id) {
+            self.report_self(id, libc::IN_ATTRIB);
+        }
+        if self.node(id).links == 1 {
+            self.report_self(id, libc::IN_DELETE_SELF);
+        }
+        let node = self.node(id);
         node.links = node.links.saturating_sub(1);
         let size = match &node.content {
             Content::File(data) if node.links == 0 => data.len() as u64,
@@ -374,6 +454,7 @@ impl Disk {
         let growth = data.len() - before;
         self.free -= growth as u64;
         self.last_change = Some(Point::Write);
+        self.report(id, libc::IN_MODIFY);
         self.node(id).modified = now;
         Ok(length)
     }
@@ -387,8 +468,8 @@ impl Disk {
         }
         data.resize(length);
         self.free = (free + before - length) as u64;
-        // The `open` that creates a file also truncates it.
-        self.last_change.get_or_insert(Point::Write);
+        self.last_change = Some(Point::Write);
+        self.report(id, libc::IN_MODIFY);
         self.node(id).modified = now;
         Ok(0)
     }

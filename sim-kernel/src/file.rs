@@ -5,14 +5,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use crate::calls::{Answer, Args, Errno};
-use crate::clock::{DATE, to_timespec};
+use crate::clock::{DATE, from_timespec, to_timespec};
 use crate::crash::Point;
 use crate::descriptor::{FileId, Kind};
 use crate::disk::{Content, Device, Directory, Disk, NodeId, Place};
 use crate::gate::real;
 use crate::pipe::PipeEnd;
 use crate::thread::{Turn, Wait};
-use crate::{counter, random, socket};
+use crate::{counter, inotify, random, socket};
 
 /// A file or directory on a simulated disk.
 pub(crate) struct OpenFile {
@@ -46,6 +46,9 @@ pub(crate) fn read(kernel: &mut Turn, descriptor: i32, buffers: &mut [&mut [u8]]
         }
         Kind::Timer(_) => {
             kernel.until_ready(id, None, nonblocking, |kernel| counter::read_timer(kernel, id, buffers))
+        }
+        Kind::Inotify(_) => {
+            kernel.until_ready(id, None, nonblocking, |kernel| inotify::read(kernel, id, buffers))
         }
         Kind::Pipe(PipeEnd::Read(pipe)) => {
             let pipe = *pipe;
@@ -120,7 +123,7 @@ pub(crate) fn write(kernel: &mut Turn, descriptor: i32, bytes: &[u8]) -> Answer 
             Ok(bytes.len())
         }
         Kind::Timer(_) | Kind::Epoll(_) => Err(Errno(libc::EINVAL)),
-        Kind::Pipe(PipeEnd::Read(_)) | Kind::Random => Err(Errno(libc::EBADF)),
+        Kind::Pipe(PipeEnd::Read(_)) | Kind::Random | Kind::Inotify(_) => Err(Errno(libc::EBADF)),
         // A device such as /dev/null: only those are opened for writing.
         Kind::Real(descriptor) => {
             real(libc::SYS_write, [*descriptor as usize, bytes.as_ptr() as usize, bytes.len(), 0, 0, 0])
@@ -244,7 +247,7 @@ pub(crate) fn fsync(kernel: &mut Turn, descriptor: i32) -> Answer {
 pub(crate) fn fchmod(kernel: &mut Turn, args: Args) -> Answer {
     let Kind::Disk(open) = &kernel.open(args.int(0))?.1.kind else { return Err(Errno(libc::EROFS)) };
     let node = open.node;
-    kernel.disk().node(node).permissions = args.0[1] as u32 & 0o7777;
+    kernel.disk().set_permissions(node, args.0[1] as u32);
     Ok(0)
 }
 
@@ -324,7 +327,7 @@ impl Turn {
         self.disk().find(start, path, follow)
     }
 
-    fn find_node(&mut self, directory: i32, path: &Path, follow: bool) -> Result<NodeId, Errno> {
+    pub(crate) fn find_node(&mut self, directory: i32, path: &Path, follow: bool) -> Result<NodeId, Errno> {
         self.find(directory, path, follow)?.node.ok_or(Errno(libc::ENOENT))
     }
 }
@@ -336,6 +339,7 @@ pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, p
     // Linux also truncates a file that is opened for reading.
     let writes = flags & libc::O_ACCMODE != libc::O_RDONLY || flags & libc::O_TRUNC != 0;
     let now = kernel.now;
+    let exists = place.node.is_some();
     let node = match place.node {
         Some(_) if exclusive => return Err(Errno(libc::EEXIST)),
         Some(node) => node,
@@ -367,7 +371,7 @@ pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, p
     if flags & libc::O_DIRECTORY != 0 && !matches!(kernel.disk().node(node).content, Content::Directory(_)) {
         return Err(Errno(libc::ENOTDIR));
     }
-    if flags & libc::O_TRUNC != 0 {
+    if flags & libc::O_TRUNC != 0 && exists {
         kernel.disk().resize(node, 0, now)?;
     }
     kernel.install(Kind::Disk(OpenFile::new(node, flags)), flags)
@@ -425,7 +429,7 @@ pub(crate) fn stat(kernel: &mut Turn, directory: i32, path: &Path, to: Args, fla
 fn write_stat(to: Args, mode: u32, size: usize, number: u64, modified: u64, links: u32) {
     // SAFETY: a zeroed `stat` is valid.
     let mut stat: libc::stat = unsafe { std::mem::zeroed() };
-    let time = to_timespec(DATE + modified);
+    let time = to_timespec(DATE.wrapping_add(modified));
     (stat.st_mode, stat.st_size, stat.st_ino, stat.st_nlink) = (mode, size as i64, number, links.into());
     (stat.st_mtime, stat.st_mtime_nsec) = (time.tv_sec, time.tv_nsec);
     (stat.st_ctime, stat.st_atime) = (time.tv_sec, time.tv_sec);
@@ -505,7 +509,38 @@ pub(crate) fn access(kernel: &mut Turn, directory: i32, path: &Path) -> Answer {
 /// `chmod(2)`
 pub(crate) fn chmod(kernel: &mut Turn, directory: i32, path: &Path, permissions: usize) -> Answer {
     let node = kernel.find_node(directory, path, true)?;
-    kernel.disk().node(node).permissions = permissions as u32 & 0o7777;
+    kernel.disk().set_permissions(node, permissions as u32);
+    Ok(0)
+}
+
+/// `utimensat(2)` and its predecessors. `path` begins with the path, or with null for the descriptor itself. Files have no separate
+/// time of access.
+pub(crate) fn set_modified(
+    kernel: &mut Turn,
+    directory: i32,
+    path: Args,
+    time: Option<libc::timespec>,
+    flags: i32,
+) -> Answer {
+    let node = match path.path(0) {
+        Ok(path) => kernel.find_node(directory, &path, flags & libc::AT_SYMLINK_NOFOLLOW == 0)?,
+        Err(_) => match &kernel.open(directory)?.1.kind {
+            Kind::Disk(open) => open.node,
+            // Such as a file of the machine, which stays as it is.
+            _ => return Ok(0),
+        },
+    };
+    let modified = match time {
+        Some(time) if time.tv_nsec == libc::UTIME_OMIT => return Ok(0),
+        Some(time) if time.tv_nsec != libc::UTIME_NOW => {
+            from_timespec(libc::timespec { tv_sec: time.tv_sec.max(0), ..time })?.wrapping_sub(DATE)
+        }
+        _ => kernel.now,
+    };
+    // Copies a file of the machine.
+    let _ = kernel.disk().data(node);
+    kernel.disk().node(node).modified = modified;
+    kernel.disk().report(node, libc::IN_ATTRIB);
     Ok(0)
 }
 

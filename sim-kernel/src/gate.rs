@@ -47,7 +47,13 @@ pub(crate) fn real(number: i64, args: [usize; 6]) -> Answer {
 /// Answers a system call of this thread: the simulated kernel for a program, the real one for the simulator itself.
 pub(crate) fn call(number: i64, args: Args) -> Answer {
     loop {
-        let Some(mut turn) = Turn::take() else { return real(number, args.0) };
+        let Some(mut turn) = Turn::take() else {
+            return if number == libc::SYS_getrandom {
+                random::real_getrandom(args)
+            } else {
+                real(number, args.0)
+            };
+        };
         let prints = matches!(number, libc::SYS_write | libc::SYS_writev)
             && turn.open(args.int(0)).is_ok_and(|(_, file)| matches!(file.kind, Kind::Console));
         turn.prints = if prints { turn.prints + 1 } else { 0 };
@@ -60,6 +66,8 @@ pub(crate) fn call(number: i64, args: Args) -> Answer {
             return handler(args.0).map_err(|error| Errno(error.raw_os_error().unwrap_or(libc::EIO)));
         }
         let answer = calls::answer(&mut turn, number, args);
+        let host = turn.host();
+        turn.deliver_notices(host);
         if let Some(point) = turn.disk().last_change.take() {
             turn.pass(point);
         }

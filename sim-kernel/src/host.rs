@@ -110,6 +110,7 @@ impl Kernel {
             line: Vec::new(),
         });
         self.publish_names(host);
+        crate::procfs::publish(&mut self.hosts[host.0].disk, host.process_id());
         host
     }
 

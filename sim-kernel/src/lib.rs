@@ -81,7 +81,7 @@
 //! A run is a child process whose system calls raise `SIGSYS`. To debug one, with the test program that `cargo test` names:
 //!
 //! ```sh
-//! SIM_SEED=6 gdb -ex 'set follow-fork-mode child' -ex 'handle SIGSYS nostop noprint pass' --args PROGRAM NAME
+//! SIM_SEED=6 gdb -ex 'set follow-fork-mode child' -ex 'handle SIGSYS SIGSEGV nostop noprint pass' --args PROGRAM NAME
 //! ```
 //!
 //! # System calls
@@ -90,9 +90,9 @@
 //!
 //! | class | examples | effect |
 //! |---|---|---|
-//! | simulated | files, locks, sockets, `epoll`, futexes, signals | as on Linux |
+//! | simulated | files, locks, sockets, `epoll`, `inotify`, futexes, signals | as on Linux |
 //! | harmless | `mlock`, `setpriority`, `TCP_NODELAY` | succeeds, and changes nothing |
-//! | absent | `io_uring`, `inotify`, `pidfd_open`, segmentation offload | fails as on an old kernel, so libraries fall back |
+//! | absent | `io_uring`, `signalfd`, `pidfd_open`, segmentation offload | fails as on an old kernel, so libraries fall back |
 //! | refused | `fork`, `mount`, `setitimer` | ends the run with a reason |
 //!
 //! [`Sim::answer_call`] answers a call of the last three classes.
@@ -100,10 +100,14 @@
 //! # Limits
 //!
 //! * Hosts share the statics of shared libraries (`.so`). What a closure shares between them needs
-//!   std's locks, because those of `parking_lot` use statics. So does jemalloc, which cannot be the allocator here.
+//!   std's locks and channels: `parking_lot`, on which tokio waits with its feature `full`, cannot wake a thread of another host.
+//! * The global allocator must be that of libc, or wrap it. mimalloc and jemalloc are refused.
 //! * Threads switch only at system calls and when they read the clock, so a race between two uncontended locks or atomics is not found.
+//!   A spin loop also yields, after some milliseconds of real time, unless it counts or a debugger is attached.
 //! * A program cannot start another one.
-//! * Random numbers and the clock of the processor (`rdrand`, `rdtsc`) do not follow the seed. aws-lc-rs uses them, ring does not.
+//! * Random numbers of the processor (`rdrand`) do not follow the seed. aws-lc-rs uses them, ring does not.
+//! * The clock of the processor (`rdtsc`) is virtual in programs, and real in the test itself.
+//! * The figures in `/proc` about processors, memory and load are constant. `inotify` does not report opening and reading.
 //! * It needs Linux with glibc on x86-64. Elsewhere the crate is empty.
 #![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 
@@ -123,6 +127,7 @@ mod faults;
 mod file;
 mod gate;
 mod host;
+mod inotify;
 mod kernel;
 mod lock;
 mod names;
@@ -131,15 +136,19 @@ mod options;
 mod panic;
 mod pipe;
 mod process;
+mod procfs;
 mod random;
+mod replay;
 mod report;
 mod run;
 mod signal;
 mod sim;
 mod socket;
+mod spin;
 mod tcp;
 mod thread;
 mod timeline;
+mod tsc;
 mod udp;
 mod unix;
 

@@ -14,7 +14,9 @@ use crate::report;
 use crate::thread::Turn;
 
 /// Processors of each host. A fixed number gives the same run on every machine.
-const PROCESSORS: u32 = 4;
+pub(crate) const PROCESSORS: u32 = 4;
+/// Bytes of memory that each host reports.
+pub(crate) const MEMORY: u64 = 16 << 30;
 
 /// Stack size of the main thread, as on Linux.
 pub(crate) const STACK: usize = 8 << 20;
@@ -51,13 +53,13 @@ pub(crate) fn sched_getaffinity(args: Args) -> Answer {
     Ok(8)
 }
 
-/// `sysinfo(2)`: 16 GiB of memory, half of it free
+/// `sysinfo(2)`: half of the memory is free
 pub(crate) fn sysinfo(kernel: &mut Turn, args: Args) -> Answer {
     // SAFETY: zeros are valid.
     let mut information: libc::sysinfo = unsafe { std::mem::zeroed() };
     information.uptime = crate::clock::clock_gettime(kernel, libc::CLOCK_BOOTTIME).tv_sec;
-    information.totalram = 16 << 30;
-    information.freeram = 8 << 30;
+    information.totalram = MEMORY;
+    information.freeram = MEMORY / 2;
     information.procs = 1;
     information.mem_unit = 1;
     args.write(0, information);
@@ -250,6 +252,22 @@ impl Statics {
     pub(crate) fn unique_address(&self, host: HostId, address: usize) -> usize {
         // Addresses of programs have 47 bits.
         if self.memory.contains(&address) { address | (host.0 + 1) << 48 } else { address }
+    }
+}
+
+/// Ends the run unless the global allocator is that of libc. Any other has its state in statics, which hosts do not share.
+pub(crate) fn check_allocator() {
+    // SAFETY: no pointers.
+    let used = || unsafe { libc::mallinfo() }.uordblks;
+    let before = used();
+    // Too large for the cache of a thread, and too small for a mapping of its own.
+    let _block = std::hint::black_box(Vec::<u8>::with_capacity(16 << 10));
+    // A preloaded allocator is a shared library, whose statics all hosts share.
+    if used() == before && std::env::var_os("LD_PRELOAD").is_none() {
+        report::end(
+            "a global allocator such as mimalloc or jemalloc cannot serve several hosts: leave out `#[global_allocator]` in tests, for \
+             example with `#[cfg(not(test))]`",
+        );
     }
 }
 

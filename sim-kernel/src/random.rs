@@ -1,6 +1,6 @@
 //! Randomness that the seed decides.
 
-use crate::calls::Answer;
+use crate::calls::{Answer, Args};
 use crate::gate::{real, with_errno};
 use crate::host::HostId;
 use crate::thread::Turn;
@@ -59,12 +59,19 @@ pub(crate) fn getrandom(kernel: &mut Turn, buffer: &mut [u8]) -> Answer {
     Ok(buffer.len())
 }
 
+/// `getrandom(2)` outside of a run
+pub(crate) fn real_getrandom(args: Args) -> Answer {
+    let length = real(libc::SYS_getrandom, args.0)?;
+    crate::replay::handle_random(&mut args.buffer(0, 1)?[..length]);
+    Ok(length)
+}
+
 /// `getrandom(2)`, which newer versions of glibc answer without a system call
 #[unsafe(export_name = "getrandom")]
 pub(crate) unsafe extern "C" fn getrandom_of_libc(buffer: *mut u8, length: usize, flags: u32) -> isize {
     with_errno(match Turn::take() {
         // SAFETY: the program passed a buffer of this length.
         Some(mut kernel) => getrandom(&mut kernel, unsafe { std::slice::from_raw_parts_mut(buffer, length) }),
-        None => real(libc::SYS_getrandom, [buffer as usize, length, flags as usize, 0, 0, 0]),
+        None => real_getrandom(Args([buffer as usize, length, flags as usize, 0, 0, 0])),
     })
 }

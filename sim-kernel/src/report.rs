@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use crate::gate::real;
 use crate::host::HostId;
-use crate::kernel::{Kernel, SECOND};
+use crate::kernel::{Kernel, MILLISECOND, SECOND};
+use crate::spin;
 use crate::thread::{State, Thread, ThreadId, Turn};
 use crate::timeline::write;
 
@@ -47,15 +48,24 @@ pub(crate) fn deadlock(kernel: &Kernel) -> ! {
         .collect();
     // The first thread only waits for the second, which runs the test.
     let test = kernel.threads.get(1).filter(is_waiting).map_or_else(String::new, place);
-    let hint = if others.len() > 1 {
-        "\nif hosts share a channel or lock, it must be one of std: those of tokio and parking_lot cannot wake another host"
-    } else {
-        ""
-    };
+    let others = others.get(1..).unwrap_or_default().concat();
+    let hint = hint_for_shared_channel(kernel, &format!("{test}{others}"));
+    let cause = if hint.is_empty() { "deadlock" } else { "a wake-up was lost between hosts, or a deadlock" };
     end(&format!(
-        "deadlock: the test waits {test}, and no thread, timer or packet can wake it: give the wait a timeout, or end it{}{hint}",
-        others.get(1..).unwrap_or_default().concat(),
+        "{cause}: the test waits {test}, and no thread, timer or packet can wake it: give the wait a timeout, or end it{hint}{others}",
     ))
+}
+
+/// Follows the place of a thread that waits in a queue which only its own host can see.
+const IN_STATIC_QUEUE: &str = " (in parking_lot)";
+
+/// Returns a line of advice if one of the places may wait for another host in vain.
+fn hint_for_shared_channel(kernel: &Kernel, places: &str) -> &'static str {
+    if kernel.hosts.len() == 1 || !places.contains(IN_STATIC_QUEUE) {
+        return "";
+    }
+    "\nparking_lot, on which tokio waits, cannot wake a thread of another host: between hosts and the test, use the channels and \
+     locks of std, or a socket"
 }
 
 /// Ends the run because it would never end: some thread always has a timer, and the test waits for something else.
@@ -63,11 +73,12 @@ pub(crate) fn endless(kernel: &Kernel) -> ! {
     let seconds = kernel.now / SECOND;
     // The first thread only waits for the second, which runs the test.
     let test = kernel.threads.get(1).and_then(|thread| place_of(thread.real_id));
+    let test = test.unwrap_or_else(|| "at an unknown place".to_owned());
     end(&format!(
-        "no end after {} system calls in {seconds} simulated seconds, while the test is {}: give its wait a timeout, or allow \
-         more with Sim::set_call_limit",
+        "no end after {} system calls in {seconds} simulated seconds, while the test is {test}: give its wait a timeout, or allow \
+         more with Sim::set_call_limit{}",
         kernel.calls,
-        test.unwrap_or_else(|| "at an unknown place".to_owned()),
+        hint_for_shared_channel(kernel, &test),
     ))
 }
 
@@ -82,8 +93,20 @@ pub(crate) fn end(text: &str) -> ! {
 /// Returns where the program is: the place in the code of the test, and in the crate that it called.
 pub(crate) fn place() -> String {
     let (mut own, mut library) = (None, None);
+    // For programs without line numbers.
+    let mut function = None;
+    let mut suffix = "";
     backtrace::trace(|frame| {
         backtrace::resolve_frame(frame, |symbol| {
+            let name = symbol.name().map(|name| format!("{name:#}")).unwrap_or_default();
+            if let Some((package, _)) = name.trim_start_matches('<').split_once("::")
+                && !["std", "core", "alloc", "backtrace", "sim_kernel"].contains(&package)
+            {
+                if package == "parking_lot_core" {
+                    suffix = IN_STATIC_QUEUE;
+                }
+                function.get_or_insert(name);
+            }
             // A frame has a symbol for each inlined function, also for the callers of the test's code.
             if own.is_none()
                 && let (Some(file), Some(line)) = (symbol.filename(), symbol.lineno())
@@ -102,9 +125,11 @@ pub(crate) fn place() -> String {
         own.is_none()
     });
     match (own, library) {
-        (Some(own), Some(library)) => format!("at {own} through {library}"),
-        (Some(place), None) | (None, Some(place)) => format!("at {place}"),
-        (None, None) => "at an unknown place".to_owned(),
+        (Some(own), Some(library)) => format!("at {own} through {library}{suffix}"),
+        (Some(place), None) | (None, Some(place)) => format!("at {place}{suffix}"),
+        (None, None) => {
+            function.map_or("at an unknown place".to_owned(), |name| format!("in {name}{suffix}"))
+        }
     }
 }
 
@@ -202,6 +227,7 @@ pub(crate) fn watch() {
         action.sa_flags = libc::SA_RESTART;
         libc::sigaction(ASK, &raw const action, std::ptr::null_mut());
     }
+    spin::install_handler();
     // Not a thread of std: that allocates memory while this one does, and so each run would have other addresses.
     // SAFETY: `guard` has the type of a thread's function, and takes no argument.
     let result = unsafe {
@@ -212,13 +238,15 @@ pub(crate) fn watch() {
 }
 
 extern "C" fn guard(_argument: *mut libc::c_void) -> *mut libc::c_void {
-    let (mut calls, mut since) = (0, processor_time());
+    // Longer than most programs compute, because a probe takes some milliseconds. It doubles with each probe that finds nothing.
+    const PROBE_AFTER: u64 = 10 * MILLISECOND;
+    let (mut calls, mut since, mut probes) = (0, processor_time(), 0);
     loop {
-        pause(Duration::from_millis(200));
+        pause(Duration::from_millis(20));
         let now = processor_time();
         let new_calls = CALLS.load(Ordering::Relaxed);
         if new_calls != calls {
-            (calls, since) = (new_calls, now);
+            (calls, since, probes) = (new_calls, now, 0);
         } else if now - since > STUCK_AFTER.load(Ordering::Relaxed) {
             let place = place_of(RUNNING.load(Ordering::Relaxed) as i32);
             end(&format!(
@@ -226,6 +254,9 @@ extern "C" fn guard(_argument: *mut libc::c_void) -> *mut libc::c_void {
                  allow more with Sim::set_compute_limit",
                 place.unwrap_or_else(|| "at an unknown place".to_owned()),
             ));
+        } else if (now - since) >> probes > PROBE_AFTER {
+            spin::probe(RUNNING.load(Ordering::Relaxed) as i32, probes);
+            probes += 1;
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::kernel::Kernel;
 use crate::panic::{PANIC, Reported, SITE};
 use crate::report::{self, end};
 use crate::sim::Sim;
-use crate::{gate, panic, thread, timeline};
+use crate::{gate, panic, replay, thread, timeline};
 
 /// Tells the new process which call of [`run`] it is started for, the seed, and the numbers of the faults to leave out.
 const VARIABLE: &str = "SIM_KERNEL_RUN";
@@ -104,7 +104,8 @@ thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
 /// Runs a test on a simulated kernel, once for each seed.
 ///
 /// The test begins in a new process for each seed, up to this call. So what comes before it runs outside of the simulation, and
-/// `test` cannot change variables of the function around it.
+/// `test` cannot change variables of the function around it. Each process gets the random numbers that the test's thread has
+/// drawn from Linux, so `proptest!` around this call works.
 ///
 /// # Panics
 ///
@@ -177,6 +178,7 @@ fn enter(test: impl FnOnce(&Sim) + Send) -> Option<Call> {
 struct Call {
     number: u32,
     arguments: Vec<OsString>,
+    variables: Vec<(String, String)>,
 }
 
 /// The run for which this process was started.
@@ -191,8 +193,10 @@ impl Run {
         // All output goes where the panics go, in order. That of the test harness before this is not read.
         // SAFETY: both are descriptors of this process.
         unsafe { libc::dup2(2, 1) };
+        crate::process::check_allocator();
         gate::link();
         report::watch();
+        crate::tsc::install_handler();
         let kernel = Kernel::boot(self.seed);
         let shown = std::env::var(SHOWN).unwrap_or_default();
         kernel.trace.shows_content = shown == (Shown::Content as u8).to_string();
@@ -237,10 +241,11 @@ fn begin() -> Option<(Call, Option<Run>)> {
         }
         _ => std::env::args_os().skip(1).collect(),
     };
-    let call = Call { number, arguments };
+    let call = Call { number, arguments, variables: replay::variables() };
     let Ok(variable) = std::env::var(VARIABLE) else { return Some((call, None)) };
     let parts: Vec<_> = variable.split(':').collect();
     let [wanted, seed, left_out] = parts[..] else { panic!("{VARIABLE} is for sim-kernel alone") };
+    replay::repeat_failure(number);
     let left_out = left_out.split(',').filter_map(|fault| fault.parse().ok()).collect();
     (wanted.parse() == Ok(number)).then(|| (call, seed.parse().ok().map(|seed| Run { seed, left_out })))
 }
@@ -292,7 +297,9 @@ fn fail(call: &Call, seed: u64, first: Outcome) -> ! {
         Ok(path) => format!("its page is {}", path.display()),
         Err(error) => format!("its page cannot be written: {error}"),
     };
-    panic!("{failure}\n{page}\nrepeat it with {SEED}={seed}");
+    let message = format!("{failure}\n{page}\nrepeat it with {SEED}={seed}");
+    replay::record_failure(call.number, &message);
+    panic!("{message}");
 }
 
 impl Call {
@@ -337,6 +344,7 @@ impl Call {
         let mut command = Command::new(std::env::current_exe().expect("the path of this program"));
         command
             .args(&self.arguments)
+            .envs(self.variables.iter().cloned())
             .env(VARIABLE, format!("{}:{seed}:{}", self.number, left_out.join(",")))
             .env(BACKTRACE, std::env::var_os("RUST_BACKTRACE").unwrap_or("0".into()))
             .env("RUST_BACKTRACE", "0")

@@ -21,21 +21,28 @@ pub(crate) struct Signals {
 /// `struct sigaction` of the system call, whose fields have another order than those of libc.
 #[derive(Clone, Copy, Default)]
 #[repr(C)]
-struct Action {
-    handler: usize,
+pub(crate) struct Action {
+    pub(crate) handler: usize,
     flags: u64,
     restorer: usize,
     mask: u64,
 }
 
-type Handler = extern "C" fn(i32, *mut libc::siginfo_t, *mut libc::ucontext_t);
+impl Action {
+    pub(crate) const DEFAULT: Self = Self { handler: libc::SIG_DFL, flags: 0, restorer: 0, mask: 0 };
+}
+
+pub(crate) type Handler = extern "C" fn(i32, *mut libc::siginfo_t, *mut libc::ucontext_t);
 
 /// Signals that the program raises by a mistake. Their handlers are real.
-const OF_FAULTS: [i32; 5] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];
+const OF_FAULTS: [i32; 4] = [libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];
 /// Signals that a process ignores until it asks for them.
 const IGNORED: [i32; 4] = [libc::SIGCHLD, libc::SIGCONT, libc::SIGURG, libc::SIGWINCH];
 
-fn bit(signal: i32) -> u64 {
+/// The signals that bring system calls and `rdtsc` to the simulator.
+const OF_SIMULATOR: u64 = bit(libc::SIGSYS) | bit(libc::SIGSEGV);
+
+const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
@@ -44,6 +51,10 @@ pub(crate) fn sigaction(kernel: &mut Turn, args: Args) -> Answer {
     let signal = args.int(0);
     if signal == libc::SIGSYS {
         report::refuse("a handler for SIGSYS", "leave this signal to sim-kernel");
+    }
+    if signal == libc::SIGSEGV {
+        args.write(2, crate::tsc::replace_action(args.read(1)));
+        return Ok(0);
     }
     if OF_FAULTS.contains(&signal) {
         return real(libc::SYS_rt_sigaction, args.0);
@@ -118,11 +129,11 @@ pub(crate) unsafe extern "C" fn pthread_kill(handle: libc::pthread_t, signal: i3
     answer.map_or_else(|error| error.0, |_| 0)
 }
 
-/// `pthread_sigmask(3)`: in a run SIGSYS stays unblocked, which brings system calls to the simulator, and so do libc's own signals.
+/// `pthread_sigmask(3)`: in a run the signals of the simulator stay unblocked, and so do those of libc.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn pthread_sigmask(how: i32, set: *const u64, old: *mut u64) -> i32 {
     const OF_LIBC: u64 = 0b11 << 31;
-    let unblocked = if gate::is_closed() { OF_LIBC | bit(libc::SIGSYS) } else { OF_LIBC };
+    let unblocked = if gate::is_closed() { OF_LIBC | OF_SIMULATOR } else { OF_LIBC };
     // SAFETY: the caller passed null or a set.
     let mask =
         unsafe { set.as_ref() }.map(|set| if how == libc::SIG_UNBLOCK { *set } else { *set & !unblocked });
@@ -183,7 +194,7 @@ impl Kernel {
             libc::SIG_IGN => return,
             libc::SIG_DFL if IGNORED.contains(&signal) => return,
             libc::SIG_DFL if signal == libc::SIGABRT => report::fail(self, host, "the process was aborted"),
-            libc::SIG_DFL if OF_FAULTS.contains(&signal) || host == HostId(0) => {
+            libc::SIG_DFL if OF_FAULTS.contains(&signal) || signal == libc::SIGSEGV || host == HostId(0) => {
                 report::fail(self, host, &format!("the process was ended by signal {signal}"));
             }
             libc::SIG_DFL => {
@@ -235,7 +246,7 @@ impl Kernel {
 /// Changes the signals that this thread blocks, and returns those that it has blocked before.
 fn block(how: i32, mask: u64) -> u64 {
     let mut old = 0_u64;
-    let mask = mask & !bit(libc::SIGSYS);
+    let mask = mask & !OF_SIMULATOR;
     let arguments = [how as usize, &raw const mask as usize, &raw mut old as usize, size_of::<u64>(), 0, 0];
     let _ = real(libc::SYS_rt_sigprocmask, arguments);
     old

@@ -117,8 +117,8 @@ impl Sim {
 
     /// Returns the seed of this run.
     ///
-    /// Generate the input of a test from it, or from any random generator inside the run. A generator around [`run`](crate::run),
-    /// such as `proptest!`, would draw another input in the process of each run.
+    /// Generate the input of a test from it, or from any random generator inside the run. `SIM_SEED` does not repeat the input
+    /// of a generator around [`run`](crate::run), such as `proptest!`, which has its own seed.
     #[must_use]
     pub fn seed(&self) -> u64 {
         kernel().seed
@@ -336,6 +336,7 @@ pub(crate) fn start(host: HostId, delay: Duration) {
         kernel.wait_for_ever();
     };
     let begin = move || {
+        crate::tsc::set_virtual(true);
         std::thread::sleep(delay);
         process::construct(&arguments);
         panic::install_hook();

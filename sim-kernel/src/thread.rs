@@ -43,6 +43,8 @@ pub(crate) struct Thread {
     pub(crate) handle: libc::pthread_t,
     /// Set from the panic hook until unwinding starts.
     pub(crate) panic: Option<Panic>,
+    /// Number of times that it has yielded in a spin loop since its last system call.
+    pub(crate) spin_sleeps: u32,
 }
 
 #[derive(Debug)]
@@ -86,6 +88,11 @@ pub(crate) fn without_preemption<T>(function: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Returns whether the current thread runs the code of a program, and may give up its turn.
+pub(crate) fn can_yield() -> bool {
+    ME.get().is_some() && !INSIDE.get() && IS_PREEMPTIBLE.get()
+}
+
 /// Access to the kernel for the one thread whose turn it is.
 pub(crate) struct Turn(());
 
@@ -106,6 +113,8 @@ impl Turn {
 
     /// Charges a system call: a microsecond, and now and then the turn.
     pub(crate) fn tick(&mut self) {
+        let me = self.me();
+        self.threads[me.0].spin_sleeps = 0;
         self.calls += 1;
         CALLS.store(self.calls, Ordering::Relaxed);
         if self.calls > self.call_limit {
@@ -265,6 +274,7 @@ impl Kernel {
             next_host: None,
             handle: 0,
             panic: None,
+            spin_sleeps: 0,
         });
         ThreadId(self.threads.len() - 1)
     }

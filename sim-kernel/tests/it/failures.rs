@@ -1,7 +1,6 @@
 //! A run that cannot continue says why in one sentence, and only its test fails.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
 use sim_kernel::Sim;
@@ -81,13 +80,9 @@ fn a_deadlock_names_who_waits() {
 fn a_thread_that_never_yields_is_found() {
     let message = failure(|sim| {
         sim.set_compute_limit(std::time::Duration::from_millis(500));
-        let ready = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            scope.spawn(|| ready.store(true, Ordering::SeqCst));
-            while !ready.load(Ordering::SeqCst) {
-                std::hint::spin_loop();
-            }
-        });
+        for number in 0..u64::MAX {
+            std::hint::black_box(number);
+        }
     });
     assert!(message.contains("computes at tests/it/failures.rs:"), "{message}");
 }
@@ -138,6 +133,13 @@ fn a_program_that_differs_is_named() {
     let message = *result.expect_err("the runs differ").downcast::<String>().unwrap();
     assert!(message.contains("two runs differ, first here:"), "{message}");
     assert!(message.contains(&format!("sends 8 bytes at tests/it/failures.rs:{line}")), "{message}");
+}
+
+#[test]
+fn a_segmentation_fault_ends_the_run() {
+    // SAFETY: nothing is mapped there, so the process ends.
+    let message = failure(|sim| sim.host("a", || unsafe { std::arch::asm!("mov byte ptr [8], 0") }).join());
+    assert!(message.contains("the process ended by signal 11"), "{message}");
 }
 
 #[test]

@@ -78,3 +78,39 @@ fn a_file_in_place_of_a_directory_is_refused() {
     let message = failure(|sim| sim.build_host("server").file("/etc", "").start(|| ()).join());
     assert!(message.contains("cannot create /etc: Is a directory"), "{message}");
 }
+
+#[test]
+fn proc_describes_the_host_and_not_the_machine() {
+    sim_kernel::run(1, |sim| {
+        let program = || {
+            let read = |path| std::fs::read_to_string(path).unwrap();
+            let names = std::fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap().file_name());
+            let processes: Vec<u32> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
+            assert_eq!(processes, [std::process::id()]);
+            assert!(read("/proc/self/stat").starts_with(&format!("{} ", std::process::id())));
+            assert_eq!(read("/proc/self/stat").split(' ').count(), 52);
+            assert!(read("/proc/meminfo").starts_with("MemTotal: 16777216 kB\n"));
+            assert_eq!(read("/proc/cpuinfo").matches("processor").count(), 4);
+            // SAFETY: no pointers.
+            assert_eq!(unsafe { libc::sysconf(libc::_SC_NPROCESSORS_ONLN) }, 4);
+            assert!(std::env::current_exe().unwrap().is_file());
+        };
+        sim.host("a", program).join();
+    });
+}
+
+#[test]
+fn the_time_stamp_counter_of_a_program_follows_virtual_time() {
+    sim_kernel::run_twice(1, |sim| {
+        let program = || {
+            // SAFETY: each processor has this instruction.
+            let read = || unsafe { core::arch::x86_64::_rdtsc() };
+            let start = read();
+            std::thread::sleep(std::time::Duration::from_secs(100));
+            let cycles = std::thread::spawn(read).join().unwrap() - start;
+            println!("{cycles}");
+            assert_eq!(cycles / 1_000_000_000, 100);
+        };
+        sim.host("a", program).join();
+    });
+}

@@ -192,3 +192,16 @@ fn the_global_executor_of_smol_runs_tasks() {
 fn the_main_thread_has_the_stack_that_linux_gives_it() {
     run(1, |sim| sim.host("host", || _ = std::hint::black_box(&mut [1_u8; 3 << 20])).join());
 }
+
+#[test]
+fn a_tokio_channel_connects_a_host_and_a_test_that_waits_for_io() {
+    sim_kernel::run(0..4, |sim| {
+        let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
+        sim.host("a", move || {
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            sender.send(7)
+        });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        assert_eq!(runtime.block_on(receiver.recv()), Some(7));
+    });
+}

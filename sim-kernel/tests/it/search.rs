@@ -1,5 +1,6 @@
 //! Directing a search, and working on the failure that it finds.
 
+use std::hash::{BuildHasher, RandomState};
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::panic::catch_unwind;
 use std::thread::sleep;
@@ -80,4 +81,23 @@ fn a_chosen_seed_prints_its_timeline_although_it_passes() {
     test.args(["--exact", std::thread::current().name().unwrap(), "--test-threads=2"]);
     let text = String::from_utf8(test.env("SIM_SEED", "77").output().unwrap().stderr).unwrap();
     assert!(text.contains("0.000 s  test      this is seed 77"), "{text}");
+}
+
+/// As `proptest!` does it: a random input, and then a search for the smallest one that fails.
+#[test]
+fn a_random_input_from_outside_of_the_run_can_be_shrunk() {
+    let random = RandomState::new().hash_one(0);
+    let fails = |input: u64| catch_unwind(|| run(1, |_| assert!(input < 2, "{input} of {random}"))).err();
+    let (mut passing, mut failing) = (0, 4);
+    while passing + 1 < failing {
+        let input = (passing + failing) / 2;
+        if let Some(panic) = fails(input) {
+            let message = panic.downcast::<String>().unwrap();
+            assert!(message.contains(&format!("{input} of {random}")), "{message}");
+            failing = input;
+        } else {
+            passing = input;
+        }
+    }
+    assert_eq!(failing, 2);
 }

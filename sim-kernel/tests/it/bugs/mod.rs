@@ -53,7 +53,6 @@ fn search(bugs: &[(&str, Test)], seeds: u64) {
             }
         }
     }
-    // Not in the loop, because the process of a run passes the calls before its own.
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 

@@ -1,9 +1,10 @@
 //! Calls and options that libraries use besides reading and writing.
 
-use std::fs::File;
-use std::io::Write;
+use std::ffi::CString;
+use std::fs::{self, File};
+use std::io::{Read, Write};
 use std::net::UdpSocket;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, FromRawFd};
 use std::os::unix::fs::FileExt;
 use std::ptr::null_mut;
 
@@ -43,6 +44,43 @@ fn a_second_lock_of_a_file_fails_until_the_first_is_released() {
             });
             drop(second);
             results.libc("after a close", waiter.join().unwrap());
+        });
+    });
+}
+
+#[test]
+fn inotify_reports_the_changes_in_a_directory() {
+    same_as_linux(|results| {
+        in_folder(results, |results, folder| {
+            let watched = folder.join("watched");
+            fs::create_dir(&watched).unwrap();
+            let path = CString::new(watched.to_str().unwrap()).unwrap();
+            let mask = libc::IN_ALL_EVENTS & !(libc::IN_OPEN | libc::IN_ACCESS | libc::IN_CLOSE_NOWRITE);
+            // SAFETY: a new descriptor, and a path that ends with a zero byte.
+            let mut inotify = unsafe {
+                let inotify = libc::inotify_init1(libc::IN_NONBLOCK);
+                results.libc("watch", libc::inotify_add_watch(inotify, path.as_ptr(), mask));
+                File::from_raw_fd(inotify)
+            };
+            let mut buffer = [0; 1024];
+            results.io("no event", inotify.read(&mut buffer));
+            fs::write(watched.join("new"), "x").unwrap();
+            fs::rename(watched.join("new"), watched.join("config")).unwrap();
+            fs::write(watched.join("config"), "y").unwrap();
+            fs::create_dir(watched.join("inner")).unwrap();
+            fs::write(folder.join("outside"), "z").unwrap();
+            fs::remove_dir(watched.join("inner")).unwrap();
+            fs::remove_file(watched.join("config")).unwrap();
+            fs::remove_dir(&watched).unwrap();
+            results.io("a short buffer", inotify.read(&mut [0; 16]));
+            let length = inotify.read(&mut buffer).unwrap();
+            let mut rest = &buffer[..length];
+            while let Some((header, tail)) = rest.split_at_checked(16) {
+                let word = |index: usize| u32::from_ne_bytes(header[index * 4..][..4].try_into().unwrap());
+                let (name, tail) = tail.split_at(word(3) as usize);
+                results.note("event", (word(0), word(1), word(2) != 0, String::from_utf8_lossy(name)));
+                rest = tail;
+            }
         });
     });
 }
@@ -147,9 +185,9 @@ fn a_hole_in_a_file_takes_no_memory() {
 fn a_probed_call_is_absent_until_the_test_answers_it() {
     sim_kernel::run(1, |sim| {
         // SAFETY: no pointers.
-        let call = || unsafe { libc::inotify_init1(7) };
+        let call = || unsafe { libc::fanotify_init(7, 0) };
         assert_eq!((call(), std::io::Error::last_os_error().raw_os_error()), (-1, Some(libc::ENOSYS)));
-        sim.answer_call(libc::SYS_inotify_init1, |arguments| Ok(arguments[0] + 1));
+        sim.answer_call(libc::SYS_fanotify_init, |arguments| Ok(arguments[0] + 1));
         assert_eq!(call(), 8);
     });
 }

@@ -169,3 +169,19 @@ fn locks_of_files() {
         });
     });
 }
+
+#[test]
+fn a_file_keeps_the_time_that_a_program_sets() {
+    same_as_linux(|results| {
+        in_folder(results, |results, folder| {
+            let path = folder.join("file");
+            let file = File::create(&path).unwrap();
+            let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000);
+            results.io("set", file.set_modified(time));
+            results.io("only the time of access", file.set_times(fs::FileTimes::new().set_accessed(time)));
+            results.io("modified", fs::metadata(&path).unwrap().modified());
+            fs::write(&path, "x").unwrap();
+            results.note("after a write", fs::metadata(&path).unwrap().modified().unwrap() > time);
+        });
+    });
+}

@@ -98,3 +98,20 @@ fn clocks() {
         }
     });
 }
+
+#[test]
+fn a_thread_that_spins_lets_the_others_run_in_a_repeatable_order() {
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+    sim_kernel::run_twice(0..2, |_| {
+        let is_ready = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(std::time::Duration::from_millis(2));
+                is_ready.store(true, SeqCst);
+            });
+            while !is_ready.load(SeqCst) {
+                std::hint::spin_loop();
+            }
+        });
+    });
+}
