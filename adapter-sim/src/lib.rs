@@ -52,6 +52,9 @@
 //! | `Runtime::new` | make no runtime: the member has one |
 //! | `block_in_place` | call `spawn_blocking` in place of `block_in_place` |
 //! | `std::fs`, `std::net`, `tokio::fs` | use the real computer, which faults do not affect |
+//!
+//! A task with its own `tracing` subscriber ends the run when its timer expires, and so does a blocking job that waits for a task,
+//! as in `blocking_send`. `sim-kernel` runs both.
 
 mod check;
 mod cluster;

@@ -31,6 +31,14 @@ impl Runtime {
         match *self {}
     }
 
+    pub(crate) fn check_timers(&mut self, _now: Instant, _is_any_ready: impl FnOnce() -> bool) {
+        match *self {}
+    }
+
+    pub(crate) fn is_check_due(&self, _now: Instant) -> bool {
+        match *self {}
+    }
+
     pub(crate) fn poll<T>(&mut self, _now: Instant, _poll: impl FnOnce() -> T) -> T {
         match *self {}
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use sim::Seed;
 use swim_core::Instant;
 use tokio::runtime::{Builder, Handle, RngSeed, UnhandledPanic};
+use tracing::dispatcher::WeakDispatch;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
@@ -25,6 +26,9 @@ use crate::report;
 
 /// Maximum number of polls in one call. Above it, tasks are taken to wake each other without end.
 const POLLS_MAX: u32 = 1_000_000;
+
+/// Ends each refusal of a program that is correct outside of this simulator.
+const USE_KERNEL: &str = "or test it with `sim-kernel`, which runs it unchanged";
 
 pub(crate) struct Runtime {
     tokio: tokio::runtime::Runtime,
@@ -48,9 +52,9 @@ impl Runtime {
         builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&seed.bytes()));
         builder.unhandled_panic(UnhandledPanic::ShutdownRuntime);
         idle.observe(&mut builder);
-        blocking.control(&mut builder, host);
+        let timers = Timers::new(&blocking);
+        blocking.control(&mut builder, host, timers.subscriber.downgrade());
         let tokio = builder.build().expect("a runtime without sockets needs nothing of the system");
-        let timers = Timers::new();
         let clock = timers.observe(|| {
             tokio.block_on(async {
                 let _pending = pin!(tokio::time::sleep(Duration::from_millis(5))).poll(&mut idle_context());
@@ -88,6 +92,11 @@ impl Runtime {
             }
             (outcome, tokio.block_on(async { tokio::time::Instant::now() }))
         });
+        assert!(
+            *blocking.lock() != ThreadState::Blocked,
+            "a job of `spawn_blocking` waits for a task, as in `blocking_send`, but no task runs during a job: return the result \
+             from the job, {USE_KERNEL}"
+        );
         if let Err(location) = outcome {
             panic!(
                 "tasks run on without waiting, such as the one spawned at {location}: let them wait for something, such as \
@@ -98,6 +107,23 @@ impl Runtime {
             clock.duration_since(self.started.1) <= self.now.since(self.started.0),
             "the program has called `tokio::time::advance`: call `tokio::time::sleep`, which takes no real time"
         );
+    }
+
+    /// Advances the clock of a runtime that has no known work, and panics if that wakes a task: its timer was reported to another
+    /// subscriber. `is_any_ready` returns whether a task of the simulator was woken.
+    pub(crate) fn check_timers(&mut self, now: Instant, is_any_ready: impl FnOnce() -> bool) {
+        let before = self.idle.lock().total;
+        self.run(now);
+        assert!(
+            self.idle.lock().total == before && !is_any_ready(),
+            "a task has its own `tracing` subscriber, which hides its timers from the simulator: set the subscriber around the \
+             test, {USE_KERNEL}"
+        );
+    }
+
+    /// Returns whether [`Runtime::check_timers`] is due. Once a second costs little.
+    pub(crate) fn is_check_due(&self, now: Instant) -> bool {
+        now.since(self.now) >= Duration::from_secs(1) && !self.is_woken()
     }
 
     /// Polls a task of the simulator inside the runtime.
@@ -147,7 +173,9 @@ struct Polls {
     /// The error is the place where a task was spawned that never waits.
     outcome: Option<Result<(), &'static Location<'static>>>,
     waker: Option<Waker>,
+    /// Number of polls in the current call, and in all calls.
     count: u32,
+    total: u64,
 }
 
 impl Idle {
@@ -157,6 +185,7 @@ impl Idle {
         builder.on_after_task_poll(move |task| {
             let mut polls = polled.lock();
             polls.count += 1;
+            polls.total += 1;
             if polls.count == POLLS_MAX {
                 polls.end(Err(task.spawned_at()));
             }
@@ -185,6 +214,8 @@ impl Polls {
     }
 }
 
+const BLOCKING_THREAD: &str = "swim-blocking";
+
 /// The only thread for jobs of `spawn_blocking`. It runs them while all tasks wait, so that a seed repeats them, and ends after
 /// the last one.
 #[derive(Default)]
@@ -200,35 +231,40 @@ enum ThreadState {
     /// Started for a task, and held back until all tasks wait.
     Held,
     Running,
+    /// A job waits for a channel or lock of tokio, and so for a task.
+    Blocked,
     /// The runtime ends, and nothing waits for the jobs.
     Released,
 }
 
 impl BlockingThread {
-    fn control(self: &Arc<Self>, builder: &mut Builder, host: &Arc<Host>) {
+    fn control(self: &Arc<Self>, builder: &mut Builder, host: &Arc<Host>, subscriber: WeakDispatch) {
         let [named, started, stopped] = [(); 3].map(|()| Arc::clone(self));
         builder.max_blocking_threads(1).thread_keep_alive(Duration::ZERO);
         // tokio asks for the name before the task that spawned the job continues, so the state is right by then.
         builder.thread_name_fn(move || {
             named.change(ThreadState::Absent, ThreadState::Held);
-            "swim-blocking".into()
+            BLOCKING_THREAD.into()
         });
         let host = Arc::clone(host);
         builder.on_thread_start(move || {
             Host::enter(Some(Arc::clone(&host)));
+            // Weak, because the runtime's hooks may outlive it. The default lasts until the thread ends.
+            if let Some(subscriber) = subscriber.upgrade() {
+                std::mem::forget(dispatcher::set_default(&subscriber));
+            }
             drop(started.wait_while(ThreadState::Held));
         });
         builder.on_thread_stop(move || stopped.change(ThreadState::Running, ThreadState::Absent));
     }
 
-    /// Runs all jobs. Returns whether there were any.
+    /// Runs all jobs. Returns whether there were any, and all have ended.
     fn run_jobs(&self) -> bool {
         if *self.lock() != ThreadState::Held {
             return false;
         }
         self.change(ThreadState::Held, ThreadState::Running);
-        drop(self.wait_while(ThreadState::Running));
-        true
+        *self.wait_while(ThreadState::Running) != ThreadState::Blocked
     }
 
     /// Runs the jobs that were spawned, and lets later ones run at any time.
@@ -270,10 +306,12 @@ struct Deadlines {
 }
 
 impl Timers {
-    fn new() -> Self {
+    fn new(blocking: &Arc<BlockingThread>) -> Self {
         let deadlines = Arc::<Mutex<Deadlines>>::default();
         let outer = dispatcher::get_default(Dispatch::clone);
-        let subscriber = Dispatch::new(TimerSubscriber { deadlines: Arc::clone(&deadlines), outer });
+        let blocking = Arc::clone(blocking);
+        let subscriber =
+            Dispatch::new(TimerSubscriber { deadlines: Arc::clone(&deadlines), blocking, outer });
         Self { deadlines, subscriber }
     }
 
@@ -291,10 +329,26 @@ impl Timers {
     }
 }
 
-/// Records timers, and forwards everything else to the subscriber of the test.
+/// Records timers and jobs that wait, and forwards everything else to the subscriber of the test.
 struct TimerSubscriber {
     deadlines: Arc<Mutex<Deadlines>>,
+    blocking: Arc<BlockingThread>,
     outer: Dispatch,
+}
+
+/// Returns whether an event reports the poll of a channel or lock.
+fn is_poll(data: &Metadata<'_>) -> bool {
+    data.is_event() && data.target() == "runtime::resource::poll_op"
+}
+
+struct IsPending(bool);
+
+impl Visit for IsPending {
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.0 |= field.name() == "is_ready" && !value;
+    }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
 }
 
 fn is_timer(data: &Metadata<'_>) -> bool {
@@ -318,14 +372,22 @@ impl Visit for TimerDuration {
 
 impl Subscriber for TimerSubscriber {
     fn register_callsite(&self, data: &'static Metadata<'static>) -> Interest {
-        if is_timer(data) { Interest::always() } else { self.outer.register_callsite(data) }
+        if is_timer(data) || is_poll(data) { Interest::always() } else { self.outer.register_callsite(data) }
     }
 
     fn enabled(&self, data: &Metadata<'_>) -> bool {
-        is_timer(data) || self.outer.enabled(data)
+        is_timer(data) || is_poll(data) || self.outer.enabled(data)
     }
 
     fn event(&self, event: &Event<'_>) {
+        if is_poll(event.metadata()) {
+            let mut is_pending = IsPending(false);
+            event.record(&mut is_pending);
+            if is_pending.0 && std::thread::current().name() == Some(BLOCKING_THREAD) {
+                self.blocking.change(ThreadState::Running, ThreadState::Blocked);
+            }
+            return;
+        }
         if !is_timer(event.metadata()) {
             return self.outer.event(event);
         }

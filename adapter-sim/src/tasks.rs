@@ -170,13 +170,25 @@ impl Tasks {
             self.queue.lock().wake(TOKIO);
         }
         expired.into_values().for_each(Waker::wake);
-        has_expired || self.due.is_some_and(|due| due <= now)
+        has_expired || self.due.is_some_and(|due| due <= now) || self.is_check_due(now)
+    }
+
+    /// Returns whether to look for timers of tokio that the simulator does not know.
+    fn is_check_due(&self, now: Instant) -> bool {
+        self.tokio.as_ref().is_some_and(|tokio| tokio.is_check_due(now)) && self.queue.lock().ready.is_empty()
     }
 
     /// Runs a ready task.
     pub(crate) fn run_one(&mut self) -> Result<(), Panic> {
         self.due = None;
-        let (new, task, now) = {
+        let now = self.queue.lock().now;
+        if self.is_check_due(now)
+            && let Some(tokio) = &mut self.tokio
+        {
+            let is_any_ready = || !self.queue.lock().ready.is_empty();
+            return catch_unwind(AssertUnwindSafe(|| tokio.check_timers(now, is_any_ready)));
+        }
+        let (new, task) = {
             let mut shared = self.queue.lock();
             let Shared { ready, sorted, .. } = &mut *shared;
             // Some channels wake their tasks in a random order.
@@ -184,7 +196,7 @@ impl Tasks {
             let place = self.rng.index(ready.len());
             let task = (!ready.is_empty()).then(|| ready.swap_remove(place));
             *sorted = ready.len();
-            (mem::take(&mut shared.new), task, shared.now)
+            (mem::take(&mut shared.new), task)
         };
         for (number, future) in new {
             self.insert(number, future);
@@ -329,7 +341,8 @@ impl Progress {
         let (program, now) = (&self.program, Instant::from_nanos(self.now.load(Ordering::Relaxed)));
         format!(
             "{program}: a task that began to run at {now} does not come back. In the simulator all members share one thread: let it \
-             await what it waits for, and neither block nor loop; the test ends after {ABORTED_AFTER} s"
+             await what it waits for, and neither block (as `blocking_recv` does) nor loop, or test it with `sim-kernel`; the test \
+             ends after {ABORTED_AFTER} s"
         )
     }
 }
