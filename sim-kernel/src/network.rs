@@ -75,7 +75,8 @@ pub(crate) struct Packet {
 }
 
 pub(crate) enum Content {
-    Tcp(Segment),
+    /// With the number of its connection.
+    Tcp(u64, Segment),
     Udp(Vec<u8>),
     /// No socket of UDP has the port to which a packet went (ICMP).
     Unreachable,
@@ -227,7 +228,7 @@ impl Kernel {
             }
         }
         let mut arrival = self.now + delay;
-        if matches!(packet.content, Content::Tcp(_)) {
+        if matches!(packet.content, Content::Tcp(..)) {
             let last = self.network.last_arrival.entry((packet.source, target)).or_default();
             arrival = arrival.max(*last);
             *last = arrival;
@@ -254,16 +255,16 @@ impl Kernel {
     /// Adds a line to the timeline for a new connection, and for what begins with a line of text, such as a request of HTTP.
     fn show_request(&mut self, packet: &Packet, target: HostId, is_lost: bool) {
         let text = match &packet.content {
-            Content::Tcp(Segment::Connect) => "connects",
-            Content::Tcp(Segment::Reset) => "resets the connection",
-            Content::Tcp(Segment::Data { bytes, .. }) | Content::Udp(bytes) => {
+            Content::Tcp(_, Segment::Connect) => "connects",
+            Content::Tcp(_, Segment::Reset) => "resets the connection",
+            Content::Tcp(_, Segment::Data { bytes, .. }) | Content::Udp(bytes) => {
                 let line = bytes.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
                 match std::str::from_utf8(&line[..line.len().min(100)]) {
                     Ok(text) if text.len() > 2 && !text.contains(char::is_control) => text,
                     _ => return,
                 }
             }
-            Content::Tcp(Segment::Accept) | Content::Unreachable => return,
+            Content::Tcp(_, Segment::Accept) | Content::Unreachable => return,
         };
         let is_lost =
             is_lost || self.network.cut.contains(&(packet.source, target)) || !self.hosts[target.0].is_up();
@@ -280,7 +281,9 @@ impl Kernel {
         }
         self.trace.note(u64::from(packet.to.port()), self.now);
         match packet.content {
-            Content::Tcp(segment) => self.receive_segment(host, packet.from, packet.to, segment),
+            Content::Tcp(connection, segment) => {
+                self.receive_segment(host, packet.from, packet.to, connection, segment)
+            }
             Content::Udp(bytes) => self.receive_datagram(host, packet.from, packet.to, bytes),
             Content::Unreachable => self.receive_unreachable(host, packet.from, packet.to),
         }

@@ -46,6 +46,8 @@ pub(crate) struct Tcp {
     pub(crate) options: Options,
     local: Option<SocketAddr>,
     remote: Option<SocketAddr>,
+    /// Equal at both ends. It distinguishes connections with the same addresses, as initial sequence numbers do.
+    connection: u64,
     pub(crate) error: Option<Errno>,
     state: State,
     receiver: Receiver,
@@ -201,6 +203,7 @@ impl Kernel {
             options: Options::default(),
             local: None,
             remote: None,
+            connection: id.0,
             error: None,
             state: State::New,
             receiver: Receiver::default(),
@@ -398,6 +401,8 @@ impl Kernel {
     fn remove_tcp(&mut self, id: SocketId) {
         if let Some(socket) = self.connections.sockets.remove(&id)
             && let (Some(local), Some(remote)) = (socket.local, socket.remote)
+            // A newer connection may have taken over the addresses.
+            && self.connections.connected.get(&(socket.host, local, remote)) == Some(&id)
         {
             self.connections.connected.remove(&(socket.host, local, remote));
         }
@@ -453,8 +458,13 @@ impl Kernel {
     }
 
     fn send_segment(&mut self, id: SocketId, segment: Segment) {
-        if let Ok(Tcp { host, local: Some(local), remote: Some(remote), .. }) = self.tcp(id) {
-            let packet = Packet { source: *host, from: *local, to: *remote, content: Content::Tcp(segment) };
+        if let Ok(Tcp { host, local: Some(local), remote: Some(remote), connection, .. }) = self.tcp(id) {
+            let packet = Packet {
+                source: *host,
+                from: *local,
+                to: *remote,
+                content: Content::Tcp(*connection, segment),
+            };
             self.send(packet);
         }
     }
@@ -603,18 +613,28 @@ impl Kernel {
         host: HostId,
         from: SocketAddr,
         to: SocketAddr,
+        connection: u64,
         segment: Segment,
     ) {
-        let Some(&id) = self.connections.connected.get(&(host, to, from)) else {
+        let mut found = self.connections.connected.get(&(host, to, from)).copied();
+        if let Some(old) =
+            found.take_if(|id| self.tcp(*id).is_ok_and(|socket| socket.connection != connection))
+            && matches!(segment, Segment::Connect)
+        {
+            // The peer has forgotten the old connection, and uses its port again. On Linux it resets the challenge ACK.
+            self.connections.connected.remove(&(host, to, from));
+            self.fail_tcp(old, libc::ECONNRESET);
+        }
+        let Some(id) = found else {
             return match segment {
-                Segment::Connect => self.receive_connect(host, from, to),
+                Segment::Connect => self.receive_connect(host, from, to, connection),
                 Segment::Reset => {}
                 Segment::Accept | Segment::Data { .. } => {
                     self.send(Packet {
                         source: host,
                         from: to,
                         to: from,
-                        content: Content::Tcp(Segment::Reset),
+                        content: Content::Tcp(connection, Segment::Reset),
                     });
                 }
             };
@@ -648,7 +668,7 @@ impl Kernel {
         }
     }
 
-    fn receive_connect(&mut self, host: HostId, from: SocketAddr, to: SocketAddr) {
+    fn receive_connect(&mut self, host: HostId, from: SocketAddr, to: SocketAddr, connection: u64) {
         let listener = match self.bound(host, Protocol::Tcp, to, from) {
             Some(Owner::Listener(listener)) => listener,
             _ => SocketId(0),
@@ -656,7 +676,7 @@ impl Kernel {
         let Ok(Tcp { state: State::Listening { backlog, limit }, holder, v6, options, .. }) =
             self.tcp(listener)
         else {
-            let reset = Content::Tcp(Segment::Reset);
+            let reset = Content::Tcp(connection, Segment::Reset);
             return self.send(Packet { source: host, from: to, to: from, content: reset });
         };
         // The client asks again.
@@ -668,6 +688,7 @@ impl Kernel {
         let now = self.now;
         if let Ok(socket) = self.tcp(id) {
             (socket.local, socket.remote, socket.options) = (Some(to), Some(from), options);
+            socket.connection = connection;
             socket.state = State::Connected(Sender::new(now));
         }
         self.connections.connected.insert((host, to, from), id);

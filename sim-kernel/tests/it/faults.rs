@@ -72,6 +72,28 @@ fn a_restarted_host_resets_old_connections() {
 }
 
 #[test]
+fn a_new_connection_from_the_same_port_does_not_continue_the_old_one() {
+    run(1, |sim| {
+        let server = sim.host("server", echo_server);
+        sleep(SECOND);
+        let address = std::net::SocketAddr::new(server.address(), 7);
+        let client = sim.host("client", move || {
+            let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+            socket.bind(&std::net::SocketAddr::from(([0, 0, 0, 0], 5000)).into()).unwrap();
+            socket.connect(&address.into()).unwrap();
+            let mut stream = TcpStream::from(socket);
+            stream.write_all(b"hello\n").unwrap();
+            std::io::copy(&mut stream, &mut std::io::stdout()).unwrap();
+        });
+        sleep(SECOND);
+        client.power_off();
+        client.power_on();
+        sleep(SECOND);
+        assert_eq!(client.output(), "hello\nhello\n");
+    });
+}
+
+#[test]
 fn keepalive_notices_a_dead_peer() {
     run(0..5, |sim| {
         let server = sim.host("server", echo_server);
