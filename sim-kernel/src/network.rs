@@ -282,7 +282,7 @@ impl Kernel {
         self.trace.note(u64::from(packet.to.port()), self.now);
         match packet.content {
             Content::Tcp(connection, segment) => {
-                self.receive_segment(host, packet.from, packet.to, connection, segment)
+                self.receive_segment(host, packet.from, packet.to, connection, segment);
             }
             Content::Udp(bytes) => self.receive_datagram(host, packet.from, packet.to, bytes),
             Content::Unreachable => self.receive_unreachable(host, packet.from, packet.to),
