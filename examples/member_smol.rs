@@ -20,7 +20,9 @@ fn main() -> Result<(), Error> {
 
         alice.wait_for(|members| members.len() == 3).await;
         for member in alice.members() {
-            println!("{} at {}: {:?}", member.name, member.addr, alice.get(member.name.as_str(), "greeting"));
+            let greeting = alice.get(member.name.as_str(), "greeting");
+            let greeting = greeting.as_deref().map_or("no greeting".into(), String::from_utf8_lossy);
+            println!("{} at {}: {greeting}", member.name, member.addr);
         }
         for other in others {
             other.leave().await;
