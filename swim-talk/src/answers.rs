@@ -1,4 +1,7 @@
 //! Incoming requests, and the responses of the program.
+//!
+//! This module rejects a request as `Busy` or `NoHandler` only while the program has not taken it. Callers rely on that when
+//! they try another member.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};

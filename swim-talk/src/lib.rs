@@ -16,6 +16,7 @@
 //! * A message arrives at most once, and in the order of its sender. Receivers learn where messages are missing, and
 //!   how many.
 //! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
+//! * A request starts at most once, unless the call is [idempotent](CallOptions::idempotent). `calls/mod.rs` has the argument.
 //! * A slow receiver loses only its own messages.
 //!
 //! # Features
