@@ -72,9 +72,14 @@ fn a_member_that_is_shut_down_is_detected_as_failed(world: &World) {
 
 fn a_member_whose_sockets_close_is_reported_as_exited(world: &World) {
     let [ended, mut b, mut c] = world.cluster(["a", "b", "c"]);
-    for member in [&ended, &b, &c] {
-        member.handle.with(Node::watch_exits);
-    }
+    // All at once, because a member that is dialed before it offers watches is not dialed again.
+    ended.handle.with(|first| {
+        b.handle.with(|second| {
+            c.handle.with(Node::watch_exits);
+            second.watch_exits();
+        });
+        first.watch_exits();
+    });
     // Two outbound and two inbound ones. No event reports them.
     with_timeout(async {
         while [&ended, &b, &c].iter().any(|member| member.handle.with(|node| node.watches().count()) < 4) {
