@@ -4,11 +4,13 @@
 //!  owner                                  member                          any other member
 //!  │ update 6 → 7, to all ──────────────► │ applied, if the copy has 6    │
 //!  │ register talk/store = 9, by gossip ► │ behind: fetch since 7 ──────► │ or the owner, if that has nothing new
-//!  ╳ leaves or fails                      │ ◄──────────── offer: 9, 3 s ago │ see `copies` and `offers`
+//!  ╳ leaves or fails                      │ ◄──────────── offer: 9, 3 s ago │ see `copy` and `offers`
 //! ```
 //!
 //! Only the owner changes its values, and numbers the changes. So a change travels once to each member, and nothing is
 //! sent while nothing changes.
+//!
+//! `carriers` translates what arrives, `copy` decides what it means for one copy, and `copies` performs that verdict.
 
 use alloc::collections::BTreeSet;
 use alloc::collections::VecDeque;
@@ -25,22 +27,30 @@ use crate::answers::Answers;
 use crate::calls::Calls;
 use crate::context::{Context, Lifecycle};
 use crate::inbox::SubscribeOptions;
-use crate::message::{Delivery, InboxId, Message};
+use crate::message::{Delivery, InboxId};
 use crate::owners::mix;
 use crate::publish::Publisher;
 use crate::stats::count;
-use crate::store::copies::{Applied, Copies, Provenance};
+use crate::store::carriers::Received;
+use crate::store::copies::{Applied, Comparison, Copies};
+use crate::store::copy::{Input, Provenance, RunEpoch, earliest};
+use crate::store::fetch::{Fetched, Fetcher};
+use crate::store::handoff::Handoff;
 use crate::store::offers::Offers;
 use crate::store::replica::{Change, Key, Replica, Update, Version};
-use crate::store::sync::{Fetched, Fetcher, Handoff, Server};
+use crate::store::serve::Server;
 use crate::store::watch::Watches;
-use crate::store::wire::Part;
+use crate::store::wire::{Part, Request};
 use crate::topic::TopicId;
 
+mod carriers;
 mod copies;
+mod copy;
+mod fetch;
+mod handoff;
 mod offers;
 mod replica;
-mod sync;
+mod serve;
 mod types;
 mod watch;
 mod wire;
@@ -49,7 +59,7 @@ pub use self::replica::StoreView;
 pub use self::types::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreWrite};
 
 pub(crate) const TOPIC: TopicId = TopicId::new("talk/store", "1");
-/// `run (u64) · number (u64)` of the last change.
+/// The register with the version of the last change.
 const REGISTER: &str = "talk/store";
 /// Maximum length of a key, in bytes.
 const KEY_MAX: usize = 1_024;
@@ -132,7 +142,7 @@ impl Store {
         let own = Replica::new(cx.node.random());
         let mut store = Self {
             inbox: InboxId(inbox),
-            copies: Copies::new(cx, config, own),
+            copies: Copies::new(config, cx.node.local().name().clone(), own),
             unpublished: Unpublished::default(),
             fetcher: Fetcher::default(),
             server: Server::default(),
@@ -173,14 +183,18 @@ impl Store {
         let number = own.version.number + 1;
         let mut changes = Vec::with_capacity(write.changes.len());
         for (key, value) in write.changes {
-            let (value, time) = value.unzip();
+            let (value, expires) = match value {
+                Some((value, Some(lifetime))) => (Some(value), Some(cx.now + lifetime)),
+                Some((value, None)) => (Some(value), None),
+                None => (None, None),
+            };
             let len = value.as_ref().map_or(0, Bytes::len);
             if key.len() > KEY_MAX {
                 return Err(StoreError::KeyTooLong { len: key.len() });
             } else if len > max {
                 return Err(StoreError::ValueTooLong { len, max });
             }
-            changes.push(Change { number, key, value, expires: time.flatten().map(|time| cx.now + time) });
+            changes.push(Change { number, key, value, expires });
         }
         let update = Update { from: own.version.number, to: Version { number, ..own.version }, changes };
         let max = self.copies.config.max_bytes;
@@ -189,7 +203,7 @@ impl Store {
         }
         self.unpublished.keys.extend(update.changes.iter().map(|change| Key::clone(&change.key)));
         self.unpublished.written = cx.now;
-        self.copies.apply_own(cx.id, update);
+        self.copies.apply_own(update);
         Ok(())
     }
 
@@ -210,12 +224,17 @@ impl Store {
         let has_copy = self.copies.get(owner).is_some();
         match cx.node.member_by_id(owner) {
             _ if owner == cx.id => StoreStatus::Current,
-            Some(member) if cx.is_live(owner) => match self.copies.is_behind(&member) {
-                _ if self.fetcher.is_refused(owner) => StoreStatus::Refused,
-                true => StoreStatus::Behind,
-                false if StoreView::is_published_by(&member) => StoreStatus::Current,
-                false => StoreStatus::NoStore,
-            },
+            Some(member) if cx.is_live(owner) => {
+                if self.fetcher.is_refused(owner) {
+                    StoreStatus::Refused
+                } else if self.copies.is_behind(cx, owner) {
+                    StoreStatus::Behind
+                } else if StoreView::is_published_by(&member) {
+                    StoreStatus::Current
+                } else {
+                    StoreStatus::NoStore
+                }
+            }
             _ if has_copy && self.copies.is_refused(owner) => StoreStatus::Refused,
             _ if has_copy => StoreStatus::Departed,
             Some(_) => StoreStatus::Gone,
@@ -233,7 +252,7 @@ impl Store {
                 _ => {}
             }
         }
-        (!self.fetcher.is_joining()).then_some(result)
+        if self.fetcher.is_joining() { None } else { Some(result) }
     }
 
     pub(crate) fn wait(&mut self, cx: &mut Context) -> u64 {
@@ -249,7 +268,7 @@ impl Store {
     pub(crate) fn usage(&self, cx: &Context) -> StoreUsage {
         StoreUsage {
             refused: self.fetcher.refused().filter(|&(owner, _)| cx.is_live(owner)).count(),
-            ..self.copies.usage(cx.id)
+            ..self.copies.usage()
         }
     }
 
@@ -297,26 +316,27 @@ impl Store {
         while let Some(delivery) = services.answers.next_delivery(services.cx, self.inbox) {
             // After missed messages, the register or an offer shows what to fetch.
             if let Delivery::Message(message) = delivery {
-                self.on_message(services.cx, &message);
+                let received = Received::from_message(services.cx, &message);
+                self.handle(services.cx, received);
             }
         }
         while let Some(fetched) = self.fetcher.next(services, self.copies.config.max_bytes) {
             match fetched {
-                Fetched::Update { part, is_correction } => self.on_update(services.cx, part, is_correction),
+                Fetched::Received(received) => self.handle(services.cx, received),
                 Fetched::TooLarge(owner, run) => {
                     self.refuse(services.cx, owner, run, "max_bytes", self.copies.config.max_bytes);
                 }
             }
         }
         let cx = &mut *services.cx;
-        let expired = self.copies.expire(cx).into_iter().fold(StoreWrite::new(), StoreWrite::remove);
+        let expired = self.copies.expire(cx.now).into_iter().fold(StoreWrite::new(), StoreWrite::remove);
         // Rejected only after this member has left.
         let _written = self.write(cx, expired);
         self.publish(services);
         let cx = &mut *services.cx;
         let has_changed = self.compared.version != cx.node.internal_version()
             && cx.now >= self.compared.at + COMPARE_INTERVAL;
-        if has_changed || self.copies.next_review.is_some_and(|at| at <= cx.now) {
+        if has_changed || is_due(self.copies.next_review, cx.now) {
             self.compare(cx);
         }
         self.offers.send(cx, &self.copies);
@@ -335,23 +355,29 @@ impl Store {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
-        let Unpublished { keys, next, registered, next_register, .. } = &self.unpublished;
-        let compare = (self.compared.version != cx.node.internal_version())
-            .then(|| self.compared.at + COMPARE_INTERVAL);
-        [
+        let mut next = [
             self.copies.next_expiry(),
-            (!keys.is_empty()).then_some(*next),
-            (self.own_version(cx).number != *registered).then_some(*next_register),
-            compare,
             self.copies.next_review,
             self.offers.next_round,
             self.fetcher.next_deadline(),
             self.server.next_deadline(),
-            self.handoff.next_deadline().filter(|_| matches!(cx.lifecycle, Lifecycle::Draining(_))),
         ]
         .into_iter()
         .flatten()
-        .min()
+        .min();
+        if !self.unpublished.keys.is_empty() {
+            next = earliest(next, Some(self.unpublished.next));
+        }
+        if self.unpublished.registered != self.own_version(cx).number {
+            next = earliest(next, Some(self.unpublished.next_register));
+        }
+        if self.compared.version != cx.node.internal_version() {
+            next = earliest(next, Some(self.compared.at + COMPARE_INTERVAL));
+        }
+        if matches!(cx.lifecycle, Lifecycle::Draining(_)) {
+            next = earliest(next, self.handoff.next_deadline());
+        }
+        next
     }
 
     /// Sends the changes of this member to the others.
@@ -364,8 +390,8 @@ impl Store {
             let max = PUBLISHED_MAX.min(cx.config.max_message.saturating_sub(PART_OVERHEAD));
             let Update { from, to, changes } =
                 own.update_of(mem::take(&mut self.unpublished.keys), self.unpublished.sent, max);
-            let of = Provenance { epoch: cx.node.local().epoch().get(), age: None };
-            let body = Part::encode(cx.now, (cx.id, None, of), (from, to), true, &changes);
+            let provenance = Provenance { epoch: RunEpoch::new(cx.node.local().epoch().get()), age: None };
+            let body = Part::encode(cx.now, (cx.id, None, provenance), (from, to), true, &changes);
             // Members that it does not reach learn of the changes from the register.
             let _sent = publisher.publish(cx, &TOPIC, "", body);
             self.unpublished.sent = own.version.number;
@@ -382,33 +408,42 @@ impl Store {
         let version = self.own_version(cx);
         self.unpublished.registered = version.number;
         self.unpublished.next_register = cx.now + REGISTER_INTERVAL;
-        cx.node.set(cx.now, REGISTER, &[version.run.to_be_bytes(), version.number.to_be_bytes()].concat())
-    }
-
-    fn on_message(&mut self, cx: &mut Context, message: &Message) {
-        if let Some(request) = message.request {
-            self.server.accept(cx, request.id, &message.body, &self.copies);
-        } else if message.stamp.is_some()
-            && let Ok(owner) = <[u8; 8]>::try_from(&*message.body)
-        {
-            self.copies.prune(cx, MemberId::from_bytes(owner));
-        } else if message.from != cx.id {
-            match Part::decode(cx.now, &message.body) {
-                Some(part) if part.is_last && part.owner == message.from => self.on_update(cx, part, false),
-                _ => count(&mut cx.stats.store_updates_rejected),
-            }
-        }
+        carriers::announce(cx, version)
     }
 
     /// Handles the [offers] in a datagram.
-    pub(crate) fn on_offers(&mut self, cx: &mut Context, from: MemberId, body: &[u8], is_answer: bool) {
-        offers::receive(cx, &mut self.copies, &mut self.fetcher, from, body, is_answer);
+    pub(crate) fn on_offers(&mut self, cx: &mut Context, from: MemberId, body: &[u8], is_response: bool) {
+        self.handle(cx, Received::from_datagram(from, body, is_response));
     }
 
-    fn on_update(&mut self, cx: &mut Context, part: Part, is_correction: bool) {
-        let Part { owner, name, of, update, .. } = part;
-        let version = update.to;
-        match self.copies.apply(cx, (owner, name), update, of, is_correction) {
+    fn handle(&mut self, cx: &mut Context, received: Received) {
+        match received {
+            Received::Update(part, input) => self.on_update(cx, part, input),
+            Received::Request(id, Some(request)) => self.server.accept(cx, id, &request, &self.copies),
+            Received::Request(id, None) => {
+                count(&mut cx.stats.store_updates_rejected);
+                // The empty response ends the call.
+                self.server.accept(cx, id, &Request::default(), &self.copies);
+            }
+            Received::Offers { from, offers, is_response } => {
+                let Comparison { wanted, ahead } = self.copies.compare(cx, &offers);
+                for (owner, version) in wanted {
+                    self.fetcher.request(cx.now, owner, version, Some(from));
+                }
+                if !is_response && !ahead.is_empty() && cx.is_live(from) && !cx.node.has_left() {
+                    offers::send(cx, &self.copies, from, &ahead, true);
+                }
+            }
+            Received::Prune(owner) => self.copies.prune(cx, owner),
+            Received::Loopback => {}
+            Received::Malformed => count(&mut cx.stats.store_updates_rejected),
+        }
+    }
+
+    fn on_update(&mut self, cx: &mut Context, part: Part, input: Input) {
+        let owner = part.owner;
+        let version = part.update.to;
+        match self.copies.apply(cx, part, input) {
             Applied::Yes => {
                 count(&mut cx.stats.store_updates_received);
                 self.fetcher.on_progress(owner, version);
@@ -426,7 +461,9 @@ impl Store {
 
     fn refuse(&mut self, cx: &mut Context, owner: MemberId, run: u64, limit: &str, max: usize) {
         count(&mut cx.stats.store_updates_rejected);
-        if let Some(member) = cx.node.member_by_id(owner).filter(|_| !self.fetcher.is_refused(owner)) {
+        if !self.fetcher.is_refused(owner)
+            && let Some(member) = cx.node.member_by_id(owner)
+        {
             let name = member.name().as_str();
             self.warn(format!(
                 "the key-values of {name:?} are not copied: they exceed `{limit}` of {max} bytes; raise it"
@@ -438,7 +475,8 @@ impl Store {
 
     /// Compares the copies with the registers of all members.
     fn compare(&mut self, cx: &Context) {
-        (self.compared.version, self.compared.at) = (cx.node.internal_version(), cx.now);
+        self.compared.version = cx.node.internal_version();
+        self.compared.at = cx.now;
         for owner in self.copies.review(cx) {
             self.fetcher.confirm(cx.now, owner);
         }
@@ -447,16 +485,23 @@ impl Store {
             let id = u64::from_be_bytes(*member.name().id().as_bytes());
             let state = member.epoch().get() ^ mix(member.incarnation().get() << 2 | member.state() as u64);
             holders = holders.wrapping_add(mix(id ^ mix(state)));
-            if self.copies.is_behind(&member) {
+            if self.copies.is_behind(cx, member.name().id()) {
                 self.fetcher.expect(cx.now, member.name().id());
             }
         }
-        let has_departed = || {
-            !self.copies.departed().is_empty()
-                || cx.node.departed().any(|member| StoreView::is_published_by(&member))
-        };
-        if mem::replace(&mut self.compared.holders, holders) != holders && has_departed() {
+        if holders == self.compared.holders {
+            return;
+        }
+        // A holder that has joined, restarted or returned may have missed offers.
+        self.compared.holders = holders;
+        if !self.copies.departed().is_empty()
+            || cx.node.departed().any(|member| StoreView::is_published_by(&member))
+        {
             self.offers.start(cx);
         }
     }
+}
+
+fn is_due(deadline: Option<Instant>, now: Instant) -> bool {
+    matches!(deadline, Some(at) if at <= now)
 }

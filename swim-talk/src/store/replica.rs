@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, Member};
 
-use crate::store::REGISTER;
+use crate::store::{REGISTER, is_due};
 
 /// Memory that an entry needs besides its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
@@ -38,6 +38,7 @@ pub(crate) struct Replica {
 
 /// Identifies a state of a store. States with the same run are ordered by their number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(PartialOrd, Ord))]
 pub(crate) struct Version {
     /// Differs after each restart of the owner.
     pub(crate) run: u64,
@@ -128,13 +129,13 @@ impl Replica {
 
     /// Sets or removes a key. Returns `false` if it already had a newer value, or had none and gets none.
     fn put(&mut self, change: Change) -> bool {
-        let Change { number, key, value, expires } = change;
-        let before = self.entries.get(&key);
-        if before.is_some_and(|entry| entry.number > number) {
-            return false;
-        }
-        let has_changed = value.is_some() || before.is_some_and(|entry| entry.value.is_some());
-        if let Some(before) = before {
+        let Change { number, key, value, mut expires } = change;
+        let mut has_changed = value.is_some();
+        if let Some(before) = self.entries.get(&key) {
+            if before.number > number {
+                return false;
+            }
+            has_changed |= before.value.is_some();
             self.bytes -= size(&key, before.value.as_ref());
             if before.value.is_none() {
                 self.removed.remove(&(before.number, Key::clone(&key)));
@@ -148,9 +149,11 @@ impl Replica {
         if value.is_none() {
             self.removed.insert((number, Key::clone(&key)));
             self.removed_bytes += key.len() + ENTRY_OVERHEAD;
+            expires = None;
         }
-        let expires = expires.filter(|_| value.is_some());
-        self.expiries.extend(expires.map(|at| (at, Key::clone(&key))));
+        if let Some(at) = expires {
+            self.expiries.insert((at, Key::clone(&key)));
+        }
         self.entries.insert(key, Entry { number, value, expires });
         has_changed
     }
@@ -162,7 +165,7 @@ impl Replica {
     /// Returns the keys whose time is over, each once. The caller removes them.
     pub(super) fn take_expired(&mut self, now: Instant) -> Vec<Key> {
         let mut keys = Vec::new();
-        while self.next_expiry().is_some_and(|at| at <= now) {
+        while is_due(self.next_expiry(), now) {
             keys.extend(self.expiries.pop_first().map(|(_, key)| key));
         }
         keys
@@ -197,9 +200,10 @@ impl Replica {
 
     /// Returns the changes since a version, or everything if they are no longer known.
     pub(super) fn update_since(&self, known: Option<Version>) -> Update {
-        let known = known.filter(|known| known.run == self.version.run);
-        let from = known.map_or(0, |known| known.number);
-        let from = if self.remembers(from) { from } else { 0 };
+        let from = match known {
+            Some(known) if known.run == self.version.run && self.remembers(known.number) => known.number,
+            Some(_) | None => 0,
+        };
         let is_needed = |entry: &Entry| entry.number > from && (from > 0 || entry.value.is_some());
         let changes = self.entries.iter().filter(|(_, entry)| is_needed(entry));
         let changes = changes.map(|(key, entry)| Change {
@@ -240,8 +244,10 @@ impl Replica {
     /// Applies an update as a whole.
     pub(super) fn apply(&mut self, update: Update) -> Changed {
         let Update { from, to, changes } = update;
-        let replaced =
-            (from == 0).then(|| mem::replace(self, Self { complete_since: to.number, ..Self::default() }));
+        let mut replaced = None;
+        if from == 0 {
+            replaced = Some(mem::replace(self, Self { complete_since: to.number, ..Self::default() }));
+        }
         let mut keys = Vec::new();
         for change in changes {
             let key = Key::clone(&change.key);

@@ -101,8 +101,10 @@ impl Watches {
             let unread = watch.unread(member, copies.name(member));
             if let Some(keys) = &mut unread.keys {
                 keys.extend(matching.cloned());
+                if keys.len() > unread_max {
+                    unread.keys = None;
+                }
             }
-            unread.keys.take_if(|keys| keys.len() > unread_max);
             unread.replaces |= changed.replaces || unread.keys.is_none();
             if watch.turns.len() > GONE_MAX + copies.len()
                 && let Some(at) = watch.turns.iter().position(|&owner| copies.get(owner).is_none())

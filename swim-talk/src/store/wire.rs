@@ -1,4 +1,4 @@
-//! The encoding of requests and updates; see *Key-values* in `docs/wire.md`.
+//! The encoding of requests, updates and offers; see *Key-values* in `docs/wire.md`.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 use swim_core::{Instant, MemberId, Name};
 
-use crate::store::copies::Provenance;
+use crate::store::copy::{Provenance, RunEpoch};
 use crate::store::replica::{Change, Key, Update, Version};
 use crate::store::{KEY_MAX, VALUE_MAX};
 
@@ -25,10 +25,30 @@ pub(super) struct Request {
 pub(super) struct Part {
     pub(super) owner: MemberId,
     pub(super) name: Option<Name>,
-    pub(super) of: Provenance,
+    pub(super) provenance: Provenance,
     pub(super) update: Update,
     /// Whether it completes the update. Until then, nothing of it is applied.
     pub(super) is_last: bool,
+}
+
+/// The version of a departed owner's values that a holder has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Offer {
+    pub(super) owner: MemberId,
+    pub(super) version: Version,
+    pub(super) provenance: Provenance,
+    /// Size of the values in memory.
+    pub(super) bytes: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedOffer {
+    owner: [u8; 8],
+    version: Version,
+    epoch: u64,
+    /// Milliseconds since the departure.
+    age: u64,
+    bytes: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,27 +86,40 @@ struct Trailer<'a> {
     lifetimes: Vec<(usize, u64)>,
 }
 
+impl Request {
+    /// Returns the version that the request names for an owner. Of several, the callee takes the last.
+    pub(super) fn version_of(&self, owner: MemberId) -> Option<Version> {
+        let (_, version) = self.known.iter().rfind(|(named, _)| named == owner.as_bytes())?;
+        *version
+    }
+}
+
 impl Part {
     pub(super) fn encode(
         now: Instant,
-        (owner, name, of): (MemberId, Option<&Name>, Provenance),
+        (owner, name, provenance): (MemberId, Option<&Name>, Provenance),
         (from, to): (u64, Version),
         is_last: bool,
         changes: &[Change],
     ) -> Bytes {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let lifetimes =
-            changes.iter().enumerate().filter_map(|(at, it)| Some((at, millis(it.expires?.since(now)))));
-        let name = name.filter(|_| of.age.is_some()).map_or("", Name::as_str);
-        let trailer =
-            Trailer { name, epoch: of.epoch, age: of.age.map(millis), lifetimes: lifetimes.collect() };
+        let mut trailer = Trailer { epoch: RunEpoch::encode(provenance.epoch), ..Trailer::default() };
+        if let Some(age) = provenance.age {
+            trailer.age = Some(millis(age));
+            trailer.name = name.map_or("", Name::as_str);
+        }
+        for (position, change) in changes.iter().enumerate() {
+            if let Some(expires) = change.expires {
+                trailer.lifetimes.push((position, millis(expires.since(now))));
+            }
+        }
         let changes = changes.iter().map(|change| EncodedChange {
             number: change.number,
             key: &change.key,
             value: change.value.as_deref().map(Blob),
         });
-        let (owner, changes) = (*owner.as_bytes(), changes.collect());
-        let part = EncodedPart { owner, run: to.run, from, to: to.number, is_last, changes };
+        let changes = changes.collect();
+        let part =
+            EncodedPart { owner: *owner.as_bytes(), run: to.run, from, to: to.number, is_last, changes };
         postcard::to_allocvec(&(part, trailer)).unwrap_or_default().into()
     }
 
@@ -96,13 +129,15 @@ impl Part {
             postcard::take_from_bytes(body).ok()?;
         let trailer: Trailer<'_> =
             if rest.is_empty() { Trailer::default() } else { postcard::from_bytes(rest).ok()? };
-        let is_valid = |change: &EncodedChange<'_>| {
-            (from < change.number && change.number <= to)
-                && change.key.len() <= KEY_MAX
-                && change.value.as_ref().is_none_or(|Blob(value)| value.len() <= VALUE_MAX)
-        };
-        if from > to || !changes.iter().all(is_valid) || !changes.is_sorted_by(|a, b| a.key < b.key) {
+        if from > to || !changes.is_sorted_by(|a, b| a.key < b.key) {
             return None;
+        }
+        for change in &changes {
+            let is_in_range = from < change.number && change.number <= to;
+            let len = change.value.as_ref().map_or(0, |Blob(value)| value.len());
+            if !is_in_range || change.key.len() > KEY_MAX || len > VALUE_MAX {
+                return None;
+            }
         }
         // Keys and values are copied, so that a small value does not keep a large message in memory.
         let changes = changes.into_iter().map(|EncodedChange { number, key, value }| Change {
@@ -115,21 +150,62 @@ impl Part {
         for (at, millis) in trailer.lifetimes {
             changes.get_mut(at)?.expires = Some(now + Duration::from_millis(millis));
         }
-        let of = Provenance { epoch: trailer.epoch, age: trailer.age.map(Duration::from_millis) };
+        let provenance =
+            Provenance { epoch: RunEpoch::new(trailer.epoch), age: trailer.age.map(Duration::from_millis) };
         let update = Update { from, to: Version { run, number: to }, changes };
         let owner = MemberId::from_bytes(owner);
         let name = Name::new(trailer.name).ok().filter(|name| name.id() == owner);
-        Some(Self { owner, name, of, update, is_last })
+        Some(Self { owner, name, provenance, update, is_last })
     }
 
     /// Appends this part to the earlier ones of its update. Returns `None` if they do not belong together.
     pub(super) fn after(mut self, earlier: Option<Self>) -> Option<Self> {
         let Some(mut earlier) = earlier else { return Some(self) };
-        let belongs = |part: &Self| (part.owner, part.update.from, part.update.to);
-        let ends = earlier.update.changes.last().zip(self.update.changes.first());
-        let is_next = belongs(&earlier) == belongs(&self) && ends.is_none_or(|(a, b)| a.key < b.key);
+        if (earlier.owner, earlier.update.from, earlier.update.to)
+            != (self.owner, self.update.from, self.update.to)
+        {
+            return None;
+        }
+        if let (Some(last), Some(next)) = (earlier.update.changes.last(), self.update.changes.first())
+            && last.key >= next.key
+        {
+            return None;
+        }
         earlier.update.changes.append(&mut self.update.changes);
-        is_next.then_some(Self { update: earlier.update, ..self })
+        Some(Self { update: earlier.update, ..self })
+    }
+}
+
+impl Offer {
+    /// Maximum length of an encoded offer, in bytes.
+    pub(super) const LEN_MAX: usize = 8 + 5 * 10;
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let offer = EncodedOffer {
+            owner: *self.owner.as_bytes(),
+            version: self.version,
+            epoch: RunEpoch::encode(self.provenance.epoch),
+            age: millis(self.provenance.age.unwrap_or_default()),
+            bytes: self.bytes as u64,
+        };
+        postcard::to_allocvec(&offer).unwrap_or_default()
+    }
+
+    /// Decodes consecutive offers, up to the first malformed one.
+    pub(super) fn decode_all(mut body: &[u8]) -> Vec<Self> {
+        let mut offers = Vec::new();
+        while let Ok((EncodedOffer { owner, version, epoch, age, bytes }, rest)) =
+            postcard::take_from_bytes(body)
+        {
+            offers.push(Self {
+                owner: MemberId::from_bytes(owner),
+                version,
+                provenance: Provenance { epoch: RunEpoch::new(epoch), age: Some(Duration::from_millis(age)) },
+                bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+            });
+            body = rest;
+        }
+        offers
     }
 }
 
@@ -137,4 +213,8 @@ impl Serialize for Blob<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.0)
     }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

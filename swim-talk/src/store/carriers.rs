@@ -1,0 +1,131 @@
+//! Translates the five carriers of key-values into the terms of a copy. No other module looks at the carrier.
+//!
+//! | carrier | content | becomes |
+//! |---|---|---|
+//! | register `talk/store` | the owner's version | the [`Owner`] of each step |
+//! | publication | an update from the owner | [`Received::Update`] |
+//! | call | a request; updates in the response | [`Received::Request`]; [`Received::Update`] |
+//! | datagram | offers of departed owners' values | [`Received::Offers`] |
+//! | broadcast | the id of a pruned owner | [`Received::Prune`] |
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use swim_core::{Instant, Member, MemberId, Name, RegisterError, State};
+
+use crate::context::Context;
+use crate::message::{Message, RequestId};
+use crate::store::REGISTER;
+use crate::store::copies::Membership;
+use crate::store::copy::{Input, Owner, Record, RunEpoch};
+use crate::store::replica::Version;
+use crate::store::wire::{Offer, Part, Request};
+
+/// A message about key-values from another member.
+pub(super) enum Received {
+    /// A complete update, and the input that it is for the copy.
+    Update(Part, Input),
+    /// A request for updates; `None` if it is malformed.
+    Request(RequestId, Option<Request>),
+    Offers {
+        from: MemberId,
+        offers: Vec<Offer>,
+        is_response: bool,
+    },
+    Prune(MemberId),
+    /// A publication of this member, which subscribes to the topic, too.
+    Loopback,
+    Malformed,
+}
+
+impl Received {
+    /// Translates a message of the topic: a request, a broadcast or a publication.
+    pub(super) fn from_message(cx: &Context, message: &Message) -> Self {
+        if let Some(request) = message.request {
+            return Self::Request(request.id, postcard::from_bytes(&message.body).ok());
+        }
+        // Only broadcasts have a stamp, and no update is as short as an id.
+        if message.stamp.is_some()
+            && let Ok(owner) = <[u8; 8]>::try_from(&*message.body)
+        {
+            return Self::Prune(MemberId::from_bytes(owner));
+        }
+        if message.from == cx.id {
+            return Self::Loopback;
+        }
+        match Part::decode(cx.now, &message.body) {
+            // Only the owner publishes its changes, and in one part.
+            Some(part) if part.is_last && part.owner == message.from => Self::update(part),
+            Some(_) | None => Self::Malformed,
+        }
+    }
+
+    /// Translates a complete update in a response of `from`. The request has named `claimed` as the version of that
+    /// member's own values.
+    pub(super) fn from_response(part: Part, from: MemberId, claimed: Option<Version>) -> Self {
+        let to = part.update.to;
+        let is_all_values_of_sender = part.owner == from && part.update.from == 0;
+        match claimed {
+            // An honest copy is never ahead of what its owner has made by the time of a later request.
+            Some(claimed)
+                if is_all_values_of_sender && claimed.run == to.run && to.number < claimed.number =>
+            {
+                let input = Input::Correction { to, provenance: part.provenance };
+                Self::Update(part, input)
+            }
+            Some(_) | None => Self::update(part),
+        }
+    }
+
+    /// Translates the payload of a datagram, after its header.
+    pub(super) fn from_datagram(from: MemberId, body: &[u8], is_response: bool) -> Self {
+        Self::Offers { from, offers: Offer::decode_all(body), is_response }
+    }
+
+    pub(super) fn update(part: Part) -> Self {
+        let input = Input::Update { from: part.update.from, to: part.update.to, provenance: part.provenance };
+        Self::Update(part, input)
+    }
+}
+
+/// Sets this member's register: `run (u64) · number (u64)`.
+pub(super) fn announce(cx: &mut Context, version: Version) -> Result<(), RegisterError> {
+    cx.node.set(cx.now, REGISTER, &[version.run.to_be_bytes(), version.number.to_be_bytes()].concat())
+}
+
+/// Returns the version in a member's register.
+fn announced(member: &Member<'_>) -> Option<Version> {
+    let (run, number) = member.register(REGISTER)?.split_first_chunk()?;
+    Some(Version { run: u64::from_be_bytes(*run), number: u64::from_be_bytes(*number.first_chunk()?) })
+}
+
+impl Membership for Context {
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn owner(&self, owner: MemberId) -> Owner {
+        let Some(member) = self.node.member_by_id(owner) else { return Owner::Unknown };
+        let epoch = RunEpoch::new(member.epoch().get());
+        let record = Record { epoch, since: member.since(), announced: announced(&member) };
+        if owner == self.id {
+            Owner::Local(record)
+        } else if member.state() <= State::Suspect {
+            Owner::Live(record)
+        } else {
+            Owner::Departed(record)
+        }
+    }
+
+    fn name(&self, owner: MemberId) -> Option<&Name> {
+        Some(self.node.member_by_id(owner)?.name())
+    }
+
+    fn is_banned(&self, owner: MemberId) -> bool {
+        self.node.is_banned(owner)
+    }
+
+    fn tombstone(&self) -> Duration {
+        self.node.config().tombstone
+    }
+}

@@ -1,0 +1,372 @@
+//! Requests for the changes that a member lacks. `serve` responds to them.
+//!
+//! ```text
+//!  member                            any other member with a store
+//!  │ Request: versions of its copies ► │
+//!  │ ◄──── Part, Part … of each update │  applied once it is complete
+//! ```
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use swim_core::{Instant, MemberId};
+
+use crate::calls::{CallEvent, CallOptions};
+use crate::context::Context;
+use crate::dest::Dest;
+use crate::message::CallId;
+use crate::store::carriers::Received;
+use crate::store::copies::Copies;
+use crate::store::replica::{Change, Version, keys_max};
+use crate::store::wire::{Part, Request};
+use crate::store::{Services, StoreView, TOPIC, is_due};
+
+/// Time in which a change that was announced usually arrives without a request.
+const USUAL_DELAY: Duration = Duration::from_millis(100);
+/// Pause after the second failed request, doubled after each further one.
+const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Pause after a store was too large to be copied.
+const LONG_PAUSE: Duration = Duration::from_secs(60);
+/// A member from which no byte arrives for this long is given up.
+const STALLED: Duration = Duration::from_secs(3);
+/// Maximum time between two parts while other bytes arrive: a full queue and a part take that at 256 kbit/s.
+const PART_TIMEOUT: Duration = Duration::from_secs(180);
+/// Limit of a whole response.
+const TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Number of requests for a version that no register announces.
+const WANTED_ATTEMPTS: u32 = 12;
+/// Maximum number of such versions.
+const WANTED_MAX: usize = 4_096;
+
+/// Returns another live member with a store.
+pub(super) fn random_holder(cx: &mut Context) -> Option<MemberId> {
+    let random = cx.node.random();
+    let mut others = cx.node.members().skip(1).filter(StoreView::is_published_by);
+    let at = usize::try_from(random.checked_rem(others.clone().count() as u64)?).ok()?;
+    others.nth(at).map(|member| member.name().id())
+}
+
+pub(super) fn send(
+    services: &mut Services<'_>,
+    to: MemberId,
+    request: &Request,
+    timeout: Duration,
+) -> Option<CallId> {
+    let body = Bytes::from(postcard::to_allocvec(request).unwrap_or_default());
+    services
+        .calls
+        .ask(services.cx, Dest::One(to), TOPIC, body, CallOptions::new().in_parts().timeout(timeout))
+        .ok()
+}
+
+#[derive(Default)]
+pub(super) struct Fetcher {
+    /// Owners whose last changes are missing here.
+    behind: BTreeMap<MemberId, Retry>,
+    call: Option<OpenCall>,
+    /// Whether a member has sent all that it had, including the values of failed members.
+    has_joined: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Retry {
+    due: Instant,
+    /// Number of requests without progress. Even ones go to any member, odd ones to `source` or the owner.
+    attempts: u32,
+    reason: Reason,
+    /// A member that has offered the changes.
+    source: Option<MemberId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    /// The copy is behind the register of its owner.
+    Announced,
+    /// A message or an offer has shown this version.
+    Wanted(Version),
+    /// The copy is ahead of the register.
+    Unconfirmed,
+    /// The store with this run was too large to be copied.
+    Refused(u64),
+}
+
+struct OpenCall {
+    id: CallId,
+    to: MemberId,
+    /// Owners for which this call counts as an attempt.
+    owners: Vec<MemberId>,
+    /// The version of the callee's own store that the request has named.
+    claimed: Option<Version>,
+    last_part: Instant,
+    stalls_at: Instant,
+    /// The first parts of an update, and the size of their values.
+    partial: Option<Part>,
+    bytes: usize,
+}
+
+pub(super) enum Fetched {
+    /// A complete update, or a malformed part.
+    Received(Received),
+    /// The store of this owner, with this run, exceeds the limit of one member.
+    TooLarge(MemberId, u64),
+}
+
+impl Retry {
+    fn new(due: Instant, reason: Reason) -> Self {
+        Self { due, attempts: 0, reason, source: None }
+    }
+
+    fn is_needed(&self, cx: &Context, copies: &Copies, owner: MemberId) -> bool {
+        let is_behind = copies.is_behind(cx, owner);
+        match self.reason {
+            Reason::Announced | Reason::Refused(_) => is_behind,
+            Reason::Wanted(_) => is_behind || self.attempts < WANTED_ATTEMPTS,
+            Reason::Unconfirmed => is_behind || self.attempts == 1 && cx.is_live(owner),
+        }
+    }
+
+    /// Returns the member to ask; `None` for any. A random member may have the changes already, which spares the owner.
+    fn callee(&self, cx: &Context, owner: MemberId) -> Option<MemberId> {
+        let callee = self.source.unwrap_or(owner);
+        if self.attempts % 2 == 1 && cx.can_talk(callee) { Some(callee) } else { None }
+    }
+}
+
+/// Reasons for a request.
+impl Fetcher {
+    /// Requests a version now, from the member that has offered it, or else from any.
+    pub(super) fn request(
+        &mut self,
+        now: Instant,
+        owner: MemberId,
+        version: Version,
+        source: Option<MemberId>,
+    ) {
+        if self.behind.len() >= WANTED_MAX && !self.behind.contains_key(&owner) {
+            return;
+        }
+        let retry = self.behind.entry(owner).or_insert(Retry::new(now, Reason::Announced));
+        if matches!(retry.reason, Reason::Refused(_)) {
+            return;
+        }
+        retry.reason = Reason::Wanted(version);
+        if source.is_some() {
+            retry.source = source;
+            retry.attempts = 1;
+        }
+        if retry.attempts <= 1 {
+            retry.due = retry.due.min(now);
+        }
+    }
+
+    /// Requests changes that a member has announced, unless they arrive soon.
+    pub(super) fn expect(&mut self, now: Instant, owner: MemberId) {
+        let due = if self.has_joined { now + USUAL_DELAY } else { now };
+        self.behind.entry(owner).or_insert(Retry::new(due, Reason::Announced));
+    }
+
+    /// Asks an owner whether it has made the version of its copy.
+    pub(super) fn confirm(&mut self, now: Instant, owner: MemberId) {
+        self.behind.entry(owner).or_insert(Retry { attempts: 1, ..Retry::new(now, Reason::Unconfirmed) });
+    }
+
+    /// Requests the changes of a member much later, because its store was too large.
+    pub(super) fn refuse(&mut self, now: Instant, owner: MemberId, run: u64) {
+        self.forget(owner);
+        self.behind
+            .insert(owner, Retry { attempts: 1, ..Retry::new(now + LONG_PAUSE, Reason::Refused(run)) });
+    }
+
+    /// Ends the backoff for an owner whose copy has reached this version.
+    pub(super) fn on_progress(&mut self, owner: MemberId, reached: Version) {
+        let Some(retry) = self.behind.get(&owner) else { return };
+        match retry.reason {
+            // A later version is still missing.
+            Reason::Wanted(wanted) if wanted.run == reached.run && wanted.number > reached.number => {}
+            _ => self.forget(owner),
+        }
+    }
+
+    fn forget(&mut self, owner: MemberId) {
+        self.behind.remove(&owner);
+        if let Some(call) = &mut self.call {
+            call.owners.retain(|&other| other != owner);
+        }
+    }
+
+    /// Returns the owners whose stores are too large, with their runs.
+    pub(super) fn refused(&self) -> impl Iterator<Item = (MemberId, u64)> {
+        self.behind.iter().filter_map(|(&owner, retry)| match retry.reason {
+            Reason::Refused(run) => Some((owner, run)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn is_refused(&self, owner: MemberId) -> bool {
+        self.behind.get(&owner).is_some_and(|retry| matches!(retry.reason, Reason::Refused(_)))
+    }
+
+    /// Returns whether the first response, with the values of departed members, is still arriving.
+    pub(super) fn is_joining(&self) -> bool {
+        !self.has_joined && self.call.is_some()
+    }
+}
+
+/// Requests, one at a time, so that no change arrives twice.
+impl Fetcher {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        match &self.call {
+            Some(call) => Some(call.stalls_at),
+            None => self.behind.values().map(|retry| retry.due).min(),
+        }
+    }
+
+    /// Sends a request if one is due.
+    pub(super) fn start(&mut self, services: &mut Services<'_>, copies: &Copies) {
+        let now = services.cx.now;
+        self.cancel_if_stalled(services);
+        // The second attempt follows at once if no request can be sent.
+        while self.call.is_none() && is_due(self.next_deadline(), now) {
+            let cx = &mut *services.cx;
+            self.behind.retain(|&owner, retry| retry.due > now || retry.is_needed(cx, copies, owner));
+            let Some((first, retry)) = self.due(now).min_by_key(|(_, retry)| retry.due) else { return };
+            let callee = retry.callee(cx, first);
+            let mut owners = Vec::new();
+            for (owner, retry) in self.due(now) {
+                if retry.callee(cx, owner) == callee {
+                    owners.push(owner);
+                }
+            }
+            let request = self.compose(now, copies, &owners);
+            if let Some(to) = callee.or_else(|| random_holder(cx))
+                && let Some(id) = send(services, to, &request, TIMEOUT)
+            {
+                self.call = Some(OpenCall {
+                    id,
+                    to,
+                    owners,
+                    claimed: request.version_of(to),
+                    last_part: now,
+                    stalls_at: now + STALLED,
+                    partial: None,
+                    bytes: 0,
+                });
+            } else {
+                self.back_off(services.cx, &owners);
+            }
+        }
+    }
+
+    fn due(&self, now: Instant) -> impl Iterator<Item = (MemberId, &Retry)> {
+        self.behind.iter().filter(move |(_, retry)| retry.due <= now).map(|(&owner, retry)| (owner, retry))
+    }
+
+    /// Returns the request that counts as an attempt for these owners.
+    fn compose(&self, now: Instant, copies: &Copies, owners: &[MemberId]) -> Request {
+        let mut known = Vec::new();
+        if self.has_joined {
+            for (owner, _) in self.due(now) {
+                known.push((*owner.as_bytes(), copies.version(owner)));
+            }
+            return Request { known, wants_others: false };
+        }
+        for (owner, replica) in copies.iter() {
+            known.push((*owner.as_bytes(), Some(replica.version)));
+        }
+        // Claims the last possible version of the stores that are not wanted, so that they are left out.
+        let refused = self.refused().filter(|(owner, _)| !owners.contains(owner));
+        for (owner, run) in refused.chain(copies.ended()) {
+            known.push((*owner.as_bytes(), Some(Version { run, number: u64::MAX })));
+        }
+        Request { known, wants_others: true }
+    }
+
+    fn cancel_if_stalled(&mut self, services: &mut Services<'_>) {
+        let Services { cx, calls, .. } = services;
+        let Some(call) = &mut self.call else { return };
+        if cx.now < call.stalls_at {
+            return;
+        }
+        // Any bytes count as progress: the next part may wait behind other messages.
+        let progress = cx.links.last_received(call.to).unwrap_or_default();
+        call.stalls_at = (progress + STALLED).min(call.last_part + PART_TIMEOUT);
+        if call.stalls_at <= cx.now {
+            calls.cancel(cx, call.id.0);
+            self.end_call(cx);
+        }
+    }
+
+    fn end_call(&mut self, cx: &Context) {
+        if let Some(call) = self.call.take() {
+            self.back_off(cx, &call.owners);
+        }
+    }
+
+    /// Schedules the next request for these owners. It is not sent if nothing is missing by then.
+    fn back_off(&mut self, cx: &Context, owners: &[MemberId]) {
+        for owner in owners {
+            let Some(retry) = self.behind.get_mut(owner) else {
+                violated!("an owner stays behind while it is asked for");
+                continue;
+            };
+            retry.attempts = retry.attempts.saturating_add(1);
+            let pause = (PAUSE * 2_u32.pow(retry.attempts.min(12))).min(PAUSE_MAX);
+            // Not all members at the same time.
+            let random = u32::from(cx.id.as_bytes()[0]).wrapping_add(retry.attempts.wrapping_mul(101));
+            let pause = pause / 2 + pause / 2 * (random % 256) / 256;
+            retry.due = if retry.attempts == 1 { cx.now } else { cx.now + pause };
+        }
+    }
+
+    /// Returns the next complete update, or the reason why the response was given up.
+    pub(super) fn next(&mut self, services: &mut Services<'_>, max_bytes: usize) -> Option<Fetched> {
+        let Services { cx, calls, .. } = services;
+        loop {
+            let call = self.call.as_mut()?;
+            let (fetched, is_last) = match calls.next_reply(cx, call.id)? {
+                CallEvent::Answer { body, last, .. } => (call.add(cx.now, &body, max_bytes), last),
+                CallEvent::End(_) => (None, true),
+                CallEvent::Ack(_) => continue,
+                CallEvent::Fault(..) | CallEvent::Done { .. } => {
+                    self.end_call(cx);
+                    return None;
+                }
+            };
+            let has_failed =
+                matches!(fetched, Some(Fetched::TooLarge(..) | Fetched::Received(Received::Malformed)));
+            if is_last || has_failed {
+                calls.cancel(cx, call.id.0);
+                self.has_joined |= !has_failed;
+                self.end_call(cx);
+            }
+            if fetched.is_some() {
+                return fetched;
+            }
+        }
+    }
+}
+
+impl OpenCall {
+    /// Adds a part. Returns `None` while its update is incomplete.
+    fn add(&mut self, now: Instant, body: &[u8], max_bytes: usize) -> Option<Fetched> {
+        self.last_part = now;
+        self.stalls_at = now + STALLED;
+        let Some(part) = Part::decode(now, body) else { return Some(Fetched::Received(Received::Malformed)) };
+        self.bytes = self.bytes.saturating_add(part.update.changes.iter().map(Change::size).sum());
+        let Some(part) = part.after(self.partial.take()) else {
+            return Some(Fetched::Received(Received::Malformed));
+        };
+        if self.bytes > max_bytes || part.update.changes.len() > keys_max(max_bytes) {
+            return Some(Fetched::TooLarge(part.owner, part.update.to.run));
+        }
+        if !part.is_last {
+            self.partial = Some(part);
+            return None;
+        }
+        self.bytes = 0;
+        Some(Fetched::Received(Received::from_response(part, self.to, self.claimed)))
+    }
+}
