@@ -450,3 +450,6 @@ impl Copies {
         }
     }
 }
+
+#[cfg(test)]
+mod model;

@@ -91,6 +91,7 @@ pub(super) struct Departure(i64);
 
 /// Information about the owner that accompanies an update or an offer. Releases before 0.5 send none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(test, derive(PartialOrd, Ord))]
 pub(super) struct Provenance {
     /// An epoch of the owner in the run of the values.
     pub(super) epoch: Option<RunEpoch>,

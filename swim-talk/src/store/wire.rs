@@ -33,6 +33,7 @@ pub(super) struct Part {
 
 /// The version of a departed owner's values that a holder has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(PartialOrd, Ord))]
 pub(super) struct Offer {
     pub(super) owner: MemberId,
     pub(super) version: Version,
