@@ -250,9 +250,7 @@ impl Copy {
                     Self { pruned_until: Some(facts.now + DETECTION_MAX), ..self }.stay(Verdict::Keep)
                 }
                 // Also without values, so that those in transit are rejected.
-                (_, Owner::Departed(_) | Owner::Unknown) => {
-                    self.end(Departure::before(facts.now, Duration::ZERO), Removal::Pruned)
-                }
+                (_, Owner::Departed(_) | Owner::Unknown) => self.end(self.departure(facts), Removal::Pruned),
             },
             Input::Evict => match self.state {
                 State::Departed(departure, _) => self.end(departure, Removal::Evicted),
@@ -361,8 +359,7 @@ impl Copy {
 
     /// Compares the copy with the record of its owner, and with the time.
     fn review(self, facts: &Facts) -> Step {
-        let departure =
-            self.earliest_departure(self.version.run, Provenance { epoch: self.epoch, age: None }, facts);
+        let departure = self.departure(facts);
         match (self.state, facts.owner) {
             (State::Absent, _) | (_, Owner::Local(_)) => self.stay(Verdict::Keep),
             // Rule 2: no time runs for a live owner. An ended copy accepts its values again.
@@ -471,6 +468,10 @@ impl Copy {
     /// Returns the latest epoch that is known for a run.
     fn epoch_of(self, run: u64, provenance: Provenance) -> Option<RunEpoch> {
         if self.is_of_run(run) { self.epoch.max(provenance.epoch) } else { provenance.epoch }
+    }
+
+    fn departure(self, facts: &Facts) -> Departure {
+        self.earliest_departure(self.version.run, Provenance { epoch: self.epoch, age: None }, facts)
     }
 
     /// Rule 4: returns the earliest time at which the sender, the record or the copy has the owner depart from a run.

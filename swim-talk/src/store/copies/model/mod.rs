@@ -30,3 +30,8 @@ fn check(bounds: Bounds) {
 fn the_rules_hold_while_copies_expire() {
     check(Bounds { runs: 1, writes: 2, keep: Some(2 * TICK), ..Bounds::default() });
 }
+
+#[test]
+fn the_rules_hold_while_copies_are_pruned_banned_and_evicted() {
+    check(Bounds { runs: 1, writes: 1, keep: Some(2 * TICK), has_removals: true, ..Bounds::default() });
+}
