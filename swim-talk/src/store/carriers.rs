@@ -60,16 +60,14 @@ impl Received {
         }
     }
 
-    /// Translates a complete update in a response of `from`. The request has named `claimed` as the version of that
-    /// member's own values.
-    pub(super) fn from_response(part: Part, from: MemberId, claimed: Option<Version>) -> Self {
+    /// Translates a complete update in a response of `from`. At the time of the request, the copy of that
+    /// member's own values was at `last_version`.
+    pub(super) fn from_response(part: Part, from: MemberId, last_version: Option<Version>) -> Self {
         let to = part.update.to;
         let is_all_values_of_sender = part.owner == from && part.update.from == 0;
-        match claimed {
+        match last_version {
             // An honest copy is never ahead of what its owner has made by the time of a later request.
-            Some(claimed)
-                if is_all_values_of_sender && claimed.run == to.run && to.number < claimed.number =>
-            {
+            Some(last) if is_all_values_of_sender && last.run == to.run && to.number < last.number => {
                 let input = Input::Correction { to, provenance: part.provenance };
                 Self::Update(part, input)
             }

@@ -108,6 +108,11 @@ impl Copies {
         Some(self.get(owner)?.version)
     }
 
+    /// Returns the version that bounds the next update, also of a copy without values.
+    pub(super) fn last_version(&self, owner: MemberId) -> Option<Version> {
+        Some(self.entries.get(&owner)?.copy.version)
+    }
+
     pub(super) fn name(&self, owner: MemberId) -> Option<&Name> {
         self.entries.get(&owner)?.name.as_ref()
     }

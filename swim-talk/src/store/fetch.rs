@@ -98,8 +98,8 @@ struct OpenCall {
     to: MemberId,
     /// Owners for which this call counts as an attempt.
     owners: Vec<MemberId>,
-    /// The version of the callee's own store that the request has named.
-    claimed: Option<Version>,
+    /// Version of the copy of the callee's own values at the time of the request.
+    last_version: Option<Version>,
     last_part: Instant,
     stalls_at: Instant,
     /// The first parts of an update, and the size of their values.
@@ -248,7 +248,7 @@ impl Fetcher {
                     id,
                     to,
                     owners,
-                    claimed: request.version_of(to),
+                    last_version: copies.last_version(to),
                     last_part: now,
                     stalls_at: now + STALLED,
                     partial: None,
@@ -367,6 +367,6 @@ impl OpenCall {
             return None;
         }
         self.bytes = 0;
-        Some(Fetched::Received(Received::from_response(part, self.to, self.claimed)))
+        Some(Fetched::Received(Received::from_response(part, self.to, self.last_version)))
     }
 }

@@ -87,14 +87,6 @@ struct Trailer<'a> {
     lifetimes: Vec<(usize, u64)>,
 }
 
-impl Request {
-    /// Returns the version that the request names for an owner. Of several, the callee takes the last.
-    pub(super) fn version_of(&self, owner: MemberId) -> Option<Version> {
-        let (_, version) = self.known.iter().rfind(|(named, _)| named == owner.as_bytes())?;
-        *version
-    }
-}
-
 impl Part {
     pub(super) fn encode(
         now: Instant,

@@ -92,7 +92,8 @@ impl Holder {
                 let owner = Copies::new(StoreConfig::new(), name("owner"), replica(version));
                 for (_, update) in owner.updates_for(&view, &request(self.readable())) {
                     let part = Part { update, ..part(Message { from: 0, to: version, provenance }) };
-                    apply(&mut copies, &view, Received::from_response(part, id("owner"), self.readable()));
+                    let last_version = copies.last_version(id("owner"));
+                    apply(&mut copies, &view, Received::from_response(part, id("owner"), last_version));
                 }
             }
             Event::Offer(offer) => drop(copies.compare(&view, &[offer])),

@@ -35,3 +35,8 @@ fn the_rules_hold_while_copies_expire() {
 fn the_rules_hold_while_copies_are_pruned_banned_and_evicted() {
     check(Bounds { runs: 1, writes: 1, keep: Some(2 * TICK), has_removals: true, ..Bounds::default() });
 }
+
+#[test]
+fn the_rules_hold_after_a_forged_version() {
+    check(Bounds { runs: 1, writes: 2, has_forger: true, ..Bounds::default() });
+}
