@@ -139,6 +139,8 @@ pub(crate) enum Header {
         /// Set in a response, which gets no response itself.
         is_answer: bool,
     },
+    /// Starts of departed members that supersede copies of their key-values. Travels by datagram.
+    Restarts,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -246,6 +248,7 @@ impl Header {
             | Self::WantSchema { .. }
             | Self::Schema { .. }
             | Self::Offers { .. }
+            | Self::Restarts
             | Self::SchemaMismatch { .. } => 0,
         }
     }

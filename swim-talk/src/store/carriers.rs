@@ -5,7 +5,7 @@
 //! | register `talk/store` | the owner's version | the [`Owner`] of each step |
 //! | publication | an update from the owner | [`Received::Update`] |
 //! | call | a request; updates in the response | [`Received::Request`]; [`Received::Update`] |
-//! | datagram | offers of departed owners' values | [`Received::Offers`] |
+//! | datagram | offers of departed owners' values; their restarts | [`Received::Offers`]; [`Received::Restarts`] |
 //! | broadcast | the id of a pruned owner | [`Received::Prune`] |
 
 use alloc::vec::Vec;
@@ -14,12 +14,13 @@ use core::time::Duration;
 use swim_core::{Instant, Member, MemberId, Name, RegisterError, State};
 
 use crate::context::Context;
+use crate::header::Header;
 use crate::message::{Message, RequestId};
 use crate::store::REGISTER;
 use crate::store::copies::Membership;
 use crate::store::copy::{Input, Owner, Record, RunEpoch};
 use crate::store::replica::Version;
-use crate::store::wire::{Offer, Part, Request};
+use crate::store::wire::{Offer, Part, Request, Restart};
 
 /// A message about key-values from another member.
 pub(super) enum Received {
@@ -32,6 +33,7 @@ pub(super) enum Received {
         offers: Vec<Offer>,
         is_response: bool,
     },
+    Restarts(Vec<Restart>),
     Prune(MemberId),
     /// A publication of this member, which subscribes to the topic, too.
     Loopback,
@@ -75,9 +77,15 @@ impl Received {
         }
     }
 
-    /// Translates the payload of a datagram, after its header.
-    pub(super) fn from_datagram(from: MemberId, body: &[u8], is_response: bool) -> Self {
-        Self::Offers { from, offers: Offer::decode_all(body), is_response }
+    /// Translates the payload of a datagram; `None` if it is not about key-values.
+    pub(super) fn from_datagram(from: MemberId, payload: &[u8]) -> Option<Self> {
+        match postcard::take_from_bytes(payload).ok()? {
+            (Header::Offers { is_answer }, body) => {
+                Some(Self::Offers { from, offers: Offer::decode_all(body), is_response: is_answer })
+            }
+            (Header::Restarts, body) => Some(Self::Restarts(Restart::decode_all(body))),
+            _ => None,
+        }
     }
 
     pub(super) fn update(part: Part) -> Self {

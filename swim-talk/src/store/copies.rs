@@ -12,7 +12,7 @@ use crate::store::copy::{
 use crate::store::is_due;
 use crate::store::replica::{Changed, Key, Replica, Update, Version};
 use crate::store::types::{StoreConfig, StoreUsage};
-use crate::store::wire::{Offer, Part, Request};
+use crate::store::wire::{Offer, Part, Request, Restart};
 
 /// Number of bytes that a departed copy counts besides its values, which bounds the number of such copies.
 const COPY_OVERHEAD: usize = 1_024;
@@ -80,6 +80,8 @@ pub(super) struct Comparison {
     pub(super) wanted: Vec<(MemberId, Version)>,
     /// Owners of which that holder may know less than this member.
     pub(super) ahead: Vec<MemberId>,
+    /// Starts that supersede what that holder has offered.
+    pub(super) restarts: Vec<Restart>,
 }
 
 /// Queries.
@@ -137,6 +139,18 @@ impl Copies {
         let mut departed: Vec<_> = self.departed_copies().collect();
         departed.sort_unstable();
         departed.iter().rev().map(|copy| copy.owner).collect()
+    }
+
+    /// Returns the starts that have superseded copies here, the latest departure first.
+    pub(super) fn restarts(&self) -> Vec<Restart> {
+        let mut restarts = Vec::new();
+        for (&owner, entry) in &self.entries {
+            if let State::Superseded(departure, start) = entry.copy.state {
+                restarts.push((departure, Restart { owner, start }));
+            }
+        }
+        restarts.sort_by_key(|&(departure, _)| departure);
+        restarts.iter().rev().map(|&(_, restart)| restart).collect()
     }
 
     pub(super) fn provenance(&self, now: Instant, owner: MemberId) -> Provenance {
@@ -278,6 +292,7 @@ impl Copies {
     pub(super) fn compare(&mut self, members: &impl Membership, offers: &[Offer]) -> Comparison {
         let mut wanted = Vec::new();
         let mut ahead = self.departed();
+        let mut restarts = Vec::new();
         for &Offer { owner, version, provenance, bytes } in offers {
             let copy = self.copy(owner);
             if copy.has_values() && copy.version.run == version.run && copy.version.number <= version.number {
@@ -286,6 +301,12 @@ impl Copies {
             // A sender that was paused or cut off has noticed the departure late, and learns its time.
             if matches!(copy.state, State::Ended(_)) && copy.version == version {
                 ahead.insert(0, owner);
+            }
+            if let Some(start) = copy.start_without_values(members.owner(owner))
+                && provenance.epoch.is_some()
+                && start.supersedes(version.run, provenance.epoch)
+            {
+                restarts.push(Restart { owner, start });
             }
             let step = self.step(members, owner, Input::Offer { version, provenance });
             self.commit(owner, step);
@@ -296,7 +317,14 @@ impl Copies {
                 wanted.push((owner, version));
             }
         }
-        Comparison { wanted, ahead }
+        Comparison { wanted, ahead, restarts }
+    }
+
+    /// Removes the values that a restart has superseded. Returns whether it was news.
+    pub(super) fn supersede(&mut self, members: &impl Membership, restart: Restart) -> bool {
+        let step = self.step(members, restart.owner, Input::Restart(restart.start));
+        self.commit(restart.owner, step);
+        matches!(step.verdict, Verdict::Remove(_))
     }
 
     /// Ends the values of a departed owner, or of one whose failure is detected soon.

@@ -1,15 +1,17 @@
 //! The copy of one member's values: which update it accepts, and how long it lasts without its owner.
 //!
 //! ```text
-//!         update          owner leaves or fails            time is over, eviction, ban, prune
-//!  Absent ──────► Live ──────────────────────► Departed ────────────────────────────────────► Ended
-//!                  ▲                              │  ▲ update of a later epoch                  │
-//!                  │                              │  └──────────────────────────────────────────┤
-//!                  └──────────────────────────────┴───────────── owner is alive again ──────────┘
+//!         update        owner leaves or fails            time is over, eviction, ban, prune
+//!  Absent ──────► Live ─────────────────────► Departed ───────────────────────────────────► Ended
+//!                                              │    ▲                                         ▲
+//!                         owner had restarted  ▼    │ update of that run                      │
+//!                                            Superseded ──────────────────────────────────────┘
+//!
+//!  Each state returns to Live when the owner does. Ended returns to Departed with an update of a later epoch.
 //!
 //!  The values of a live or departed copy:
 //!
-//!          owner's record contradicts them               for 10 s, and the owner cannot be asked
+//!          owner's record contradicts them                for 10 s, and the owner cannot be asked
 //!  Trusted ◄─────────────────────────────► Contradicted ─────────────────────────────────────────► Dropped
 //!     ▲                                                                                               │
 //!     └───────────────────────────────────────── update ──────────────────────────────────────────────┘
@@ -23,11 +25,15 @@
 //! 2. **While the owner is alive, its register says which run counts.** Nothing that others say about epochs or ages
 //!    can end or replace its values.
 //! 3. **Without the owner, the later epoch counts, and then the higher number.** Holders offer their versions to each
-//!    other, so all end up with the newest one.
+//!    other, so all end up with the newest one. If no holder has the values of the last start, they report that start to
+//!    each other, and all end up with none.
 //! 4. **The time of the departure travels with the copy, and only moves back.** So a new member does not start it
 //!    again, and the copies end together.
 //! 5. **Live owners come first.** Departed copies have their own bound, and are evicted, the oldest first. The sizes
 //!    are in `copies`.
+//!
+//! Rule 3 has two limits. Rule 1 comes first, so a copy that has dropped a version does not take an older one. And values
+//! that a member of 0.4 has passed on have no epoch, so only a record of their owner can order them against another run.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -65,6 +71,8 @@ pub(super) enum State {
     Live(Values),
     /// The owner has left or failed, or is not known.
     Departed(Departure, Values),
+    /// The values are gone, because the owner had this later start before it departed.
+    Superseded(Departure, Start),
     /// The values are gone, and their run is not accepted again until the owner is back.
     Ended(Departure),
 }
@@ -84,6 +92,14 @@ pub(super) enum Values {
 /// An epoch of an owner. As an `Option`, an unknown epoch sorts before all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RunEpoch(NonZeroU64);
+
+/// A start of an owner. Of two with the same epoch, the one with a run sorts last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Start {
+    pub(super) epoch: Option<RunEpoch>,
+    /// `None` if the owner had no key-values, or their register has not arrived.
+    pub(super) run: Option<u64>,
+}
 
 /// Time of a departure, in milliseconds on the local clock, which may have started later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,6 +157,8 @@ pub(super) enum Input {
     Correction { to: Version, provenance: Provenance },
     /// Another holder has this version of a departed owner's values.
     Offer { version: Version, provenance: Provenance },
+    /// Another holder knows of this start of a departed owner, and has no values of it.
+    Restart(Start),
     /// The owner's record may have changed, or time has passed.
     Review,
     /// An operator has removed the owner.
@@ -186,7 +204,7 @@ pub(super) enum Rejection {
     Banned,
     /// The owner is alive, and announces another run, or none yet.
     NotAnnounced,
-    /// An offer concerns an owner that is alive.
+    /// The sender considers an owner departed that is alive.
     OwnerIsLive,
     /// The copy has ended, and the version is not known to be of a later epoch.
     HasEnded,
@@ -240,6 +258,21 @@ impl Copy {
                     self.learn_age(version, provenance, facts).with(verdict)
                 }
             },
+            Input::Restart(start) => match (self.state, facts.owner) {
+                // Rule 2.
+                (_, Owner::Local(_) | Owner::Live(_)) => self.stay(Verdict::Reject(Rejection::OwnerIsLive)),
+                // Values of an unknown epoch may be later than those that the sender knows.
+                _ if self.epoch.is_none() => self.stay(Verdict::Reject(Rejection::NotLater)),
+                // Rule 3: the holders' records differ, because anti-entropy skips departed members.
+                (State::Live(_) | State::Departed(..), _)
+                    if start.supersedes(self.version.run, self.epoch) =>
+                {
+                    let state = State::Superseded(self.departure(facts), start);
+                    let verdict = Verdict::Remove(Removal::Superseded);
+                    Step { next: Self { state, ..self }, verdict, review_at: Some(facts.now) }
+                }
+                _ => self.stay(Verdict::Reject(Rejection::NotLater)),
+            },
             Input::Review => self.learn_epoch(facts.owner).review(facts),
             Input::Prune => match (self.state, facts.owner) {
                 (_, Owner::Local(_)) | (State::Absent, Owner::Live(_) | Owner::Unknown) => {
@@ -255,7 +288,8 @@ impl Copy {
             Input::Evict => match self.state {
                 State::Departed(departure, _) => self.end(departure, Removal::Evicted),
                 // Rule 5.
-                State::Absent | State::Live(_) | State::Ended(_) => self.stay(Verdict::Keep),
+                State::Live(_) => self.stay(Verdict::Keep),
+                State::Absent | State::Superseded(..) | State::Ended(_) => self.stay(Verdict::Keep),
             },
         }
     }
@@ -289,6 +323,7 @@ impl Copy {
         facts: &Facts,
     ) -> Result<(), Rejection> {
         let is_same_run = self.is_of_run(version.run);
+        let epoch = self.epoch_of(version.run, provenance);
         match self.state {
             State::Absent => {}
             // Rule 4: a holder that learnt of the departure later does not bring the values back.
@@ -298,6 +333,11 @@ impl Copy {
                 Some(ended) if Some(ended) < provenance.epoch => {}
                 Some(_) | None => return Err(Rejection::HasEnded),
             },
+            // Rule 3: a holder that has not learnt of the restart does not bring the values back.
+            State::Superseded(_, start) if start.supersedes(version.run, epoch) => {
+                return Err(Rejection::Superseded);
+            }
+            State::Superseded(..) => {}
             // Rule 3: the higher number, which the caller has checked.
             _ if is_same_run => {}
             // Rule 3: the later epoch.
@@ -307,7 +347,7 @@ impl Copy {
             _ => return Err(Rejection::NotLater),
         }
         // Rule 3: the record's epoch counts, too, although its values have not arrived.
-        if facts.owner.has_restarted_since(version.run, self.epoch_of(version.run, provenance)) {
+        if facts.owner.has_restarted_since(version.run, epoch) {
             return Err(Rejection::Superseded);
         }
         // Rule 4: a new copy does not start the time again.
@@ -372,6 +412,9 @@ impl Copy {
                 }
             }
             (State::Departed(_, values), _) => self.review_departed(departure, values, facts),
+            (State::Superseded(_, start), _) => Self { state: State::Superseded(departure, start), ..self }
+                .stay(Verdict::Keep)
+                .expire(departure, facts),
             (State::Ended(_), _) => self.stay(Verdict::Keep),
         }
     }
@@ -392,35 +435,26 @@ impl Copy {
                 (values, Verdict::Confirm, values.believed_at())
             }
             // Rule 2: no run counts.
-            (Some(_), None) => {
-                (Values::Dropped, Verdict::Remove(Removal::NoStore), Some(now + REGISTER_DELAY_MAX))
-            }
+            (Some(_), None) => (Values::Dropped, Verdict::Remove(Removal::NoStore), None),
         };
         Step { next: Self { state: State::Live(values), ..self }, verdict, review_at }
     }
 
     fn review_departed(self, departure: Departure, values: Values, facts: &Facts) -> Step {
-        let now = facts.now;
         let is_superseded = facts.owner.has_restarted_since(self.version.run, self.epoch);
-        let values = values.compare(is_superseded, facts.owner.announced(), now);
-        let (values, verdict, review_at) = match values.believed_at() {
-            None => (values, Verdict::Keep, None),
-            Some(at) if now < at => (values, Verdict::Keep, Some(at)),
+        let values = values.compare(is_superseded, facts.owner.announced(), facts.now);
+        let step = match (values.believed_at(), facts.owner.record()) {
             // Rule 3: the later epoch counts, also if its values never arrive.
-            Some(_) => {
-                (Values::Dropped, Verdict::Remove(Removal::Superseded), Some(now + REGISTER_DELAY_MAX))
+            (Some(at), Some(record)) if at <= facts.now => {
+                let state = State::Superseded(departure, record.start());
+                Self { state, ..self }.stay(Verdict::Remove(Removal::Superseded))
+            }
+            (review_at, _) => {
+                let state = State::Departed(departure, values);
+                Step { next: Self { state, ..self }, verdict: Verdict::Keep, review_at }
             }
         };
-        // Rule 4: the end follows from the departure alone, so all holders find the same one.
-        let left = facts.keep.saturating_sub(departure.age(now));
-        if left.is_zero() {
-            Step { review_at, ..self.end(departure, Removal::Expired) }
-        } else if facts.is_banned {
-            Step { review_at, ..self.end(departure, Removal::Banned) }
-        } else {
-            let next = Self { state: State::Departed(departure, values), ..self };
-            Step { next, verdict, review_at: earliest(review_at, Some(now + left)) }
-        }
+        step.expire(departure, facts)
     }
 
     /// Rule 1: the version stays.
@@ -454,11 +488,24 @@ impl Copy {
 
     /// Returns what to send along with the values.
     pub(super) fn provenance(self, now: Instant) -> Provenance {
-        let age = match self.state {
-            State::Absent | State::Live(_) => None,
-            State::Departed(departure, _) | State::Ended(departure) => Some(departure.age(now)),
+        Provenance { epoch: self.epoch, age: self.state.departure().map(|departure| departure.age(now)) }
+    }
+
+    /// Rule 3: returns the latest known start of a departed owner, unless the copy has its values to offer.
+    pub(super) fn start_without_values(self, owner: Owner) -> Option<Start> {
+        let of_copy = match self.state {
+            State::Absent => None,
+            State::Superseded(_, start) => Some(start),
+            State::Live(_) | State::Departed(..) | State::Ended(_) => {
+                Some(Start { epoch: self.epoch, run: Some(self.version.run) })
+            }
         };
-        Provenance { epoch: self.epoch, age }
+        let latest = match owner {
+            Owner::Local(_) | Owner::Live(_) => return None,
+            Owner::Departed(record) => of_copy.max(Some(record.start()))?,
+            Owner::Unknown => of_copy?,
+        };
+        if self.has_values() && latest.run == Some(self.version.run) { None } else { Some(latest) }
     }
 
     fn is_of_run(self, run: u64) -> bool {
@@ -484,18 +531,27 @@ impl Copy {
             age = age.max(facts.now.since(record.since));
         }
         let departure = Departure::before(facts.now, age);
-        match self.state {
-            State::Departed(known, _) | State::Ended(known) if self.is_of_run(run) => departure.min(known),
+        match self.state.departure() {
+            Some(known) if self.is_of_run(run) => departure.min(known),
             _ => departure,
         }
     }
 }
 
 impl State {
+    pub(super) fn departure(self) -> Option<Departure> {
+        match self {
+            Self::Absent | Self::Live(_) => None,
+            Self::Departed(departure, _) | Self::Superseded(departure, _) | Self::Ended(departure) => {
+                Some(departure)
+            }
+        }
+    }
+
     fn values(self) -> Values {
         match self {
             Self::Live(values) | Self::Departed(_, values) => values,
-            Self::Absent | Self::Ended(_) => Values::Dropped,
+            Self::Absent | Self::Superseded(..) | Self::Ended(_) => Values::Dropped,
         }
     }
 }
@@ -524,6 +580,19 @@ impl Step {
     fn with(self, verdict: Verdict) -> Self {
         Self { verdict, ..self }
     }
+
+    /// Ends the copy of a departed owner instead, or schedules its end.
+    fn expire(self, departure: Departure, facts: &Facts) -> Self {
+        // Rule 4: the end follows from the departure alone, so all holders find the same one.
+        let left = facts.keep.saturating_sub(departure.age(facts.now));
+        if left.is_zero() {
+            self.next.end(departure, Removal::Expired)
+        } else if facts.is_banned {
+            self.next.end(departure, Removal::Banned)
+        } else {
+            Self { review_at: earliest(self.review_at, Some(facts.now + left)), ..self }
+        }
+    }
 }
 
 impl Owner {
@@ -538,13 +607,24 @@ impl Owner {
         self.record()?.announced
     }
 
-    /// Returns whether the record shows that the owner has started again since a run, which had this epoch.
     fn has_restarted_since(self, run: u64, epoch: Option<RunEpoch>) -> bool {
-        let Some(record) = self.record() else { return false };
-        match (record.announced, epoch) {
+        self.record().is_some_and(|record| record.start().supersedes(run, epoch))
+    }
+}
+
+impl Record {
+    fn start(self) -> Start {
+        Start { epoch: self.epoch, run: self.announced.map(|announced| announced.run) }
+    }
+}
+
+impl Start {
+    /// Returns whether this start came after a run, which had this epoch.
+    pub(super) fn supersedes(self, run: u64, epoch: Option<RunEpoch>) -> bool {
+        match (self.run, epoch) {
             // A node may raise its epoch without a restart.
-            (Some(announced), _) if announced.run == run => false,
-            (_, Some(_)) => epoch < record.epoch,
+            (Some(own), _) if own == run => false,
+            (_, Some(_)) => epoch < self.epoch,
             // Without an epoch to compare, the register decides.
             (Some(_), None) => true,
             (None, None) => false,

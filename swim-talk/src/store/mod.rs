@@ -411,9 +411,11 @@ impl Store {
         carriers::announce(cx, version)
     }
 
-    /// Handles the [offers] in a datagram.
-    pub(crate) fn on_offers(&mut self, cx: &mut Context, from: MemberId, body: &[u8], is_response: bool) {
-        self.handle(cx, Received::from_datagram(from, body, is_response));
+    /// Handles the payload of a datagram. Returns `false` if it is not about key-values.
+    pub(crate) fn on_payload(&mut self, cx: &mut Context, from: MemberId, payload: &[u8]) -> bool {
+        let Some(received) = Received::from_datagram(from, payload) else { return false };
+        self.handle(cx, received);
+        true
     }
 
     fn handle(&mut self, cx: &mut Context, received: Received) {
@@ -426,12 +428,24 @@ impl Store {
                 self.server.accept(cx, id, &Request::default(), &self.copies);
             }
             Received::Offers { from, offers, is_response } => {
-                let Comparison { wanted, ahead } = self.copies.compare(cx, &offers);
+                let Comparison { wanted, ahead, restarts } = self.copies.compare(cx, &offers);
                 for (owner, version) in wanted {
                     self.fetcher.request(cx.now, owner, version, Some(from));
                 }
-                if !is_response && !ahead.is_empty() && cx.is_live(from) && !cx.node.has_left() {
+                if !cx.is_live(from) || cx.node.has_left() {
+                    return;
+                }
+                if !is_response && !ahead.is_empty() {
                     offers::send(cx, &self.copies, from, &ahead, true);
+                }
+                // Also after a response: restarts cause none, so the exchange ends.
+                offers::send_restarts(cx, from, &restarts);
+            }
+            Received::Restarts(restarts) => {
+                for restart in restarts {
+                    if self.copies.supersede(cx, restart) {
+                        self.offers.start(cx);
+                    }
                 }
             }
             Received::Prune(owner) => self.copies.prune(cx, owner),

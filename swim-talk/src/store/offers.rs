@@ -3,6 +3,9 @@
 //! After a change of the members or of such a copy, a holder sends its versions to one random member in each of the
 //! next gossip rounds, by datagram. The receiver fetches what is newer, and responds with its own versions where those
 //! are ahead: the sender may have ignored them while it took their owner for alive. Without changes, nothing is sent.
+//!
+//! An owner may restart and depart before its new values reach anybody. A holder that knows of that start has no version
+//! to offer, so it sends the start instead: in each round, and in response to an offer of the earlier run.
 
 use alloc::vec::Vec;
 
@@ -14,7 +17,7 @@ use crate::header::{Header, Payload};
 use crate::store::copies::Copies;
 use crate::store::fetch::random_holder;
 use crate::store::is_due;
-use crate::store::wire::Offer;
+use crate::store::wire::{Offer, Restart};
 
 /// Number of rounds after a change. A member is then missed with a probability of about e⁻¹⁶.
 const ROUNDS: usize = 16;
@@ -49,6 +52,7 @@ impl Offers {
         if self.rounds > 0 {
             self.next_round = Some(cx.now + cx.node.config().gossip_interval);
         }
+        send_restarts(cx, to, &copies.restarts());
         let mut owners = copies.departed();
         // Every second round has the latest departures, which differ most often.
         if self.rounds % 2 == 1 {
@@ -69,17 +73,31 @@ pub(super) fn send(
     owners: &[MemberId],
     is_response: bool,
 ) -> usize {
+    let offers = owners.iter().filter_map(|&owner| copies.offer(cx.now, owner)).map(|offer| offer.encode());
+    let (payload, count) = fill(cx, Header::Offers { is_answer: is_response }, offers);
+    cx.node.send_payload(to, &payload);
+    count
+}
+
+/// Sends as many of these restarts as fit a datagram. A holder that needs the others gets them in response to its offers.
+pub(super) fn send_restarts(cx: &mut Context, to: MemberId, restarts: &[Restart]) {
+    if !restarts.is_empty() {
+        let (payload, _) = fill(cx, Header::Restarts, restarts.iter().map(Restart::encode));
+        cx.node.send_payload(to, &payload);
+    }
+}
+
+/// Returns the payload of a datagram with the first items, and their number.
+fn fill(cx: &Context, header: Header, items: impl Iterator<Item = Vec<u8>>) -> (Vec<u8>, usize) {
     let max_len = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED + Offer::LEN_MAX);
-    let mut payload =
-        Vec::from(Payload::new(Header::Offers { is_answer: is_response }, Bytes::new()).encode());
+    let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     let mut count = 0;
-    for offer in owners.iter().filter_map(|&owner| copies.offer(cx.now, owner)) {
-        payload.extend(offer.encode());
+    for item in items {
+        payload.extend(item);
         count += 1;
         if payload.len() > max_len {
             break;
         }
     }
-    cx.node.send_payload(to, &payload);
-    count
+    (payload, count)
 }

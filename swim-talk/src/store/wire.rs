@@ -1,4 +1,4 @@
-//! The encoding of requests, updates and offers; see *Key-values* in `docs/wire.md`.
+//! The encoding of requests, updates, offers and restarts; see *Key-values* in `docs/wire.md`.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 use swim_core::{Instant, MemberId, Name};
 
-use crate::store::copy::{Provenance, RunEpoch};
+use crate::store::copy::{Provenance, RunEpoch, Start};
 use crate::store::replica::{Change, Key, Update, Version};
 use crate::store::{KEY_MAX, VALUE_MAX};
 
@@ -40,6 +40,20 @@ pub(super) struct Offer {
     pub(super) provenance: Provenance,
     /// Size of the values in memory.
     pub(super) bytes: usize,
+}
+
+/// A start of a departed owner, of which the sender has no values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Restart {
+    pub(super) owner: MemberId,
+    pub(super) start: Start,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedRestart {
+    owner: [u8; 8],
+    epoch: u64,
+    run: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -170,7 +184,7 @@ impl Part {
 }
 
 impl Offer {
-    /// Maximum length of an encoded offer, in bytes.
+    /// Maximum length of an encoded offer, in bytes. A restart is shorter.
     pub(super) const LEN_MAX: usize = 8 + 5 * 10;
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -199,6 +213,25 @@ impl Offer {
             body = rest;
         }
         offers
+    }
+}
+
+impl Restart {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let Start { epoch, run } = self.start;
+        let restart = EncodedRestart { owner: *self.owner.as_bytes(), epoch: RunEpoch::encode(epoch), run };
+        postcard::to_allocvec(&restart).unwrap_or_default()
+    }
+
+    /// Decodes consecutive restarts, up to the first malformed one.
+    pub(super) fn decode_all(mut body: &[u8]) -> Vec<Self> {
+        let mut restarts = Vec::new();
+        while let Ok((EncodedRestart { owner, epoch, run }, rest)) = postcard::take_from_bytes(body) {
+            let start = Start { epoch: RunEpoch::new(epoch), run };
+            restarts.push(Self { owner: MemberId::from_bytes(owner), start });
+            body = rest;
+        }
+        restarts
     }
 }
 

@@ -183,7 +183,7 @@ impl Talk {
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.
-            Header::Frontier { .. } | Header::Offers { .. } => {}
+            Header::Frontier { .. } | Header::Offers { .. } | Header::Restarts => {}
             Header::WantSchema { schema } => cx.on_want_schema(from, schema),
             Header::Schema { schema } => cx.on_schema(schema, &received.body),
             Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),
@@ -235,12 +235,12 @@ impl Machine for Talk {
         self.cx.node.handle_datagram(now, from, datagram);
         self.begin(now);
         while let Some((from, payload)) = self.cx.node.next_payload() {
-            match (postcard::take_from_bytes(&payload), &mut self.store) {
-                (Ok((Header::Offers { is_answer }, offers)), Some(store)) => {
-                    store.on_offers(&mut self.cx, from, offers, is_answer);
-                }
-                _ => self.broadcasts.on_payload(&mut self.cx, from, &payload),
+            if let Some(store) = &mut self.store
+                && store.on_payload(&mut self.cx, from, &payload)
+            {
+                continue;
             }
+            self.broadcasts.on_payload(&mut self.cx, from, &payload);
         }
         self.process(now);
     }

@@ -11,11 +11,11 @@ use swim_core::{Instant, MemberId, Name};
 use crate::store::carriers::Received;
 use crate::store::copies::{Applied, Copies, Entry, Membership};
 use crate::store::copy::{
-    Copy, Departure, Owner, Provenance, REGISTER_DELAY_MAX, Record, RunEpoch, State, Values,
+    Copy, Departure, Owner, Provenance, REGISTER_DELAY_MAX, Record, RunEpoch, Start, State, Values,
 };
 use crate::store::replica::{Change, Replica, Update, Version};
 use crate::store::types::StoreConfig;
-use crate::store::wire::{Offer, Part, Request};
+use crate::store::wire::{Offer, Part, Request, Restart};
 
 /// The clock stands still, and a tick moves all times back. So states that differ only in the date are one state.
 pub(super) const NOW: Instant = Instant::from_nanos(1_000_000_000_000);
@@ -50,11 +50,22 @@ pub(super) enum Event {
     /// The owner, which is at this version, responds to a request.
     Response(Version, Provenance),
     Offer(Offer),
+    /// Another holder reports a start of the owner.
+    Restart(Start),
     Prune,
     Ban,
     /// A live neighbour needs all the room for a moment.
     Crowd,
-    Restart,
+    /// The holder itself restarts.
+    Reset,
+}
+
+/// What a holder sends after an offer.
+#[derive(Clone, Copy)]
+pub(super) struct Reaction {
+    pub(super) fetches: bool,
+    pub(super) offer: Option<Offer>,
+    pub(super) restart: Option<Start>,
 }
 
 /// The member table of a holder: the owner, and a neighbour that is alive.
@@ -71,10 +82,7 @@ impl Holder {
     }
 
     pub(super) fn departure(self) -> Option<Departure> {
-        match self.copy.state {
-            State::Departed(departure, _) | State::Ended(departure) => Some(departure),
-            State::Absent | State::Live(_) => None,
-        }
+        self.copy.state.departure()
     }
 
     /// Returns the next state, or the rule that the step breaks.
@@ -85,7 +93,7 @@ impl Holder {
             Event::Learn(owner) => return Ok(Self { owner, ..self }),
             Event::Ban => return Ok(Self { is_banned: true, ..self }),
             Event::Tick => return Ok(self.older()),
-            Event::Restart => return Ok(Self::new(self.keep)),
+            Event::Reset => return Ok(Self::new(self.keep)),
             Event::Review => drop(copies.review(&view)),
             Event::Update(message) => drop(apply(&mut copies, &view, Received::update(part(message)))),
             Event::Response(version, provenance) => {
@@ -97,6 +105,7 @@ impl Holder {
                 }
             }
             Event::Offer(offer) => drop(copies.compare(&view, &[offer])),
+            Event::Restart(start) => drop(copies.supersede(&view, Restart { owner: id("owner"), start })),
             Event::Prune => copies.prune(&view, id("owner")),
             Event::Crowd => self.crowd(&mut copies)?,
         }
@@ -125,12 +134,14 @@ impl Holder {
         copies.offer(NOW, *copies.departed().first()?)
     }
 
-    /// Returns whether this holder fetches what is offered, and its own offer in response.
-    pub(super) fn compare(self, offer: Option<Offer>) -> (bool, Option<Offer>) {
+    pub(super) fn compare(self, offer: Option<Offer>) -> Reaction {
         let mut copies = self.table();
         let comparison = copies.compare(&View(self), offer.as_slice());
-        let response = comparison.ahead.first().and_then(|&owner| copies.offer(NOW, owner));
-        (!comparison.wanted.is_empty(), response)
+        Reaction {
+            fetches: !comparison.wanted.is_empty(),
+            offer: comparison.ahead.first().and_then(|&owner| copies.offer(NOW, owner)),
+            restart: comparison.restarts.first().map(|restart| restart.start),
+        }
     }
 
     /// Returns whether a review now leads to a request to the owner.
@@ -234,6 +245,7 @@ impl Holder {
             State::Absent => State::Absent,
             State::Live(values) => State::Live(older(values)),
             State::Departed(departure, values) => State::Departed(earlier(departure), older(values)),
+            State::Superseded(departure, start) => State::Superseded(earlier(departure), start),
             State::Ended(departure) => State::Ended(earlier(departure)),
         };
         if let Owner::Departed(record) = &mut self.owner {

@@ -32,8 +32,23 @@ fn the_rules_hold_while_copies_expire() {
 }
 
 #[test]
+fn the_rules_hold_while_the_owner_restarts() {
+    check(Bounds { runs: 2, writes: 2, ..Bounds::default() });
+}
+
+#[test]
+fn the_rules_hold_while_the_owner_restarts_and_copies_expire() {
+    check(Bounds { runs: 2, writes: 1, keep: Some(2 * TICK), ..Bounds::default() });
+}
+
+#[test]
 fn the_rules_hold_while_copies_are_pruned_banned_and_evicted() {
     check(Bounds { runs: 1, writes: 1, keep: Some(2 * TICK), has_removals: true, ..Bounds::default() });
+}
+
+#[test]
+fn the_rules_hold_beside_a_member_of_0_4() {
+    check(Bounds { runs: 2, writes: 1, has_old_member: true, ..Bounds::default() });
 }
 
 #[test]

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use core::fmt::Write as _;
 use core::time::Duration;
 
-use super::holder::{Event, Holder, Message, NOW, id};
-use crate::store::copy::{Owner, Provenance, Record, RunEpoch, State};
+use super::holder::{Event, Holder, Message, NOW, Reaction, id};
+use crate::store::copy::{Owner, Provenance, Record, RunEpoch, Start, State};
 use crate::store::replica::Version;
 use crate::store::wire::Offer;
 
@@ -57,10 +57,11 @@ pub(super) struct Search {
     steps: BTreeMap<(Id, Event), Id>,
     responses: BTreeMap<(Id, Option<Version>), Option<Message>>,
     offers: BTreeMap<Id, Option<Offer>>,
+    reactions: BTreeMap<(Id, Option<Offer>), Reaction>,
     /// The states that a holder reaches without the other one.
     own_steps: BTreeMap<(History, Id), Vec<Id>>,
-    /// Pairs of holders that are known to agree at rest.
-    agreeing: BTreeSet<[Id; 2]>,
+    /// Pairs of holders that are known to agree at rest, after so many runs.
+    agreeing: BTreeSet<(usize, [Id; 2])>,
     /// Each world, with the one before it.
     seen: BTreeMap<World, Option<World>>,
 }
@@ -113,6 +114,7 @@ impl Search {
             steps: BTreeMap::new(),
             responses: BTreeMap::new(),
             offers: BTreeMap::new(),
+            reactions: BTreeMap::new(),
             own_steps: BTreeMap::new(),
             agreeing: BTreeSet::new(),
             seen: BTreeMap::new(),
@@ -166,7 +168,7 @@ impl Search {
         if let Some(states) = self.own_steps.get(&(history, holder)) {
             return Ok(states.clone());
         }
-        let mut events = alloc::vec![Event::Review, Event::Restart];
+        let mut events = alloc::vec![Event::Review, Event::Reset];
         events.extend(history.records_after(self.holders[holder.0].owner).into_iter().map(Event::Learn));
         // Whatever the owner has sent may arrive at any time, any number of times, or never.
         for to in history.versions() {
@@ -174,6 +176,14 @@ impl Search {
             events.extend((0..to.number).map(|from| Event::Update(Message { from, to, provenance })));
             if self.bounds.has_old_member {
                 events.push(Event::Update(Message { from: 0, to, provenance: Provenance::default() }));
+            }
+        }
+        // Likewise the report of each start, which a holder may have seen with its register or without.
+        for run in 2..=history.runs as u64 {
+            let epoch = RunEpoch::new(run);
+            events.push(Event::Restart(Start { epoch, run: None }));
+            if history.versions().any(|version| version.run == run) {
+                events.push(Event::Restart(Start { epoch, run: Some(run) }));
             }
         }
         if self.bounds.has_forger && history.current().number > 0 {
@@ -203,7 +213,10 @@ impl Search {
             Provenance { epoch: RunEpoch::new(u64::MAX), age: Some(Duration::from_secs(1 << 40)) };
         for version in [announced, Version { run: u64::MAX, number: 1 }] {
             let offer = Offer { owner: id("owner"), version, provenance, bytes: 0 };
-            for lie in [Event::Offer(offer), Event::Update(Message { from: 0, to: version, provenance })] {
+            let restart = Event::Restart(Start { epoch: provenance.epoch, run: None });
+            for lie in
+                [restart, Event::Offer(offer), Event::Update(Message { from: 0, to: version, provenance })]
+            {
                 let explain = |broken| format!("{broken}\nafter the lie {lie:?}");
                 before.after(lie).and_then(|holder| holder.after(Event::Review)).map_err(explain)?;
             }
@@ -246,7 +259,7 @@ impl Search {
             }
             *holder = self.after(*holder, Event::Review)?;
         }
-        if !self.agreeing.insert(pair) {
+        if !self.agreeing.insert((world.history.runs, pair)) {
             return Ok(());
         }
         let first = pair.map(|holder| self.holders[holder.0]);
@@ -264,28 +277,38 @@ impl Search {
                 *holder = self.after(*holder, Event::Review)?;
             }
             if pair == before {
-                return self.check_agreement(first, pair.map(|holder| self.holders[holder.0]));
+                return Self::check_agreement(
+                    world.history,
+                    first,
+                    pair.map(|holder| self.holders[holder.0]),
+                );
             }
         }
         Err("rule 3: the holders do not come to rest".into())
     }
 
-    fn check_agreement(&self, first: [Holder; 2], [a, b]: [Holder; 2]) -> Result<(), String> {
+    fn check_agreement(history: History, first: [Holder; 2], [a, b]: [Holder; 2]) -> Result<(), String> {
         // A limit or an operator ends a copy on each holder by itself.
         if [a, b].iter().any(|holder| matches!(holder.copy.state, State::Ended(_)) || holder.is_banned) {
             return Ok(());
         }
+        for (holder, other) in [(a, b), (b, a)] {
+            // The two limits of rule 3.
+            let has_dropped_later = !holder.copy.has_values()
+                && holder.copy.version.run == other.copy.version.run
+                && holder.copy.version.number > other.copy.version.number;
+            let is_unordered = holder.copy.has_values() && holder.copy.epoch.is_none() && history.runs > 1;
+            if has_dropped_later || is_unordered {
+                return Ok(());
+            }
+        }
         if a.readable() != b.readable() {
             return Err(format!("rule 3: the holders differ at rest:\n  {a:?}\n  {b:?}"));
         }
-        // Values may be lost only to a later epoch.
-        let latest_epoch =
-            first.iter().map(|it| it.copy.epoch.max(it.owner.record().and_then(|it| it.epoch))).max();
+        // Values may be lost only to a later start.
         for holder in first {
-            if Some(holder.copy.epoch) == latest_epoch
-                && holder.copy.epoch.is_some()
-                && a.readable() < holder.readable()
-            {
+            let is_latest = holder.copy.version.run == history.runs as u64 && holder.copy.epoch.is_some();
+            if is_latest && a.readable() < holder.readable() {
                 return Err(format!("rule 3: the newest values are lost:\n  {a:?}"));
             }
         }
@@ -295,25 +318,29 @@ impl Search {
     /// Plays one round of offers: the sender's, the response, and the requests that they cause.
     fn exchange(&mut self, [mut sender, mut receiver]: [Id; 2]) -> Result<[Id; 2], String> {
         let offer = self.offer(sender);
-        let response = self.receive_offer(&mut receiver, sender, offer)?;
-        self.receive_offer(&mut sender, receiver, response)?;
+        let response = self.receive_offer(&mut receiver, &mut sender, offer)?;
+        self.receive_offer(&mut sender, &mut receiver, response)?;
         Ok([self.after(sender, Event::Review)?, self.after(receiver, Event::Review)?])
     }
 
     fn receive_offer(
         &mut self,
         holder: &mut Id,
-        from: Id,
+        from: &mut Id,
         offer: Option<Offer>,
     ) -> Result<Option<Offer>, String> {
-        let (is_wanted, response) = self.holders[holder.0].compare(offer);
+        let reaction =
+            *self.reactions.entry((*holder, offer)).or_insert_with(|| self.holders[holder.0].compare(offer));
         if let Some(offer) = offer {
             *holder = self.after(*holder, Event::Offer(offer))?;
         }
-        if is_wanted {
-            *holder = self.fetch(*holder, from)?;
+        if reaction.fetches {
+            *holder = self.fetch(*holder, *from)?;
         }
-        Ok(response)
+        if let Some(start) = reaction.restart {
+            *from = self.after(*from, Event::Restart(start))?;
+        }
+        Ok(reaction.offer)
     }
 
     fn fetch(&mut self, holder: Id, from: Id) -> Result<Id, String> {
