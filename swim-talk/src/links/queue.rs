@@ -7,7 +7,7 @@ use bytes::Bytes;
 use swim_codec::{FrameWriter, PAYLOAD_OVERHEAD};
 use swim_core::{Instant, MemberId, StreamId};
 
-use super::opening::DialState;
+use super::dial::DialState;
 use crate::header::{HEADER_MAX, Payload, Received};
 use crate::message::Run;
 
@@ -64,7 +64,7 @@ pub(crate) struct Lanes {
 pub(super) struct LaneState {
     queue: Queue,
     /// The link that carries the queue.
-    pub(super) link: Option<StreamId>,
+    pub(super) carrier: Option<StreamId>,
     pub(super) dial: DialState,
 }
 
@@ -112,7 +112,7 @@ impl Lanes {
 
     /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
     pub(crate) fn room_on_link(&self, key: LaneKey, lanes: usize) -> Option<usize> {
-        let lane = self.get(key).filter(|lane| lane.link.is_some())?;
+        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
         Some(LANE_BYTES_MAX.saturating_sub(lane.queue.bytes).min(self.room() / lanes))
     }
 
@@ -137,7 +137,7 @@ impl Lanes {
         if !fits {
             return Err(QueueError::Full);
         }
-        if matches!(lane.dial, DialState::CoolingDown(until, _) if now < until) {
+        if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
             return Err(QueueError::Unreachable(payload));
         }
         let queued = if is_long { Queued::Long(payload) } else { Queued::One(payload) };
@@ -155,7 +155,7 @@ impl Lanes {
         let run = Queued::Run(run);
         self.queued += run.size();
         lane.queue.push(run);
-        lane.link
+        lane.carrier
     }
 
     /// Queues a message before all others. Does nothing if no others are queued.
@@ -220,6 +220,15 @@ impl Lanes {
         let result = change(queue);
         self.queued = self.queued + queue.bytes - before;
         Some(result)
+    }
+
+    pub(super) fn carrier(&self, key: LaneKey) -> Option<StreamId> {
+        self.get(key)?.carrier
+    }
+
+    /// Returns whether a link is the carrier of its lane, and messages are queued.
+    pub(super) fn has_messages_for(&self, key: LaneKey, stream: StreamId) -> bool {
+        self.get(key).is_some_and(|lane| lane.carrier == Some(stream) && !lane.is_empty())
     }
 
     pub(super) fn get(&self, key: LaneKey) -> Option<&LaneState> {

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use swim_codec::{LinkMessage, LinkMessages, LinkOpen};
 use swim_core::MemberId;
 
-use super::progress::Resume;
+use super::replacement::Resume;
 use crate::config::TalkConfig;
 use crate::header::{Prefix, Received};
 use crate::message::RunBuilder;
@@ -75,6 +75,13 @@ pub(super) struct Arrived {
     pub(super) receipt: Option<u64>,
     pub(super) is_probe: bool,
     pub(super) resume: Option<Resume>,
+}
+
+impl Arrived {
+    /// Returns whether messages or fragments have arrived.
+    pub(super) fn has_data(&self) -> bool {
+        self.messages > 0 || self.has_fragments
+    }
 }
 
 impl FrameReader<'_> {

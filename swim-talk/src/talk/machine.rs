@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_core::{
-    Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership, MetricKind, Metrics,
-    Node, RegisterError, SetRegisters, State, StreamId, StreamInput, Transmit,
+    AcceptedLink, Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership,
+    MetricKind, Metrics, Node, RegisterError, SetRegisters, State, StreamId, StreamInput, Transmit,
 };
 
 use super::Talk;
@@ -99,7 +99,7 @@ impl Talk {
                 // Also a member that has left: it still answers requests, and closes its links itself.
                 Some((_, epoch)) => {
                     links.break_older_epochs(&mut cx, id, epoch);
-                    links.end_cooldown(id, epoch);
+                    links.end_cooldown(&mut cx, id);
                 }
                 None => {}
             }
@@ -248,18 +248,14 @@ impl Machine for Talk {
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
         self.begin(now);
         if self.cx.links.owns(stream) {
-            let has_finished = matches!(input, StreamInput::Finished);
+            let is_awaited = |peer| self.answers.owes(peer) || self.calls.is_waiting_for(peer);
             let (links, mut cx) = self.cx.split_links();
-            links.handle_stream(&mut cx, stream, input);
-            if has_finished {
-                let is_awaited = |peer| self.answers.owes(peer) || self.calls.is_waiting_for(peer);
-                links.on_peer_finished(cx.now, stream, is_awaited);
-            }
+            links.handle_stream(&mut cx, stream, input, is_awaited);
         } else {
             self.cx.node.handle_stream(now, stream, input);
-            while let Some(accepted) = self.cx.node.accept_link() {
+            while let Some(AcceptedLink { link, from, opening, mut rest, .. }) = self.cx.node.accept_link() {
                 let (links, mut cx) = self.cx.split_links();
-                links.accept(&mut cx, accepted);
+                links.accept(&mut cx, link, from.as_ref(), &opening, &mut rest);
             }
         }
         self.process(now);

@@ -1,0 +1,225 @@
+//! Output of links: commands for the driver, and the content of each frame.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use swim_codec::LinkOpen;
+use swim_core::{Addr, MemberId, StreamId, Transmit};
+
+use super::dial::DialInput;
+use super::queue::{Lane, LaneKey, QueueError};
+use super::replacement::{Resume, STALLED_AFTER};
+use super::state::{Input, LinkState};
+use super::transport::Transport;
+use super::{LinkContext, LinkDeadline, Links};
+use crate::header::{Payload, VERSION};
+use crate::message::Run;
+use crate::stats::{TalkStats, count};
+
+pub(super) enum Command {
+    Connect(StreamId, Addr),
+    Finish(StreamId),
+    Abort(StreamId),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteState {
+    Idle,
+    /// The link is in [`Links::writable`](Links).
+    Queued,
+    /// The driver has not reported the last frame as written.
+    Writing,
+}
+
+/// Whether the next frame contains a [`LinkOpen`], which tells the peer that the stream is a link.
+#[derive(Clone, Copy)]
+pub(super) enum Announce {
+    WithFirstMessage,
+    /// In a separate frame if no message is queued.
+    Now {
+        /// Set if this end has no other link of the lane.
+        is_only: bool,
+        /// Position on the link that this one continues.
+        resume: Option<Resume>,
+    },
+    Done,
+    /// A second time, to test whether the peer still has the link.
+    Again,
+}
+
+impl Announce {
+    pub(super) fn was_written(self) -> bool {
+        matches!(self, Self::Done | Self::Again)
+    }
+}
+
+/// A receipt that does not wait for a frame with messages. Each variant includes the one before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgent {
+    Nothing,
+    Receipt,
+    /// A receipt that asks for one in return.
+    Probe,
+}
+
+impl<T: Transport> Links<T> {
+    /// Queues a message, and dials the member if the lane has no link.
+    pub(crate) fn push(
+        &mut self,
+        mut cx: LinkContext<'_, T>,
+        to: MemberId,
+        lane: Lane,
+        payload: Payload,
+    ) -> Result<(), QueueError> {
+        let key = (to, lane);
+        let queued = self.lanes.push(cx.now, key, payload);
+        let lane = queued.inspect_err(|error| {
+            if matches!(error, QueueError::Full) {
+                count(&mut cx.stats.queues_full);
+            }
+        })?;
+        count(&mut cx.stats.messages_sent);
+        match lane.carrier {
+            Some(stream) => self.schedule_write(stream),
+            // The check avoids a search for each message.
+            None if lane.dial.is_pending() => {}
+            None => self.step_dial(&mut cx, key, DialInput::Queued),
+        }
+        Ok(())
+    }
+
+    /// Queues encoded messages on a lane with a link and [room](super::Lanes::room_on_link) for them.
+    pub(crate) fn push_run(&mut self, stats: &mut TalkStats, key: LaneKey, run: Run) {
+        stats.messages_sent = stats.messages_sent.saturating_add(run.len() as u64);
+        if let Some(stream) = self.lanes.push_run(key, run) {
+            self.schedule_write(stream);
+        }
+    }
+
+    pub(crate) fn has_output(&self) -> bool {
+        !self.commands.is_empty() || !self.writable.is_empty()
+    }
+
+    /// Returns whether all messages have been written.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.lanes.queued == 0 && !self.links.values().any(|link| link.write == WriteState::Writing)
+    }
+
+    pub(crate) fn next_transmit(
+        &mut self,
+        cx: &mut LinkContext<'_, T>,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        while let Some(command) = self.commands.pop_front() {
+            if let Some(transmit) = self.execute(cx, command) {
+                buf.clear();
+                return Some(transmit);
+            }
+        }
+        while let Some(stream) = self.writable.pop_front() {
+            if self.write_frame(cx, stream, buf) {
+                return Some(Transmit::Write { stream });
+            }
+        }
+        None
+    }
+
+    /// Returns `None` if the link has ended in another way since the command was queued.
+    fn execute(&mut self, cx: &mut LinkContext<'_, T>, command: Command) -> Option<Transmit> {
+        match command {
+            Command::Connect(stream, to) => Some(Transmit::Connect { stream, to }),
+            Command::Finish(stream) => {
+                let LinkState::Finishing { .. } = self.links.get(&stream)?.state else { return None };
+                self.step(cx, stream, Input::FinWritten);
+                Some(Transmit::Finish { stream })
+            }
+            Command::Abort(stream) if self.owns(stream) => {
+                self.remove(stream);
+                Some(Transmit::Abort { stream })
+            }
+            Command::Abort(_) => None,
+        }
+    }
+
+    /// Writes as many messages as fit into one frame. Returns `false` if there was nothing to write.
+    fn write_frame(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, buf: &mut Vec<u8>) -> bool {
+        let Some(link) = self.links.get_mut(&stream) else { return false };
+        if link.write != WriteState::Queued {
+            return false;
+        }
+        link.write = WriteState::Idle;
+        if !link.state.can_write() {
+            return false;
+        }
+        let key = link.lane_key();
+        let has_messages = match (link.announce, stream) {
+            // The dialler sends no receipt before it has the whole first frame, so that stays short.
+            (Announce::Now { .. }, StreamId::Accepted(_)) => false,
+            // Rule "in order": only the carrier takes messages.
+            _ => link.state.can_carry() && self.lanes.has_messages_for(key, stream),
+        };
+        let must_announce = matches!(link.announce, Announce::Now { .. } | Announce::Again);
+        let urgent = mem::replace(&mut link.urgent, Urgent::Nothing);
+        // Rule "nothing at rest": no frame without a reason.
+        if !has_messages && !must_announce && urgent == Urgent::Nothing {
+            return false;
+        }
+        let is_probe = urgent == Urgent::Probe;
+        if let Some(receipts) = &mut link.receipts
+            && (has_messages || is_probe)
+            && receipts.outbound.await_receipt(cx.now)
+        {
+            self.deadlines.insert((cx.now + STALLED_AFTER, LinkDeadline::Stalled(stream)));
+        }
+        buf.clear();
+        let Some(mut frame) = cx.node.link_frame(&mut link.wire, buf) else {
+            self.step(cx, stream, Input::Break);
+            return false;
+        };
+        match mem::replace(&mut link.announce, Announce::Done) {
+            Announce::Done => {}
+            Announce::WithFirstMessage | Announce::Again => {
+                let _fits = frame.push_link(LinkOpen::new(VERSION, link.lane as u8));
+            }
+            Announce::Now { is_only, resume } => {
+                let mut open = LinkOpen::new(VERSION, link.lane as u8);
+                open.is_only = is_only;
+                let _fits = frame.push_link(open);
+                if let Some(Resume { link, received }) = resume {
+                    let _fits = frame.push_resume(link, received);
+                }
+            }
+        }
+        let (received, is_owed) = match &mut link.receipts {
+            Some(receipts) => receipts.inbound.take_receipt(),
+            // A peer without receipts skips a probe, but its system resets a link that it no longer has.
+            None => (0, false),
+        };
+        if is_owed || urgent != Urgent::Nothing {
+            let _fits = frame.push_receipt(received, is_probe);
+        }
+        if has_messages {
+            self.lanes.fill(key, &mut frame, |written| {
+                // Rule "a stall loses nothing": a message is kept until a receipt covers it.
+                if let Some(receipts) = &mut link.receipts {
+                    receipts.outbound.push(written);
+                }
+            });
+        }
+        frame.seal();
+        if has_messages || must_announce {
+            link.times.used = cx.now;
+        }
+        link.write = WriteState::Writing;
+        true
+    }
+
+    /// Lets a link write at the next poll. [`write_frame`](Self::write_frame) decides whether it has anything to write.
+    pub(super) fn schedule_write(&mut self, stream: StreamId) {
+        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
+        if link.state.can_write() && link.write == WriteState::Idle {
+            link.write = WriteState::Queued;
+            self.writable.push_back(stream);
+        }
+    }
+}
