@@ -78,8 +78,8 @@ impl Answers {
             }
             Compatibility::Incompatible(why) => {
                 if let Some(request) = message.request {
-                    let fault = CallError::new(CallErrorKind::CodecError, &why.to_string());
-                    let _answered = self.answer(cx, request.id, RawResponse::Fault(fault));
+                    let error = CallError::new(CallErrorKind::CodecError, &why.to_string());
+                    let _answered = self.answer(cx, request.id, RawResponse::Fault(error));
                 }
                 Some(Delivery::Misfit { from: message.from, topic: message.topic, why })
             }
@@ -98,24 +98,26 @@ impl Answers {
         else {
             return Err(ResponseError::Closed);
         };
-        let (is_last, number) = (!matches!(answer, RawResponse::Part(_)), parts.next_number());
+        let is_last = !matches!(answer, RawResponse::Part(_));
+        let number = parts.next_number();
         let is_in_parts = !is_last || !parts.is_empty();
         let payload = match answer {
             RawResponse::Part(body) | RawResponse::Last(body) => {
-                let header = match number.filter(|_| is_in_parts) {
-                    Some(part) => Header::Part { call, part, last: is_last, load },
-                    None => Header::Answer { call, last: is_last, load },
+                let header = match number {
+                    Some(part) if is_in_parts => Header::Part { call, part, last: is_last, load },
+                    // A whole response, or a part for a caller without flow control.
+                    _ => Header::Response { call, last: is_last, load },
                 };
                 Payload::new(header, body)
             }
             RawResponse::End => match number {
                 Some(part) => Payload::new(Header::End { call, part, load }, Bytes::new()),
-                None => Payload::fault(
+                None => Payload::error(
                     call,
                     &CallError::refused("the handler streams its response; use `ask_many`"),
                 ),
             },
-            RawResponse::Fault(fault) => Payload::fault(call, &fault),
+            RawResponse::Fault(error) => Payload::error(call, &error),
         };
         let size = part_size(&payload.body);
         // Parts stay on one lane, so that none overtakes another.
@@ -158,12 +160,12 @@ impl Answers {
     fn complete(&mut self, cx: &mut Context, id: u64, sent: Result<(), SendError>) {
         if let (Some(request), Err(error)) = (self.end_request(cx, id), sent) {
             let _sent =
-                cx.send(request.peer, Lane::Quick, Payload::fault(request.call, &CallError::unsent(error)));
+                cx.send(request.peer, Lane::Quick, Payload::error(request.call, &CallError::unsent(error)));
         }
     }
 
     pub(crate) fn has_room(&self, request: RequestId) -> bool {
-        self.requests.get(request.0).is_none_or(|request| request.parts.has_room())
+        self.requests.get(request.0).is_none_or(|request| request.parts.has_credit())
     }
 
     /// Returns the number that `poll_ready` returns when the next part may fit, or the request has ended.
@@ -175,7 +177,7 @@ impl Answers {
         };
         let number = *request.parts.waiting.get_or_insert(number);
         // The caller accepts more, so the part waits for the queue instead.
-        if request.parts.has_room() && !self.waiting.contains(&number) {
+        if request.parts.has_credit() && !self.waiting.contains(&number) {
             self.waiting.push_back(number);
         }
         number
@@ -277,15 +279,19 @@ impl Answers {
     }
 
     /// Updates the number of bytes that a caller accepts in all.
-    pub(crate) fn on_room(&mut self, cx: &mut Context, peer: MemberId, call: u32, room: u64) {
-        let request = self.requests.find(peer, call).and_then(|id| self.requests.get_mut(id));
-        cx.ready.extend(request.and_then(|request| request.parts.on_room(room)));
+    pub(crate) fn on_credit(&mut self, cx: &mut Context, peer: MemberId, call: u32, credit: u64) {
+        if let Some(id) = self.requests.find(peer, call)
+            && let Some(request) = self.requests.get_mut(id)
+        {
+            cx.ready.extend(request.parts.on_credit(credit));
+        }
     }
 
     /// Cancels a request of a member. Returns `false` if it is unknown.
     pub(crate) fn on_cancel(&mut self, cx: &mut Context, peer: MemberId, call: u32) -> bool {
-        let request = self.requests.find(peer, call);
-        request.map(|id| self.cancel_request(cx, id)).is_some()
+        let Some(id) = self.requests.find(peer, call) else { return false };
+        self.cancel_request(cx, id);
+        true
     }
 
     /// Cancels the requests of a member after a link to it broke: it no longer expects responses.
@@ -303,7 +309,9 @@ impl Answers {
 
     /// Ends a request without a response, and wakes its handler, if it has one.
     fn cancel_request(&mut self, cx: &mut Context, id: u64) {
-        if self.end_request(cx, id).is_some_and(|request| request.is_active) {
+        if let Some(request) = self.end_request(cx, id)
+            && request.is_active
+        {
             cx.ready.push_back(id);
         }
     }
@@ -312,7 +320,9 @@ impl Answers {
         let mut request = self.requests.remove(id)?;
         cx.ready.extend(request.parts.waiting.take());
         if request.is_answered {
-            Lane::ALL.into_iter().for_each(|lane| drop(self.unsent.remove(&(request.peer, lane, id))));
+            for lane in Lane::ALL {
+                self.unsent.remove(&(request.peer, lane, id));
+            }
         }
         if let Some(inbox) = cx.inboxes.get_mut(request.inbox) {
             if !request.is_active {
@@ -327,7 +337,7 @@ impl Answers {
 
 fn reject(cx: &mut Context, to: MemberId, call: u32, why: &CallError) {
     count(&mut cx.stats.requests_refused);
-    let _sent = cx.send(to, Lane::Quick, Payload::fault(call, why));
+    let _sent = cx.send(to, Lane::Quick, Payload::error(call, why));
 }
 
 /// The error when answering a request.

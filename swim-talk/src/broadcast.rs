@@ -19,7 +19,7 @@ use swim_core::{Instant, MemberId};
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{
-    BroadcastHeader, Header, Number, Origin, Payload, Received, decode_topics, encode_topics,
+    BroadcastHeader, Header, Origin, Payload, Received, SeqNo, decode_topics, encode_topics,
 };
 use crate::inbox::{Audience, Incoming, Series};
 use crate::links::Lane;
@@ -137,13 +137,13 @@ impl Broadcasts {
     /// Delivers the broadcasts of an origin that are next in order.
     fn deliver(&mut self, cx: &mut Context, origin: Origin) {
         while let Some((stored, missed)) = self.store.next(cx.now, origin) {
-            let mut inboxes = cx.inboxes.of(stored.topics());
+            let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
             if stored.expires < self.started + RETENTION {
                 inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
             }
             let incoming = incoming(&stored);
             if missed > 0 {
-                cx.inboxes.expect(&inboxes, incoming.series, incoming.number, missed);
+                cx.inboxes.start_after_loss(&inboxes, incoming.series, incoming.number, missed);
             }
             cx.deliver(&inboxes, incoming);
         }
@@ -155,7 +155,7 @@ impl Broadcasts {
             return;
         }
         for stored in self.store.delivered() {
-            if cx.inboxes.of(stored.topics()).contains(&inbox) {
+            if cx.inboxes.subscribed_to(stored.topics()).contains(&inbox) {
                 cx.deliver(&[inbox], incoming(&stored));
             }
         }
@@ -177,7 +177,7 @@ fn incoming(stored: &Stored) -> Incoming {
     let BroadcastHeader { origin, stamp, topic, count, .. } = stored.header;
     Incoming {
         series: Series { from: origin.member(), topic, to: Audience::All(origin.epoch) },
-        number: Number { epoch: 0, count },
+        number: SeqNo { epoch: 0, count },
         // Any member may have forwarded, and changed, it.
         is_proven: false,
         parents: stored.ids.clone(),
@@ -223,12 +223,13 @@ impl Broadcasts {
 
     fn continue_sync(&mut self, cx: &mut Context) {
         let sync = &mut self.sync;
-        if sync.next_round.take_if(|at| *at <= cx.now).is_none() {
-            return;
+        match sync.next_round {
+            Some(at) if at <= cx.now => {}
+            _ => return,
         }
         sync.rounds -= 1;
         let left = sync.rounds;
-        sync.next_round = (left > 0).then(|| cx.now + cx.node.config().gossip_interval);
+        sync.next_round = if left > 0 { Some(cx.now + cx.node.config().gossip_interval) } else { None };
         let random = cx.node.random();
         if let Some(member) = cx.random_forwarder(random, |_| true) {
             let mut frontier = self.store.frontier();
@@ -276,8 +277,10 @@ impl Broadcasts {
             return;
         }
         // An origin that is not listed is unknown to the peer only if the list is complete.
-        let is_ahead =
-            |&(origin, last): &(Origin, u64)| remote.get(&origin).map_or(is_whole, |&remote| remote < last);
+        let is_ahead = |&(origin, last): &(Origin, u64)| match remote.get(&origin) {
+            Some(&remote) => remote < last,
+            None => is_whole,
+        };
         let ahead: Vec<_> = self.store.frontier().into_iter().filter(is_ahead).collect();
         if !ahead.is_empty() {
             send_frontier(cx, from, &ahead, true);
@@ -313,10 +316,12 @@ impl Broadcasts {
             _ => None,
         };
         let pending: BTreeSet<u64> = cx.links.pending((from, Lane::Quick)).filter_map(number).collect();
-        let payloads = self.store.payloads(cx.now, origin, first, last).into_iter();
-        for payload in
-            payloads.filter(|payload| number(payload).is_none_or(|number| !pending.contains(&number)))
-        {
+        for payload in self.store.payloads(cx.now, origin, first, last) {
+            if let Some(number) = number(&payload)
+                && pending.contains(&number)
+            {
+                continue;
+            }
             // Stop at a full queue: the member fetches the rest later.
             if cx.send(from, Lane::Quick, payload).is_err() {
                 return;
@@ -432,7 +437,8 @@ impl Store {
             return false;
         }
         progress.last_received = now;
-        (progress.count, progress.bytes) = (progress.count + 1, progress.bytes + stored.size());
+        progress.count += 1;
+        progress.bytes += stored.size();
         self.bytes += stored.size();
         self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
         self.all.insert((origin, number), stored);
@@ -466,7 +472,8 @@ impl Store {
         self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
         self.bytes -= stored.size();
         if let Some(progress) = self.origins.get_mut(&origin) {
-            (progress.count, progress.bytes) = (progress.count - 1, progress.bytes - stored.size());
+            progress.count -= 1;
+            progress.bytes -= stored.size();
         }
     }
 
@@ -518,14 +525,14 @@ impl Store {
 
     /// Returns whether broadcasts of an origin have just arrived, without a gap.
     fn is_arriving(&self, now: Instant, origin: Origin) -> bool {
-        let progress = self.origins.get(&origin);
-        progress.is_some_and(|it| it.waits_until.is_none() && now.since(it.last_received) < ARRIVING_FOR)
+        let Some(progress) = self.origins.get(&origin) else { return false };
+        progress.waits_until.is_none() && now.since(progress.last_received) < ARRIVING_FOR
     }
 
     /// Returns the first broadcast up to `last` that was not delivered yet.
     fn first_missing(&self, origin: Origin, last: u64) -> Option<u64> {
         let next = self.origins.get(&origin).map_or(0, |progress| progress.next);
-        (next <= last).then_some(next)
+        if next <= last { Some(next) } else { None }
     }
 
     /// Returns the last broadcast of each origin that was delivered, those with recent activity first.

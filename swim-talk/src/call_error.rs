@@ -112,7 +112,7 @@ impl CallError {
     /// Sets the [`topic`](Self::topic). An empty name is ignored.
     #[must_use]
     pub fn on(self, topic: &'static str) -> Self {
-        Self { topic: Some(topic).filter(|name| !name.is_empty()), ..self }
+        Self { topic: if topic.is_empty() { None } else { Some(topic) }, ..self }
     }
 
     /// Returns the topic of the call, if it is known.
@@ -141,15 +141,19 @@ impl CallError {
         // `TooLong` concerns a call of the handler itself, not the one that it responds to. Earlier releases do not
         // know it.
         let kind = if self.kind == CallErrorKind::TooLong { CallErrorKind::Refused } else { self.kind };
-        let fault = Self { kind, ..self.clone() };
-        postcard::to_allocvec(&fault).map(Bytes::from).unwrap_or_default()
+        let error = Self { kind, ..self.clone() };
+        postcard::to_allocvec(&error).map(Bytes::from).unwrap_or_default()
     }
 
     /// Decodes an error from untrusted bytes. If they are malformed, or the kind is unknown, the result is `Refused`.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
-        let is_short = bytes.len() <= TEXT_MAX + 128;
-        let fault = is_short.then(|| postcard::from_bytes::<Self>(bytes).ok()).flatten();
-        fault.unwrap_or_else(|| Self::refused("for a reason that this version does not know"))
+        // No correct sender exceeds the text by more than its lengths and the kind.
+        if bytes.len() <= TEXT_MAX + 128
+            && let Ok(error) = postcard::from_bytes(bytes)
+        {
+            return error;
+        }
+        Self::refused("for a reason that this version does not know")
     }
 }
 
@@ -270,17 +274,17 @@ mod tests {
     #[test]
     fn an_error_has_a_maximum_length() {
         let long = "é".repeat(1_000);
-        let fault =
-            (0..100).fold(CallError::refused(&long), |fault, _| fault.with(&long, &long).with("", ""));
-        assert_eq!((fault.text_len(), fault.context().count()), (TEXT_MAX, CONTEXT_MAX));
-        assert_eq!(CallError::decode(&fault.encode()), fault);
+        let error =
+            (0..100).fold(CallError::refused(&long), |error, _| error.with(&long, &long).with("", ""));
+        assert_eq!((error.text_len(), error.context().count()), (TEXT_MAX, CONTEXT_MAX));
+        assert_eq!(CallError::decode(&error.encode()), error);
     }
 
     #[test]
     fn a_handler_that_cannot_send_its_own_request_refuses_that_of_its_caller() {
-        let fault = CallError::from(SendError::TooLong { len: 9, max: 8 });
-        assert_eq!(fault.kind(), CallErrorKind::TooLong);
-        assert_eq!(CallError::decode(&fault.encode()), CallError::refused(fault.message()));
+        let error = CallError::from(SendError::TooLong { len: 9, max: 8 });
+        assert_eq!(error.kind(), CallErrorKind::TooLong);
+        assert_eq!(CallError::decode(&error.encode()), CallError::refused(error.message()));
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(crate) enum Header {
     Tell {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
-        number: Number,
+        number: SeqNo,
         ids: Ids,
     },
     /// A request.
@@ -57,14 +57,14 @@ pub(crate) enum Header {
         ids: Ids,
     },
     /// A response, or a part of one for a caller that does not use flow control.
-    Answer {
+    Response {
         call: u32,
         last: bool,
         /// Number of requests that are queued or active at the sender, at most 255.
         load: u8,
     },
     /// The request has failed. The body is a [`CallError`].
-    Fault { call: u32 },
+    Error { call: u32 },
     /// The request was received.
     Ack { call: u32 },
     /// The caller no longer waits for a response.
@@ -76,10 +76,10 @@ pub(crate) enum Header {
         number: u64,
     },
     /// The last message published to a topic, for subscribers that may have missed it.
-    Sent {
+    LastSeqNo {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
-        number: Number,
+        number: SeqNo,
     },
     /// A message to all members.
     Broadcast(BroadcastHeader),
@@ -101,16 +101,16 @@ pub(crate) enum Header {
         to: u16,
     },
     /// Flow control of a response in parts: the total number of bytes that the caller accepts.
-    Room { call: u32, bytes: u64 },
+    Credit { call: u32, bytes: u64 },
     /// A part of a response, for a caller that uses flow control.
     Part { call: u32, part: PartNumber, last: bool, load: u8 },
     /// The end of a response in parts. `part` is the number of parts.
     End { call: u32, part: PartNumber, load: u8 },
     /// The last message sent to this member alone, in case it has missed it.
-    SentAlone {
+    LastUnicastSeqNo {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
-        number: Number,
+        number: SeqNo,
     },
     /// The trace of the request that follows.
     Trace { call: u32, trace: TraceContext },
@@ -124,14 +124,14 @@ pub(crate) enum Header {
         topic: TopicKey,
     },
     /// The first message of a series that was sent to this reader, in case it has missed it.
-    First {
+    FirstSeqNo {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
-        number: Number,
+        number: SeqNo,
         /// Lower bits of the reader's epoch. After a restart, another message is the first.
-        run: u32,
+        reader_epoch: u32,
         /// Set if the series is for this member alone.
-        is_alone: bool,
+        is_unicast: bool,
         ids: Ids,
     },
     /// The versions of the sender's copies of departed members' key-values. Travels by datagram.
@@ -176,16 +176,16 @@ impl Origin {
     }
 }
 
-/// Number of a message in its series: the messages of one sender on one topic, to all subscribers or to one member.
+/// Sequence number of a message in its series: the messages of one sender on one topic, to all subscribers or to one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Number {
+pub(crate) struct SeqNo {
     /// Lower bits of the sender's epoch. Each epoch counts from 1.
     pub(crate) epoch: u32,
     /// 0 for a message that is not counted.
     pub(crate) count: u64,
 }
 
-impl Number {
+impl SeqNo {
     pub(crate) fn new(epoch: Epoch, count: u64) -> Self {
         let [_, _, _, _, a, b, c, d] = epoch.get().to_be_bytes();
         Self { epoch: u32::from_be_bytes([a, b, c, d]), count }
@@ -212,9 +212,9 @@ impl Header {
     fn is_plausible(&self) -> bool {
         match self {
             Self::Tell { number, .. }
-            | Self::Sent { number, .. }
-            | Self::SentAlone { number, .. }
-            | Self::First { number, .. } => number.count < COUNT_MAX,
+            | Self::LastSeqNo { number, .. }
+            | Self::LastUnicastSeqNo { number, .. }
+            | Self::FirstSeqNo { number, .. } => number.count < COUNT_MAX,
             Self::Broadcast(BroadcastHeader { number, count, .. }) => {
                 *number < COUNT_MAX && *count < COUNT_MAX
             }
@@ -228,20 +228,20 @@ impl Header {
             Self::Tell { ids, .. }
             | Self::Ask { ids, .. }
             | Self::Broadcast(BroadcastHeader { ids, .. })
-            | Self::First { ids, .. } => ids.parents.into(),
+            | Self::FirstSeqNo { ids, .. } => ids.parents.into(),
             Self::Forward { to, .. } => usize::from(*to),
-            Self::Answer { .. }
-            | Self::Fault { .. }
+            Self::Response { .. }
+            | Self::Error { .. }
             | Self::Ack { .. }
             | Self::Cancel { .. }
             | Self::Read { .. }
-            | Self::Sent { .. }
+            | Self::LastSeqNo { .. }
             | Self::Fetch { .. }
             | Self::Frontier { .. }
-            | Self::Room { .. }
+            | Self::Credit { .. }
             | Self::Part { .. }
             | Self::End { .. }
-            | Self::SentAlone { .. }
+            | Self::LastUnicastSeqNo { .. }
             | Self::Trace { .. }
             | Self::WantSchema { .. }
             | Self::Schema { .. }
@@ -285,30 +285,25 @@ impl Payload {
     }
 
     /// Creates a message to the subscribers of a topic.
-    pub(crate) fn to_subscribers(topic: TopicKey, parents: &[TopicKey], number: Number, body: Bytes) -> Self {
+    pub(crate) fn to_subscribers(topic: TopicKey, parents: &[TopicKey], number: SeqNo, body: Bytes) -> Self {
         let (bytes, ids) = encode_topics(parents);
         Self::with_ids(Header::Tell { topic, number, ids }, bytes, body)
     }
 
     /// Creates a message to one member.
-    pub(crate) fn to_member(
-        topic: &TopicId,
-        name: &str,
-        Number { epoch, count }: Number,
-        body: Bytes,
-    ) -> Self {
+    pub(crate) fn to_member(topic: &TopicId, name: &str, SeqNo { epoch, count }: SeqNo, body: Bytes) -> Self {
         // Earlier releases read `number` as that of a message to all subscribers. So the count is one more id, which
         // they take for a parent topic without subscribers, and `number` only says that it is there.
-        let marker = Number { epoch: epoch.wrapping_add(1), count: 0 };
+        let marker = SeqNo { epoch: epoch.wrapping_add(1), count: 0 };
         let ids: Vec<TopicKey> = names::with_parents(topic, name).chain([!count]).collect();
         Self::to_subscribers(topic.raw(), &ids, marker, body)
     }
 
     /// Returns a copy for a reader that may not have received the `earlier` messages of the series, so that it counts
     /// them as missed. It must not travel separately, because a relay can deliver one message and lose another.
-    pub(crate) fn after(&self, earlier: u64, reader: Epoch) -> Self {
+    pub(crate) fn with_earlier_count(&self, earlier: u64, reader: Epoch) -> Self {
         let Header::Tell { topic, number, ids } = self.header else { return self.clone() };
-        let id = earlier_id(topic, Number::new(reader, 0).epoch, u32::try_from(earlier).unwrap_or(u32::MAX));
+        let id = earlier_id(topic, SeqNo::new(reader, 0).epoch, u32::try_from(earlier).unwrap_or(u32::MAX));
         let mut all: Vec<TopicKey> = decode_topics(&self.ids).collect();
         if all.contains(&id) || ids.parents == u8::MAX {
             return self.clone();
@@ -318,22 +313,22 @@ impl Payload {
         Self::to_subscribers(topic, &all, number, self.body.clone())
     }
 
-    /// Creates a [`Header::First`] with the parent topics of the message with this number, as they were encoded for it.
-    pub(crate) fn first(
+    /// Creates a [`Header::FirstSeqNo`] with the parent topics of the message with this number, as they were encoded for it.
+    pub(crate) fn first_seq_no(
         topic: TopicKey,
-        number: Number,
+        number: SeqNo,
         reader: Epoch,
-        is_alone: bool,
+        is_unicast: bool,
         parents: Bytes,
     ) -> Self {
         let ids = Ids { parents: u8::try_from(parents.len() / ID_LEN).unwrap_or(u8::MAX) };
-        let run = Number::new(reader, 0).epoch;
-        let header = Header::First { topic, number, run, is_alone, ids };
+        let reader_epoch = SeqNo::new(reader, 0).epoch;
+        let header = Header::FirstSeqNo { topic, number, reader_epoch, is_unicast, ids };
         Self::with_ids(header, parents, Bytes::new())
     }
 
-    pub(crate) fn fault(call: u32, fault: &CallError) -> Self {
-        Self::new(Header::Fault { call }, fault.encode())
+    pub(crate) fn error(call: u32, error: &CallError) -> Self {
+        Self::new(Header::Error { call }, error.encode())
     }
 
     /// Wraps an encoded message of `author`, to be forwarded to these members, or for the next receiver if there are
@@ -402,9 +397,11 @@ impl Prefix {
         /// Length of the variant and the topic, which precede the epoch.
         const EPOCH_AT: usize = 1 + ID_LEN;
         self.count_at = None;
-        if let Header::Tell { number: Number { count: 1.., .. }, .. } = header {
+        if let Header::Tell { number: SeqNo { count: 1.., .. }, .. } = header {
             self.bytes.clear();
-            parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+            for part in parts {
+                self.bytes.extend_from_slice(part);
+            }
             let epoch_end = self.bytes.iter().skip(EPOCH_AT).position(|&byte| byte < 0x80);
             self.count_at = epoch_end.map(|end| EPOCH_AT + end + 1);
         }
@@ -412,7 +409,11 @@ impl Prefix {
 
     /// Returns the prefix of the next message; `None` at each 128th, whose number carries into another byte.
     pub(crate) fn advance(&mut self) -> Option<&[u8]> {
-        *self.bytes.get_mut(self.count_at?).filter(|byte| **byte & 0x7f < 0x7f)? += 1;
+        let byte = self.bytes.get_mut(self.count_at?)?;
+        if *byte & 0x7f == 0x7f {
+            return None;
+        }
+        *byte += 1;
         Some(&self.bytes)
     }
 }
@@ -465,10 +466,15 @@ impl Received {
         mut slice: impl FnMut(usize, usize) -> Bytes,
     ) -> Option<Self> {
         let (header, rest) = postcard::take_from_bytes::<Header>(bytes).ok()?;
-        let header = Some(header).filter(Header::is_plausible)?;
+        if !header.is_plausible() {
+            return None;
+        }
         let ids = bytes.len() - rest.len();
         let body = ids + header.ids() * ID_LEN;
-        (body <= bytes.len()).then(|| Self {
+        if body > bytes.len() {
+            return None;
+        }
+        Some(Self {
             peer,
             from: peer,
             is_proven: false,
@@ -483,8 +489,10 @@ impl Received {
     /// Decodes the message inside a [`Header::Forward`]. Returns `None` if that is malformed, or forwarded itself.
     pub(crate) fn unwrap_forwarded(&self, author: Id) -> Option<Self> {
         let message = Self::decode(self.peer, &self.body, |from, to| self.body.slice(from..to))?;
-        let is_nested = matches!(message.header, Header::Forward { .. });
-        (!is_nested).then(|| Self { from: MemberId::from_bytes(author), ..message })
+        match message.header {
+            Header::Forward { .. } => None,
+            _ => Some(Self { from: MemberId::from_bytes(author), ..message }),
+        }
     }
 
     /// Returns the receivers of a [`Header::Forward`].
@@ -506,20 +514,21 @@ impl Received {
     }
 
     /// Returns how many earlier messages of the series were sent to this member, if the message says so; see
-    /// [`Payload::after`].
+    /// [`Payload::with_earlier_count`].
     pub(crate) fn earlier(&self, topic: TopicKey, local: Epoch) -> Option<u64> {
-        let (reader, earlier) = (Number::new(local, 0).epoch, |id: TopicKey| (id >> 32) as u32);
+        let reader = SeqNo::new(local, 0).epoch;
+        let earlier = |id: TopicKey| (id >> 32) as u32;
         let id = self.parents().find(|&id| earlier_id(topic, reader, earlier(id)) == id)?;
         Some(earlier(id).into())
     }
 
-    /// Returns the number of a message to this member alone; see [`Payload::to_member`].
-    pub(crate) fn member_number(&self) -> Option<Number> {
-        let Header::Tell { number: Number { epoch: epoch @ 1.., count: 0 }, .. } = self.header else {
+    /// Returns the sequence number of a message to this member alone; see [`Payload::to_member`].
+    pub(crate) fn unicast_seq_no(&self) -> Option<SeqNo> {
+        let Header::Tell { number: SeqNo { epoch: epoch @ 1.., count: 0 }, .. } = self.header else {
             return None;
         };
         let count = !self.parents().last()?;
-        (1..COUNT_MAX).contains(&count).then_some(Number { epoch: epoch - 1, count })
+        if (1..COUNT_MAX).contains(&count) { Some(SeqNo { epoch: epoch - 1, count }) } else { None }
     }
 }
 
@@ -549,12 +558,11 @@ mod tests {
     fn the_number_of_a_message_to_one_member_follows_the_parent_topics() {
         let topic = TopicId::new("a/b", "raw");
         for epoch in [0, 7, u32::MAX - 1] {
-            let payload =
-                Payload::to_member(&topic, "", Number { epoch, count: 3 }, Bytes::from_static(b"x"));
+            let payload = Payload::to_member(&topic, "", SeqNo { epoch, count: 3 }, Bytes::from_static(b"x"));
             let Header::Tell { number, ids, .. } = payload.header else { panic!("{payload:?}") };
             assert_eq!((number.count, ids.parents), (0, 2));
             let received = payload.into_received(MemberId::from_bytes([1; 8]));
-            assert_eq!(received.member_number(), Some(Number { epoch, count: 3 }));
+            assert_eq!(received.unicast_seq_no(), Some(SeqNo { epoch, count: 3 }));
             assert_eq!(received.parents().next(), Some(topic.parents()[0]));
         }
     }
@@ -562,17 +570,17 @@ mod tests {
     #[test]
     fn a_message_says_how_many_were_sent_before_it_to_one_epoch_of_the_reader() {
         let (topic, epoch) = (TopicId::new("a/b", "raw"), |epoch| Epoch::new(epoch).unwrap());
-        let number = Number { epoch: 5, count: 9 };
+        let number = SeqNo { epoch: 5, count: 9 };
         let published = Payload::to_subscribers(topic.raw(), topic.parents(), number, Bytes::new());
         for payload in [published, Payload::to_member(&topic, "", number, Bytes::new())] {
-            let after = payload.after(7, epoch(3));
-            assert_eq!(after.after(7, epoch(3)).ids, after.ids);
+            let after = payload.with_earlier_count(7, epoch(3));
+            assert_eq!(after.with_earlier_count(7, epoch(3)).ids, after.ids);
             let [before, after] =
                 [payload, after].map(|payload| payload.into_received(MemberId::from_bytes([1; 8])));
             assert_eq!(before.earlier(topic.raw(), epoch(3)), None);
             assert_eq!(after.earlier(topic.raw(), epoch(3)), Some(7));
             assert_eq!(after.earlier(topic.raw(), epoch(4)), None);
-            assert_eq!(after.member_number(), before.member_number());
+            assert_eq!(after.unicast_seq_no(), before.unicast_seq_no());
             assert_eq!(after.parents().next(), Some(topic.parents()[0]));
         }
     }
@@ -581,7 +589,7 @@ mod tests {
     fn a_prefix_advances_to_that_of_the_next_message() {
         for (epoch, first) in [(0, 1), (300, 120), (u32::MAX, 16_380), (7, COUNT_MAX - 200)] {
             let message =
-                |count| Payload::to_subscribers(u64::MAX, &[9], Number { epoch, count }, Bytes::new());
+                |count| Payload::to_subscribers(u64::MAX, &[9], SeqNo { epoch, count }, Bytes::new());
             let mut prefix = Prefix::default();
             prefix.reset(&message(first).header, &message(first).encoded_parts());
             for count in first + 1..=first | 0x7f {
@@ -595,7 +603,7 @@ mod tests {
     #[test]
     fn headers_keep_their_encoding() {
         let (topic, ids, load) = (0x0102_0304_0506_0708, Ids { parents: 1 }, 3);
-        let (number, part) = (Number { epoch: 5, count: 300 }, PartNumber::default());
+        let (number, part) = (SeqNo { epoch: 5, count: 300 }, PartNumber::default());
         let origin = Origin::new(MemberId::from_bytes([9; 8]), 2);
         let broadcast =
             BroadcastHeader { origin, number: 1, before: 0, stamp: 7, age: 8, topic, count: 1, ids };
@@ -605,12 +613,12 @@ mod tests {
                 Header::Ask { call: 200, topic, timeout: 5_000, acks: true, ids },
                 &[1, 200, 1, 1, 2, 3, 4, 5, 6, 7, 8, 136, 39, 1, 1],
             ),
-            (Header::Answer { call: 4, last: true, load }, &[2, 4, 1, 3]),
-            (Header::Fault { call: 4 }, &[3, 4]),
+            (Header::Response { call: 4, last: true, load }, &[2, 4, 1, 3]),
+            (Header::Error { call: 4 }, &[3, 4]),
             (Header::Ack { call: 4 }, &[4, 4]),
             (Header::Cancel { call: 4 }, &[5, 4]),
             (Header::Read { topic, number: 6 }, &[6, 1, 2, 3, 4, 5, 6, 7, 8, 6]),
-            (Header::Sent { topic, number }, &[7, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2]),
+            (Header::LastSeqNo { topic, number }, &[7, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2]),
             (
                 Header::Broadcast(broadcast),
                 &[8, 9, 9, 9, 9, 9, 9, 9, 9, 2, 1, 0, 7, 8, 1, 2, 3, 4, 5, 6, 7, 8, 1, 1],
@@ -618,16 +626,16 @@ mod tests {
             (Header::Fetch { origin, first: 1, last: 2 }, &[9, 9, 9, 9, 9, 9, 9, 9, 9, 2, 1, 2]),
             (Header::Frontier { is_answer: false, is_whole: true }, &[10, 0, 1]),
             (Header::Forward { author: [9; 8], hops: 1, to: 2 }, &[11, 9, 9, 9, 9, 9, 9, 9, 9, 1, 2]),
-            (Header::Room { call: 4, bytes: 65_536 }, &[12, 4, 128, 128, 4]),
+            (Header::Credit { call: 4, bytes: 65_536 }, &[12, 4, 128, 128, 4]),
             (Header::Part { call: 4, part, last: false, load }, &[13, 4, 0, 0, 3]),
             (Header::End { call: 4, part, load }, &[14, 4, 0, 3]),
-            (Header::SentAlone { topic, number }, &[15, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2]),
+            (Header::LastUnicastSeqNo { topic, number }, &[15, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2]),
             (
                 Header::Trace { call: 4, trace: TraceContext::new([7; 16], [8; 8], 1) },
                 &[16, 4, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 8, 8, 8, 8, 8, 8, 8, 8, 1],
             ),
             (
-                Header::First { topic, number, run: 6, is_alone: true, ids },
+                Header::FirstSeqNo { topic, number, reader_epoch: 6, is_unicast: true, ids },
                 &[20, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2, 6, 1, 1],
             ),
         ];

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!  caller                                   handler
-//!  │ Ask, Room 64 KiB ────────────────────► │
+//!  │ Ask, Credit 64 KiB ──────────────────► │
 //!  │ ◄─────────────────── Part, Part, Part  │  until 64 KiB are used
-//!  │ Room 1 MiB more ─────────────────────► │  as the program reads
+//!  │ Credit 1 MiB more ───────────────────► │  as the program reads
 //!  │ ◄─────────────────────── Part … End    │
 //! ```
 //!
-//! `Room` has the total since the start of the response, so a lost or reordered one does no harm.
+//! `Credit` has the total since the start of the response, so a lost or reordered one does no harm.
 
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +43,7 @@ pub(crate) struct ReceivedParts {
     received: u64,
     read: u64,
     /// Total number of bytes that the member may send.
-    room: u64,
+    credit: u64,
 }
 
 /// A reason to end a response.
@@ -77,16 +77,16 @@ impl ReceivedParts {
         Ok(())
     }
 
-    /// Records that the program has read a part. Returns the new room for the member once half of its window is used.
+    /// Records that the program has read a part. Returns the new credit for the member once half of its window is used.
     /// `members` is the number of members that respond to the call.
     pub(crate) fn on_read(&mut self, size: u64, members: usize) -> Option<u64> {
         self.read = self.received.min(self.read + size);
         let window = (TOTAL_WINDOW / members.max(1) as u64).clamp(INITIAL_WINDOW, WINDOW);
-        if self.room.saturating_sub(self.read) > window / 2 {
+        if self.credit.saturating_sub(self.read) > window / 2 {
             return None;
         }
-        self.room = self.read + window;
-        Some(self.room)
+        self.credit = self.read + window;
+        Some(self.credit)
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct SentParts {
     next: PartNumber,
     bytes: u64,
     /// Total number of bytes that the caller accepts; `None` if it does not use flow control.
-    room: Option<u64>,
+    credit: Option<u64>,
     /// Returned by `poll_ready` when the next part fits.
     pub(crate) waiting: Option<u64>,
 }
@@ -104,12 +104,12 @@ pub(crate) struct SentParts {
 impl SentParts {
     /// Returns the number of the next part; `None` if the caller does not use flow control.
     pub(crate) fn next_number(&self) -> Option<PartNumber> {
-        self.room.map(|_| self.next)
+        self.credit.map(|_| self.next)
     }
 
     pub(crate) fn add(&mut self, size: u64) {
         self.bytes += size;
-        if self.room.is_some() {
+        if self.credit.is_some() {
             self.next = self.next.next();
         }
     }
@@ -118,13 +118,17 @@ impl SentParts {
         self.bytes == 0
     }
 
-    pub(crate) fn has_room(&self) -> bool {
-        self.room.is_none_or(|room| self.bytes < room)
+    pub(crate) fn has_credit(&self) -> bool {
+        match self.credit {
+            Some(credit) => self.bytes < credit,
+            // The caller does not use flow control.
+            None => true,
+        }
     }
 
     /// Returns the number that [`waiting`](Self::waiting) was set to, if the next part fits now.
-    pub(crate) fn on_room(&mut self, room: u64) -> Option<u64> {
-        self.room = self.room.max(Some(room));
-        if self.has_room() { self.waiting.take() } else { None }
+    pub(crate) fn on_credit(&mut self, credit: u64) -> Option<u64> {
+        self.credit = self.credit.max(Some(credit));
+        if self.has_credit() { self.waiting.take() } else { None }
     }
 }

@@ -166,7 +166,7 @@ impl Subscriptions {
         let has_common_room = self.local[..READ_BY_ALL].iter().any(|topics| topics.len() < TOPICS_MAX);
         let usable = if has_common_room { &self.local[..READ_BY_ALL] } else { &self.local[..] };
         let with_room = |max| usable.iter().position(|topics| topics.len() < max);
-        // A topic never moves: registers spread separately, so others might find it in neither for a moment.
+        // A topic never moves: registers are gossiped separately, so others might find it in neither for a moment.
         let candidates = match self.local.iter().position(|topics| topics.contains_key(&topic)) {
             Some(existing) => [Some(existing), None, None],
             // First where most members see whether it is served. If the node has no room for another register, an
@@ -265,7 +265,8 @@ impl Subscriptions {
         let cached = self.cache.entry(topic.raw()).or_default();
         let is_due = cached.receivers.members.is_empty() || now.since(cached.collected) >= interval;
         if cached.version != node.version() && is_due {
-            (cached.version, cached.collected) = (node.version(), now);
+            cached.version = node.version();
+            cached.collected = now;
             let receivers = Receivers::collect(node, topic);
             if receivers != *cached.receivers {
                 cached.receivers = Arc::new(receivers);
@@ -298,8 +299,10 @@ impl Receivers {
                 receivers.failed.push(member.name().id());
                 continue;
             }
-            let in_other_zone =
-                local_zone.is_some_and(|local| member.zone().is_some_and(|zone| zone != local));
+            let in_other_zone = match (local_zone, member.zone()) {
+                (Some(local), Some(zone)) => zone != local,
+                _ => false,
+            };
             receivers.members.push(Receiver { id: member.name().id(), backpressure, serves, in_other_zone });
         }
         receivers

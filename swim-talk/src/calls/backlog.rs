@@ -31,8 +31,8 @@ pub(super) struct Backlog {
 struct Waiting {
     /// Numbers of the requests. Some may have ended.
     requests: VecDeque<u32>,
-    /// Why the member has rejected the last one.
-    fault: CallError,
+    /// Error with which the member has rejected the last one.
+    error: CallError,
     next: Instant,
     delay: Duration,
     /// Number of requests for the next time.
@@ -41,19 +41,20 @@ struct Waiting {
 
 impl Backlog {
     /// Adds a request that a member has rejected.
-    pub(super) fn add(&mut self, now: Instant, service: Service, number: u32, fault: CallError) {
+    pub(super) fn add(&mut self, now: Instant, service: Service, number: u32, error: CallError) {
         let waiting = self.services.entry(service).or_insert_with(|| Waiting {
             requests: VecDeque::new(),
-            fault: CallErrorKind::Busy.into(),
+            error: CallErrorKind::Busy.into(),
             next: now + RETRY,
             delay: RETRY,
             batch: 1,
         });
         waiting.requests.push_back(number);
-        waiting.fault = fault;
+        waiting.error = error;
         // Only once for all requests that were sent before the first rejection.
         if waiting.batch > 1 {
-            (waiting.batch, waiting.delay) = (1, (waiting.delay * 2).min(RETRY_MAX));
+            waiting.batch = 1;
+            waiting.delay = (waiting.delay * 2).min(RETRY_MAX);
             waiting.next = now + waiting.delay;
         }
     }
@@ -67,11 +68,9 @@ impl Backlog {
     }
 
     /// Returns why requests to a member wait, if there are any.
-    pub(super) fn fault(&self, service: Service) -> Option<&CallError> {
-        self.services
-            .get(&service)
-            .filter(|waiting| !waiting.requests.is_empty())
-            .map(|waiting| &waiting.fault)
+    pub(super) fn error(&self, service: Service) -> Option<&CallError> {
+        let waiting = self.services.get(&service)?;
+        if waiting.requests.is_empty() { None } else { Some(&waiting.error) }
     }
 
     pub(super) fn services(&self) -> Vec<Service> {
@@ -97,7 +96,7 @@ impl Backlog {
         self.services.remove(&service).map(|mut waiting| waiting.take(usize::MAX)).unwrap_or_default()
     }
 
-    /// Returns the requests whose delay is over.
+    /// Returns the requests whose delay has passed.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<u32> {
         let mut taken = Vec::new();
         self.services.retain(|_, waiting| {
@@ -105,7 +104,8 @@ impl Backlog {
                 return true;
             }
             let due = waiting.take(waiting.batch);
-            (waiting.batch, waiting.next) = ((waiting.batch * 2).min(BATCH_MAX), now + waiting.delay);
+            waiting.batch = (waiting.batch * 2).min(BATCH_MAX);
+            waiting.next = now + waiting.delay;
             taken.extend_from_slice(&due);
             // Without a rejection until then, the next one starts with a short delay again.
             !due.is_empty()

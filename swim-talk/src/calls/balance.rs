@@ -92,8 +92,10 @@ impl Balance {
         let handling = nanos(taken).saturating_sub(round_trip.map_or(fastest, nanos));
         let mean = handler.mean - handler.mean / 8 + handling / 8;
         handler.mean = if handler.has_responded() { mean } else { handling };
-        (handler.fastest, handler.load) = (Some(fastest), load);
-        (handler.last_response, handler.owes_since) = (received, received);
+        handler.fastest = Some(fastest);
+        handler.load = load;
+        handler.last_response = received;
+        handler.owes_since = received;
     }
 
     pub(crate) fn on_no_handler(&mut self, now: Instant, topic: TopicKey, member: MemberId) {

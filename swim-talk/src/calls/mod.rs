@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!  caller                          callee            state of the request at the caller
-//!  │ Ask n ──────────────────────► │ queued          Queued ──── written ────► Sent ── Answer, Fault ──► ended
+//!  │ Ask n ──────────────────────► │ queued          Queued ──── written ────► Sent ─ Response, Error ─► ended
 //!  │ ◄──────── Ack n, if requested │ handler starts   │  ▲                      │ │
-//!  │ ◄── Part n …, Answer or Fault │                  │  └─ Busy, NoHandler ────┘ └─ link broken ─► Lost
+//!  │ ◄ Part n …, Response or Error │                  │  └─ Busy, NoHandler ────┘ └─ link broken ─► Lost
 //!  │ Cancel n ───────────────────► │ handler ends     └─ no link ─► relay, another member, or the backlog
 //! ```
 //!
@@ -63,7 +63,7 @@ impl Calls {
         to: Dest<'_>,
         topic: TopicId,
         body: Bytes,
-        ask: CallOptions,
+        options: CallOptions,
     ) -> Result<CallId, SendError> {
         cx.check_length(&body)?;
         if !self.table.has_room() {
@@ -79,7 +79,7 @@ impl Calls {
             Dest::All => (Callee::Many, cx.receivers_where(&topic, &|_| true)),
             Dest::Where(_) | Dest::Nearest(_) => (Callee::Many, among.clone().unwrap_or_default()),
         };
-        let mut call = Call::new(cx.now, callee, topic, body, ask);
+        let mut call = Call::new(cx.now, callee, topic, body, options);
         call.among = match to {
             // None of them serves the topic now, but one may be restarting.
             Dest::AnyWhere(matches) if among.as_ref().is_some_and(Vec::is_empty) => {
@@ -102,18 +102,20 @@ impl Calls {
     pub(crate) fn next_reply(&mut self, cx: &mut Context, call: CallId) -> Option<CallEvent> {
         let reply = self.table.next_reply(call.0)?;
         if let CallEvent::Answer { from, body, last: false } = &reply
-            && let Some((number, room)) = self.table.on_part_read(call.0, *from, body)
+            && let Some((number, credit)) = self.table.on_part_read(call.0, *from, body)
         {
-            self.send_room(cx, number, Lane::Quick, &[*from], room);
+            self.send_credit(cx, number, Lane::Quick, &[*from], credit);
         }
         Some(reply)
     }
 
     pub(crate) fn cancel(&mut self, cx: &mut Context, id: u64) {
-        let runs_to_end = self.table.get(id).is_some_and(|call| call.ask.runs_to_end);
+        let runs_to_end = self.table.get(id).is_some_and(|call| call.options.runs_to_end);
         for (number, sent) in self.table.remove(id) {
             if runs_to_end {
-                sent.to.iter().for_each(|&member| self.record_end(cx, &sent, member, None));
+                for &member in &sent.to {
+                    self.record_end(cx, &sent, member, None);
+                }
             } else {
                 self.cancel_request(cx, number, &sent);
             }
@@ -155,8 +157,10 @@ impl Calls {
         let may_wait = call.tried.is_empty();
         let among = call.among.as_deref();
         let busy = self.backlog.services().into_iter().filter(|&(_, topic)| topic == call.topic.raw());
-        let idle: Vec<MemberId> = busy.map(|(member, _)| member).chain(call.tried.iter().copied()).collect();
-        let member = choose(&self.balance, cx, &call.topic, among, &idle);
+        // A member with a backlog is chosen only if there is no other.
+        let avoided: Vec<MemberId> =
+            busy.map(|(member, _)| member).chain(call.tried.iter().copied()).collect();
+        let member = choose(&self.balance, cx, &call.topic, among, &avoided);
         match member.or_else(|| choose(&self.balance, cx, &call.topic, among, &call.tried)) {
             Some(member) => self.request(cx, id, member),
             None if may_wait && self.wait(cx, id) => {}
@@ -174,11 +178,11 @@ impl Calls {
             _ => call.among.as_ref().is_none_or(|among| among.contains(&member.name().id())),
         };
         let mut all = cx.node.members().skip(1).chain(cx.node.departed());
-        if call.ask.waits_for_restart
+        if call.options.waits_for_restart
             && all.any(|member| may_restart(cx.now, &member) && is_candidate(&member))
         {
             self.table.wait_until_deadline(id);
-        } else if call.among.is_some() && !call.is_patient() {
+        } else if call.among.is_some() && !call.waits_until_deadline() {
             // A condition selects the members when the call starts, so no other one can follow.
             return false;
         }
@@ -202,7 +206,8 @@ impl Calls {
     fn request_all(&mut self, cx: &mut Context, id: u64, members: Vec<MemberId>) {
         if members.is_empty() {
             let may_wait = self.table.get(id).is_some_and(|call| call.among.is_none());
-            if !(may_wait && self.table.wait(cx.now, id)) {
+            let is_waiting = may_wait && self.table.wait(cx.now, id);
+            if !is_waiting {
                 self.time_out(cx, id, CallErrorKind::NoHandler);
             }
             return;
@@ -225,12 +230,13 @@ impl Calls {
 
     fn request(&mut self, cx: &mut Context, id: u64, member: MemberId) {
         let service = (member, self.table.get(id).map_or(0, |call| call.topic.raw()));
-        match self.backlog.fault(service).filter(|_| !self.is_draining) {
-            Some(fault) => {
-                let number = self.table.add_waiting(cx.now, id, member, fault.clone());
+        match self.backlog.error(service) {
+            // A new request must not overtake those that wait for the member.
+            Some(error) if !self.is_draining => {
+                let number = self.table.add_waiting(cx.now, id, member, error.clone());
                 self.backlog.add_behind(service, number);
             }
-            None => self.request_now(cx, id, member),
+            _ => self.request_now(cx, id, member),
         }
     }
 
@@ -259,8 +265,10 @@ impl Calls {
 
     /// Returns the relay for a request. There is none for a forwarded call, whose caller chooses the relays.
     fn relay_for(&self, cx: &mut Context, id: u64, member: MemberId) -> Option<MemberId> {
-        let is_own = self.table.get(id).is_some_and(|call| call.caller.is_none());
-        if is_own { cx.relay_to(member, Lane::Quick) } else { None }
+        match self.table.get(id)?.caller {
+            None => cx.relay_to(member, Lane::Quick),
+            Some(_) => None,
+        }
     }
 
     fn send_request(&mut self, cx: &mut Context, number: u32) {
@@ -276,7 +284,7 @@ impl Calls {
         let timeout = call.deadline.since(cx.now).as_millis().max(1);
         let timeout = u32::try_from(timeout).unwrap_or(u32::MAX);
         let topic = call.topic.raw();
-        let header = Header::Ask { call: number, topic, timeout, acks: call.ask.acks, ids: parents };
+        let header = Header::Ask { call: number, topic, timeout, acks: call.options.acks, ids: parents };
         let request = Payload::with_ids(header, ids, call.body.clone());
         let payload = match call.caller {
             None if is_direct => request,
@@ -286,7 +294,9 @@ impl Calls {
                 Payload::forward(author, hops + 1, to, request.encode())
             }
         };
-        let (in_parts, trace) = (call.ask.in_parts, call.ask.trace.filter(|_| is_direct));
+        let in_parts = call.options.in_parts;
+        // A forwarder would not pass the trace on.
+        let trace = if is_direct { call.options.trace } else { None };
         let lane = lane_for(call.body.len());
         for &member in &sent.to {
             self.balance.on_request(cx.now, topic, member);
@@ -294,7 +304,9 @@ impl Calls {
         let len = call.body.len();
         // The member would discard it, and reply that it is busy.
         let max = if is_direct && lane == Lane::Bulk { cx.max_message_of(sent.peer) } else { None };
-        if let Some(max) = max.filter(|&max| len > max) {
+        if let Some(max) = max
+            && len > max
+        {
             let why = alloc::format!("it has {len} bytes, and the member accepts {max}");
             return self.on_unsent(cx, number, sent.peer, &CallError::new(CallErrorKind::TooLong, &why));
         }
@@ -309,7 +321,7 @@ impl Calls {
             Err(SendError::UnknownMember)
         };
         match queued {
-            Ok(()) if in_parts => self.send_room(cx, number, lane, &sent.to, INITIAL_WINDOW),
+            Ok(()) if in_parts => self.send_credit(cx, number, lane, &sent.to, INITIAL_WINDOW),
             Ok(()) => {}
             Err(SendError::Full) => {
                 let busy = CallError::new(CallErrorKind::Busy, "too much waits for it already");
@@ -319,21 +331,21 @@ impl Calls {
         }
     }
 
-    /// Tells some receivers of a request how many bytes of their responses the caller accepts in all.
-    fn send_room(&mut self, cx: &mut Context, number: u32, lane: Lane, to: &[MemberId], bytes: u64) {
+    /// Sends credit to some receivers of a request: the total number of bytes that the caller accepts from each.
+    fn send_credit(&mut self, cx: &mut Context, number: u32, lane: Lane, to: &[MemberId], bytes: u64) {
         let Some(sent) = self.table.request(number) else {
-            return violated!("only an open request gets room");
+            return violated!("only an open request gets credit");
         };
-        let room = Payload::new(Header::Room { call: number, bytes }, Bytes::new());
-        let room = if sent.to == [sent.peer] {
-            room
+        let credit = Payload::new(Header::Credit { call: number, bytes }, Bytes::new());
+        let credit = if sent.to == [sent.peer] {
+            credit
         } else {
             let caller = self.table.get(sent.call).and_then(|call| call.caller);
             let (author, hops) = caller.map_or((cx.id, 0), |caller| (caller.author, caller.hops));
-            Payload::forward(author, hops + 1, to, room.encode())
+            Payload::forward(author, hops + 1, to, credit.encode())
         };
         // If it is lost, the call ends at its deadline.
-        let _sent = cx.push(sent.peer, lane, room);
+        let _sent = cx.push(sent.peer, lane, credit);
     }
 
     /// Continues the calls that wait for a member, after members or their topics have changed.
@@ -366,8 +378,8 @@ impl Calls {
 
 /// Ends of calls.
 impl Calls {
-    fn fail(&mut self, cx: &mut Context, id: u64, member: Option<MemberId>, fault: CallError) {
-        self.reply(cx, id, CallEvent::fault(member, fault));
+    fn fail(&mut self, cx: &mut Context, id: u64, member: Option<MemberId>, error: CallError) {
+        self.reply(cx, id, CallEvent::error(member, error));
     }
 
     /// Adds a reply for the program, or forwards it to the member for which the call is made.

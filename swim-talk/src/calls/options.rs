@@ -143,7 +143,7 @@ pub enum CallEvent {
 }
 
 impl CallEvent {
-    pub(crate) fn fault(member: Option<MemberId>, fault: CallError) -> Self {
-        Self::Fault(member, fault.of(member))
+    pub(crate) fn error(member: Option<MemberId>, error: CallError) -> Self {
+        Self::Fault(member, error.of(member))
     }
 }

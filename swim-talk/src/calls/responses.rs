@@ -28,7 +28,7 @@ const FORWARDED_MAX: usize = 1_024;
 /// Responses.
 impl Calls {
     /// Handles a response, or a part of one. `load` is set in the last part.
-    pub(crate) fn on_answer(
+    pub(crate) fn on_response(
         &mut self,
         cx: &mut Context,
         received: &Received,
@@ -41,7 +41,10 @@ impl Calls {
         let Some(call) = self.table.get_mut(id) else {
             return violated!("an open request belongs to an open call");
         };
-        let mut accepted = part.map_or(Ok(()), |part| call.parts.entry(from).or_default().check_number(part));
+        let mut accepted = match part {
+            Some(part) => call.parts.entry(from).or_default().check_number(part),
+            None => Ok(()),
+        };
         if load.is_none() && accepted.is_ok() {
             let parts = call.parts.entry(from).or_default();
             // Parts for another member are forwarded at once, and not stored until they are read.
@@ -88,12 +91,13 @@ impl Calls {
 
     /// Returns the call that a response belongs to, if one of its sender is expected.
     fn find_call(&mut self, cx: &mut Context, received: &Received, number: u32) -> Option<u64> {
-        let sent = self.table.request_to(number, received.peer);
-        let sent = sent.filter(|sent| sent.to.contains(&received.from));
-        if sent.is_none() {
-            count(&mut cx.stats.answers_unexpected);
+        match self.table.request_to(number, received.peer) {
+            Some(sent) if sent.to.contains(&received.from) => Some(sent.call),
+            _ => {
+                count(&mut cx.stats.answers_unexpected);
+                None
+            }
         }
-        sent.map(|sent| sent.call)
     }
 
     /// Ends a request to one member. Returns the request, or `None` if no response of the member was expected.
@@ -122,24 +126,24 @@ impl Calls {
 
 /// Failures.
 impl Calls {
-    pub(crate) fn on_fault(&mut self, cx: &mut Context, received: &Received, number: u32) {
+    pub(crate) fn on_error(&mut self, cx: &mut Context, received: &Received, number: u32) {
         let Received { peer, from, .. } = *received;
-        let fault = CallError::decode(&received.body);
-        if !fault.kind().may_have_run() {
-            return self.on_rejected(cx, number, peer, from, fault);
+        let error = CallError::decode(&received.body);
+        if !error.kind().may_have_run() {
+            return self.on_rejected(cx, number, peer, from, error);
         }
         if let Some(sent) = self.end_request(cx, number, peer, from, None) {
-            self.fail(cx, sent.call, Some(from), fault);
+            self.fail(cx, sent.call, Some(from), error);
         }
     }
 
     /// Handles a request that could not be sent to `peer`, which may have been one callee, a forwarder or a relay.
-    pub(crate) fn on_unsent(&mut self, cx: &mut Context, number: u32, peer: MemberId, fault: &CallError) {
+    pub(crate) fn on_unsent(&mut self, cx: &mut Context, number: u32, peer: MemberId, error: &CallError) {
         let Some(sent) = self.table.request_to(number, peer).cloned() else { return };
         let (to_peer, others): (Vec<_>, Vec<_>) = sent.to.iter().partition(|&&member| member == peer);
         if to_peer.is_empty() {
             for member in others {
-                self.on_rejected(cx, number, peer, member, fault.clone());
+                self.on_rejected(cx, number, peer, member, error.clone());
             }
             return;
         }
@@ -150,7 +154,7 @@ impl Calls {
             // One of the others becomes the forwarder.
             self.request_all(cx, sent.call, others);
         }
-        self.on_rejected(cx, number, peer, peer, fault.clone());
+        self.on_rejected(cx, number, peer, peer, error.clone());
     }
 
     /// Handles a request that has not run: tries another member, a relay, or the next owner, as the call allows.
@@ -160,13 +164,13 @@ impl Calls {
         number: u32,
         peer: MemberId,
         from: MemberId,
-        fault: CallError,
+        error: CallError,
     ) {
         let Some(sent) = self.end_request(cx, number, peer, from, None) else { return };
         let Some(call) = self.table.get_mut(sent.call) else {
             return violated!("an open request belongs to an open call");
         };
-        let has_no_handler = fault.kind() == CallErrorKind::NoHandler;
+        let has_no_handler = error.kind() == CallErrorKind::NoHandler;
         if has_no_handler {
             self.balance.on_no_handler(cx.now, sent.topic, from);
         }
@@ -176,12 +180,12 @@ impl Calls {
             call.tries += usize::from(!has_no_handler);
             let may_retry = has_no_handler || call.tries < TRIES_MAX;
             let next = choose(&self.balance, cx, &call.topic, call.among.as_deref(), &call.tried);
-            if let Some(next) = next.filter(|_| may_retry) {
+            if may_retry && let Some(next) = next {
                 return self.request(cx, sent.call, next);
             }
         }
         if call.caller.is_none()
-            && fault.kind() == CallErrorKind::Unreachable
+            && error.kind() == CallErrorKind::Unreachable
             && sent.relays < RELAYS_MAX
             && let Some(relay) = cx.choose_relay(from)
         {
@@ -190,16 +194,17 @@ impl Calls {
             return self.send_request(cx, number);
         }
         // The program's own member waits, and not one that only forwards.
-        if call.caller.is_none() && matches!(fault.kind(), CallErrorKind::Busy | CallErrorKind::Unreachable) {
+        if call.caller.is_none() && matches!(error.kind(), CallErrorKind::Busy | CallErrorKind::Unreachable) {
             call.tried.clear();
             if cx.is_live(from) {
-                let number = self.table.add_waiting(cx.now, sent.call, from, fault.clone());
-                return self.backlog.add(cx.now, (from, sent.topic), number, fault);
+                let number = self.table.add_waiting(cx.now, sent.call, from, error.clone());
+                return self.backlog.add(cx.now, (from, sent.topic), number, error);
             }
-            let (to, is_limited) = (call.to, call.among.is_some());
+            let to = call.to;
+            let is_limited = call.among.is_some();
             match to {
                 Callee::One(_) if self.wait(cx, sent.call) => {
-                    self.table.add_waiting(cx.now, sent.call, from, fault);
+                    self.table.add_waiting(cx.now, sent.call, from, error);
                     return;
                 }
                 // No other member accepts it now. One may join, or return.
@@ -217,10 +222,10 @@ impl Calls {
                 // All callers get this response, so they agree on the next owner.
                 call.tried.push(from);
             }
-            call.rejection = Some(Rejection { member: from, epoch: cx.epoch_of(from), fault });
+            call.rejection = Some(Rejection { member: from, epoch: cx.epoch_of(from), error });
             return self.request_owner(cx, sent.call, key);
         }
-        self.fail(cx, sent.call, Some(from), fault);
+        self.fail(cx, sent.call, Some(from), error);
     }
 
     /// Handles the failure of a link: no response follows to the requests that were sent over it.
@@ -247,7 +252,7 @@ impl Calls {
             return violated!("an open request belongs to an open call");
         };
         // Not after the first part of the response: the caller would read that part again.
-        let may_repeat = call.ask.is_idempotent && !call.parts.contains_key(&member);
+        let may_repeat = call.options.is_idempotent && !call.parts.contains_key(&member);
         if may_repeat {
             if !call.lost.contains(&member) {
                 call.lost.push(member);
@@ -282,17 +287,17 @@ impl Calls {
             return count(&mut cx.stats.requests_refused);
         }
         let caller = Caller { peer: request.peer, number, author: request.from, hops };
-        let ask = CallOptions::new().timeout(Duration::from_millis(timeout.into()));
-        let ask = if acks { ask.acks() } else { ask };
+        let options = CallOptions::new().timeout(Duration::from_millis(timeout.into()));
+        let options = if acks { options.acks() } else { options };
         let topic = TopicId::with_parents(topic, request.parents());
         let id = cx.next_id();
-        let mut call = Call::new(cx.now, Callee::Many, topic, request.body.clone(), ask);
+        let mut call = Call::new(cx.now, Callee::Many, topic, request.body.clone(), options);
         call.caller = Some(caller);
         self.table.insert(id, call);
         self.request_all(cx, id, receivers);
     }
 
-    pub(crate) fn forward_room(
+    pub(crate) fn forward_credit(
         &mut self,
         cx: &mut Context,
         peer: MemberId,
@@ -307,7 +312,7 @@ impl Calls {
         for (number, sent) in self.table.requests_of(id) {
             let asked: Vec<MemberId> = sent.to.into_iter().filter(|member| to.contains(member)).collect();
             if !asked.is_empty() {
-                self.send_room(cx, number, lane, &asked, bytes);
+                self.send_credit(cx, number, lane, &asked, bytes);
             }
         }
     }
@@ -321,17 +326,18 @@ impl Calls {
 
     pub(super) fn forward_reply(&mut self, cx: &mut Context, id: u64, caller: Caller, reply: CallEvent) {
         let Some(open) = self.table.get(id) else { return violated!("only an open call has replies") };
-        let (call, is_complete) = (caller.number, open.open.is_empty());
+        let call = caller.number;
+        let is_complete = open.open.is_empty();
         let last_part = |from| open.parts.get(&from).and_then(ReceivedParts::last);
         let (from, response) = match reply {
             CallEvent::Answer { from, body, last } => {
                 let header = match last_part(from) {
                     Some(part) => Header::Part { call, part, last, load: 0 },
-                    None => Header::Answer { call, last, load: 0 },
+                    None => Header::Response { call, last, load: 0 },
                 };
                 (from, Payload::new(header, body))
             }
-            CallEvent::Fault(Some(from), fault) => (from, Payload::fault(call, &fault)),
+            CallEvent::Fault(Some(from), error) => (from, Payload::error(call, &error)),
             CallEvent::End(from) => {
                 let part = last_part(from).unwrap_or_default();
                 (from, Payload::new(Header::End { call, part, load: 0 }, Bytes::new()))
@@ -343,9 +349,9 @@ impl Calls {
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };
         if let Err(error) = cx.send(caller.peer, lane, response) {
-            let fault = Payload::fault(call, &CallError::unsent(error)).encode();
+            let error = Payload::error(call, &CallError::unsent(error)).encode();
             // If this fails, too, the call ends at its deadline.
-            let _sent = cx.send(caller.peer, Lane::Quick, Payload::forward(from, 1, &[], fault));
+            let _sent = cx.send(caller.peer, Lane::Quick, Payload::forward(from, 1, &[], error));
         }
         if is_complete {
             self.cancel(cx, id);

@@ -21,7 +21,7 @@ pub(crate) struct Call {
     pub(crate) to: Callee,
     pub(crate) topic: TopicId,
     pub(crate) body: Bytes,
-    pub(crate) ask: CallOptions,
+    pub(crate) options: CallOptions,
     pub(crate) deadline: Instant,
     /// Time until which the call waits for a member that serves the topic.
     handler_deadline: Instant,
@@ -59,7 +59,7 @@ pub(crate) struct Rejection {
     pub(crate) member: MemberId,
     /// After a restart, the member may accept the request.
     pub(crate) epoch: Option<Epoch>,
-    pub(crate) fault: CallError,
+    pub(crate) error: CallError,
 }
 
 /// A member for which this one calls others.
@@ -74,14 +74,14 @@ pub(crate) struct Caller {
 }
 
 impl Call {
-    pub(crate) fn new(now: Instant, to: Callee, topic: TopicId, body: Bytes, ask: CallOptions) -> Self {
+    pub(crate) fn new(now: Instant, to: Callee, topic: TopicId, body: Bytes, options: CallOptions) -> Self {
         Self {
             to,
             topic,
             body,
-            ask,
-            deadline: now + ask.timeout,
-            handler_deadline: now + ask.wait_for_handler.min(ask.timeout),
+            options,
+            deadline: now + options.timeout,
+            handler_deadline: now + options.wait_for_handler.min(options.timeout),
             tried: Vec::new(),
             tries: 0,
             among: None,
@@ -97,10 +97,10 @@ impl Call {
     }
 
     /// Returns whether the call waits for a member until its deadline, because one was restarting.
-    pub(crate) fn is_patient(&self) -> bool {
-        self.ask.waits_for_restart
+    pub(crate) fn waits_until_deadline(&self) -> bool {
+        self.options.waits_for_restart
             && self.handler_deadline == self.deadline
-            && self.ask.timeout > self.ask.wait_for_handler
+            && self.options.timeout > self.options.wait_for_handler
     }
 
     /// Adds a reply. Returns whether it ends the call.
@@ -110,7 +110,7 @@ impl Call {
             CallEvent::End(_) | CallEvent::Fault(..) => true,
             CallEvent::Ack(_) | CallEvent::Done { .. } => false,
         };
-        self.replies.push_back(self.correct(reply));
+        self.replies.push_back(self.correct_if_lost(reply));
         if self.to != Callee::Many {
             return is_last;
         }
@@ -126,29 +126,29 @@ impl Call {
         let reply = match (self.to, self.rejection.take()) {
             (Callee::Many, _) => {
                 if kind == CallErrorKind::NoHandler {
-                    self.replies.push_back(CallEvent::fault(None, kind.into()));
+                    self.replies.push_back(CallEvent::error(None, kind.into()));
                 }
                 CallEvent::Done { unanswered: unanswered.collect() }
             }
-            (_, Some(Rejection { member, fault, .. })) if open.is_empty() => {
-                CallEvent::fault(Some(member), fault)
+            (_, Some(Rejection { member, error, .. })) if open.is_empty() => {
+                CallEvent::error(Some(member), error)
             }
             _ => {
                 // The member has not accepted the request, so it has not run.
-                let fault = open.iter().find_map(|(_, sent)| sent.waits_for.clone());
-                CallEvent::fault(unanswered.next(), fault.unwrap_or_else(|| kind.into()))
+                let error = open.iter().find_map(|(_, sent)| sent.waits_for.clone());
+                CallEvent::error(unanswered.next(), error.unwrap_or_else(|| kind.into()))
             }
         };
-        self.replies.push_back(self.correct(reply));
+        self.replies.push_back(self.correct_if_lost(reply));
     }
 
     /// Replaces an error that says the request did not run, if an earlier attempt may have run.
-    fn correct(&self, reply: CallEvent) -> CallEvent {
-        let CallEvent::Fault(member, fault) = &reply else { return reply };
+    fn correct_if_lost(&self, reply: CallEvent) -> CallEvent {
+        let CallEvent::Fault(member, error) = &reply else { return reply };
         let mut lost = self.lost.iter().filter(|&&lost| self.to != Callee::Many || *member == Some(lost));
         match lost.next() {
-            Some(&lost) if !fault.kind().may_have_run() => {
-                CallEvent::fault(Some(lost), CallErrorKind::Lost.into())
+            Some(&lost) if !error.kind().may_have_run() => {
+                CallEvent::error(Some(lost), CallErrorKind::Lost.into())
             }
             _ => reply,
         }
@@ -180,7 +180,7 @@ pub(crate) struct SentRequest {
     pub(crate) sent: Instant,
     /// Number of relays tried before.
     pub(crate) relays: u8,
-    /// Why it waits in the [`Backlog`](super::backlog::Backlog), and no response is expected; `None` if it was sent.
+    /// Reason why it waits in the [`Backlog`](super::backlog::Backlog), and no response is expected; `None` if it was sent.
     pub(crate) waits_for: Option<CallError>,
 }
 
@@ -245,7 +245,8 @@ impl CallTable {
         if matches!(reply, CallEvent::Ack(_)) && call.replies.contains(&reply) {
             return false;
         }
-        let (is_last, is_awaited) = (call.add_reply(reply), core::mem::take(&mut call.is_awaited));
+        let is_last = call.add_reply(reply);
+        let is_awaited = core::mem::take(&mut call.is_awaited);
         if is_last {
             self.end(id);
         }
@@ -265,10 +266,9 @@ impl CallTable {
     /// Adds the last reply of a call that [`end`](Self::end) has ended with these requests. Returns whether to wake the
     /// program.
     pub(crate) fn time_out(&mut self, id: u64, kind: CallErrorKind, open: &[(u32, SentRequest)]) -> bool {
-        self.all.get_mut(&id).is_some_and(|call| {
-            call.time_out(kind, open);
-            core::mem::take(&mut call.is_awaited)
-        })
+        let Some(call) = self.all.get_mut(&id) else { return false };
+        call.time_out(kind, open);
+        core::mem::take(&mut call.is_awaited)
     }
 
     /// Ends a call, whose replies can still be read. Returns the requests without a response.
@@ -348,10 +348,10 @@ impl CallTable {
     }
 
     /// Adds a request to the backlog of a member. Returns its number.
-    pub(crate) fn add_waiting(&mut self, now: Instant, id: u64, member: MemberId, fault: CallError) -> u32 {
+    pub(crate) fn add_waiting(&mut self, now: Instant, id: u64, member: MemberId, error: CallError) -> u32 {
         let number = self.add_request(now, id, member, alloc::vec![member], 0);
         if let Some(request) = self.requests.get_mut(&number) {
-            request.waits_for = Some(fault);
+            request.waits_for = Some(error);
         }
         number
     }
@@ -388,13 +388,14 @@ impl CallTable {
         Some(ended)
     }
 
-    /// Records that the program has read a part. Returns the request and its new room, if the member must know it.
+    /// Records that the program has read a part. Returns the request and its new credit, if the member must know it.
     pub(crate) fn on_part_read(&mut self, id: u64, from: MemberId, body: &Bytes) -> Option<(u32, u64)> {
         let call = self.all.get_mut(&id)?;
         let members = call.parts.len();
-        let room = call.parts.get_mut(&from)?.on_read(part_size(body), members);
+        let credit = call.parts.get_mut(&from)?.on_read(part_size(body), members);
         let is_open = |number: &&u32| self.requests.get(number).is_some_and(|sent| sent.to.contains(&from));
         let number = call.open.iter().find(is_open)?;
-        Some((*number, room.filter(|_| call.ask.in_parts)?))
+        // Without flow control, the member expects no credit.
+        if call.options.in_parts { Some((*number, credit?)) } else { None }
     }
 }

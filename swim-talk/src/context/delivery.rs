@@ -8,7 +8,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId, RegisterError};
 
 use crate::context::Context;
-use crate::header::{Header, Number, Payload, Received};
+use crate::header::{Header, Payload, Received, SeqNo};
 use crate::inbox::{Audience, Incoming, Series, SubscribeOptions};
 use crate::links::Lane;
 use crate::stats::count;
@@ -49,18 +49,20 @@ impl Context {
         Ok(id)
     }
 
-    pub(crate) fn on_tell(&mut self, received: Received, topic: TopicKey, number: Number) {
-        let inboxes = self.inboxes.of(core::iter::once(topic).chain(received.parents()));
+    pub(crate) fn on_tell(&mut self, received: Received, topic: TopicKey, number: SeqNo) {
+        let inboxes = self.inboxes.subscribed_to(core::iter::once(topic).chain(received.parents()));
         if inboxes.is_empty() {
-            (0..=received.run.len()).for_each(|_| count(&mut self.stats.topics_unknown));
+            for _ in 0..=received.run.len() {
+                count(&mut self.stats.topics_unknown);
+            }
         }
-        let (to, number) = match received.member_number() {
+        let (to, number) = match received.unicast_seq_no() {
             Some(number) => (Audience::One, number),
             None => (Audience::Subscribers, number),
         };
         let series = Series { from: received.from, topic, to };
         if let Some(earlier) = received.earlier(topic, self.node.local().epoch()) {
-            let first = Number { count: number.count.saturating_sub(earlier), ..number };
+            let first = SeqNo { count: number.count.saturating_sub(earlier), ..number };
             self.inboxes.start_series(&inboxes, series, first);
         }
         let schema = received.schema(topic);
@@ -71,17 +73,19 @@ impl Context {
     }
 
     /// Counts a series from the first message for this member.
-    pub(crate) fn on_first_number(&mut self, received: &Received, series: Series, first: Number) {
-        let inboxes = self.inboxes.of(core::iter::once(series.topic).chain(received.parents()));
+    pub(crate) fn on_first_seq_no(&mut self, received: &Received, series: Series, first: SeqNo) {
+        let inboxes = self.inboxes.subscribed_to(core::iter::once(series.topic).chain(received.parents()));
         self.inboxes.start_series(&inboxes, series, first);
         self.inboxes.recycle(inboxes);
     }
 
     /// Compares a series with the last number that its sender has used, to detect lost messages.
-    pub(crate) fn on_last_number(&mut self, series: Series, last: Number) {
+    pub(crate) fn on_last_seq_no(&mut self, series: Series, last: SeqNo) {
         // All inboxes, because the parent topics by which some have received the series are not known here.
         for id in self.inboxes.ids() {
-            if self.inboxes.get_mut(id).is_some_and(|inbox| inbox.on_last_number(series, last)) {
+            if let Some(inbox) = self.inboxes.get_mut(id)
+                && inbox.on_last_seq_no(series, last)
+            {
                 self.ready.push_back(id);
             }
         }
@@ -98,13 +102,16 @@ impl Context {
     pub(crate) fn deliver(&mut self, inboxes: &[u64], message: Incoming) {
         let Some((&last, others)) = inboxes.split_last() else { return };
         self.request_schema(message.series.from, message.schema);
-        others.iter().for_each(|&inbox| self.push_message(inbox, message.clone()));
+        for &inbox in others {
+            self.push_message(inbox, message.clone());
+        }
         self.push_message(last, message);
     }
 
     fn push_message(&mut self, id: u64, message: Incoming) {
-        let inbox = self.inboxes.get_mut(id);
-        if inbox.is_some_and(|inbox| inbox.push_message(message, &mut self.stats)) {
+        if let Some(inbox) = self.inboxes.get_mut(id)
+            && inbox.push_message(message, &mut self.stats)
+        {
             self.ready.push_back(id);
         }
     }
@@ -134,7 +141,7 @@ impl Context {
         }
     }
 
-    /// Tells a sender how far its messages on a topic were read.
+    /// Reports to a sender how far its messages on a topic were read.
     pub(crate) fn report_read(&mut self, to: MemberId, topic: TopicKey) {
         if let Some(number) = self.inboxes.read_up_to(to, topic) {
             self.send_read(to, topic, number);
@@ -165,8 +172,9 @@ impl Context {
     }
 
     pub(crate) fn repeat_late_reads(&mut self) {
-        if self.late_reads.next.take_if(|at| *at <= self.now).is_none() {
-            return;
+        match self.late_reads.next {
+            Some(at) if at <= self.now => self.late_reads.next = None,
+            _ => return,
         }
         let now = self.now;
         self.late_reads.all.retain(|_, late| late.retries < RETRIES_MAX);

@@ -153,11 +153,11 @@ impl Context {
 
     /// Returns the round trip of pings to a member, if one is known or can be assumed.
     pub(crate) fn round_trip(&self, member: MemberId) -> Option<Duration> {
-        let in_same_zone = || {
-            let zone = self.node.local().zone();
-            zone.is_some() && self.node.member_by_id(member).is_some_and(|member| member.zone() == zone)
-        };
-        self.node.round_trip(member).or_else(|| in_same_zone().then_some(SAME_ZONE_ROUND_TRIP))
+        if let Some(measured) = self.node.round_trip(member) {
+            return Some(measured);
+        }
+        let zone = self.node.local().zone()?;
+        if self.node.member_by_id(member)?.zone() == Some(zone) { Some(SAME_ZONE_ROUND_TRIP) } else { None }
     }
 
     /// Returns whether a member is alive or suspected.

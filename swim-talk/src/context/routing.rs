@@ -99,17 +99,18 @@ impl Context {
 impl Context {
     fn relay(&mut self, to: MemberId, hops: u8, payload: &Payload) -> Result<(), SendError> {
         // Messages that were queued together take the same relay. Over two, one could overtake the other.
-        let was_chosen_now = |relay: &&Relay| relay.until == self.now + RELAY_TIME;
-        let relay = self.relays.get(&to).filter(was_chosen_now).map(|relay| relay.member);
-        let relay = relay.or_else(|| self.choose_relay(to)).ok_or(SendError::Unreachable)?;
+        let relay = match self.relays.get(&to) {
+            Some(relay) if relay.until == self.now + RELAY_TIME => relay.member,
+            _ => self.choose_relay(to).ok_or(SendError::Unreachable)?,
+        };
         self.push(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))
     }
 
     /// Returns the relay to a member, unless there is a link to the member itself.
     pub(crate) fn relay_to(&self, to: MemberId, lane: Lane) -> Option<MemberId> {
         let &Relay { member, until, epoch } = self.relays.get(&to)?;
-        let is_used = self.now < until && self.is_live(member) && epoch == self.epoch_of(to);
-        (is_used && !self.links.has_link(to, lane)).then_some(member)
+        let is_valid = self.now < until && self.is_live(member) && epoch == self.epoch_of(to);
+        if is_valid && !self.links.has_link(to, lane) { Some(member) } else { None }
     }
 
     /// Chooses another relay to a live member, preferably one with a link.
@@ -145,9 +146,10 @@ impl Context {
         };
         let wrapped = payload.clone().into_received(self.id);
         let receivers: Vec<MemberId> = wrapped.receivers().collect();
-        let message = wrapped.unwrap_forwarded(author).map(|message| (message.from, message.to_payload()));
-        let Some((from, message)) = message.filter(|_| hops < HOPS_MAX && !receivers.is_empty()) else {
-            return count(&mut self.stats.messages_lost);
+        let (from, message) = match wrapped.unwrap_forwarded(author) {
+            Some(message) if hops < HOPS_MAX && !receivers.is_empty() => (message.from, message.to_payload()),
+            // It is malformed, has no hop left, or was on its last one.
+            _ => return count(&mut self.stats.messages_lost),
         };
         let (own, others): (Vec<_>, Vec<_>) = receivers.into_iter().partition(|&receiver| receiver == member);
         if own.is_empty() {
@@ -173,9 +175,9 @@ fn is_relayed(payload: &Payload) -> bool {
     matches!(
         payload.header,
         Header::Tell { .. }
-            | Header::First { .. }
-            | Header::Sent { .. }
-            | Header::SentAlone { .. }
+            | Header::FirstSeqNo { .. }
+            | Header::LastSeqNo { .. }
+            | Header::LastUnicastSeqNo { .. }
             | Header::Read { .. }
     )
 }
@@ -259,9 +261,9 @@ fn split<'a>(
     // Zones that are too small for their own group share some with the members without a zone.
     let (mut groups, mut others) = (Vec::new(), Vec::new());
     for (zone, members) in zones {
-        match group_bits(members.len(), all, max_direct).filter(|_| zone.is_some()) {
-            Some(bits) => groups.extend(split_by_id(salt, &members, bits)),
-            None => others.extend(members),
+        match group_bits(members.len(), all, max_direct) {
+            Some(bits) if zone.is_some() => groups.extend(split_by_id(salt, &members, bits)),
+            _ => others.extend(members),
         }
     }
     others.sort_unstable();

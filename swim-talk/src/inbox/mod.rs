@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::header::Number;
+use crate::header::SeqNo;
 use crate::inbox::queue::InboxQueue;
 use crate::message::{Run, Stamp};
 use crate::schema::{Schema, SchemaHash};
@@ -137,7 +137,7 @@ impl SubscribeOptions {
 pub(crate) struct Inboxes {
     all: BTreeMap<u64, InboxQueue>,
     by_topic: BTreeMap<TopicKey, Vec<u64>>,
-    /// Reused by [`Inboxes::of`], so that a received message needs no allocation.
+    /// Reused by [`Inboxes::subscribed_to`], so that a received message needs no allocation.
     buffer: Vec<u64>,
 }
 
@@ -164,7 +164,7 @@ pub(crate) enum Audience {
 pub(crate) struct Incoming {
     pub(crate) series: Series,
     /// With a count of 0 if the message is not numbered.
-    pub(crate) number: Number,
+    pub(crate) number: SeqNo,
     pub(crate) is_proven: bool,
     /// Encoded parent topics.
     pub(crate) parents: Bytes,
@@ -232,7 +232,7 @@ impl Inboxes {
     }
 
     /// Returns the inboxes of these topics, without duplicates. Return the list with [`recycle`](Self::recycle).
-    pub(crate) fn of(&mut self, topics: impl Iterator<Item = TopicKey>) -> Vec<u64> {
+    pub(crate) fn subscribed_to(&mut self, topics: impl Iterator<Item = TopicKey>) -> Vec<u64> {
         let mut inboxes = core::mem::take(&mut self.buffer);
         for topic in topics {
             if let Some(ids) = self.by_topic.get(&topic) {
@@ -251,12 +251,12 @@ impl Inboxes {
 
     /// Starts a series at the first message that was sent to this member. An inbox without the series starts at the
     /// position of the others.
-    pub(crate) fn start_series(&mut self, inboxes: &[u64], series: Series, first: Number) {
+    pub(crate) fn start_series(&mut self, inboxes: &[u64], series: Series, first: SeqNo) {
         let progress = inboxes.iter().filter_map(|inbox| self.all.get(inbox)?.progress.get(&series));
         let received =
             progress.map(|progress| progress.received).filter(|received| received.epoch == first.epoch);
         let received = received.map(|received| received.count).max().unwrap_or(0);
-        let start = Number { count: received.max(first.count.saturating_sub(1)), ..first };
+        let start = SeqNo { count: received.max(first.count.saturating_sub(1)), ..first };
         for inbox in inboxes {
             if let Some(progress) = self.all.get_mut(inbox).map(|inbox| inbox.progress_of(series, start))
                 && progress.received.epoch != start.epoch
@@ -268,9 +268,9 @@ impl Inboxes {
     }
 
     /// Counts messages before `number` as lost if it is the first one of its series in an inbox.
-    pub(crate) fn expect(&mut self, inboxes: &[u64], series: Series, number: Number, lost: u64) {
+    pub(crate) fn start_after_loss(&mut self, inboxes: &[u64], series: Series, number: SeqNo, lost: u64) {
         let count = number.count.saturating_sub(1);
-        let start = Number { count: count - lost.min(count), ..number };
+        let start = SeqNo { count: count - lost.min(count), ..number };
         for inbox in inboxes {
             if let Some(inbox) = self.all.get_mut(inbox) {
                 inbox.progress_of(series, start);

@@ -7,7 +7,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 use super::{Audience, Incoming, Series, SubscribeOptions, WhenFull};
-use crate::header::{Number, decode_topics};
+use crate::header::{SeqNo, decode_topics};
 use crate::message::{Delivery, Message, Run};
 use crate::names;
 use crate::requests::Requests;
@@ -52,11 +52,11 @@ pub(crate) struct InboxQueue {
 /// The progress of one series in an inbox.
 pub(super) struct Progress {
     /// The last message that was delivered, or reported as missed.
-    pub(super) read: Number,
+    pub(super) read: SeqNo,
     /// The last message that was received.
-    pub(super) received: Number,
+    pub(super) received: SeqNo,
     /// The message before the first one for this member, in the latest epoch of the sender for which that is known.
-    pub(super) start: Number,
+    pub(super) start: SeqNo,
     unread_bytes: u64,
     /// Bytes read since the last `Read` message.
     unreported_bytes: u64,
@@ -80,10 +80,10 @@ impl Progress {
 
     /// Continues with the first message of another epoch of the sender. Messages before it were only missed if they
     /// were for this member, so without a known start, there are none.
-    fn start_epoch(&mut self, first: Number) {
+    fn start_epoch(&mut self, first: SeqNo) {
         let count = first.count.saturating_sub(1);
         let has_start = self.start.epoch == first.epoch;
-        self.read = Number { count: if has_start { self.start.count.min(count) } else { count }, ..first };
+        self.read = SeqNo { count: if has_start { self.start.count.min(count) } else { count }, ..first };
     }
 }
 
@@ -119,7 +119,7 @@ impl InboxQueue {
         }
         let (series, number, size) = (message.series, message.number, size(&message));
         let is_numbered = number.count > 0;
-        if is_numbered && !self.record_numbers(series, number, message.run.len() as u64) {
+        if is_numbered && !self.record_seq_nos(series, number, message.run.len() as u64) {
             return false;
         }
         self.last_order += 1;
@@ -130,7 +130,7 @@ impl InboxQueue {
             self.bytes = self.bytes + size - self::size(&older.message);
             // A replaced message is not reported as missed.
             if let Some(progress) = self.progress.get_mut(&series) {
-                progress.read = Number { count: number.count.saturating_sub(1), ..number };
+                progress.read = SeqNo { count: number.count.saturating_sub(1), ..number };
             }
             *older = Item { order: older.order, ..item };
             return false;
@@ -138,8 +138,9 @@ impl InboxQueue {
         let has_window = self.options.has_backpressure() && is_numbered;
         if has_window {
             // Two windows: the last message of one may be long, and a sender starts a new one after a link broke.
-            let progress = self.progress.get_mut(&series);
-            if let Some(progress) = progress.filter(|progress| progress.unread_bytes <= 2 * WINDOW) {
+            if let Some(progress) = self.progress.get_mut(&series)
+                && progress.unread_bytes <= 2 * WINDOW
+            {
                 progress.unread_bytes += size as u64;
             } else {
                 count(&mut stats.inboxes_full);
@@ -151,9 +152,12 @@ impl InboxQueue {
             count(&mut stats.inboxes_full);
             match self.options.when_full {
                 WhenFull::DropOldest if !self.messages.is_empty() => {
-                    let oldest = self.pop_message(false).filter(|oldest| oldest.number.count > 0);
-                    // It may have been the last one of its series.
-                    self.with_trailing_gap.extend(oldest.map(|oldest| oldest.series));
+                    if let Some(oldest) = self.pop_message(false)
+                        && oldest.number.count > 0
+                    {
+                        // It may have been the last one of its series.
+                        self.with_trailing_gap.insert(oldest.series);
+                    }
                 }
                 WhenFull::DropOldest | WhenFull::DropNewest | WhenFull::Wait => {
                     if is_numbered {
@@ -182,8 +186,8 @@ impl InboxQueue {
 
     /// Records that a message was received, and `more` after it. Returns `false` if a later one came before it: then it
     /// counts as missed.
-    fn record_numbers(&mut self, series: Series, number: Number, more: u64) -> bool {
-        let previous = Number { count: number.count - 1, ..number };
+    fn record_seq_nos(&mut self, series: Series, number: SeqNo, more: u64) -> bool {
+        let previous = SeqNo { count: number.count - 1, ..number };
         let progress = self.progress_of(series, previous);
         let follows = number.follows(progress.received);
         if follows {
@@ -191,13 +195,13 @@ impl InboxQueue {
                 // Now, because the message may be dropped before it is read.
                 progress.start = previous;
             }
-            progress.received = Number { count: number.count + more, ..number };
+            progress.received = SeqNo { count: number.count + more, ..number };
         }
         follows
     }
 
     /// Returns the progress of a series. A new one starts after `start`.
-    pub(super) fn progress_of(&mut self, series: Series, start: Number) -> &mut Progress {
+    pub(super) fn progress_of(&mut self, series: Series, start: SeqNo) -> &mut Progress {
         if self.progress.len() >= SERIES_MAX && !self.progress.contains_key(&series) {
             self.progress.clear();
             self.with_trailing_gap.clear();
@@ -211,8 +215,8 @@ impl InboxQueue {
 
     /// Records the last number that a sender has used. Returns whether to wake the program, because messages are
     /// missing.
-    pub(crate) fn on_last_number(&mut self, series: Series, last: Number) -> bool {
-        if last.count == 0 || !self.progress.contains_key(&series) || !self.record_numbers(series, last, 0) {
+    pub(crate) fn on_last_seq_no(&mut self, series: Series, last: SeqNo) -> bool {
+        if last.count == 0 || !self.progress.contains_key(&series) || !self.record_seq_nos(series, last, 0) {
             return false;
         }
         self.with_trailing_gap.insert(series);
@@ -292,8 +296,12 @@ impl InboxQueue {
             self.cancelled = self.cancelled.saturating_sub(1);
         }
         let may_start = |&&(_, request): &&(u64, u64)| {
-            let from = requests.get(request).map(|request| request.from);
-            from.is_some_and(|from| !self.options.one_per_member || !self.active.contains(&from))
+            match requests.get(request) {
+                Some(request) if self.options.one_per_member => !self.active.contains(&request.from),
+                Some(_) => true,
+                // It was cancelled.
+                None => false,
+            }
         };
         let (at, &(order, _)) = self.requests.iter().enumerate().find(|(_, request)| may_start(request))?;
         Some((at, order))
@@ -303,9 +311,13 @@ impl InboxQueue {
     /// the program can decode.
     pub(crate) fn next_run(&mut self, last: &Message, max: usize) -> Option<(Delivery, Run)> {
         let Incoming { series, schema, run, .. } = &self.messages.front()?.message;
-        let is_alike = series.topic == last.topic.raw() && *schema == last.schema;
+        let is_same_kind = series.topic == last.topic.raw() && *schema == last.schema;
         // Requests may have arrived before it.
-        if is_alike && run.len() < max && self.requests.is_empty() { self.next_message(true) } else { None }
+        if is_same_kind && run.len() < max && self.requests.is_empty() {
+            self.next_message(true)
+        } else {
+            None
+        }
     }
 
     /// Returns the next message, or first the number of those missing before it.
@@ -316,7 +328,9 @@ impl InboxQueue {
             true => (message.run.len() as u64, size(message) as u64),
             false => (0, (ITEM_OVERHEAD + message.body.len()) as u64),
         };
-        if let Some(progress) = self.progress.get_mut(&series).filter(|_| number.count > 0) {
+        if number.count > 0
+            && let Some(progress) = self.progress.get_mut(&series)
+        {
             if number.epoch != progress.read.epoch {
                 progress.start_epoch(number);
             }
@@ -326,7 +340,7 @@ impl InboxQueue {
                 self.schedule_read(series);
                 return Some((missed(series, count), Run::default()));
             }
-            progress.read = Number { count: number.count + more, ..number };
+            progress.read = SeqNo { count: number.count + more, ..number };
             if self.options.has_backpressure() {
                 progress.unread_bytes = progress.unread_bytes.saturating_sub(size);
                 progress.unreported_bytes += size;
@@ -358,7 +372,7 @@ impl InboxQueue {
             let Some(progress) = self.progress.get_mut(&series) else { continue };
             let received = progress.received;
             if received.epoch != progress.read.epoch {
-                progress.start_epoch(Number { count: received.count + 1, ..received });
+                progress.start_epoch(SeqNo { count: received.count + 1, ..received });
             }
             let count = progress.missed_before(received.count + 1);
             progress.read = received;
@@ -370,7 +384,7 @@ impl InboxQueue {
         None
     }
 
-    /// Schedules a `Read` message. It also tells the sender not to wait for messages that were lost.
+    /// Schedules a `Read` message. It also ends the sender's wait for messages that were lost.
     fn schedule_read(&mut self, series: Series) {
         if self.options.has_backpressure() && series.to == Audience::Subscribers {
             self.due_reads.push((series.from, series.topic));

@@ -104,10 +104,11 @@ impl Lanes {
     /// Returns whether a message of this size, in bytes, would be queued without
     /// [`extra_per_lane`](Self::extra_per_lane).
     pub(crate) fn has_room(&self, key: LaneKey, size: usize) -> bool {
-        if self.is_long(size) {
-            return self.get(key).is_none_or(|lane| lane.has_room_for_long(size));
+        match self.get(key) {
+            Some(lane) if self.is_long(size) => lane.has_room_for_long(size),
+            Some(lane) => size <= self.room() && lane.has_room(size, 0),
+            None => self.is_long(size) || size <= self.room(),
         }
-        size <= self.room() && self.get(key).is_none_or(|lane| lane.has_room(size, 0))
     }
 
     /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
@@ -127,7 +128,8 @@ impl Lanes {
         key: LaneKey,
         payload: Payload,
     ) -> Result<&LaneState, QueueError> {
-        let (size, room) = (payload.size(), self.room());
+        let size = payload.size();
+        let room = self.room();
         let is_long = self.is_long(size);
         let lane = self.all.entry(key).or_default();
         let fits = match is_long {
@@ -182,9 +184,9 @@ impl Lanes {
 
     /// Removes a request that is still queued. Returns whether it was.
     pub(crate) fn remove_request(&mut self, to: MemberId, call: u32) -> bool {
-        Lane::ALL.into_iter().any(|lane| {
-            self.update((to, lane), |queue| queue.remove_request(call)).is_some_and(|found| found)
-        })
+        Lane::ALL
+            .into_iter()
+            .any(|lane| self.update((to, lane), |queue| queue.remove_request(call)) == Some(true))
     }
 
     /// Returns whether no byte of a request has been sent yet.
@@ -195,7 +197,7 @@ impl Lanes {
 
     /// Removes the first message if a part of it was sent. Returns whether one was removed.
     pub(super) fn drop_partial(&mut self, key: LaneKey) -> bool {
-        self.update(key, |queue| queue.sent > 0 && queue.pop().is_some()).is_some_and(|dropped| dropped)
+        self.update(key, |queue| queue.sent > 0 && queue.pop().is_some()) == Some(true)
     }
 
     /// Sends the first message from its start again: the next link does not have the part that was sent.

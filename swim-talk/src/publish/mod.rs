@@ -6,7 +6,7 @@
 //!  │ Tell 2 ──╳  the link breaks           │
 //!  │ Tell 3 ─────────────────────────────► │ reports 1 missed, delivers 3
 //!  │ Tell 4 ──╳                            │
-//!  │ First 1, Sent 4 ────────────────────► │ reports 1 missed
+//!  │ FirstSeqNo 1, LastSeqNo 4 ──────────► │ reports 1 missed
 //!  │ ◄─────────────────────────── Read 4   │ only with backpressure; see `windows`
 //! ```
 //!
@@ -15,7 +15,7 @@
 //!
 //! * The first messages are lost. Where that is possible, a message says how many there were before it.
 //! * The last messages are lost, with a broken link, in a full queue, or by a member that should have forwarded them.
-//!   Readers that may be affected receive the last numbers a few times, each time over another route.
+//!   Readers that may be affected receive the last sequence numbers a few times, each time over another route.
 //!
 //! Short messages that are published directly after each other form a [`Burst`], which is encoded once and queued once
 //! for each subscriber.
@@ -30,7 +30,7 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::header::{HEADER_MAX, Header, Number, Payload, Prefix, decode_topics};
+use crate::header::{HEADER_MAX, Header, Payload, Prefix, SeqNo, decode_topics};
 use crate::links::Lane;
 use crate::message::RunBuilder;
 use crate::names;
@@ -51,9 +51,9 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 const RETURNING_MAX: usize = 64;
 /// Upper bound of the number of bytes that a message needs in a queue besides its body.
 const OVERHEAD: usize = 4 * HEADER_MAX;
-/// Maximum number of times that the last numbers are sent.
+/// Maximum number of times that the last sequence numbers are sent.
 const REPEATS_MAX: u32 = 4;
-/// Delay before the last numbers are sent to readers behind a relay or a forwarder, doubled before each repetition.
+/// Delay before the last sequence numbers are sent to readers behind a relay or a forwarder, doubled before each repetition.
 /// Long enough that in a continuing series, the next message comes first.
 const REPEAT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum age of messages that may be lost with a link. Minutes, because a connection can seem open for that long in a
@@ -103,8 +103,8 @@ struct OpenBurst {
     receivers: Arc<Receivers>,
     /// Whether this member is one of the receivers. It gets each message at once.
     is_subscriber: bool,
-    /// Number of the last message.
-    last: Number,
+    /// Sequence number of the last message.
+    last: SeqNo,
     /// Number of bytes that fit the queue and the window of each receiver.
     room: usize,
 }
@@ -118,7 +118,7 @@ struct SeriesKey {
 
 #[derive(Default)]
 struct SentSeries {
-    /// Number of the last message.
+    /// Sequence number of the last message.
     last: u64,
     last_sent: Instant,
     /// Encoded parent topics of the last message.
@@ -150,7 +150,7 @@ enum Readers {
 struct Unconfirmed {
     /// Time of the first of these messages.
     since: Instant,
-    /// Time at which the last numbers are sent.
+    /// Time at which the last sequence numbers are sent.
     due: Instant,
     repeats: u32,
 }
@@ -167,10 +167,10 @@ impl Publisher {
         body: Bytes,
     ) -> Result<(), SendError> {
         let series = SeriesKey { topic: topic.raw(), to: Some(member) };
-        let number = self.next_number(series);
-        let payload = Payload::to_member(topic, name, Number::new(cx.node.local().epoch(), number), body);
+        let number = self.next_seq_no(series);
+        let payload = Payload::to_member(topic, name, SeqNo::new(cx.node.local().epoch(), number), body);
         let parents = payload.ids.clone();
-        cx.send(member, Lane::Bulk, self.counted_if_unconfirmed(cx, member, payload))?;
+        cx.send(member, Lane::Bulk, self.with_start_seq_if_needed(cx, member, payload))?;
         self.record_sent(cx, series, number, parents, None);
         self.on_queued(cx, member);
         Ok(())
@@ -191,7 +191,7 @@ impl Publisher {
         }
         // Forwarders send the same message to all, so it cannot have the next number of each member.
         let ids: Vec<TopicKey> = names::with_parents(topic, name).collect();
-        let payload = Payload::to_subscribers(topic.raw(), &ids, Number::default(), body.clone());
+        let payload = Payload::to_subscribers(topic.raw(), &ids, SeqNo::default(), body.clone());
         let count = receivers.len();
         count - cx.fan_out((cx.id, 0), 0, receivers, &payload).len()
     }
@@ -207,16 +207,22 @@ impl Publisher {
     ) -> Result<(usize, Payload), SendError> {
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
         let series = SeriesKey { topic: topic.raw(), to: None };
-        let number = self.next_number(series);
+        let number = self.next_seq_no(series);
         let name = if receivers.parents.is_empty() { "" } else { name };
         let size = body.len() + OVERHEAD + name.len();
         let has_room = |member| cx.has_room(member, Lane::Bulk, size);
         let is_long = cx.links.lanes.is_long(size);
         // A program produces long messages faster than any network carries them, however fast its subscribers read.
-        if is_long && receivers.members.iter().all(|receiver| has_room(receiver.id)) {
-            self.long_waits.remove(&topic.raw());
-        } else if is_long && cx.now.since(*self.long_waits.entry(topic.raw()).or_insert(cx.now)) < LONG_WAIT {
-            return Err(SendError::Full);
+        if is_long {
+            if receivers.members.iter().all(|receiver| has_room(receiver.id)) {
+                self.long_waits.remove(&topic.raw());
+            } else {
+                let waits_since = *self.long_waits.entry(topic.raw()).or_insert(cx.now);
+                // After that time, subscribers without room miss the message.
+                if cx.now.since(waits_since) < LONG_WAIT {
+                    return Err(SendError::Full);
+                }
+            }
         }
         let skipped =
             self.windows.admit(cx.now, topic.raw(), number, body.len(), &receivers.members, has_room);
@@ -226,7 +232,7 @@ impl Publisher {
         let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(schema).collect();
         parents.extend(names::ids(topic.raw(), name));
         let epoch = cx.node.local().epoch();
-        let payload = Payload::to_subscribers(topic.raw(), &parents, Number::new(epoch, number), body);
+        let payload = Payload::to_subscribers(topic.raw(), &parents, SeqNo::new(epoch, number), body);
         self.record_sent(cx, series, number, payload.ids.clone(), Some(&receivers));
 
         // A forwarder may not accept a long message.
@@ -238,7 +244,7 @@ impl Publisher {
                 // The number is used up for this member, too, so it detects the gap when it reads again.
                 unsent.push(id);
             } else if is_direct || backpressure || self.is_returning(id) {
-                match cx.send(id, Lane::Bulk, self.counted_if_unconfirmed(cx, id, payload.clone())) {
+                match cx.send(id, Lane::Bulk, self.with_start_seq_if_needed(cx, id, payload.clone())) {
                     Ok(()) => self.on_queued(cx, id),
                     Err(_) => unsent.push(id),
                 }
@@ -279,9 +285,12 @@ impl Publisher {
         }
         let Burst::Open(burst) = &mut self.burst else { return None };
         let size = BURST_OVERHEAD + burst.parents.len() + body.len();
-        let room = burst.room.checked_sub(size).filter(|_| is_same(&burst.topic))?;
+        if size > burst.room || !is_same(&burst.topic) {
+            return None;
+        }
         self.run.push(self.prefix.advance()?, body);
-        (burst.last.count, burst.room) = (burst.last.count + 1, room);
+        burst.last.count += 1;
+        burst.room -= size;
         self.windows.record(topic.raw(), burst.last.count, body.len());
         if burst.is_subscriber {
             let parents: Vec<TopicKey> = decode_topics(&burst.parents).collect();
@@ -303,7 +312,8 @@ impl Publisher {
             return None;
         }
         let is_direct = receivers.members.len() <= cx.config.max_direct;
-        let (mut room, mut is_subscriber) = (BURST_MAX.min(self.windows.room(topic.raw())), false);
+        let mut room = BURST_MAX.min(self.windows.room(topic.raw()));
+        let mut is_subscriber = false;
         for &Receiver { id, backpressure, .. } in &receivers.members {
             if !(is_direct || backpressure) || self.unconfirmed.contains_key(&Readers::One(id)) {
                 return None;
@@ -338,7 +348,8 @@ impl Publisher {
             return;
         };
         if let Some(series) = self.series.get_mut(&SeriesKey { topic: topic.raw(), to: None }) {
-            (series.last, series.last_sent) = (last.count, cx.now);
+            series.last = last.count;
+            series.last_sent = cx.now;
         }
         if self.has_output() {
             let run = self.run.finish();
@@ -349,9 +360,9 @@ impl Publisher {
     }
 }
 
-/// Numbers.
+/// Sequence numbers.
 impl Publisher {
-    fn next_number(&mut self, series: SeriesKey) -> u64 {
+    fn next_seq_no(&mut self, series: SeriesKey) -> u64 {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
             self.first = self.series.values().map(|series| series.last).fold(self.first, u64::max);
             self.series.clear();
@@ -369,7 +380,9 @@ impl Publisher {
         receivers: Option<&Arc<Receivers>>,
     ) {
         let series = self.series.entry(key).or_default();
-        (series.last, series.last_sent, series.parents) = (number, cx.now, parents);
+        series.last = number;
+        series.last_sent = cx.now;
+        series.parents = parents;
         // The same list is the same `Arc`; see `Subscriptions::receivers`.
         let has_same_receivers = match (&series.receivers, receivers) {
             (Some(before), Some(now)) => Arc::ptr_eq(before, now),
@@ -379,7 +392,8 @@ impl Publisher {
         if has_same_receivers && series.version == version {
             return;
         }
-        (series.receivers, series.version) = (receivers.cloned(), version);
+        series.receivers = receivers.cloned();
+        series.version = version;
         // Not only the current receivers: a member that is cut off may return in the same epoch.
         series.firsts.retain(|&member, first| cx.epoch_of(member) == Some(first.epoch));
         let subscribers = receivers.into_iter().flat_map(|to| &to.members).map(|receiver| receiver.id);
@@ -403,14 +417,13 @@ impl Publisher {
             && self.unconfirmed.contains_key(&Readers::One(member))
     }
 
-    /// Returns a message that a member [counts](Self::counted) from the first one of its series, if it may have missed
-    /// some.
-    fn counted_if_unconfirmed(&self, cx: &Context, member: MemberId, payload: Payload) -> Payload {
+    /// Adds the [start of its series](Self::with_start_seq) to a message, if the member may have missed earlier ones.
+    fn with_start_seq_if_needed(&self, cx: &Context, member: MemberId, payload: Payload) -> Payload {
         // The first check avoids a search for each message.
         let is_unconfirmed =
             !self.unconfirmed.is_empty() && self.unconfirmed.contains_key(&Readers::One(member));
         if is_unconfirmed || cx.relay_to(member, Lane::Bulk).is_some() {
-            self.counted(cx, member, payload)
+            self.with_start_seq(cx, member, payload)
         } else {
             payload
         }
@@ -418,29 +431,32 @@ impl Publisher {
 
     /// Returns a message that says how many of its series were sent to a member before it. Otherwise a member that has
     /// received none of them would count from this one, and not detect their loss.
-    pub(crate) fn counted(&self, cx: &Context, member: MemberId, payload: Payload) -> Payload {
+    pub(crate) fn with_start_seq(&self, cx: &Context, member: MemberId, payload: Payload) -> Payload {
         let Header::Tell { topic, number, .. } = payload.header else { return payload };
-        let (to, number) = match payload.clone().into_received(member).member_number() {
+        let (to, number) = match payload.clone().into_received(member).unicast_seq_no() {
             Some(number) => (Some(member), number),
             None => (None, number),
         };
-        match self.first_message(cx, member, SeriesKey { topic, to }).filter(|_| number.count > 0) {
-            Some(first) => payload.after(number.count.saturating_sub(first.number), first.epoch),
-            None => payload,
+        match self.first_message(cx, member, SeriesKey { topic, to }) {
+            Some(first) if number.count > 0 => {
+                payload.with_earlier_count(number.count.saturating_sub(first.number), first.epoch)
+            }
+            // The message has no sequence number, or the member has restarted since the series began.
+            _ => payload,
         }
     }
 
     fn first_message(&self, cx: &Context, member: MemberId, key: SeriesKey) -> Option<FirstMessage> {
         let first = *self.series.get(&key)?.firsts.get(&member)?;
-        (cx.epoch_of(member) == Some(first.epoch)).then_some(first)
+        if cx.epoch_of(member) == Some(first.epoch) { Some(first) } else { None }
     }
 
-    /// Returns a [`Header::First`], from which a member counts the messages of a series.
-    fn first_number(&self, cx: &Context, member: MemberId, key: SeriesKey) -> Option<Payload> {
+    /// Returns a [`Header::FirstSeqNo`], from which a member counts the messages of a series.
+    fn first_seq_no(&self, cx: &Context, member: MemberId, key: SeriesKey) -> Option<Payload> {
         let FirstMessage { epoch, number } = self.first_message(cx, member, key)?;
-        let number = Number::new(cx.node.local().epoch(), number);
+        let number = SeqNo::new(cx.node.local().epoch(), number);
         let parents = self.series.get(&key)?.parents.clone();
-        Some(Payload::first(key.topic, number, epoch, key.to.is_some(), parents))
+        Some(Payload::first_seq_no(key.topic, number, epoch, key.to.is_some(), parents))
     }
 }
 
@@ -480,18 +496,19 @@ impl Publisher {
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
-        if self.retry.take_if(|at| *at <= cx.now).is_none() {
-            return;
+        match self.retry {
+            Some(at) if at <= cx.now => self.retry = None,
+            _ => return,
         }
         let waiting = core::mem::take(&mut self.waiting);
         cx.ready.extend(waiting.into_iter().map(|(_, id)| id));
-        self.send_last_numbers(cx);
+        self.send_last_seq_nos(cx);
     }
 }
 
 /// Messages that may be lost.
 impl Publisher {
-    /// Schedules sending the last numbers to readers.
+    /// Schedules sending the last sequence numbers to readers.
     fn mark_unconfirmed(&mut self, now: Instant, readers: Readers, delay: Duration) {
         let since = self.unconfirmed.get(&readers).map_or(now - RECENT, |unconfirmed| unconfirmed.since);
         self.unconfirmed.insert(readers, Unconfirmed { since, due: now + delay, repeats: 0 });
@@ -514,7 +531,7 @@ impl Publisher {
             let series = self.series_since(reader, cx.now - RECENT);
             // Ahead of queued messages, which the reader would otherwise take for the first ones.
             for &series in &series {
-                if let Some(first) = self.first_number(cx, reader, series) {
+                if let Some(first) = self.first_seq_no(cx, reader, series) {
                     cx.links.lanes.push_front((reader, Lane::Bulk), first);
                 }
             }
@@ -526,7 +543,7 @@ impl Publisher {
         }
     }
 
-    /// Members that are dead now may have missed messages, and receive the last numbers if they return.
+    /// Members that are dead now may have missed messages, and receive the last sequence numbers if they return.
     pub(crate) fn on_members_changed(&mut self, cx: &Context) {
         if self.series.is_empty() {
             return;
@@ -539,8 +556,8 @@ impl Publisher {
         }
     }
 
-    /// Sends the last numbers to all readers for which that is due.
-    fn send_last_numbers(&mut self, cx: &mut Context) {
+    /// Sends the last sequence numbers to all readers for which that is due.
+    fn send_last_seq_nos(&mut self, cx: &mut Context) {
         for (readers, mut unconfirmed) in core::mem::take(&mut self.unconfirmed) {
             if let Readers::One(member) = readers
                 && !cx.is_live(member)
@@ -553,8 +570,8 @@ impl Publisher {
             }
             if unconfirmed.due <= cx.now {
                 let sent = match readers {
-                    Readers::One(member) => self.send_last_numbers_to(cx, member, unconfirmed),
-                    Readers::Forwarded(topic) => Ok(self.forward_last_number(cx, topic, unconfirmed)),
+                    Readers::One(member) => self.send_last_seq_nos_to(cx, member, unconfirmed),
+                    Readers::Forwarded(topic) => Ok(self.forward_last_seq_no(cx, topic, unconfirmed)),
                 };
                 if sent == Err(SendError::Full) {
                     unconfirmed.due = cx.now + RETRY;
@@ -571,8 +588,9 @@ impl Publisher {
         }
     }
 
-    /// Returns the number of series.
-    fn send_last_numbers_to(
+    /// Resends the first and last sequence number of each recent series, so that the member detects lost messages.
+    /// Returns the number of those series.
+    fn send_last_seq_nos_to(
         &mut self,
         cx: &mut Context,
         member: MemberId,
@@ -584,17 +602,17 @@ impl Publisher {
         }
         let series = self.series_since(member, unconfirmed.since);
         for &series in &series {
-            if let Some(first) = self.first_number(cx, member, series) {
+            if let Some(first) = self.first_seq_no(cx, member, series) {
                 // If it does not fit the queue, the message after it does not, either.
                 let _sent = cx.send(member, Lane::Bulk, first);
             }
-            cx.send(member, Lane::Bulk, self.last_number(cx, series))?;
+            cx.send(member, Lane::Bulk, self.last_seq_no(cx, series))?;
         }
         Ok(series.len())
     }
 
-    /// Returns the number of subscribers.
-    fn forward_last_number(&self, cx: &mut Context, topic: TopicKey, unconfirmed: Unconfirmed) -> usize {
+    /// Resends the last sequence number of a topic through other forwarders. Returns the number of subscribers.
+    fn forward_last_seq_no(&self, cx: &mut Context, topic: TopicKey, unconfirmed: Unconfirmed) -> usize {
         let key = SeriesKey { topic, to: None };
         let receivers = self.series.get(&key).and_then(|series| series.receivers.as_ref());
         let to: Vec<MemberId> =
@@ -602,7 +620,7 @@ impl Publisher {
         let count = to.len();
         // Another salt selects other forwarders.
         let salt = u64::from(unconfirmed.repeats) + 1;
-        let _unsent = cx.fan_out((cx.id, 0), salt, to, &self.last_number(cx, key));
+        let _unsent = cx.fan_out((cx.id, 0), salt, to, &self.last_seq_no(cx, key));
         count
     }
 
@@ -613,12 +631,12 @@ impl Publisher {
         self.series.iter().filter(|(_, series)| is_recent(series)).map(|(&key, _)| key).collect()
     }
 
-    fn last_number(&self, cx: &Context, key: SeriesKey) -> Payload {
+    fn last_seq_no(&self, cx: &Context, key: SeriesKey) -> Payload {
         let last = self.series.get(&key).map_or(0, |series| series.last);
-        let (topic, number) = (key.topic, Number::new(cx.node.local().epoch(), last));
+        let (topic, number) = (key.topic, SeqNo::new(cx.node.local().epoch(), last));
         let header = match key.to {
-            None => Header::Sent { topic, number },
-            Some(_) => Header::SentAlone { topic, number },
+            None => Header::LastSeqNo { topic, number },
+            Some(_) => Header::LastUnicastSeqNo { topic, number },
         };
         Payload::new(header, Bytes::new())
     }

@@ -22,21 +22,23 @@ impl Talk {
         let Self { cx, calls, .. } = self;
         match received.header {
             Header::Ask { call, .. } => {
-                let fault = CallError::new(CallErrorKind::Busy, "it is longer than this member accepts");
-                let _sent = cx.send(received.peer, Lane::Quick, Payload::fault(call, &fault));
+                let error = CallError::new(CallErrorKind::Busy, "it is longer than this member accepts");
+                let _sent = cx.send(received.peer, Lane::Quick, Payload::error(call, &error));
             }
-            Header::Answer { call, .. } | Header::Part { call, .. } => {
-                let fault = CallError::refused("the response is longer than the caller accepts");
+            Header::Response { call, .. } | Header::Part { call, .. } => {
+                let error = CallError::refused("the response is longer than the caller accepts");
                 let _sent =
                     cx.send(received.peer, Lane::Quick, Payload::new(Header::Cancel { call }, Bytes::new()));
-                calls.on_fault(cx, &Payload::fault(call, &fault).into_received(received.peer), call);
+                calls.on_error(cx, &Payload::error(call, &error).into_received(received.peer), call);
             }
             Header::Tell { topic, number, .. } => {
-                let alone = received.member_number().map(|number| (Audience::One, number));
-                let (to, number) = alone.unwrap_or((Audience::Subscribers, number));
+                let (to, number) = match received.unicast_seq_no() {
+                    Some(number) => (Audience::One, number),
+                    None => (Audience::Subscribers, number),
+                };
                 let series = Series { from: received.from, topic, to };
-                cx.on_first_number(received, series, number);
-                cx.on_last_number(series, number);
+                cx.on_first_seq_no(received, series, number);
+                cx.on_last_seq_no(series, number);
             }
             // The next message of its series shows the loss of a forwarded one.
             _ => {}

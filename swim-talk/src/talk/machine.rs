@@ -11,7 +11,7 @@ use swim_core::{
 use super::Talk;
 use crate::call_error::CallErrorKind;
 use crate::context::Lifecycle;
-use crate::header::{HOPS_MAX, Header, Id, Number, Received};
+use crate::header::{HOPS_MAX, Header, Id, Received, SeqNo};
 use crate::inbox::{Audience, Series};
 use crate::links::LinkEvent;
 use crate::stats::count;
@@ -118,7 +118,7 @@ impl Talk {
                 Some(number) => calls.on_unsent(cx, number, member, &CallErrorKind::Unreachable.into()),
                 None => {
                     // A relay may lose this message and deliver the next one.
-                    let payload = publisher.counted(cx, member, payload);
+                    let payload = publisher.with_start_seq(cx, member, payload);
                     cx.on_undelivered(member, &payload);
                 }
             },
@@ -147,39 +147,39 @@ impl Talk {
         let Received { peer, from, .. } = received;
         match received.header {
             Header::Tell { topic, number, .. } => cx.on_tell(received, topic, number),
-            Header::First { topic, number, run, is_alone, .. } => {
-                let to = if is_alone { Audience::One } else { Audience::Subscribers };
+            Header::FirstSeqNo { topic, number, reader_epoch, is_unicast, .. } => {
+                let to = if is_unicast { Audience::One } else { Audience::Subscribers };
                 // Not for an earlier epoch of this member, which the sender may still know.
-                if run == Number::new(cx.node.local().epoch(), 0).epoch {
-                    cx.on_first_number(&received, Series { from, topic, to }, number);
+                if reader_epoch == SeqNo::new(cx.node.local().epoch(), 0).epoch {
+                    cx.on_first_seq_no(&received, Series { from, topic, to }, number);
                 }
             }
-            Header::Sent { topic, number } => {
-                cx.on_last_number(Series { from, topic, to: Audience::Subscribers }, number);
+            Header::LastSeqNo { topic, number } => {
+                cx.on_last_seq_no(Series { from, topic, to: Audience::Subscribers }, number);
             }
-            Header::SentAlone { topic, number } => {
-                cx.on_last_number(Series { from, topic, to: Audience::One }, number);
+            Header::LastUnicastSeqNo { topic, number } => {
+                cx.on_last_seq_no(Series { from, topic, to: Audience::One }, number);
             }
             Header::Read { topic, number } => publisher.on_read(cx, from, topic, number),
             Header::Ask { call, topic, timeout, acks, .. } => {
                 answers.on_request(cx, &received, call, topic, Duration::from_millis(timeout.into()), acks);
             }
             Header::Trace { call, trace } => answers.on_trace(peer, call, trace),
-            Header::Room { call, bytes } => answers.on_room(cx, peer, call, bytes),
+            Header::Credit { call, bytes } => answers.on_credit(cx, peer, call, bytes),
             // Either a request to this member, or one that it has forwarded.
             Header::Cancel { call } if answers.on_cancel(cx, peer, call) => {}
             Header::Cancel { call } => calls.on_cancel(cx, peer, call),
             Header::Ack { call } => calls.on_ack(cx, &received, call),
-            Header::Answer { call, last, load } => {
-                calls.on_answer(cx, &received, call, None, last.then_some(load));
+            Header::Response { call, last: is_last, load } => {
+                calls.on_response(cx, &received, call, None, is_last.then_some(load));
             }
-            Header::Part { call, part, last, load } => {
-                calls.on_answer(cx, &received, call, Some(part), last.then_some(load));
+            Header::Part { call, part, last: is_last, load } => {
+                calls.on_response(cx, &received, call, Some(part), is_last.then_some(load));
             }
             Header::End { call, part, load } => {
-                calls.on_answer(cx, &received, call, Some(part), Some(load));
+                calls.on_response(cx, &received, call, Some(part), Some(load));
             }
-            Header::Fault { call } => calls.on_fault(cx, &received, call),
+            Header::Error { call } => calls.on_error(cx, &received, call),
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.
@@ -206,13 +206,13 @@ impl Talk {
         count(&mut self.cx.stats.messages_forwarded);
         match message.header {
             Header::Ask { .. } => self.calls.forward_request(&mut self.cx, &message, hops, receivers),
-            Header::Room { call, bytes } => {
-                self.calls.forward_room(&mut self.cx, message.peer, call, bytes, &receivers);
+            Header::Credit { call, bytes } => {
+                self.calls.forward_credit(&mut self.cx, message.peer, call, bytes, &receivers);
             }
             Header::Tell { .. }
-            | Header::First { .. }
-            | Header::Sent { .. }
-            | Header::SentAlone { .. }
+            | Header::FirstSeqNo { .. }
+            | Header::LastSeqNo { .. }
+            | Header::LastUnicastSeqNo { .. }
             | Header::Read { .. }
             | Header::Broadcast(_) => {
                 let local = self.cx.id;

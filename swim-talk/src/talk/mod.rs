@@ -425,7 +425,9 @@ impl Talk {
     ) -> Result<InboxId, RegisterError> {
         self.begin(now);
         let id = self.cx.open_inbox(topics, options)?;
-        topics.iter().for_each(|topic| self.cx.schemas.add_local(topic));
+        for topic in topics {
+            self.cx.schemas.add_local(topic);
+        }
         self.broadcasts.replay(&mut self.cx, id);
         self.process(now);
         Ok(InboxId(id))
@@ -447,7 +449,7 @@ impl Talk {
         let (before, mut count, mut bytes) = (deliveries.items.len(), 0, 0);
         while count < batch && bytes < BATCH_BYTES {
             // Not one of an earlier call, after which a message may have been held back for its schema.
-            let last = deliveries.items.back().filter(|_| deliveries.items.len() > before);
+            let last = if deliveries.items.len() > before { deliveries.items.back() } else { None };
             let run = match (last, self.cx.inboxes.get_mut(inbox.0)) {
                 (Some((Delivery::Message(last), _)), Some(queue)) => queue.next_run(last, batch),
                 _ => None,
@@ -455,7 +457,8 @@ impl Talk {
             let next = || Some((self.answers.next_delivery(&mut self.cx, inbox)?, Run::default()));
             let Some((delivery, run)) = run.or_else(next) else { break };
             let body = if let Delivery::Message(message) = &delivery { message.body.len() } else { 0 };
-            (count, bytes) = (count + 1 + run.len(), bytes + body + run.total_len());
+            count += 1 + run.len();
+            bytes += body + run.total_len();
             deliveries.items.push_back((delivery, run));
         }
         self.cx.report_due_reads(inbox.0);
