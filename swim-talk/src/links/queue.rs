@@ -7,7 +7,7 @@ use bytes::Bytes;
 use swim_codec::{FrameWriter, PAYLOAD_OVERHEAD};
 use swim_core::{Instant, MemberId, StreamId};
 
-use super::opening::DialState;
+use super::dial::DialState;
 use crate::header::{HEADER_MAX, Payload, Received};
 use crate::message::Run;
 
@@ -64,7 +64,7 @@ pub(crate) struct Lanes {
 pub(super) struct LaneState {
     queue: Queue,
     /// The link that carries the queue.
-    pub(super) link: Option<StreamId>,
+    pub(super) carrier: Option<StreamId>,
     pub(super) dial: DialState,
 }
 
@@ -104,15 +104,16 @@ impl Lanes {
     /// Returns whether a message of this size, in bytes, would be queued without
     /// [`extra_per_lane`](Self::extra_per_lane).
     pub(crate) fn has_room(&self, key: LaneKey, size: usize) -> bool {
-        if self.is_long(size) {
-            return self.get(key).is_none_or(|lane| lane.has_room_for_long(size));
+        match self.get(key) {
+            Some(lane) if self.is_long(size) => lane.has_room_for_long(size),
+            Some(lane) => size <= self.room() && lane.has_room(size, 0),
+            None => self.is_long(size) || size <= self.room(),
         }
-        size <= self.room() && self.get(key).is_none_or(|lane| lane.has_room(size, 0))
     }
 
     /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
     pub(crate) fn room_on_link(&self, key: LaneKey, lanes: usize) -> Option<usize> {
-        let lane = self.get(key).filter(|lane| lane.link.is_some())?;
+        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
         Some(LANE_BYTES_MAX.saturating_sub(lane.queue.bytes).min(self.room() / lanes))
     }
 
@@ -127,7 +128,8 @@ impl Lanes {
         key: LaneKey,
         payload: Payload,
     ) -> Result<&LaneState, QueueError> {
-        let (size, room) = (payload.size(), self.room());
+        let size = payload.size();
+        let room = self.room();
         let is_long = self.is_long(size);
         let lane = self.all.entry(key).or_default();
         let fits = match is_long {
@@ -137,7 +139,7 @@ impl Lanes {
         if !fits {
             return Err(QueueError::Full);
         }
-        if matches!(lane.dial, DialState::CoolingDown(until, _) if now < until) {
+        if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
             return Err(QueueError::Unreachable(payload));
         }
         let queued = if is_long { Queued::Long(payload) } else { Queued::One(payload) };
@@ -155,7 +157,7 @@ impl Lanes {
         let run = Queued::Run(run);
         self.queued += run.size();
         lane.queue.push(run);
-        lane.link
+        lane.carrier
     }
 
     /// Queues a message before all others. Does nothing if no others are queued.
@@ -182,9 +184,9 @@ impl Lanes {
 
     /// Removes a request that is still queued. Returns whether it was.
     pub(crate) fn remove_request(&mut self, to: MemberId, call: u32) -> bool {
-        Lane::ALL.into_iter().any(|lane| {
-            self.update((to, lane), |queue| queue.remove_request(call)).is_some_and(|found| found)
-        })
+        Lane::ALL
+            .into_iter()
+            .any(|lane| self.update((to, lane), |queue| queue.remove_request(call)) == Some(true))
     }
 
     /// Returns whether no byte of a request has been sent yet.
@@ -195,7 +197,7 @@ impl Lanes {
 
     /// Removes the first message if a part of it was sent. Returns whether one was removed.
     pub(super) fn drop_partial(&mut self, key: LaneKey) -> bool {
-        self.update(key, |queue| queue.sent > 0 && queue.pop().is_some()).is_some_and(|dropped| dropped)
+        self.update(key, |queue| queue.sent > 0 && queue.pop().is_some()) == Some(true)
     }
 
     /// Sends the first message from its start again: the next link does not have the part that was sent.
@@ -220,6 +222,15 @@ impl Lanes {
         let result = change(queue);
         self.queued = self.queued + queue.bytes - before;
         Some(result)
+    }
+
+    pub(super) fn carrier(&self, key: LaneKey) -> Option<StreamId> {
+        self.get(key)?.carrier
+    }
+
+    /// Returns whether a link is the carrier of its lane, and messages are queued.
+    pub(super) fn has_messages_for(&self, key: LaneKey, stream: StreamId) -> bool {
+        self.get(key).is_some_and(|lane| lane.carrier == Some(stream) && !lane.is_empty())
     }
 
     pub(super) fn get(&self, key: LaneKey) -> Option<&LaneState> {
