@@ -519,3 +519,6 @@ impl Store {
 fn is_due(deadline: Option<Instant>, now: Instant) -> bool {
     matches!(deadline, Some(at) if at <= now)
 }
+
+#[cfg(test)]
+mod properties;

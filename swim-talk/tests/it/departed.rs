@@ -1,5 +1,6 @@
 //! Key-values of members that have left or failed.
 
+use sim::scenario::Scenario;
 use sim::{Cluster, NodeId};
 use swim_core::Instant;
 use swim_talk::{Bytes, Dest, StoreConfig, StoreStatus, StoreWrite, TopicId};
@@ -232,4 +233,38 @@ fn a_copy_that_was_refused_stays_marked_after_its_owner_has_left() {
     cluster.with(nodes[1], |app, now| app.talk.leave(now));
     run(&mut cluster, ms(100_000));
     assert_eq!(status(&cluster, nodes[0], 1), StoreStatus::Refused);
+}
+
+#[test]
+fn copies_agree_after_their_owner_has_restarted_in_a_partition_and_left() {
+    let text = "cluster 5
+run 10 s
+store everyone 1
+run 5 s
+partition n0, n4 | n1, n2, n3 for 20 s
+run 2 s
+restart n4
+run 3 s
+leave n4
+expect recovery
+";
+    let scenario = Scenario::parse("restart", text, None).unwrap();
+    for seed in 0..30 {
+        if let Some(failure) = scenario.transcript(seed).1.failure {
+            panic!("seed {seed}: {failure}");
+        }
+    }
+}
+
+#[test]
+fn a_member_that_is_pruned_while_it_leaves_keeps_its_own_values() {
+    for delay in 0..20 {
+        let (mut cluster, nodes, _) = with_config(delay, 3, StoreConfig::new());
+        cluster.with(nodes[0], |app, now| app.talk.prune_store(now, id(2))).unwrap().unwrap();
+        run(&mut cluster, ms(delay) / 10);
+        cluster.with(nodes[2], |app, now| app.talk.leave(now));
+        run(&mut cluster, ms(5_000));
+        assert_eq!(values(&cluster, nodes[2], id(2)).len(), 1, "seed {delay}");
+        assert_eq!(status(&cluster, nodes[1], 2), StoreStatus::Gone, "seed {delay}");
+    }
 }
