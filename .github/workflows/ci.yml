@@ -1,12 +1,15 @@
-# Runs steps of .ci/run, which says what each of them checks and installs.
+# Runs the steps of .ci/run, each in its own job. A step installs what it needs.
+# This file has been linted (`.ci/run workflow`), but has never run on GitHub.
 name: CI
 
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
   schedule:
     - cron: "17 4 * * 1"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -24,8 +27,29 @@ env:
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
+  # The gate for each change. The thorough steps too for the tag of a release, once a week, and on request.
+  list:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        env:
+          THOROUGH: ${{ github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+        run: |
+          names=$(bash .ci/run --list gate && if [ "$THOROUGH" = true ]; then bash .ci/run --list thorough; fi)
+          echo "steps=$(jq -cRn '[inputs]' <<<"$names")" >>"$GITHUB_OUTPUT"
+
   # The steps install packages of Debian 12, and create network namespaces as root.
-  gate:
+  step:
+    name: ${{ matrix.step }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:
@@ -38,8 +62,11 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
-      - run: .ci/run
+      # The step `readme` clones the repository, which git then knows by its .git folder.
+      - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
+      - run: bash .ci/run "$STEP"
+        env:
+          STEP: ${{ matrix.step }}
 
   native:
     strategy:
@@ -52,7 +79,7 @@ jobs:
       - run: git config --global core.autocrlf false # tests compare files
       - uses: actions/checkout@v4
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
-      - run: .ci/run native
+      - run: bash .ci/run native
 
   advisories:
     runs-on: ubuntu-latest
@@ -60,13 +87,4 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
-      - run: .ci/run advisories
-
-  thorough:
-    if: github.event_name == 'schedule'
-    runs-on: ubuntu-latest
-    timeout-minutes: 120
-    steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
-      - run: .ci/run thorough
+      - run: bash .ci/run advisories

@@ -20,7 +20,7 @@ fn exists(command: &str) -> bool {
         ["cargo", "run", "-p", "sim", "--", "run", name] => {
             root().join(format!("sim/scenarios/{name}.txt")).is_file()
         }
-        [".ci/run", name] => read(&root().join(".ci/run")).contains(&format!("\nstep_{name}() {{")),
+        [".ci/run", name] => root().join(".ci/steps").join(name).is_file(),
         _ => false,
     }
 }

@@ -13,38 +13,22 @@ use std::time::Duration;
 
 use crate::process::{PROGRAM, TIMEOUT, free_addr};
 
-/// The commands of the README that need a build, each with the file that runs it and a text that this file must have.
-const RUN_ELSEWHERE: [(&str, &str, &str); 7] = [
-    ("cargo run -p agent -- demo", ".ci/run", "target/debug/swim demo"),
-    ("cargo test --workspace", ".ci/run", "workspace test --no-fail-fast"),
-    ("cargo run -p sim -- run split_in_half", "sim/tests/it/manual.rs", "README.md"),
-    ("cargo install cargo-fuzz", ".ci/run", "cargo_tool fuzz"),
-    (
-        "cargo fuzz run -s none frame",
-        ".ci/run",
-        "cargo fuzz run --dev --target-dir target/fuzz -s none frame",
-    ),
-    ("pip install ./python", ".ci/run", "wheel -q --no-deps -w \"$venv\" ./python"),
-    ("cargo install --path agent --locked", ".ci/operate", "cargo install --path agent --locked"),
-];
-
 #[test]
 fn each_command_of_the_readme_is_run_by_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let has =
         |file: &str, text: &str| fs::read_to_string(root.join(file)).is_ok_and(|all| all.contains(text));
-    for command in readme_commands() {
-        let is_run = if let Some(example) = command.strip_prefix("cargo run --example ") {
-            // With these lines, `cargo test` runs the `main` of an example.
-            let entry = format!("path = \"{example}.rs\"\ntest = true\nharness = false");
-            has("examples/Cargo.toml", &entry) || has("examples/loops/Cargo.toml", &entry)
-        } else {
-            // The next two tests run the commands of `swim` and `openssl`.
-            command.starts_with("swim ")
-                || command.starts_with("openssl ")
-                || RUN_ELSEWHERE.iter().any(|(known, file, text)| *known == command && has(file, text))
-        };
-        assert!(is_run, "no test runs `{command}` of the README");
+    // The next two tests run the commands of `swim` and `openssl`. `.ci/run readme` runs those that this script prints.
+    let mut commands = readme_commands();
+    commands.retain(|command| !command.starts_with("swim ") && !command.starts_with("openssl "));
+    let listed = Command::new("bash").arg(root.join(".ci/readme")).output().expect("a shell");
+    assert_eq!(String::from_utf8_lossy(&listed.stdout).lines().collect::<Vec<_>>(), commands);
+
+    for example in commands.iter().filter_map(|command| command.strip_prefix("cargo run --example ")) {
+        // With these lines, `cargo test` runs the `main` of an example.
+        let entry = format!("path = \"{example}.rs\"\ntest = true\nharness = false");
+        let is_run = has("examples/Cargo.toml", &entry) || has("examples/loops/Cargo.toml", &entry);
+        assert!(is_run, "no test runs the example {example} of the README");
     }
 }
 

@@ -1,0 +1,146 @@
+# shellcheck shell=bash
+# The first line of each step reads this file. The step then runs in the root of the repository, and fails with the first
+# command that fails. Write one command a line: bash ignores a failure on the left of `&&`.
+#
+# A step runs alone, so it installs what it needs and cargo does not bring. The step `native` reads this file with bash 3.2.
+
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+mkdir -p target/ci
+
+# Most builds here are made once, and are a sixth faster without the records for a second time.
+export CARGO_INCREMENTAL=0
+
+# --- Builds
+
+# Lets the step reuse a developer's `cargo test --workspace`, which is incremental. CI has no such build.
+# The step must pass `--workspace`, too: with `-p`, cargo selects other features and builds again.
+share_test_build() { [ -n "${CI-}" ] || unset CARGO_INCREMENTAL; }
+
+# Builds a program in target/debug as the tests have it. With a test beside it, it has their features.
+build_with_tests() {
+    (
+        share_test_build
+        cargo build --workspace --bin "$1" --test scenarios
+    )
+}
+
+# sweep SIM CLASS FIRST_SEED COUNT
+sweep() { "$1" sweep --class "$2" --seeds "$3..$(($3 + $4))" --save target/replays; }
+
+# The tests that also run on macOS and Windows.
+portable_tests() { cargo test -p tests --test conformance --test server --test programs --test windows "$@"; }
+
+# Prints the first command of the README that begins with these words.
+readme_command() {
+    .ci/readme | awk -v start="$1" 'index($0, start) == 1 && !found++; END { exit !found }' ||
+        { echo "the README has no command that begins with '$1'" >&2 && return 1; }
+}
+
+# as_in_readme START OPTION… runs that command as it is written, with more options.
+as_in_readme() {
+    local command
+    command=$(readme_command "$1")
+    shift
+    echo "$command $*"
+    bash -c "$command"' "$@"' bash "$@"
+}
+
+# --- Tools
+
+# rustup fails while the other lane of the gate runs it.
+need_rust_target() { flock "$(command -v rustup)" rustup target add "$1"; }
+
+# need_cargo_tool NAME VERSION builds cargo-NAME, unless cargo has this command.
+need_cargo_tool() {
+    cargo "$1" --version >/dev/null 2>&1 || CARGO_PROFILE_DEV_DEBUG=0 cargo install "cargo-$1" --debug --locked --version "$2"
+}
+
+# need_conda FOLDER PACKAGE… installs packages of conda-forge below target/ci, and puts their programs first on the path.
+need_conda() {
+    local folder=$PWD/target/ci/$1
+    shift
+    [ -d "$folder/bin" ] || micromamba create -q -y -p "$folder" -c conda-forge "$@"
+    PATH=$folder/bin:$PATH
+}
+
+# need_venv PYTHON FOLDER makes a virtual environment.
+need_venv() {
+    if [ ! -x "$2/bin/pip" ] && ! "$1" -m venv "$2"; then
+        .ci/need - python3-venv
+        "$1" -m venv --clear "$2"
+    fi
+}
+
+need_linters() { need_conda linters actionlint=1.7.12 shellcheck=0.11.0; }
+
+need_deny() {
+    if cargo deny --version >/dev/null 2>&1; then
+        return
+    elif command -v micromamba >/dev/null; then
+        need_conda deny cargo-deny=0.19.0
+    else
+        need_cargo_tool deny 0.19.0
+    fi
+}
+
+# --- Programs that tests run beside swim
+
+# The program of each release: a copy from beside the repository, or else built from its commit.
+need_released() {
+    local kept commit folder
+    kept=$(dirname "$(git rev-parse --path-format=absolute --git-common-dir)")/../shared/released
+    export SWIM_RELEASED=$PWD/target/ci/released
+    while read -r commit _ <&3; do
+        folder=$SWIM_RELEASED/$commit
+        [ ! -x "$folder/swim" ] || continue
+        rm -rf "$folder"
+        mkdir -p "$folder"
+        if [ -f "$kept/$commit/swim.xz" ]; then
+            .ci/need xz xz-utils
+            xz -dc "$kept/$commit/swim.xz" >"$folder/swim"
+            chmod +x "$folder/swim"
+        else
+            # The files get the current time, because cargo takes older ones for those of the previous commit.
+            git archive "$commit" | tar -xm -C "$folder"
+            (cd "$folder" && CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p agent --target-dir ../target)
+            cp "$SWIM_RELEASED/target/debug/swim" "$folder"
+        fi
+    done 3<.ci/releases
+}
+
+need_serf() {
+    export SWIM_SERF=$PWD/target/ci/serf-python/bin/python
+    .ci/need serf serf
+    need_venv python3 target/ci/serf-python
+    target/ci/serf-python/bin/pip install -q serfclient==1.2.0
+}
+
+need_originals() {
+    export SWIM_ORIGINALS=$PWD/target/ci/originals/bin/python
+    need_venv python3 target/ci/originals
+    target/ci/originals/bin/pip install -q swim-protocol==0.6.3 cbor2==6.2.1
+    # Yoton is a folder of Pyzo, which needs none of the rest.
+    target/ci/originals/bin/pip install -q --no-deps pyzo==4.22.0
+}
+
+need_kernel() {
+    export SWIM_KERNEL=all SWIM_KERNEL_SEED=${SWIM_KERNEL_SEED:-1}
+    need_released
+    .ci/need ip iproute2
+    .ci/need nft nftables
+    .ci/need promtool prometheus
+}
+
+# The programs that tests of the workspace start, except those that need_kernel brings.
+need_test_tools() {
+    .ci/need faketime faketime
+    .ci/need curl curl
+    .ci/need wget wget
+    .ci/need openssl openssl
+    .ci/need unshare util-linux
+    .ci/need ip iproute2
+    need_released
+    need_serf
+    need_originals
+}
