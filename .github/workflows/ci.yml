@@ -51,7 +51,7 @@ jobs:
       matrix:
         step: ${{ fromJSON(needs.list.outputs.steps) }}
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 190
     container:
       image: rust:1.95.0-bookworm
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0

@@ -17,11 +17,13 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
-    /// Windows has no Unix sockets for datagrams.
-    pub(crate) const ALL: &[Self] = if cfg!(windows) {
-        &[Self::Udp, Self::Udp6]
-    } else {
+    /// Windows has no Unix sockets for datagrams, and only Linux has abstract ones.
+    pub(crate) const ALL: &[Self] = if cfg!(target_os = "linux") {
         &[Self::Udp, Self::Udp6, Self::UnixPath, Self::UnixAbstract]
+    } else if cfg!(unix) {
+        &[Self::Udp, Self::Udp6, Self::UnixPath]
+    } else {
+        &[Self::Udp, Self::Udp6]
     };
 
     pub(crate) const fn as_str(self) -> &'static str {

@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use rustix::fs::{CWD, FileType, Mode, mknodat};
-
 /// Exit status and output of the program.
 #[derive(Debug)]
 pub(crate) struct Ended {
@@ -250,7 +248,7 @@ fn a_page_behind_a_symlink_is_replaced_and_the_link_stays() {
 #[test]
 fn a_page_can_be_written_to_a_pipe() {
     let pipe = folder("pipe").join("page.html");
-    mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let reader = thread::spawn({
         let pipe = pipe.clone();
         move || {

@@ -49,8 +49,8 @@ fn trials() -> Vec<Trial> {
             }
         }
     }
-    // The page lists all transports, but Windows has only some of them.
-    if cfg!(unix) {
+    // The page lists all transports, but only Linux has all of them.
+    if cfg!(target_os = "linux") {
         trials.push(page::trial("conformance", page::table(&trials)));
     }
     trials.extend(quick_start::trials());

@@ -22,7 +22,7 @@ mod places;
 mod runtime;
 #[path = "../../support/timeout.rs"]
 mod timeout;
-#[cfg(unix)]
+#[cfg(target_os = "linux")]
 mod unix;
 mod world;
 
@@ -49,6 +49,10 @@ fn main() {
 fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for &transport in Transport::ALL {
+        // The clients of these tests let the system choose their address. For Unix sockets, only Linux does that.
+        if transport == Transport::UnixPath && cfg!(not(target_os = "linux")) {
+            continue;
+        }
         for adapters in Adapters::all() {
             for (name, behaviour) in behaviours_over(transport) {
                 let title = format!("{}::{}::{name}", transport.as_str(), adapters.as_str());
@@ -59,8 +63,8 @@ fn trials() -> Vec<Trial> {
             }
         }
     }
-    // The page lists all transports, but Windows has only some of them.
-    if cfg!(unix) {
+    // The page lists all transports, but only Linux has all of them.
+    if cfg!(target_os = "linux") {
         trials.push(page::trial("server", page::table(&trials)));
     }
     trials
@@ -69,9 +73,9 @@ fn trials() -> Vec<Trial> {
 fn behaviours_over(transport: Transport) -> Vec<(&'static str, Behaviour)> {
     let of_all = [handlers::BEHAVIOURS, lifecycle::BEHAVIOURS].concat();
     let of_unix = match transport {
-        #[cfg(unix)]
+        #[cfg(target_os = "linux")]
         Transport::UnixAbstract => unix::BEHAVIOURS.to_vec(),
-        #[cfg(unix)]
+        #[cfg(target_os = "linux")]
         Transport::UnixPath => [unix::BEHAVIOURS, unix::OF_FILES].concat(),
         _ => Vec::new(),
     };

@@ -165,6 +165,7 @@ fn nodes_on_different_adapters_form_one_cluster_over_unix_sockets_and_leave_no_f
     assert_eq!(left, 0, "files of sockets are left");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn nodes_on_different_adapters_form_one_cluster_over_abstract_unix_sockets() {
     let places = ADAPTERS.map(|name| format!("unix:@swim-{}-{name}", std::process::id()));

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::UdpSocket;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
 
 use rustix::process::Signal;
 
@@ -94,8 +92,13 @@ fn the_watchdog_of_the_service_manager_is_notified_while_the_node_runs() {
 }
 
 /// systemd starts containers like this.
+#[cfg(target_os = "linux")]
 #[test]
 fn a_service_manager_with_an_abstract_socket_is_notified_while_names_are_looked_up() {
+    use std::net::UdpSocket;
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::SocketAddr;
+
     let name = format!("swim-notify-{}", std::process::id());
     let addr = SocketAddr::from_abstract_name(&name).expect("a name");
     let manager = UnixDatagram::bind_addr(&addr).expect("a socket");

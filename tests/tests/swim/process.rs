@@ -11,6 +11,7 @@ use std::sync::{Arc, Once};
 use std::thread;
 use std::time::{Duration, Instant};
 
+#[cfg(target_os = "linux")]
 use rustix::pipe::fcntl_setpipe_size;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
@@ -80,6 +81,10 @@ impl Swim {
         args: impl IntoIterator<Item = S>,
     ) -> (Self, PipeReader) {
         let (reader, mut stdout) = io::pipe().expect("a pipe");
+        if cfg!(not(target_os = "linux")) {
+            tests::cannot_run("only Linux can set the capacity of a pipe");
+        }
+        #[cfg(target_os = "linux")]
         fcntl_setpipe_size(&stdout, 4_096).expect("the least there is");
         stdout.write_all(before).expect("room for a page");
         let stderr = stdout.try_clone().expect("the same end");

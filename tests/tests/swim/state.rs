@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::process::Command;
 use std::time::Duration;
 
-use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::Signal;
 
 use crate::process::{NO_ROOM, Swim, eventually, has};
@@ -78,7 +78,7 @@ fn a_node_waits_for_its_last_state_to_be_written() {
     let mut alice = Swim::node("alice", &format!("--plain {state} --discover tasks.web --dns 127.0.0.1:1"));
     alice.addr();
     let pipe = scratch.path("alice.new");
-    mknodat(CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).expect("a pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo starts").success());
     alice.signal(Signal::TERM);
     alice.wait_for("ended", |_| true);
     assert!(!alice.has_ended(Duration::from_secs(6)), "it waits for its disk");

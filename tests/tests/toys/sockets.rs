@@ -1,11 +1,9 @@
 //! Sockets that are always ready, and sockets that break.
 
-use std::fs;
 use std::io::Write;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 
-use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 use smol::future::block_on;
 use socket2::Socket;
 use swim_core::{Addr, Instant, Machine, StreamId, StreamInput, Transmit};
@@ -125,7 +123,12 @@ fn a_broken_listener_is_bound_again_with_its_datagram_socket(on: Adapter) {
 }
 
 /// A second descriptor of the listener at this address. Only the test can break a socket that belongs to a driver.
+#[cfg(target_os = "linux")]
 fn listener_at(place: SocketAddr) -> Socket {
+    use std::fs;
+
+    use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
+
     let this = pidfd_open(getpid(), PidfdFlags::empty()).expect("this process");
     let numbers = fs::read_dir("/proc/self/fd").expect("descriptors").map(|entry| entry.unwrap().file_name());
     let numbers: Vec<_> = numbers.filter_map(|name| name.to_str()?.parse().ok()).collect();
@@ -134,4 +137,9 @@ fn listener_at(place: SocketAddr) -> Socket {
     let listens = |socket: &Socket| rustix::net::sockopt::socket_acceptconn(socket).unwrap_or(false);
     let is_there = |socket: &Socket| socket.local_addr().is_ok_and(|addr| addr.as_socket() == Some(place));
     sockets.find(|socket| listens(socket) && is_there(socket)).expect("a listener")
+}
+
+#[cfg(not(target_os = "linux"))]
+fn listener_at(_: SocketAddr) -> Socket {
+    tests::cannot_run("only Linux can copy a descriptor by its number without unsafe code")
 }
