@@ -403,7 +403,7 @@ fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
     let released = format!("{folder}/{commit}/swim");
     let rules = rules_of(commit);
 
-    let seed = crate::seed();
+    let seed = crate::trials::seed();
     let mut rng = SmallRng::seed_from_u64(seed);
     // Most hosts crash, and then any number of them crash or are cut off.
     let situations = [(true, false), (false, false), (false, true)].map(|(is_most, is_cut)| {

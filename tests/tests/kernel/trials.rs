@@ -45,7 +45,7 @@ pub(crate) fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn seed() -> u64 {
+pub(crate) fn seed() -> u64 {
     let given = std::env::var("SWIM_KERNEL_SEED").ok().and_then(|seed| seed.parse().ok());
     given.unwrap_or_else(|| swim_driver::epoch_now().get())
 }
