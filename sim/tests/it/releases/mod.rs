@@ -19,6 +19,7 @@ const V0_1: &[u8] = include_bytes!("81cf4bb.txt.gz");
 const V0_2: &[u8] = include_bytes!("4af54013.txt.gz");
 const V0_3: &[u8] = include_bytes!("e95c3cb8.txt.gz");
 const V0_4: &[u8] = include_bytes!("9a035194.txt.gz");
+const V0_5: &[u8] = include_bytes!("56150805.txt.gz");
 
 /// A file that a release has written, and the observation of its run, which is empty if it was not run.
 struct Entry {
@@ -152,8 +153,13 @@ fn scenarios_that_0_4_0_draws_keep_their_faults() {
 }
 
 #[test]
+fn scenarios_that_0_5_0_draws_keep_their_faults() {
+    compare(&entries(V0_5, "scenario"), 0, |entry| observe_scenario::scenario(&entry.file));
+}
+
+#[test]
 fn every_file_of_every_release_is_read() {
-    for record in [V0_1, V0_2, V0_3, V0_4] {
+    for record in [V0_1, V0_2, V0_3, V0_4, V0_5] {
         for entry in entries(record, "any") {
             assert_eq!(entry.plan().seed, entry.seed());
         }
@@ -162,12 +168,14 @@ fn every_file_of_every_release_is_read() {
             assert!(sim::scenario::text_of(&name).is_some(), "{name}");
         }
     }
-    for Entry { name, file, .. } in entries(V0_4, "scenario") {
-        assert_eq!(Scenario::parse(&name, &file, None).err(), None);
-    }
-    for entry in entries(V0_4, "messages") {
-        let plan = entry.messages();
-        assert_eq!(plan.scenario().map(|scenario| scenario.to_string()).ok(), plan.text);
+    for record in [V0_4, V0_5] {
+        for Entry { name, file, .. } in entries(record, "scenario") {
+            assert_eq!(Scenario::parse(&name, &file, None).err(), None);
+        }
+        for entry in entries(record, "messages") {
+            let plan = entry.messages();
+            assert_eq!(plan.scenario().map(|scenario| scenario.to_string()).ok(), plan.text);
+        }
     }
 }
 
