@@ -129,12 +129,25 @@ impl Cluster {
     }
 
     /// Processes reports until a condition holds, and returns the time that it took. Panics after `within`.
+    ///
+    /// The time for which the most starved node waited for a processor does not count: it measures the machine's load.
     pub(crate) fn wait(&mut self, what: &str, within: Duration, is_done: impl Fn(&Self) -> bool) -> Duration {
         let start = now();
+        let delays: Vec<_> = self.running().map(|host| (host, self.node(host).run_delay())).collect();
+        let elapsed = |cluster: &Self| {
+            let delays =
+                delays.iter().map(|&(host, before)| cluster.node(host).run_delay().saturating_sub(before));
+            (now() - start).saturating_sub(delays.max().unwrap_or_default())
+        };
+        let mut deadline = start + within;
         while !is_done(self) {
-            assert!(self.read_line(start + within), "not within {within:?}: {what}\n{}", self.diagnostics());
+            if !self.read_line(deadline) {
+                let left = within.saturating_sub(elapsed(self));
+                assert!(!left.is_zero(), "not within {within:?}: {what}\n{}", self.diagnostics());
+                deadline = now() + left;
+            }
         }
-        now() - start
+        elapsed(self)
     }
 
     /// Processes the next report. Returns false if there is none before the deadline.

@@ -151,6 +151,19 @@ impl Process {
         Duration::from_millis(ticks * 1_000 / TICKS)
     }
 
+    /// Time for which its threads were ready to run, but got no processor.
+    pub(crate) fn run_delay(&self) -> Duration {
+        let mut nanos = 0;
+        for thread in
+            fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("the node runs").flatten()
+        {
+            // A thread may have ended meanwhile.
+            let stat = fs::read_to_string(thread.path().join("schedstat")).unwrap_or_default();
+            nanos += stat.split(' ').nth(1).and_then(|delay| delay.parse().ok()).unwrap_or(0);
+        }
+        Duration::from_nanos(nanos)
+    }
+
     fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }

@@ -3,7 +3,7 @@
 //! Each time has two bounds, which are 1.5 times what the protocol promises for `Config::lan()`, because real machines
 //! are busy. The worst case limits every wait. What the protocol promises for 99 of 100 runs limits medians only,
 //! because a single run may be the hundredth. Medians over the adapters reveal a slow protocol, medians over the
-//! scenarios a slow adapter.
+//! scenarios a slow adapter. No time includes what a node has waited for a processor.
 
 use std::fmt::Write as _;
 use std::fs;
