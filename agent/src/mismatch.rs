@@ -128,22 +128,27 @@ const SERF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether an agent of Serf or Consul listens at this address. Blocks for up to 1.5 s.
 pub(crate) fn is_serf_agent(addr: &Addr) -> bool {
-    let Some(Ok(response)) = addr.as_ip().map(ping_serf) else { return false };
+    let Some(addr) = addr.as_ip() else { return false };
+    ping_serf(addr, SERF_TIMEOUT, SERF_TIMEOUT).is_ok_and(is_serf_response)
+}
+
+fn is_serf_response(response: [u8; 2]) -> bool {
     // Unencrypted messages (ack, error, compressed) start with their type and a MessagePack map, encrypted ones with
     // their type and the length of the message in four bytes.
     matches!(response, [2 | 9 | 13, 0x81..=0x8f] | [10, 0])
 }
 
-/// Returns the first bytes of the response. Fails if the peer speaks first: a node of swim does, and must not receive
-/// the ping.
-fn ping_serf(addr: SocketAddr) -> io::Result<[u8; 2]> {
-    let mut stream = TcpStream::connect_timeout(&addr, SERF_TIMEOUT)?;
-    stream.set_read_timeout(Some(SERF_TIMEOUT))?;
+/// Returns the first bytes of the response. Fails if the peer speaks first, within `greeting_timeout`: a node of swim
+/// does, and must not receive the ping.
+fn ping_serf(addr: SocketAddr, greeting_timeout: Duration, timeout: Duration) -> io::Result<[u8; 2]> {
+    let mut stream = TcpStream::connect_timeout(&addr, timeout)?;
+    stream.set_read_timeout(Some(greeting_timeout))?;
     match stream.read(&mut [0]) {
         Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {}
         greeted => return Err(greeted.err().unwrap_or_else(|| io::ErrorKind::InvalidData.into())),
     }
     stream.write_all(SERF_PING)?;
+    stream.set_read_timeout(Some(timeout))?;
     let mut response = [0; 2];
     stream.read_exact(&mut response)?;
     Ok(response)
@@ -169,7 +174,7 @@ mod tests {
     /// Returns the bytes that a listener with this greeting receives, and whether the probe identifies an agent.
     fn probe(greeting: &'static [u8], answer: &'static [u8]) -> (Vec<u8>, bool) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let addr = listener.local_addr().expect("an address").into();
+        let addr = listener.local_addr().expect("an address");
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("the probe");
             stream.write_all(greeting).expect("it listens");
@@ -179,7 +184,10 @@ mod tests {
             received.truncate(len);
             received
         });
-        let is_serf_agent = is_serf_agent(&addr);
+        // Only a listener that never greets lets a timeout expire.
+        let far = Duration::from_secs(120);
+        let greeting_timeout = if greeting.is_empty() { Duration::from_millis(1) } else { far };
+        let is_serf_agent = ping_serf(addr, greeting_timeout, far).is_ok_and(is_serf_response);
         (server.join().expect("it ends"), is_serf_agent)
     }
 
