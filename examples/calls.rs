@@ -15,6 +15,8 @@ use adapter_tokio::{Error, Key};
 const SQUARE: Topic<u32, (u32, String)> = Topic::new("math/square");
 const NEWS: Topic<String> = Topic::new("example/news");
 
+const MINUTE: Duration = Duration::from_secs(60);
+
 static HAS_CRASHED: AtomicBool = AtomicBool::new(false);
 
 #[tokio::main]
@@ -46,7 +48,7 @@ async fn main() -> Result<(), Error> {
 
     for number in 1..=5 {
         // A request whose member is lost may have run. Squaring a number twice does no harm, so it is sent again.
-        let ask = CallOptions::new().idempotent();
+        let ask = CallOptions::new().idempotent().timeout(MINUTE).wait_for_handler(MINUTE);
         let (square, name) = alice.ask_with(Dest::Any, &SQUARE, &number, ask).await?;
         println!("{name} squares {number}: {square}");
     }

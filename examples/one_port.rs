@@ -9,7 +9,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use adapter_tokio::talk::{Dest, StoreConfig, Talk, Topic, member};
+use adapter_tokio::talk::{CallOptions, Dest, StoreConfig, Talk, Topic, member};
 use adapter_tokio::{Error, Handle, Key, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -137,7 +137,8 @@ async fn main() -> Result<(), Error> {
 
     // Messages and key-values work as on the sockets that a member opens itself.
     alice.serve(&GREET, 16, |name, _request| async move { Ok(format!("hello {name}")) })?;
-    println!("alice answers: {}", bob.ask(Dest::Any, &GREET, &"bob".to_owned()).await?);
+    let options = CallOptions::keep_trying(Duration::from_secs(60));
+    println!("alice answers: {}", bob.ask_with(Dest::Any, &GREET, &"bob".to_owned(), options).await?);
     alice.store(StoreConfig::new())?.set("task:1", "x".repeat(1_000_000))?;
     bob.store(StoreConfig::new())?;
     if let Some(change) = bob.watch_store("task:")?.next().await {
@@ -192,7 +193,9 @@ mod tests {
         alice.serve(&GREET, 1, |name, _| async { Ok(name) })?;
         let (bob, _) = ends.block_on(start("bob", "127.0.0.1:0", Some(addr)))?;
         // The call leaves an open link behind.
-        ends.block_on(async { bob.ask(Dest::Any, &GREET, &String::new()).await }).expect("a response");
+        let options = CallOptions::keep_trying(TIMEOUT);
+        ends.block_on(async { bob.ask_with(Dest::Any, &GREET, &String::new(), options).await })
+            .expect("a response");
         drop(ends);
         stays
             .block_on(alice.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 1)))

@@ -15,6 +15,7 @@
 //! let (bob, _) = member("docs", "bob", key).bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
 //!
 //! alice.serve(&ADD, 16, |(a, b), _request| async move { Ok(a + b) })?;
+//! # bob.timeout(std::time::Duration::from_secs(120), bob.wait_for(|_| bob.serving(&ADD).len() == 1)).await?;
 //! // Calls any member that serves the topic.
 //! assert_eq!(bob.ask(Dest::Any, &ADD, &(1, 2)).await?, 3);
 //! # Ok(())

@@ -14,6 +14,7 @@
 //! let (bob, _) = member("docs", "bob", key).bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
 //!
 //! alice.serve(&ADD, 4, |(a, b), _request| Ok(a + b))?;
+//! # bob.wait_for(std::time::Duration::from_secs(120), |_| bob.serving(&ADD).len() == 1);
 //! // Calls any member that serves the topic.
 //! assert_eq!(bob.ask(Dest::Any, &ADD, &(1, 2))?, 3);
 //! # Ok(())

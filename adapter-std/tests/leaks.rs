@@ -3,6 +3,9 @@
 #![cfg(target_os = "linux")]
 
 mod common;
+#[path = "../../tests/src/ports.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with the tests of all adapters")]
+mod ports;
 
 use std::fs;
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -141,7 +144,9 @@ struct FarEnds {
 
 impl Busy {
     fn new() -> Self {
-        let (handle, mut events): Running = toy();
+        // One test binds this port again.
+        let sockets = Sockets::bind(ports::free_addr()).unwrap();
+        let (handle, mut events): Running = adapter_std::spawn(Toy::default(), sockets).unwrap();
         let silent = TcpStream::connect(ip(&handle)).unwrap();
         assert_eq!(next(&mut events), Seen::Accepted(StreamId::Accepted(1)));
 
@@ -177,7 +182,12 @@ fn full_backlog() -> (Socket, Vec<Socket>) {
 /// Runs these tests one after the other, because they count the threads and descriptors of the process.
 fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+    let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    // The machines of the previous test may still be closing their sockets.
+    await_no_threads();
+    // The first port opens a socket that stays.
+    let _port = ports::free_addr();
+    turn
 }
 
 /// Waits, because the system still lists a thread for a moment after it was joined.

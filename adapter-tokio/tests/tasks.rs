@@ -48,7 +48,8 @@ async fn tasks_can_store_destinations_and_handlers_can_return_any_error() {
         assert_eq!(fault, CallError::refused(why));
     }
     let unknown = Topic::<(), ()>::new("shop/unknown");
-    let fault = cluster.ask(Dest::Any, &unknown, &()).await.expect_err("there is none");
+    let options = CallOptions::new().timeout(TIMEOUT);
+    let fault = cluster.ask_with(Dest::Any, &unknown, &(), options).await.expect_err("there is none");
     assert_eq!(fault.to_string(), "no member serves the topic \"shop/unknown\"");
 }
 
@@ -62,6 +63,8 @@ fn a_member_whose_runtime_ends_leaves_the_cluster() {
     drop(within);
     ends.block_on(async {
         let (bob, _) = start("bob").join(alice.local_addr()).spawn().expect("it starts");
+        // Otherwise it would know no member to notify.
+        bob.timeout(TIMEOUT, bob.wait_for(|members| members.len() == 2)).await.expect("they meet");
         tokio::spawn(async move { bob.wait_for(|_| false).await });
     });
     stays.block_on(async {

@@ -3,6 +3,7 @@
 //! It differs from the built-in harness in two ways. A test can find at run time that this machine lacks something, and is
 //! then reported as ignored, with the reason. And many tests run at once, because they mostly wait for processes and sockets.
 
+mod ports;
 pub mod udp;
 
 use std::fmt::Display;
@@ -11,6 +12,8 @@ use std::panic::{self, AssertUnwindSafe};
 #[doc(hidden)]
 pub use inventory::submit;
 use libtest_mimic::{Arguments, Completion, Conclusion, Trial};
+
+pub use crate::ports::{bind_addr, free_addr};
 
 /// More would let nodes with short timeouts starve each other on two cores.
 const TESTS_AT_ONCE: usize = 16;
@@ -31,6 +34,10 @@ struct Missing(String);
 pub fn run(trials: Vec<Trial>) -> Conclusion {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(TESTS_AT_ONCE);
+    if cfg!(unix) && !arguments.list {
+        // Reserves ports now. Later, a child process could inherit a socket that checks a port, and hold it until `exec`.
+        let _first = free_addr();
+    }
     libtest_mimic::run(&arguments, trials)
 }
 
@@ -76,6 +83,12 @@ mod tests {
         assert!(
             matches!(completion, Ok(Completion::Ignored { reason: Some(reason) }) if reason == "no IPv6")
         );
+    }
+
+    #[test]
+    fn no_port_is_returned_twice_also_beyond_one_block() {
+        let ports: std::collections::BTreeSet<_> = (0..1_200).map(|_| free_addr().port()).collect();
+        assert_eq!(ports.len(), 1_200);
     }
 
     #[test]

@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 use std::fs;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use swim_core::Addr;
+use tests::bind_addr;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transport {
@@ -59,8 +60,8 @@ impl Places {
         let number = self.taken.replace(self.taken.get() + 1);
         let file = self.folder.join(number.to_string());
         match self.transport {
-            Transport::Udp => SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into(),
-            Transport::Udp6 => SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into(),
+            Transport::Udp => bind_addr(Ipv4Addr::LOCALHOST).into(),
+            Transport::Udp6 => bind_addr(Ipv6Addr::LOCALHOST).into(),
             Transport::UnixPath => Addr::unix_path(file.to_str().expect("UTF-8").as_bytes()).expect("short"),
             // An abstract name may contain any bytes.
             Transport::UnixAbstract => {

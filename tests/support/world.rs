@@ -44,17 +44,18 @@ pub(crate) struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let keyring = Keyring::sealed(Key::from_bytes([7; 32]));
-        Self { config: quick(), keyring, bind: None, advertised: None, on_drop: None }
+        Self { config: patient(), keyring, bind: None, advertised: None, on_drop: None }
     }
 }
 
-/// Probes ten times as fast as usual, with a longer suspicion for members that get no processor time.
-fn quick() -> Config {
+/// Gossip is fast, but a member may wait for a processor for a minute: it is not declared dead, and its leave does not
+/// time out. A trial that waits for one of these calls [`Member::lose_patience`].
+fn patient() -> Config {
     let mut config = Config::local();
-    config.probe_interval /= 10;
-    config.probe_timeout /= 4;
     config.gossip_interval /= 10;
-    config.suspicion_multiplier *= 10;
+    config.suspicion_multiplier = 100;
+    config.leave_timeout = Duration::from_secs(60);
+    config.stream_timeout = Duration::from_secs(60);
     config
 }
 
@@ -159,6 +160,16 @@ impl Member {
 
     pub(crate) fn join(&self, seed: &Addr) {
         self.handle.join(std::slice::from_ref(seed));
+    }
+
+    /// Shortens the timeouts, so that the node soon gives up on a member that has ended.
+    pub(crate) fn lose_patience(&self) {
+        let mut config = patient();
+        config.probe_interval /= 10;
+        config.probe_timeout /= 4;
+        config.suspicion_multiplier = 30;
+        config.leave_timeout = Config::local().leave_timeout;
+        self.handle.with_time(|node, now| node.reconfigure(now, config)).expect("valid settings");
     }
 
     /// Waits for the next event that matches. Panics after the timeout.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use adapter_smol::talk::{Dest, StoreConfig, Talk, Topic, member};
+use adapter_smol::talk::{CallOptions, Dest, StoreConfig, Talk, Topic, member};
 use adapter_smol::{Events, Fact, Handle, Key, Transport};
 use smol::channel::{Receiver, Sender, unbounded};
 use smol::future::FutureExt;
@@ -143,6 +143,10 @@ fn start(name: &str, transport: Member) -> (Handle<Talk>, Events<Talk>) {
     builder.transport(transport).spawn().expect("a member")
 }
 
+fn patiently() -> CallOptions {
+    CallOptions::new().timeout(LIMIT).wait_for_handler(LIMIT)
+}
+
 fn run(test: impl Future<Output = ()>) {
     let late = async {
         smol::Timer::after(LIMIT).await;
@@ -160,7 +164,10 @@ fn messages_and_key_values_use_the_transport_of_the_program() {
             [("bob", 2), ("carol", 3)].map(|(name, n)| start(name, network.member(n)));
         alice.serve(&LENGTH, 4, |text, _request| async move { Ok(text.len()) }).expect("room");
         let text = "x".repeat(3_000_000);
-        assert_eq!(bob.ask(Dest::Any, &LENGTH, &text).await.expect("an answer"), text.len());
+        assert_eq!(
+            bob.ask_with(Dest::Any, &LENGTH, &text, patiently()).await.expect("an answer"),
+            text.len()
+        );
 
         carol.store(StoreConfig::new()).expect("room").set("big", vec![1; 1_000_000]).expect("room");
         bob.store(StoreConfig::new()).expect("room");
@@ -181,7 +188,10 @@ fn streams_of_a_member_that_ends_are_aborted_and_not_finished() {
         let (alice, _events) = start("alice", network.member(1));
         let (bob, _) = start("bob", network.member(2));
         alice.serve(&LENGTH, 4, |text, _request| async move { Ok(text.len()) }).expect("room");
-        assert_eq!(bob.ask(Dest::Any, &LENGTH, &"four".into()).await.expect("an answer"), 4);
+        assert_eq!(
+            bob.ask_with(Dest::Any, &LENGTH, &"four".into(), patiently()).await.expect("an answer"),
+            4
+        );
         let before = network.aborted.load(Relaxed);
         bob.abort();
         while network.aborted.load(Relaxed) == before {
@@ -197,7 +207,10 @@ fn a_flood_of_datagrams_leaves_time_for_streams() {
         let (alice, _events) = start("alice", network.member(1));
         let (bob, _) = start("bob", Member { is_flooded: true, ..network.member(2) });
         alice.serve(&LENGTH, 4, |text, _request| async move { Ok(text.len()) }).expect("room");
-        assert_eq!(bob.ask(Dest::Any, &LENGTH, &"four".into()).await.expect("an answer"), 4);
+        assert_eq!(
+            bob.ask_with(Dest::Any, &LENGTH, &"four".into(), patiently()).await.expect("an answer"),
+            4
+        );
         bob.leave().await;
     });
 }

@@ -96,7 +96,8 @@ impl Machine for Toy {
 
     fn handle_datagram(&mut self, _now: Instant, from: &Addr, datagram: &mut [u8]) {
         if datagram == b"panic" {
-            panic!("the toy was asked to panic");
+            // Unlike `panic!`, this prints nothing.
+            std::panic::resume_unwind(Box::new("the toy was asked to panic"));
         }
         if datagram.starts_with(b"ping") {
             datagram[1] = b'o';

@@ -3,6 +3,9 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod leaving;
+#[path = "../../../tests/src/ports.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with the tests of all adapters")]
+mod ports;
 mod sockets;
 mod talk;
 mod versions;

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use crate::common::localhost;
+use crate::ports::free_addr;
 use adapter_std::{BindError, Sockets, epoch_now, seed};
 
 #[test]
@@ -26,7 +27,7 @@ fn a_port_in_use_is_an_error() {
     );
     assert!(error.source().is_some());
 
-    let tcp = TcpListener::bind(localhost()).unwrap();
+    let tcp = TcpListener::bind(free_addr()).unwrap();
     let taken = tcp.local_addr().unwrap();
     let error = Sockets::bind(taken).unwrap_err();
     assert_eq!(error.to_string(), format!("cannot listen for TCP connections on {taken}"));

@@ -1,7 +1,6 @@
 //! Ctrl-C: the results so far are printed, and files are complete.
 
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, ChildStdout, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -84,7 +83,6 @@ fn a_replay_can_be_interrupted() {
 
 #[test]
 fn a_check_of_determinism_can_be_interrupted() {
-    let other = file("other.sh", "#!/bin/sh\nkill -INT $PPID\n");
-    std::fs::set_permissions(&other, std::fs::Permissions::from_mode(0o755)).unwrap();
-    sim(&format!("determinism --seeds 0..1 --class s --other {other}")).printed(130);
+    // A script that was just written cannot be executed while the child process of another test has inherited its file.
+    sim("determinism --seeds 0..1 --class s --other tests/it/interrupt_parent").printed(130);
 }

@@ -2,13 +2,14 @@
 
 #![cfg(target_os = "linux")]
 
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, Shutdown, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 use std::thread;
 
+use crate::ports::free_addr;
 use crate::quiet::{Quiet, turn};
 use swim_driver::{Driving, Handle, Options, Sockets, Source, start};
 
@@ -65,7 +66,7 @@ impl Wake for WakeFlag {
 }
 
 fn quiet() -> (Handle<Quiet>, Driving<Quiet>) {
-    let sockets = Sockets::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
+    let sockets = Sockets::bind(free_addr()).unwrap();
     let (handle, _, driving) = start(Quiet::default(), sockets, Options::default());
     (handle, driving)
 }

@@ -9,10 +9,14 @@ use std::time::Duration;
 use swim_core::{ClusterId, Config, Instant, Keyring, Local, Name, Node};
 use swim_driver::talk::options;
 use swim_driver::{Driving, Handle, Progress, Sockets, epoch_now, seed, start};
-use swim_talk::{Bytes, CallError, CallErrorKind, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic};
+use swim_talk::{
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic,
+};
 
 /// Number of concurrent calls.
 const AT_ONCE: usize = 16;
+/// Far longer than any step of a test takes.
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ECHO: Topic<Bytes, Bytes, Raw> = Topic::new("echo");
 
 fn member(name: &str, config: TalkConfig) -> (Handle<Talk>, Driving<Talk>) {
@@ -60,11 +64,12 @@ fn drive(driving: &Driving<Talk>) -> Poll<()> {
 #[allow(clippy::disallowed_methods, reason = "the members wait for each other's sockets")]
 #[track_caller]
 fn drive_until<T>(members: [&Driving<Talk>; 2], mut what: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..1_000 {
+    let pause = Duration::from_micros(500);
+    for _ in 0..TIMEOUT.as_micros() / (2 * pause).as_micros() {
         if let Some(found) = what() {
             return found;
         }
-        members.map(drive).iter().for_each(|_| std::thread::sleep(Duration::from_micros(500)));
+        members.map(drive).iter().for_each(|_| std::thread::sleep(pause));
     }
     panic!("timed out");
 }
@@ -83,7 +88,8 @@ fn messages_of_several_tasks_are_sent_with_two_writes_and_a_single_call_immediat
         Poll::Pending => None,
     };
     let writes = |member: &Handle<Talk>| member.stats().stream_writes;
-    let ask = || Box::pin(caller.ask(Dest::Any, &ECHO, &Bytes::from_static(b"hi")));
+    let patiently = CallOptions::new().timeout(TIMEOUT);
+    let ask = || Box::pin(caller.ask_with(Dest::Any, &ECHO, &Bytes::from_static(b"hi"), patiently));
 
     // The first call opens the link. After that, a single call is written immediately, without a turn of the driver.
     let mut first = ask();
@@ -126,7 +132,8 @@ fn the_waker_of_a_dropped_future_is_dropped() {
     let task = Arc::new(Task);
     let waker = Waker::from(Arc::clone(&task));
     let mut reading = Box::pin(member.read(7, |_, _| None::<()>));
-    let mut call = Box::pin(member.ask(Dest::Any, &ECHO, &Bytes::new()));
+    let mut call =
+        Box::pin(member.ask_with(Dest::Any, &ECHO, &Bytes::new(), CallOptions::keep_trying(TIMEOUT)));
     assert!(reading.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     assert!(call.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     drop(waker);

@@ -157,7 +157,9 @@ fn the_files_have_the_requested_mode() {
 /// E02: the maximum length, and one byte more.
 #[test]
 fn a_name_that_is_too_long_is_an_error() {
-    let name = |len| Addr::unix_abstract(&[b'x'; 107][..len]).unwrap();
+    // All processes of the machine share these names.
+    let longest = format!("{:x<107}", std::process::id());
+    let name = |len| Addr::unix_abstract(&longest.as_bytes()[..len]).unwrap();
     drop(Sockets::bind(name(UNIX_NAME_MAX)).unwrap());
     let error = Sockets::bind(name(UNIX_NAME_MAX + 1)).unwrap_err();
     assert!(matches!(error, BindError::TooLong { max: UNIX_NAME_MAX, .. }));

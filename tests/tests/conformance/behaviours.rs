@@ -6,6 +6,7 @@ use std::time::Duration;
 use smol::Timer;
 use swim_core::{Fact, Key, Keyring, Node, RegisterError};
 use swim_driver::Error;
+use tests::bind_addr;
 
 use crate::log;
 use crate::page::list;
@@ -64,6 +65,8 @@ fn a_register_reaches_all_watchers(world: &World) {
 fn a_member_that_is_shut_down_is_detected_as_failed(world: &World) {
     let [crashed, mut b, mut c] = world.cluster(["a", "b", "c"]);
     crashed.handle.shutdown();
+    b.lose_patience();
+    c.lose_patience();
     for member in [&mut b, &mut c] {
         let fact = member.wait_for(|fact| matches!(fact, Fact::Failed { .. } | Fact::Left { .. }));
         assert!(matches!(fact, Fact::Failed { .. }), "{fact:?}");
@@ -87,6 +90,10 @@ fn a_member_whose_sockets_close_is_reported_as_exited(world: &World) {
         }
     });
     ended.handle.shutdown();
+    if cfg!(windows) {
+        b.lose_patience();
+        c.lose_patience();
+    }
     for member in [&mut b, &mut c] {
         let fact = member.wait_for(|fact| matches!(fact, Fact::Exited { .. } | Fact::Failed { .. }));
         // Windows may reset the streams, and reports a refusal only after its retries.
@@ -213,6 +220,7 @@ fn dropping_the_last_handle_ends_the_node_at_once_otherwise(world: &World) {
     let Member { handle, mut events } = rude;
     drop(handle);
     while events.next().is_some() {}
+    a.lose_patience();
     let fact = a.wait_for(|fact| matches!(fact, Fact::Failed { .. } | Fact::Left { .. }));
     assert!(matches!(fact, Fact::Failed { .. }), "{fact:?}");
 }
@@ -265,6 +273,8 @@ fn waiting_for_the_end_ends_when_nothing_is_open(world: &World) {
         assert!(!a.handle.is_closed() && !b.handle.is_closed());
         a.handle.abort();
         assert!(a.handle.is_closed());
+        // No member is left to confirm it.
+        b.lose_patience();
         b.handle.with_time(Node::leave);
         ended.join().expect("it is told");
         left.join().expect("it is told");
@@ -290,7 +300,7 @@ fn the_advertised_address_may_differ_from_the_bound_one(world: &World) {
 
 fn one_socket_serves_both_families(world: &World) {
     let mut both = world.node_with("both", bound_to(Ipv6Addr::UNSPECIFIED.into()));
-    let bind = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into());
+    let bind = Some(bind_addr(Ipv4Addr::LOCALHOST).into());
     let mut four = world.node_with("four", Settings { bind, ..Settings::default() });
     let mut six = world.node_with("six", bound_to(Ipv6Addr::UNSPECIFIED.into()));
     four.join(&both.addr());
@@ -304,7 +314,7 @@ fn one_socket_serves_both_families(world: &World) {
 /// A stream still reaches the other node, so it joins.
 fn a_node_on_ipv4_alone_warns_that_it_cannot_send_to_ipv6(world: &World) {
     let six = world.node("six");
-    let bind = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into());
+    let bind = Some(bind_addr(Ipv4Addr::LOCALHOST).into());
     let mut four = world.node_with("four", Settings { bind, ..Settings::default() });
     four.join(&six.addr());
     while four.handle.stats().unreachable_families == 0 {

@@ -1,9 +1,11 @@
 //! The example program of each adapter's documentation, run twice: each member finds the other and reads its register.
 
 use std::fmt::Display;
+use std::net::Ipv4Addr;
 
 use adapter_std::{Error, Key};
 use libtest_mimic::Trial;
+use tests::bind_addr;
 
 use crate::adapter::Adapter;
 use crate::log;
@@ -76,7 +78,7 @@ fn read_each_other(mut alice: Member, mut bob: Member) {
 }
 
 fn start(adapter: Adapter, name: &str, other: Option<impl Display>) -> Member {
-    try_start(adapter, name, "127.0.0.1:0", other).expect("it starts")
+    try_start(adapter, name, &bind_addr(Ipv4Addr::LOCALHOST).to_string(), other).expect("it starts")
 }
 
 fn try_start(adapter: Adapter, name: &str, bind: &str, other: Option<impl Display>) -> Result<Member, Error> {

@@ -3,13 +3,16 @@
 use std::future::Future;
 use std::time::Duration;
 
-use adapter_tokio::{Change, Changes, Fact, Handle, Key, member};
+use adapter_tokio::{Change, Changes, Config, Fact, Handle, Key, member};
+use tests::free_addr;
 
 /// Far more than any step takes.
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn start(name: &str, role: &str, seed: Option<&Handle>) -> Handle {
-    let builder = member("changes", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0").set("role", role);
+    let builder = member("changes", name, Key::from_bytes([7; 32])).bind(free_addr()).set("role", role);
+    // A member that waits for a processor is not removed.
+    let builder = builder.config(Config::lan().with(|config| config.suspicion_multiplier = 100));
     let builder = seed.iter().fold(builder, |builder, seed| builder.join(seed.local_addr()));
     builder.spawn().expect("a member").0
 }
@@ -73,12 +76,12 @@ async fn members_that_keep_their_state_find_each_other_after_all_were_stopped() 
         let builder = member("changes", name, Key::from_bytes([7; 32])).bind(format!("127.0.0.1:{port}"));
         builder.state_file(folder.join("new").join(name))
     };
-    let alice = start("alice", 0).spawn().expect("a member").0;
+    let ports = [free_addr().port(), free_addr().port()];
+    let alice = start("alice", ports[0]).spawn().expect("a member").0;
     alice.set("role", "primary").expect("a register");
-    let bob = start("bob", 0).join(alice.local_addr()).spawn().expect("a member").0;
+    let bob = start("bob", ports[1]).join(alice.local_addr()).spawn().expect("a member").0;
     soon(bob.wait_for(|members| members.len() == 2)).await;
     soon(alice.wait_for(|members| members.len() == 2)).await;
-    let ports = [&alice, &bob].map(|member| member.local_addr().as_ip().expect("an IP address").port());
     alice.shutdown().await;
     bob.shutdown().await;
     drop((alice, bob));

@@ -73,7 +73,8 @@ fn a_service_that_was_started_by_its_former_name_responds() {
                 let (alice, _) = member("alice").spawn()?;
                 let (bob, _) = member("bob").join(alice.local_addr()).spawn()?;
                 let _service = $adapter::talk::serve(&alice, &ADD, 16, |(a, b), _| async move { Ok(a + b) })?;
-                Ok::<i32, $adapter::Error>(bob.ask(Dest::Any, &ADD, &(1, 2)).await?)
+                let patiently = $adapter::talk::CallOptions::keep_trying(std::time::Duration::from_secs(120));
+                Ok::<i32, $adapter::Error>(bob.ask_with(Dest::Any, &ADD, &(1, 2), patiently).await?)
             }
         };
     }

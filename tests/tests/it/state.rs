@@ -99,7 +99,12 @@ async fn a_full_disk_leaves_the_saved_state_and_does_not_keep_a_member_from_leav
     let alice = folder.start("alice").expect("it starts");
     // The new content is written to this file first. It exists while a write is in progress.
     let new = folder.0.join("state.new");
-    assert!((0..10_000_000).any(|_| std::os::unix::fs::symlink("/dev/full", &new).is_ok()));
+    let linked = alice.timeout(std::time::Duration::from_secs(120), async {
+        while std::os::unix::fs::symlink("/dev/full", &new).is_err() {
+            alice.sleep(std::time::Duration::from_millis(1)).await;
+        }
+    });
+    linked.await.expect("the write ends");
     alice.set("role", "new").expect("a register");
     assert!(alice.leave().await);
     fs::remove_file(new).expect("the link");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use adapter_tokio::talk::{StoreConfig, StoreWrite, Talk, member};
 use adapter_tokio::{Handle, Key};
+use tests::free_addr;
 
 /// Far more than any step takes.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -22,7 +23,7 @@ async fn until(what: &str, is_true: impl Fn() -> bool) {
 }
 
 fn start(number: usize, seed: Option<&Handle<Talk>>) -> Handle<Talk> {
-    let builder = member("stores", &format!("m{number}"), Key::from_bytes([7; 32])).bind("127.0.0.1:0");
+    let builder = member("stores", &format!("m{number}"), Key::from_bytes([7; 32])).bind(free_addr());
     let builder = seed.iter().fold(builder, |builder, seed| builder.join(seed.local_addr()));
     builder.spawn().expect("a member").0
 }
@@ -34,8 +35,8 @@ fn knows_all(member: &Handle<Talk>, owners: usize) -> bool {
 #[test]
 fn members_on_threads_and_on_smol_read_and_watch_each_other() {
     let key = || Key::from_bytes([7; 32]);
-    let alice = adapter_std::talk::member("stores", "alice", key()).bind("127.0.0.1:0").spawn().unwrap().0;
-    let bob = adapter_smol::talk::member("stores", "bob", key()).bind("127.0.0.1:0");
+    let alice = adapter_std::talk::member("stores", "alice", key()).bind(free_addr()).spawn().unwrap().0;
+    let bob = adapter_smol::talk::member("stores", "bob", key()).bind(free_addr());
     let bob = bob.join(alice.local_addr()).spawn().unwrap().0;
     let own = alice.store_with(StoreConfig::new(), StoreWrite::new().set("role", "indexer")).unwrap();
     let mut at_alice = alice.watch_store("task:").unwrap();

@@ -237,7 +237,8 @@ fn a_handler_knows_whether_its_caller_is_proven(adapters: Adapters) {
 fn a_handler_that_panics_fails_only_its_own_call(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
     alice.serve(&WORDS, |word| async move {
-        if word == "panic" { panic!("as the caller wants") } else { Ok(word) }
+        // Unlike `panic!`, this prints nothing.
+        if word == "panic" { std::panic::resume_unwind(Box::new("as the caller wants")) } else { Ok(word) }
     });
     for _ in 0..2 * AT_ONCE {
         assert_eq!(bob.ask(&WORDS, "panic").map_err(|fault| fault.kind()), Err(CallErrorKind::Refused));

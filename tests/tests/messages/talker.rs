@@ -1,6 +1,7 @@
 //! Members that exchange messages, on any adapter. Only this file distinguishes them.
 
 use std::future::Future;
+use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -60,10 +61,11 @@ pub(crate) enum Talker {
 impl Talker {
     fn start(adapter: Adapter, name: &str, seed: Option<&str>, has_identity: bool, config: Config) -> Self {
         let identity = has_identity.then(|| identity(name));
+        let addr = tests::bind_addr(Ipv4Addr::LOCALHOST);
         macro_rules! start {
             ($adapter:ident) => {{
                 let key = Key::from_bytes([7; 32]);
-                let member = $adapter::talk::member("messages", name, key).config(config).bind("127.0.0.1:0");
+                let member = $adapter::talk::member("messages", name, key).config(config).bind(addr);
                 let member = seed.into_iter().fold(member, |member, seed| member.join(seed));
                 let member = match identity {
                     Some(identity) => member.identity(identity).require_identities(),
@@ -141,7 +143,7 @@ impl Talker {
 
     /// Calls with the default timeout for finding a member that serves the topic.
     pub(crate) fn ask_soon(&self, to: Dest<'_>, topic: &TextTopic, value: &str) -> Result<String, CallError> {
-        self.ask_as(to, topic, value, CallOptions::new())
+        self.ask_as(to, topic, value, CallOptions::new().timeout(TIMEOUT))
     }
 
     fn ask_as(
@@ -282,7 +284,7 @@ fn with_long_timeout() -> CallOptions {
 /// members miss updates, which only probes reveal.
 fn config(members: usize) -> Config {
     if members > 8 {
-        return Config::lan();
+        return Config::lan().with(|config| config.suspicion_multiplier = 100);
     }
     let mut config = Config::local();
     config.gossip_interval /= 10;

@@ -27,7 +27,9 @@ macro_rules! members {
         let mut members: Vec<Handle<Talk>> = Vec::new();
         for number in 0..$count {
             let key = Key::from_bytes([7; 32]);
-            let member = $adapter::talk::member("programs", &format!("m{number}"), key).bind("127.0.0.1:0");
+            // A member of another test may get the port of one that has left, so each test has its own cluster.
+            let cluster = concat!("programs-", line!());
+            let member = $adapter::talk::member(cluster, &format!("m{number}"), key).bind("127.0.0.1:0");
             let member = members.iter().fold(member, |member, other| member.join(other.local_addr()));
             members.push(member.spawn().expect("it starts").0);
         }
@@ -54,12 +56,13 @@ async fn tasks_and_time(cluster: Handle<Talk>) -> Result<(), Error> {
 
     // A service outlives the task that `serve` returns, and ends when that is aborted.
     drop(cluster.serve(&ADD, 2, |(a, b), _request| async move { Ok(a + b) })?);
-    assert_eq!(cluster.ask(Dest::Any, &ADD, &(1, 2)).await?, 3);
+    let patiently = CallOptions::new().timeout(TIMEOUT).wait_for_handler(TIMEOUT);
+    assert_eq!(cluster.ask_with(Dest::Any, &ADD, &(1, 2), patiently).await?, 3);
     let other = Topic::<(), ()>::new("other");
     let service = cluster.serve(&other, 2, |(), _request| async { Ok(()) })?;
-    cluster.ask(Dest::Any, &other, &()).await?;
+    cluster.ask_with(Dest::Any, &other, &(), patiently).await?;
     service.abort();
-    let at_once = CallOptions::new().wait_for_handler(Duration::ZERO);
+    let at_once = patiently.wait_for_handler(Duration::ZERO);
     let ended = cluster.timeout(TIMEOUT, async {
         while cluster.ask_with(Dest::Any, &other, &(), at_once).await.is_ok() {
             cluster.sleep(Duration::from_millis(1)).await;

@@ -224,7 +224,7 @@ fn commands_of_swim_work_on_an_agent_of_serf() {
         ("members --tag role=d. --json", r#""role":"db""#),
         ("set zone=b", "set 1 tag"),
         ("members", "zone=b"),
-        ("query uptime --timeout 1s", "real: 5 days"),
+        ("query uptime --timeout 1min", "real: 5 days"),
         ("reachability", "1 of 1 member responded"),
         ("rtt real", "real <-> real"),
         ("event deploy v1", "sent deploy"),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::net::sockopt::{set_socket_send_buffer_size, socket_send_buffer_size};
-use swim_driver::server::{Encode, Json, Postcard, RecvError, SendError};
+use swim_driver::server::{Encode, Json, Options, Postcard, RecvError, SendError};
 
 use crate::log;
 use crate::page::list;
@@ -153,7 +153,8 @@ fn a_handler_that_fails_or_panics_ends_no_other(world: &World) {
             _ => Ok(peer.send(bytes)?),
         }
     });
-    let mut client = world.client(&server);
+    // The log is shared, so no other trial may have had this address.
+    let mut client = world.client_with(&server, Some(&world.place()), Options::default());
     client.send(b"fail");
     eventually(|| server.stats().handlers_failed == 1);
     client.send(b"panic");
@@ -174,7 +175,8 @@ fn a_handler_that_panics_without_its_peer_is_counted_and_logged(world: &World) {
         drop(peer);
         std::panic::resume_unwind(Box::new("failure on request"))
     });
-    let mut client = world.client(&server);
+    // The log is shared, so no other trial may have had this address.
+    let mut client = world.client_with(&server, Some(&world.place()), Options::default());
     assert_eq!(client.ask(b"panic"), b"panic");
     eventually(|| server.stats().handlers_failed == 1);
     let peer = format!("peer={}", client.local_addr());

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::net::SocketType;
 use rustix::net::sockopt::socket_type;
 use smol::channel::unbounded;
+use swim_core::Addr;
 use swim_driver::BindError;
 use swim_driver::server::{Options, RecvError, SendError};
 
@@ -214,7 +215,10 @@ fn a_client_may_bind_its_own_address(world: &World) {
         let addr = peer.addr().expect("it has a name").to_string();
         Ok(peer.send(addr.into_bytes())?)
     });
-    let local = world.place();
+    let mut local = world.place();
+    if let Addr::Ip(ip) = &mut local {
+        ip.set_port(0);
+    }
     let mut client = world.client_with(&server, Some(&local), Options::default());
     assert_eq!(client.ask(b"who am I?"), client.local_addr().to_string().as_bytes());
     assert!(local == *client.local_addr() || local.as_ip().is_some(), "a port is chosen");

@@ -14,7 +14,7 @@ use swim_core::{Key, REGISTERS_MAX};
 
 use crate::handlers::{lines, pipe};
 use crate::http::{site, troubles};
-use crate::process::{Swim, TIMEOUT, eventually};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
 
 #[test]
@@ -317,7 +317,7 @@ fn a_node_removes_its_socket_after_any_signal_or_command_to_end() {
 fn a_node_can_start_again_once_the_command_to_leave_has_ended() {
     let scratch = Scratch::new();
     let more = format!("--plain --rpc {} --state {}", scratch.path("alice.sock"), scratch.path("state"));
-    let mut first = Swim::node("alice", &format!("{more} --http 0"));
+    let mut first = Swim::node("alice", &format!("{more} --http {}", free_addr()));
     let (bind, http) = (first.addr(), site(&mut first));
     Swim::run(["leave", "--rpc", &scratch.path("alice.sock")]).success();
     let mut again = Swim::node("alice", &format!("{more} --bind {bind} --http {http}"));
@@ -541,15 +541,19 @@ fn a_member_that_is_marked_as_left_before_its_failure_is_detected_does_not_fail(
     let scratch = Scratch::new();
     let pipe = pipe(&scratch);
     let on = ["--on", &format!("member-failed,member-leave=echo $SERF_EVENT > {pipe}")];
-    let mut alice = Swim::node_with("alice", "--plain --http 0", &on);
+    // Only watches detect a failure, so the test decides when that happens.
+    let mut alice = Swim::node_with("alice", &format!("--plain {PATIENT} --http 0"), &on);
     let (join, addr) = (alice.addr(), site(&mut alice));
-    let bob = Swim::node("bob", &format!("--plain --join {join}"));
-    let mut carol = Swim::node("carol", &format!("--plain --join {join}"));
-    alice.wait_for_member("joined", "bob");
-    carol.wait_for_member("joined", "bob");
-    bob.crash();
+    let start = |name| Swim::node(name, &format!("--plain {PATIENT} --join {join}"));
+    let (mut bob, mut carol) = (start("bob"), start("carol"));
+    for node in [&mut alice, &mut bob, &mut carol] {
+        node.wait_for_watches(4);
+    }
+
+    bob.signal(Signal::STOP);
     let reported = alice.command("force-leave bob").success().stderr;
     assert!(reported.contains("bob is alive") && reported.contains("counts as left"), "{reported}");
+    bob.crash();
     alice.wait_for_member("failed", "bob");
     carol.wait_for_member("failed", "bob");
     for node in [&alice, &carol] {
@@ -559,8 +563,11 @@ fn a_member_that_is_marked_as_left_before_its_failure_is_detected_does_not_fail(
     assert_eq!(lines(&pipe).recv().expect("a run"), "member-leave");
 
     // The declaration applies to that epoch only.
-    let bob = Swim::node("bob", &format!("--plain --join {join}"));
+    let mut bob = start("bob");
     alice.wait_for_next("joined", "bob");
+    for node in [&mut alice, &mut bob, &mut carol] {
+        node.wait_for_watches(4);
+    }
     bob.crash();
     assert!(eventually(|| troubles(addr) == ["failed bob"]));
 }

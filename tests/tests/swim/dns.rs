@@ -11,7 +11,7 @@ use std::time::Duration;
 use simple_dns::rdata::{A, AAAA, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord};
 
-use crate::process::Swim;
+use crate::process::{Swim, free_addr};
 
 /// Records by name. `None` is a name for which the server reports a failure.
 type Zone = BTreeMap<String, Option<Vec<RData<'static>>>>;
@@ -51,7 +51,7 @@ impl Dns {
     }
 
     pub(crate) fn start_as(options: ServerOptions) -> Self {
-        Self::start_at("127.0.0.1:0", options).expect("a port")
+        Self::start_at(&free_addr().to_string(), options).expect("a port")
     }
 
     /// A name server on port 53, at an address that no other test uses. Fails if this process may not bind that port.

@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use crate::process::{PROGRAM, TIMEOUT, free_addr};
+use crate::process::{PATIENT, PROGRAM, TIMEOUT, free_addr};
 
 /// The commands of the README that need a build, each with the file that runs it and a text that this file must have.
 const RUN_ELSEWHERE: [(&str, &str, &str); 7] = [
@@ -104,6 +104,8 @@ fn the_tutorial_shows_what_happens() {
 #[test]
 fn operators_see_what_the_manual_shows() {
     let mut cluster = Cluster::new("operation", ["10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946"]);
+    // No node is declared dead because it waits for a processor. Watches detect the kills.
+    cluster.node_options = PATIENT;
     let commands = commands(include_str!("../../../docs/operations.md"));
     let check =
         commands.iter().find(|shown| shown.command.starts_with("swim check --wait")).expect("a check");
@@ -111,6 +113,9 @@ fn operators_see_what_the_manual_shows() {
     for Shown { command, output } in &commands {
         let shows_a_failure = output.iter().any(|line| line.contains("failed"));
         if command.starts_with("swim force-leave") || shows_a_failure {
+            if cluster.nodes[2].is_running() {
+                cluster.run_until("swim info --rpc db-3", &["watches = 4"]);
+            }
             cluster.nodes[2].kill();
         }
         if command.starts_with("swim run ") {
@@ -255,6 +260,8 @@ struct Cluster {
     folder: PathBuf,
     /// The addresses in the page, each with one that is free here.
     addrs: [(&'static str, String); 3],
+    /// Added to each `swim run`.
+    node_options: &'static str,
     nodes: Vec<Node>,
 }
 
@@ -270,7 +277,12 @@ impl Cluster {
         // The path is short enough for the sockets.
         let folder = std::env::temp_dir().join(format!("swim-{page}-{}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder");
-        Self { folder, addrs: addrs.map(|addr| (addr, free_addr().to_string())), nodes: Vec::new() }
+        Self {
+            folder,
+            addrs: addrs.map(|addr| (addr, free_addr().to_string())),
+            node_options: "",
+            nodes: Vec::new(),
+        }
     }
 
     fn command(&self, command: &str) -> Command {
@@ -289,6 +301,7 @@ impl Cluster {
 
     fn start(&mut self, command: &str) {
         let mut command = self.command(command);
+        command.args(self.node_options.split_whitespace());
         command.stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.spawn().expect("the program starts");
         let stdout = BufReader::new(process.stdout.take().expect("a pipe"));
@@ -331,6 +344,10 @@ impl Drop for Cluster {
 }
 
 impl Node {
+    fn is_running(&mut self) -> bool {
+        matches!(self.process.try_wait(), Ok(None))
+    }
+
     fn kill(&mut self) {
         // Fails only if the process has ended already.
         let _killed = self.process.kill();

@@ -142,7 +142,7 @@ fn the_exit_of_each_handler_is_logged_and_counted() {
     let mut node = Swim::node("alice", "--plain --http 0 --on member-join=false");
     let addr = site(&mut node);
     let failed = "swim_handler_runs_total{outcome=\"failed\"} 1";
-    assert!((0..100_000).any(|_| get(addr, "/metrics").1.contains(failed)), "it is counted");
+    assert!(eventually(|| get(addr, "/metrics").1.contains(failed)), "it is counted");
     let ended = node.leave();
     assert!(ended.stderr.contains("false: member-join: exit status: 1 after "), "{}", ended.stderr);
 }

@@ -58,7 +58,7 @@ fn a_node_shows_its_members_and_its_counters() {
     // An event is counted after it is printed.
     for line in ["swim_members{state=\"alive\"} 2", "swim_events_total{event=\"joined\"} 2"] {
         let shows = |metrics: String| metrics.lines().any(|known| known == line);
-        assert!((0..100_000).any(|_| shows(get(addr, "/metrics").1)), "no {line}");
+        assert!(eventually(|| shows(get(addr, "/metrics").1)), "no {line}");
     }
     let state = object(addr, "/state");
     let mut names: Vec<_> =
@@ -193,7 +193,7 @@ fn silent_clients_do_not_block_others() {
 
 #[test]
 fn a_node_joins_although_its_http_port_is_in_use() {
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let taken = TcpListener::bind(free_addr()).expect("a port");
     let addr = taken.local_addr().expect("its address");
     let mut alice = Swim::node("alice", &format!("--plain --http {addr}"));
     alice.wait_for_warning(&format!("http: cannot listen on {addr}: "));

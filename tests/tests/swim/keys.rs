@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use rustix::process::Signal;
 
-use crate::process::{Ended, NO_ROOM, Swim, TIMEOUT, eventually};
+use crate::process::{Ended, NO_ROOM, Swim, eventually};
 use crate::scratch::Scratch;
 
 fn is_key(text: &str) -> bool {
@@ -122,8 +122,11 @@ impl Cluster {
     /// Repeats a command until it succeeds, because it takes a moment until a member knows that another one accepts
     /// queries.
     fn done(&self, args: &str) -> Ended {
-        let ended = (0..TIMEOUT.as_secs()).map(|_| self.command(args)).find(|ended| ended.code() == Some(0));
-        ended.unwrap_or_else(|| panic!("{args}: {}", self.command(args).stderr))
+        let mut last = None;
+        eventually(|| last.insert(self.command(args)).code() == Some(0));
+        let ended = last.expect("it has run");
+        assert_eq!(ended.code(), Some(0), "{args}: {}", ended.stderr);
+        ended
     }
 
     /// The table of keys, by columns.
@@ -191,10 +194,12 @@ fn a_key_is_used_only_if_all_live_members_have_it() {
     let mut bob = cluster.start("bob", &format!("--join {}", alice.addr()));
     bob.wait_for_member("joined", "alice");
     alice.wait_for_return("bob");
-    let refused = (0..TIMEOUT.as_secs()).map(|_| cluster.command("keys use new.key"));
-    let refused = refused.inspect(|ended| assert_eq!(ended.code(), Some(1), "{}", ended.stderr));
     let cause = "nothing has changed, because this key is missing on bob: install it again, and then use it";
-    assert!(refused.into_iter().any(|ended| ended.stderr.contains(cause)));
+    assert!(eventually(|| {
+        let ended = cluster.command("keys use new.key");
+        assert_eq!(ended.code(), Some(1), "{}", ended.stderr);
+        ended.stderr.contains(cause)
+    }));
     let keys = cluster.keys();
     assert!(keys.iter().any(|key| key[1..] == ["2/2", "seals"]), "{keys:?}");
     assert!(keys.iter().any(|key| key[1..] == ["1/2"]), "{keys:?}");

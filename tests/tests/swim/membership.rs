@@ -3,12 +3,12 @@
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 
-use crate::process::{Swim, eventually, has};
+use crate::process::{PATIENT, Swim, has};
 use crate::scratch::Scratch;
 
-/// Three nodes with a key that know each other. No other test uses carol's address while she is away.
+/// Three nodes with a key that know each other.
 fn trio(key: &str) -> [Swim; 3] {
-    Swim::cluster([("alice", key), ("bob", key), ("carol", &format!("{key} --bind 127.0.0.3:0"))])
+    Swim::cluster([("alice", key), ("bob", key), ("carol", key)])
 }
 
 #[test]
@@ -38,9 +38,9 @@ fn without_watches_a_killed_node_is_suspected_then_reported_as_failed_and_can_re
 #[test]
 fn a_killed_node_is_reported_as_exited_and_listed_with_that_cause() {
     let scratch = Scratch::new();
-    let [mut alice, mut bob, carol] = trio(&format!("{} --suspicion-multiplier 100", scratch.key("key")));
-    for node in [&alice, &bob, &carol] {
-        assert!(eventually(|| node.output("info").contains("watches = 4")));
+    let [mut alice, mut bob, mut carol] = trio(&format!("{} --suspicion-multiplier 100", scratch.key("key")));
+    for node in [&mut alice, &mut bob, &mut carol] {
+        node.wait_for_watches(4);
     }
     carol.crash();
     for node in [&mut alice, &mut bob] {
@@ -54,7 +54,7 @@ fn a_killed_node_is_reported_as_exited_and_listed_with_that_cause() {
 #[test]
 fn a_node_that_ends_at_a_signal_is_reported_as_left() {
     let scratch = Scratch::new();
-    let [mut alice, mut bob, carol] = trio(&scratch.key("key"));
+    let [mut alice, mut bob, carol] = trio(&format!("{} {PATIENT}", scratch.key("key")));
     let carol = carol.leave().success();
     assert!(has(&carol.events(), "left", "carol"));
     assert!(carol.events().iter().any(|event| event["event"] == "has_left"));
@@ -123,8 +123,7 @@ fn a_node_without_a_key_joins_another_without_a_key() {
 
 #[test]
 fn a_node_repeats_its_join_until_the_seed_responds() {
-    // No other test uses this address while she is away.
-    let mut seed = Swim::node("alice", "--plain --bind 127.0.0.4:0");
+    let mut seed = Swim::node("alice", "--plain");
     let addr = seed.addr();
     seed.crash();
     let mut bob = Swim::node("bob", &format!("--plain --join {addr}"));
@@ -140,7 +139,7 @@ const ADAPTERS: [&str; 3] = ["std", "tokio", "smol"];
 fn cluster_at(places: [&str; 3]) {
     let members = [0, 1, 2].map(|number| {
         let (adapter, place) = (ADAPTERS[number], places[number]);
-        (adapter, format!("--plain --adapter {adapter} --bind {place}"))
+        (adapter, format!("--plain {PATIENT} --adapter {adapter} --bind {place}"))
     });
     let mut nodes = Vec::from(Swim::cluster(members.each_ref().map(|(name, more)| (*name, &**more))));
     while let Some(node) = nodes.pop() {

@@ -3,9 +3,9 @@
 //!
 //! S02 and S09: names and addresses; S31: an adapter that does not exist.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 
-use crate::process::Swim;
+use crate::process::{Swim, free_addr};
 use crate::scratch::Scratch;
 
 /// The command line or the settings were wrong.
@@ -332,10 +332,10 @@ fn assert_waits_for<T>(taken: T, addr: SocketAddr) {
 
 #[test]
 fn a_node_waits_for_a_port_that_is_in_use() {
-    let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let udp = UdpSocket::bind(free_addr()).expect("a port");
     let addr = udp.local_addr().expect("its address");
     assert_waits_for(udp, addr);
-    let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let tcp = TcpListener::bind(free_addr()).expect("a port");
     let addr = tcp.local_addr().expect("its address");
     assert_waits_for(tcp, addr);
 }

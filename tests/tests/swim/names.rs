@@ -20,7 +20,7 @@ fn server(options: ServerOptions) -> Dns {
 /// A machine that uses these name servers.
 fn machine(servers: &[&Dns], more: &str, hosts: &str) -> Machine {
     let servers: String = servers.iter().map(|dns| format!("nameserver {}\n", dns.addr.ip())).collect();
-    Machine::new(&format!("{servers}options timeout:1 attempts:1\n{more}"), hosts)
+    Machine::new(&format!("{servers}options timeout:30 attempts:1\n{more}"), hosts)
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_failed_lookup_is_repeated_with_a_search_domain_too() {
 #[test]
 fn a_silent_name_server_is_reported_and_tried_again() {
     let dns = server(ServerOptions { is_silent: true, ..ServerOptions::default() });
-    let machine = machine(&[&dns], "search svc.test\n", "");
+    let machine = machine(&[&dns], "search svc.test\noptions timeout:1\n", "");
     let mut node = machine.node("alice", "--bind db-1:0");
     node.wait_for("not_found", |event| event["name"] == "db-1:0" && event["retry_in"] == 2.0);
 }
@@ -92,7 +92,7 @@ fn a_silent_name_server_is_reported_and_tried_again() {
 #[test]
 fn peers_in_the_hosts_file_need_no_name_server() {
     let dns = server(ServerOptions { is_silent: true, ..ServerOptions::default() });
-    let machine = machine(&[&dns], "", "127.0.0.1 db-1 db-1.example.org\n");
+    let machine = machine(&[&dns], "options timeout:1\n", "127.0.0.1 db-1 db-1.example.org\n");
     let (_alice, port) = member();
     machine.node("bob", &format!("--join db-1:{port}")).wait_for("has_joined", |_| true);
     assert_eq!(dns.asked(), 0);

@@ -12,18 +12,22 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::pipe::fcntl_setpipe_size;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{
+    Pid, Resource, Signal, WaitId, WaitIdOptions, getrlimit, kill_process, setrlimit, waitid,
+};
 use serde_json::Value;
 use signal_hook::consts::{SIGHUP, SIGINT};
 
-#[path = "../../support/free_addr.rs"]
-mod free_addr;
-pub(crate) use self::free_addr::free_addr;
+pub(crate) use tests::free_addr;
 
 /// Longer than any step takes on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_swim-under-test");
+
+/// Options for the nodes of a test which asserts that a member has not failed. A member may then wait for a processor
+/// for a minute, also while it leaves.
+pub(crate) const PATIENT: &str = "--suspicion-multiplier 100 --leave-timeout 60s";
 
 /// Starts a program with a limit on the size of files, which simulates a full disk.
 pub(crate) const NO_ROOM: [&str; 4] = ["sh", "-c", "trap '' XFSZ; ulimit -f 0; exec \"$@\"", "sh"];
@@ -114,11 +118,14 @@ impl Swim {
         inherited.filter(|name| name.to_string_lossy().starts_with("SWIM_")).for_each(|name| {
             command.env_remove(name);
         });
-        static SIGNALS: Once = Once::new();
-        SIGNALS.call_once(restore_signals);
+        static PREPARED: Once = Once::new();
+        PREPARED.call_once(|| {
+            restore_signals();
+            raise_descriptor_limit();
+        });
         let runtime = RuntimeFolder::new();
         let mut child = command
-            .args(args.into_iter().map(|arg| arg.as_ref().to_owned()))
+            .args(with_own_port(args.into_iter().map(|arg| arg.as_ref().to_owned()).collect()))
             .env("XDG_RUNTIME_DIR", &runtime.0)
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
@@ -258,6 +265,13 @@ impl Swim {
         self.wait_for_new(name, is_back);
     }
 
+    /// Waits until the node has this number of watches, inbound and outbound. No event reports them.
+    pub(crate) fn wait_for_watches(&mut self, count: usize) {
+        self.place();
+        let line = format!("watches = {count}");
+        assert!(eventually(|| self.output("info").contains(&line)), "no {line}");
+    }
+
     /// Waits for the next attempt to join that fails.
     pub(crate) fn wait_for_next_failure(&mut self) -> Value {
         self.wait_for_new("join_failed", |value| value["event"] == "join_failed")
@@ -296,8 +310,13 @@ impl Swim {
         self.child.id()
     }
 
+    /// Sends a signal. After `STOP`, waits until all threads have stopped, because each may still run for a while.
     pub(crate) fn signal(&self, signal: Signal) {
         kill_process(pid(&self.child), signal).expect("the program runs");
+        if signal == Signal::STOP {
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(pid(&self.child)), options).expect("the program stops");
+        }
     }
 
     /// Sends a signal to the only child of the program that was started.
@@ -447,6 +466,33 @@ fn restore_signals() {
     for signal in [SIGINT, SIGHUP].into_iter().filter(|signal| ignored >> (signal - 1) & 1 == 1) {
         signal_hook::flag::register(signal, Arc::default()).expect("it can be caught");
     }
+}
+
+/// Some tests open a thousand connections. With the usual limit of 1024, their neighbours would get no descriptors.
+fn raise_descriptor_limit() {
+    // The most that macOS allows.
+    const WANTED: u64 = 10_240;
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current.is_some_and(|current| current < WANTED) {
+        limit.current = Some(limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED)));
+        setrlimit(Resource::Nofile, limit).expect("it is within the hard limit");
+    }
+}
+
+/// Replaces port 0 in a node's `--bind` to a loopback address. Members keep contacting the address of one that has
+/// ended, and would merge with the cluster of another test if the system gave it that port.
+fn with_own_port(mut args: Vec<String>) -> Vec<String> {
+    let is_node = args.first().is_some_and(|command| command == "run" || command == "bridge");
+    if is_node
+        && let Some(bind) = args.iter_mut().skip_while(|arg| *arg != "--bind").nth(1)
+        && let Ok(addr) = bind.parse::<SocketAddr>()
+        && addr.is_ipv4()
+        && addr.ip().is_loopback()
+        && addr.port() == 0
+    {
+        *bind = tests::bind_addr(addr.ip()).to_string();
+    }
+    args
 }
 
 fn pid(child: &Child) -> Pid {

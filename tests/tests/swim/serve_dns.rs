@@ -9,7 +9,7 @@ use tests::udp;
 
 use crate::http::{site, troubles};
 use crate::identities::Operator;
-use crate::process::{Swim, TIMEOUT, eventually};
+use crate::process::{Swim, TIMEOUT, eventually, free_addr};
 
 /// Address of a node's name server.
 pub(crate) fn name_server(node: &mut Swim) -> SocketAddr {
@@ -115,7 +115,7 @@ fn slow_clients_block_no_query() {
 
 #[test]
 fn queries_are_served_as_soon_as_the_port_is_free() {
-    let taken = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let taken = UdpSocket::bind(free_addr()).expect("a port");
     let addr = taken.local_addr().expect("its address");
     let mut alice = Swim::node("alice", &format!("--plain --set service/web=80 --http 0 --serve-dns {addr}"));
     alice.wait_for_warning(&format!("serve_dns: cannot listen on {addr}: "));

@@ -10,12 +10,13 @@ use rustix::io::ioctl_fionread;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::process::{Swim, eventually, has};
+use crate::process::{PATIENT, Swim, eventually, has};
 use crate::scratch::Scratch;
 
 /// Two nodes that know each other.
 fn pair() -> [Swim; 2] {
-    Swim::cluster([("alice", "--plain"), ("bob", "--plain")])
+    let options = format!("--plain {PATIENT}");
+    Swim::cluster([("alice", &options), ("bob", &options)])
 }
 
 #[test]
@@ -66,9 +67,9 @@ fn a_failed_write_to_the_output_is_an_error_and_a_closed_pipe_is_not() {
 /// As `swim run … | head`.
 #[test]
 fn a_node_leaves_when_its_output_pipe_is_closed() {
-    let mut bob = Swim::node("bob", "--plain");
+    let mut bob = Swim::node("bob", &format!("--plain {PATIENT}"));
     let (reader, writer) = io::pipe().expect("a pipe");
-    let args = format!("run --name alice --bind 127.0.0.1:0 --plain --join {}", bob.addr());
+    let args = format!("run --name alice --bind 127.0.0.1:0 --plain {PATIENT} --join {}", bob.addr());
     let alice = Swim::start_into(writer, args.split(' '));
     bob.wait_for_member("joined", "alice");
     let mut lines = BufReader::new(reader).lines().map_while(Result::ok);

@@ -90,7 +90,7 @@ fn a_web_hook_is_called_when_a_trouble_begins_and_ends() {
 
 /// A proxy that forwards connections, but no datagrams.
 fn only_streams(to: SocketAddr) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let listener = TcpListener::bind(free_addr()).expect("a port");
     let addr = listener.local_addr().expect("it is bound");
     thread::spawn(move || {
         for near in listener.incoming().map_while(Result::ok) {

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use crate::process::{Swim, TIMEOUT, has, is_mentioned};
+use crate::process::{PATIENT, Swim, TIMEOUT, has, is_mentioned};
 use crate::scratch::Scratch;
 
 #[test]
@@ -67,11 +67,12 @@ fn a_node_without_a_key_cannot_join_a_cluster_with_one() {
 fn two_clusters_on_one_machine_with_one_key_never_mix() {
     let scratch = Scratch::new();
     let key = scratch.key("key");
-    let [mut red_1, mut blue_1] =
-        ["red", "blue"].map(|color| Swim::node(&format!("{color}-1"), &format!("{key} --cluster {color}")));
+    let clusters = [("red", ""), ("blue", PATIENT)];
+    let [mut red_1, mut blue_1] = clusters
+        .map(|(color, more)| Swim::node(&format!("{color}-1"), &format!("{key} --cluster {color} {more}")));
     let join = format!("{key} --join {} --join {}", red_1.addr(), blue_1.addr());
-    let [mut red_2, mut blue_2] =
-        ["red", "blue"].map(|color| Swim::node(&format!("{color}-2"), &format!("{join} --cluster {color}")));
+    let [mut red_2, mut blue_2] = clusters
+        .map(|(color, more)| Swim::node(&format!("{color}-2"), &format!("{join} --cluster {color} {more}")));
     red_1.wait_for_member("joined", "red-2");
     blue_1.wait_for_member("joined", "blue-2");
     red_2.wait_for_member("joined", "red-1");
@@ -165,7 +166,7 @@ fn prefixed(frame: &[u8]) -> Vec<u8> {
 #[test]
 fn a_node_survives_and_counts_a_flood_of_malformed_frames() {
     let scratch = Scratch::new();
-    let key = scratch.key("key");
+    let key = format!("{} {PATIENT}", scratch.key("key"));
     let mut alice = Swim::node("alice", &key);
     let addr = alice.addr();
     let mut bob = Swim::node("bob", &format!("{key} --join {addr}"));

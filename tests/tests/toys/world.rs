@@ -113,8 +113,9 @@ impl Iterator for Events {
     }
 }
 
+/// Returns an address to bind, and another one each time.
 pub(crate) fn localhost() -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, 0).into()
+    tests::bind_addr(Ipv4Addr::LOCALHOST)
 }
 
 pub(crate) fn addr(handle: &Handle) -> Addr {
