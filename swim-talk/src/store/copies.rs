@@ -16,7 +16,7 @@ use crate::store::wire::{Offer, Part, Request, Restart};
 
 /// Number of bytes that a departed copy counts besides its values, which bounds the number of such copies.
 const COPY_OVERHEAD: usize = 1_024;
-/// Maximum number of ended copies that are remembered.
+/// Maximum number of ended or superseded copies that are remembered.
 const ENDED_MAX: usize = 16_384;
 
 /// The local view of the cluster, as far as copies depend on it.
@@ -463,11 +463,11 @@ impl Copies {
         }
     }
 
-    /// Forgets ended copies that no member offers any more, and the oldest beyond their limit.
+    /// Forgets ended or superseded copies that no member offers any more, and the oldest beyond their limit.
     fn forget_ended(&mut self, members: &impl Membership) {
         let mut ended = Vec::new();
         for (&owner, entry) in &self.entries {
-            if let State::Ended(departure) = entry.copy.state {
+            if let State::Ended(departure) | State::Superseded(departure, _) = entry.copy.state {
                 ended.push((departure, owner));
             }
         }

@@ -7,7 +7,8 @@
 //!                         owner had restarted  ▼    │ update of that run                      │
 //!                                            Superseded ──────────────────────────────────────┘
 //!
-//!  Each state returns to Live when the owner does. Ended returns to Departed with an update of a later epoch.
+//!  Each state returns to Live when the owner does. An update leads from Absent to Departed if the owner is gone, and so
+//!  does one of a later epoch from Ended. A copy that is still Live after its owner has gone counts as Departed.
 //!
 //!  The values of a live or departed copy:
 //!
@@ -32,8 +33,11 @@
 //! 5. **Live owners come first.** Departed copies have their own bound, and are evicted, the oldest first. The sizes
 //!    are in `copies`.
 //!
-//! Rule 3 has two limits. Rule 1 comes first, so a copy that has dropped a version does not take an older one. And values
-//! that a member of 0.4 has passed on have no epoch, so only a record of their owner can order them against another run.
+//! Rule 3 has three limits:
+//!
+//! * Rule 1 comes first, so a copy that has dropped a version does not take an older one.
+//! * Values that a member of 0.4 has passed on have no epoch, so only their owner's record can order them against another run.
+//! * Members before 0.6 ignore the report of a start.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -244,8 +248,14 @@ impl Copy {
                 }
                 Ok(()) => self.accept(to, provenance, facts),
             },
-            // The exception to rule 1.
-            Input::Correction { to, provenance } => self.accept(to, provenance, facts),
+            Input::Correction { to, provenance } => match self.state {
+                // The exception to rule 1.
+                State::Live(_) | State::Departed(..) if self.is_of_run(to.run) && !facts.is_banned => {
+                    self.accept(to, provenance, facts)
+                }
+                // The copy has ended or was replaced since the request.
+                _ => self.step(Input::Update { from: 0, to, provenance }, facts),
+            },
             Input::Offer { version, provenance } => match facts.owner {
                 Owner::Local(_) => self.stay(Verdict::Reject(Rejection::Local)),
                 // Rule 2: the register shows what to fetch, whatever the sender believes.
@@ -261,6 +271,8 @@ impl Copy {
             Input::Restart(start) => match (self.state, facts.owner) {
                 // Rule 2.
                 (_, Owner::Local(_) | Owner::Live(_)) => self.stay(Verdict::Reject(Rejection::OwnerIsLive)),
+                // The local record says as much, and the review allows for a register that is late.
+                (_, Owner::Departed(record)) if record.epoch >= start.epoch => self.stay(Verdict::Keep),
                 // Values of an unknown epoch may be later than those that the sender knows.
                 _ if self.epoch.is_none() => self.stay(Verdict::Reject(Rejection::NotLater)),
                 // Rule 3: the holders' records differ, because anti-entropy skips departed members.

@@ -438,7 +438,7 @@ impl Store {
                 if !is_response && !ahead.is_empty() {
                     offers::send(cx, &self.copies, from, &ahead, true);
                 }
-                // Also after a response: restarts cause none, so the exchange ends.
+                // Also after a response. A restart is passed on only by a holder that loses values by it, so this ends.
                 offers::send_restarts(cx, from, &restarts);
             }
             Received::Restarts(restarts) => {

@@ -206,6 +206,12 @@ impl Holder {
                 Err("rule 4: values outlast their time".into())
             }
             Event::Review if after.has_values() && self.is_banned => Err("values outlast a ban".into()),
+            // The owner may have raised its epoch without a restart, and its register may be late.
+            Event::Restart(start)
+                if after != before && self.owner.record().is_some_and(|it| it.epoch >= start.epoch) =>
+            {
+                Err("rule 3: a report cuts short the wait for a register".into())
+            }
             Event::Prune if after.has_values() => Err("values outlast a prune".into()),
             _ => Ok(()),
         }

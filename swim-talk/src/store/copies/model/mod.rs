@@ -55,3 +55,8 @@ fn the_rules_hold_beside_a_member_of_0_4() {
 fn the_rules_hold_after_a_forged_version() {
     check(Bounds { runs: 1, writes: 2, has_forger: true, ..Bounds::default() });
 }
+
+#[test]
+fn the_rules_hold_while_a_forged_version_is_pruned_and_corrected() {
+    check(Bounds { runs: 1, writes: 1, has_forger: true, has_removals: true, ..Bounds::default() });
+}

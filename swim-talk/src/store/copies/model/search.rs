@@ -178,13 +178,18 @@ impl Search {
                 events.push(Event::Update(Message { from: 0, to, provenance: Provenance::default() }));
             }
         }
-        // Likewise the report of each start, which a holder may have seen with its register or without.
+        // So may the report of each start, which a holder may have seen with its register or without.
         for run in 2..=history.runs as u64 {
             let epoch = RunEpoch::new(run);
             events.push(Event::Restart(Start { epoch, run: None }));
             if history.versions().any(|version| version.run == run) {
                 events.push(Event::Restart(Start { epoch, run: Some(run) }));
             }
+        }
+        // The owner also responds to a holder that considers it dead.
+        if history.current().number > 0 {
+            let provenance = Provenance { epoch: RunEpoch::new(history.current().run), age: None };
+            events.push(Event::Response(history.current(), provenance));
         }
         if self.bounds.has_forger && history.current().number > 0 {
             let to = Version { number: self.bounds.writes + 1, ..history.current() };
