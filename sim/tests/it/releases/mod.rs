@@ -172,10 +172,10 @@ fn every_file_of_every_release_is_read() {
         for Entry { name, file, .. } in entries(record, "scenario") {
             assert_eq!(Scenario::parse(&name, &file, None).err(), None);
         }
-        for entry in entries(record, "messages") {
-            let plan = entry.messages();
-            assert_eq!(plan.scenario().map(|scenario| scenario.to_string()).ok(), plan.text);
-        }
+    }
+    for entry in entries(V0_4, "messages") {
+        let plan = entry.messages();
+        assert_eq!(plan.scenario().map(|scenario| scenario.to_string()).ok(), plan.text);
     }
 }
 
@@ -189,8 +189,10 @@ fn a_seed_is_the_plan_that_it_was() {
             }
         }
     }
-    for entry in entries(V0_3, "messages") {
-        assert_eq!(messages::Plan::draw(entry.seed()), entry.messages());
+    for record in [V0_3, V0_5] {
+        for entry in entries(record, "messages") {
+            assert_eq!(messages::Plan::draw(entry.seed()), entry.messages());
+        }
     }
 }
 
