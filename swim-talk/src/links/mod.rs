@@ -25,6 +25,7 @@
 //! * **At most once.** No message arrives twice, also if its link is replaced. Calls rely on that.
 //! * **In order.** A message overtakes an earlier one of its lane only if the sender gets a [`LinkEvent`].
 //! * **No silent loss.** A message arrives, or is returned, or its sender gets a [`LinkEvent`] after it was written.
+//!   Without receipts there is one exception: a link that this end closes while its connection hangs.
 //! * **Nothing after FIN.** No message is written after the peer's FIN: its process may have been killed.
 //! * **No earlier epoch.** No message is written to an epoch of a member once a later one is known. The stream of a
 //!   member that has restarted can seem open for minutes.
@@ -315,8 +316,11 @@ impl<T: Transport> Links<T> {
                 self.schedule_write(stream);
             }
             StreamInput::Finished => {
-                let input =
-                    Input::PeerFin { is_awaited: is_awaited(link.wire.peer()), unused: link.unused(cx.now) };
+                let input = Input::PeerFin {
+                    is_awaited: is_awaited(link.wire.peer()),
+                    awaits_receipt: link.awaits_receipt(),
+                    unused: link.unused(cx.now),
+                };
                 self.step(cx, stream, input);
             }
             StreamInput::Failed => {

@@ -129,8 +129,9 @@ impl<T: Transport> Links<T> {
         match command {
             Command::Connect(stream, to) => Some(Transmit::Connect { stream, to }),
             Command::Finish(stream) => {
-                let LinkState::Finishing { .. } = self.links.get(&stream)?.state else { return None };
-                self.step(cx, stream, Input::FinWritten);
+                let link = self.links.get(&stream)?;
+                let LinkState::Finishing { .. } = link.state else { return None };
+                self.step(cx, stream, Input::FinWritten { awaits_receipt: link.awaits_receipt() });
                 Some(Transmit::Finish { stream })
             }
             Command::Abort(stream) if self.owns(stream) => {

@@ -90,10 +90,15 @@ pub(super) enum Input {
     /// The link is malformed, has timed out, or leads to an earlier epoch.
     Break,
     /// The FIN of this end is passed to the driver.
-    FinWritten,
+    FinWritten {
+        /// Whether the peer has not confirmed all messages.
+        awaits_receipt: bool,
+    },
     PeerFin {
         /// Whether a response is due in either direction.
         is_awaited: bool,
+        /// Whether the peer has not confirmed all messages.
+        awaits_receipt: bool,
         /// Time since the last frame other than a receipt.
         unused: Duration,
     },
@@ -206,10 +211,10 @@ impl LinkState {
             (state, Input::Retire) => (Self::Retired { own_fin: state.own_fin() }, Verdict::Wait),
 
             // The peer's FIN. Rule "nothing after FIN": no branch returns to `Open`.
-            (Self::Open, Input::PeerFin { is_awaited, unused }) => {
+            (Self::Open, Input::PeerFin { is_awaited, unused, .. }) => {
                 (Self::PeerFinished(Path::Trusted), after_peer_fin(is_awaited, unused))
             }
-            (Self::Stale, Input::PeerFin { is_awaited, unused }) => {
+            (Self::Stale, Input::PeerFin { is_awaited, unused, .. }) => {
                 (Self::PeerFinished(Path::Stale), after_peer_fin(is_awaited, unused))
             }
             (Self::Finishing { path, .. }, Input::PeerFin { .. }) => {
@@ -218,7 +223,9 @@ impl LinkState {
             // The peer has closed the stream instead of accepting it.
             (state, Input::PeerFin { .. }) if state.is_opening() => state.next(Input::Break),
             // Both directions have ended.
-            (state, Input::PeerFin { .. }) if state.own_fin() == Fin::Sent => state.remove(Loss::None),
+            (state, Input::PeerFin { awaits_receipt, .. }) if state.own_fin() == Fin::Sent => {
+                state.close(awaits_receipt)
+            }
 
             // The FIN of this end.
             (Self::Open, Input::Close) => {
@@ -230,12 +237,12 @@ impl LinkState {
             (Self::PeerFinished(path), Input::Close) => {
                 (Self::Finishing { path, peer_fin: Fin::Sent }, Verdict::Finish)
             }
-            (Self::Finishing { path, peer_fin: Fin::Unsent }, Input::FinWritten) => {
+            (Self::Finishing { path, peer_fin: Fin::Unsent }, Input::FinWritten { .. }) => {
                 (Self::Finished(path), Verdict::Wait)
             }
             // Both directions have ended.
-            (state @ Self::Finishing { peer_fin: Fin::Sent, .. }, Input::FinWritten) => {
-                state.remove(Loss::None)
+            (state @ Self::Finishing { peer_fin: Fin::Sent, .. }, Input::FinWritten { awaits_receipt }) => {
+                state.close(awaits_receipt)
             }
 
             // Failures.
@@ -289,6 +296,16 @@ impl LinkState {
     fn abort(mut self, loss: Loss) -> (Self, Verdict) {
         let ending = Ending { handover: self.take_handover(), loss };
         (Self::Aborted { own_fin: self.own_fin() }, Verdict::Abort(ending))
+    }
+
+    /// Ends a link after the FINs of both ends.
+    fn close(self, awaits_receipt: bool) -> (Self, Verdict) {
+        if awaits_receipt && self.is_draining() {
+            // Rule "no silent loss": the peer's FIN has crossed a message, and the driver reports no later failure.
+            self.remove(Loss::MaybeLost)
+        } else {
+            self.remove(Loss::None)
+        }
     }
 
     fn remove(mut self, loss: Loss) -> (Self, Verdict) {
