@@ -112,6 +112,8 @@ impl DialState {
             (Self::Idle | Self::CoolingDown { .. }, DialInput::Queued) => dial(first),
             // Rule "no silent loss": queued messages never stay without a link or a dial.
             (Self::Idle, DialInput::LinkEnded) if lane.has_messages && !lane.has_link => dial(first),
+            // Rule "nothing at rest": its last message was partly sent, and was dropped with the link.
+            (Self::Idle, DialInput::LinkEnded) if !lane.has_link => (Self::Idle, DialVerdict::RemoveLane),
             // With the longer timeout, because the path may be congested.
             (Self::Idle, DialInput::Stalled) => dial(Attempts { unreached: 1, ..first }),
 
