@@ -28,6 +28,7 @@ const RETURN_REQUESTS_AFTER: Duration = Duration::from_secs(3);
 const COOLDOWN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Default)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum DialState {
     #[default]
     Idle,
@@ -43,6 +44,7 @@ pub(super) enum DialState {
 
 /// Failed dials since messages were queued.
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) struct Attempts {
     since: Instant,
     unreached: usize,

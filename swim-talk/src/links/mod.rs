@@ -18,7 +18,7 @@
 //!
 //! # Rules
 //!
-//! Each branch that keeps a rule names it: search for `Rule "at most once"`.
+//! Each branch that keeps a rule names it: search for `"at most once"`. `model` checks them in all orders of steps.
 //!
 //! * **Accepted first.** A dialler writes no message before the peer has accepted the link, so a refusal loses none.
 //!   Members of earlier releases do not confirm a link, and get messages at once.
@@ -27,10 +27,10 @@
 //! * **No silent loss.** A message arrives, or is returned, or its sender gets a [`LinkEvent`] after it was written.
 //!   Without receipts there is one exception: a link that this end closes while its connection hangs.
 //! * **Nothing after FIN.** No message is written after the peer's FIN: its process may have been killed.
-//! * **No earlier epoch.** No message is written to an epoch of a member once a later one is known. The stream of a
-//!   member that has restarted can seem open for minutes.
+//! * **No earlier epoch.** When a later epoch of a member becomes known, its established links take no further
+//!   message. The stream of a member that has restarted can seem open for minutes.
 //! * **A stall loses nothing.** If a connection stops without an error and a new one works, all messages arrive, and
-//!   no call fails. Both members need receipts for that.
+//!   no call fails. Both members need receipts for that, and neither may close the link as idle meanwhile.
 //! * **Replaced only by a working link.** A link is retired only if it is still stalled when the handshake of the next
 //!   one completes. So a member that is slow, paused, or cut off for a moment keeps its link.
 //! * **Nothing at rest.** Both ends close an idle link. No stream, lane or timer is left.
@@ -57,7 +57,7 @@ use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 
 use self::dial::DialInput;
 pub(crate) use self::queue::{Lane, QueueError};
-use self::queue::{LaneKey, Lanes, Queued};
+use self::queue::{LaneKey, LaneState, Lanes, Queued};
 use self::receipts::{RECEIPTS_VERSION, Receipts};
 use self::receive::{Arrived, Buffers, FrameReader, Reassembly};
 use self::send::{Announce, Command, Urgent, WriteState};
@@ -108,6 +108,7 @@ pub(crate) struct LinkContext<'a, T = Node> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(Hash))]
 enum LinkDeadline {
     Established(StreamId),
     Idle(StreamId),
@@ -137,6 +138,7 @@ impl LinkDeadline {
 }
 
 /// One end of a link.
+#[cfg_attr(test, derive(Clone, Hash))]
 struct Link<W> {
     wire: W,
     lane: Lane,
@@ -154,6 +156,7 @@ struct Link<W> {
     reassembly: Reassembly,
 }
 
+#[cfg_attr(test, derive(Clone, Hash))]
 struct Times {
     /// Time of the dial, and later of the end of the handshake.
     opened: Instant,
@@ -277,7 +280,7 @@ impl<T: Transport> Links<T> {
     pub(crate) fn pending(&self, key: LaneKey) -> impl Iterator<Item = &Payload> {
         let carrier = self.lanes.carrier(key).and_then(|stream| self.links.get(&stream));
         let written = carrier.and_then(|link| link.receipts.as_ref()).map(|it| it.outbound.messages());
-        let queued = self.lanes.get(key).map(|lane| lane.messages());
+        let queued = self.lanes.get(key).map(LaneState::messages);
         written.into_iter().chain(queued).flatten().filter_map(Queued::payload)
     }
 
@@ -439,3 +442,8 @@ impl<T: Transport> Default for Links<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod properties;

@@ -171,7 +171,7 @@ impl<T: Transport> Links<T> {
     ) {
         let stream = wire.stream();
         let peer = wire.peer();
-        let host = from.and_then(|from| from.as_ip()).map(|addr| addr.ip());
+        let host = from.and_then(Addr::as_ip).map(|addr| addr.ip());
         // Rule "no earlier epoch": the link may be the first sign of a restart.
         self.break_older_epochs(cx, peer, wire.epoch());
 

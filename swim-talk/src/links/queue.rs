@@ -25,6 +25,7 @@ const FRAGMENTED_MIN: usize = 4 * 1024;
 
 /// One of the two links between two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(Hash))]
 pub(crate) enum Lane {
     /// For calls and control messages.
     Quick,
@@ -48,6 +49,7 @@ pub(crate) enum QueueError {
 
 /// The lanes that are in use.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(crate) struct Lanes {
     all: BTreeMap<LaneKey, LaneState>,
     /// Bytes queued on all lanes together.
@@ -61,6 +63,7 @@ pub(crate) struct Lanes {
 }
 
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct LaneState {
     queue: Queue,
     /// The link that carries the queue.
@@ -259,6 +262,7 @@ impl Lanes {
 
 /// The messages of one lane, first in, first out.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 struct Queue {
     messages: VecDeque<Queued>,
     bytes: usize,
@@ -266,6 +270,7 @@ struct Queue {
     sent: usize,
 }
 
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) enum Queued {
     One(Payload),
     Long(Payload),

@@ -30,6 +30,7 @@ const GRACE_DECAY: Duration = Duration::from_millis(20);
 const UNCONFIRMED_MAX: usize = 16 << 20;
 
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Receipts {
     pub(super) outbound: Outbound,
     pub(super) inbound: Inbound,
@@ -37,6 +38,7 @@ pub(super) struct Receipts {
 
 /// Messages that one link has sent, and the peer has not confirmed.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Outbound {
     messages: VecDeque<Queued>,
     bytes: usize,
@@ -49,6 +51,7 @@ pub(super) struct Outbound {
 
 /// State of [`LinkDeadline::Stalled`].
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
 enum StallTimer {
     #[default]
     Stopped,
@@ -113,6 +116,7 @@ impl Outbound {
 
 /// Input that one link has received, and not confirmed.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Inbound {
     /// Number of complete messages.
     received: u64,
@@ -127,6 +131,7 @@ pub(super) struct Inbound {
 
 /// Kind of the input since the last receipt.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
 enum Unconfirmed {
     /// No input, or only frames without messages.
     #[default]

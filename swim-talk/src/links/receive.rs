@@ -174,6 +174,7 @@ impl FrameReader<'_> {
 
 /// The fragmented message that is being received on a link.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) enum Reassembly {
     #[default]
     None,

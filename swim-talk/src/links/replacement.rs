@@ -48,12 +48,14 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
 /// The position from which a link continues another one.
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) struct Resume {
     pub(super) link: u64,
     pub(super) received: u64,
 }
 
 /// A link that is no longer read or written, until the peer says how much of it has arrived.
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Handover {
     stream: StreamId,
     pub(super) own: Resume,

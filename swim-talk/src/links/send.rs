@@ -16,6 +16,7 @@ use crate::header::{Payload, VERSION};
 use crate::message::Run;
 use crate::stats::{TalkStats, count};
 
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) enum Command {
     Connect(StreamId, Addr),
     Finish(StreamId),
@@ -23,6 +24,7 @@ pub(super) enum Command {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum WriteState {
     Idle,
     /// The link is in [`Links::writable`](Links).
@@ -33,6 +35,7 @@ pub(super) enum WriteState {
 
 /// Whether the next frame contains a [`LinkOpen`], which tells the peer that the stream is a link.
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum Announce {
     WithFirstMessage,
     /// In a separate frame if no message is queued.
@@ -55,6 +58,7 @@ impl Announce {
 
 /// A receipt that does not wait for a frame with messages. Each variant includes the one before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum Urgent {
     Nothing,
     Receipt,

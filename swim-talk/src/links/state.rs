@@ -13,6 +13,7 @@ pub(super) const DELIVERED_AFTER: Duration = Duration::from_secs(30);
 /// Maximum time until a peer that no longer knows a link answers its FIN with a reset.
 const RESET_TIME: Duration = Duration::from_secs(2);
 
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(super) enum LinkState {
     Dialing,
     /// The connection is established. The handshake is not: the peer's system may have accepted for a busy process.
@@ -51,6 +52,7 @@ pub(super) enum LinkState {
 
 /// Whether a closing link was [`LinkState::Stale`] before.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum Path {
     /// Its last messages may still arrive, and no loss was reported.
     Trusted,
@@ -60,6 +62,7 @@ pub(super) enum Path {
 
 /// The FIN of one direction.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum Fin {
     Unsent,
     Sent,

@@ -1,0 +1,170 @@
+//! Queues under drawn operations, compared with a plain list. Each test runs a few fixed seeds, and prints them.
+
+extern crate std;
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use sim::{Rng, Seed};
+use swim_codec::LinkMessages;
+use swim_core::{Instant, Keyring};
+
+use super::model::end::{body_of, member, start_frame};
+use super::queue::{Lane, LaneKey, Lanes, QueueError, Queued};
+use super::receive::{Arrived, Buffers, FrameReader, Reassembly};
+use crate::config::TalkConfig;
+use crate::header::{Header, Ids, Payload};
+use crate::message::RunBuilder;
+use crate::stats::TalkStats;
+
+fn for_each_seed(test: impl Fn(&mut Rng)) {
+    for seed in 0..50 {
+        std::println!("seed {seed}");
+        test(&mut Rng::new(Seed::from(seed)));
+    }
+}
+
+fn key() -> LaneKey {
+    (member(1), Lane::Bulk)
+}
+
+/// Returns a request or a response with this number, whose length is of any magnitude up to `max`.
+fn message(rng: &mut Rng, call: u32, max: u64) -> Payload {
+    let len = usize::try_from(rng.scaled(1..=max)).unwrap() - 1;
+    let body: Bytes = (0..=250).cycle().skip(rng.index(250)).take(len).collect();
+    let header = if rng.chance(0.5) {
+        Header::Ask { call, topic: 1, timeout: 1, acks: false, ids: Ids::default() }
+    } else {
+        Header::Response { call, last: true, load: 0 }
+    };
+    Payload::new(header, body)
+}
+
+/// The receiving end of a link.
+#[derive(Default)]
+struct Receiver {
+    reassembly: Reassembly,
+    incomplete: usize,
+    messages: Vec<Bytes>,
+}
+
+impl Receiver {
+    /// Reads one frame of a drawn length from the queue. Returns the messages that the sender counts as written.
+    fn receive(&mut self, rng: &mut Rng, lanes: &mut Lanes) -> VecDeque<Queued> {
+        let (mut keyring, mut buf, mut written) = (Keyring::plain(), Vec::new(), VecDeque::new());
+        let mut frame = start_frame(&mut keyring, 5_000 + rng.index(57_000), &mut buf);
+        lanes.fill(key(), &mut frame, |queued| written.push_back(queued));
+        frame.seal();
+        let mut received = VecDeque::new();
+        let mut reader = FrameReader {
+            from: member(0),
+            is_proven: false,
+            reassembly: &mut self.reassembly,
+            buffers: &mut Buffers::default(),
+            received: &mut received,
+            incomplete: &mut self.incomplete,
+            config: &TalkConfig::default(),
+            stats: &mut TalkStats::default(),
+            arrived: Arrived::default(),
+        };
+        assert!(reader.read(LinkMessages::new(body_of(&mut buf))), "a malformed frame");
+        // A replacement relies on that.
+        let count: u64 = written.iter().map(|queued| queued.count_and_len().0).sum();
+        assert_eq!(reader.arrived.messages, count, "both ends count alike");
+        self.messages.extend(received.iter().map(|message| message.to_payload().encode()));
+        written
+    }
+
+    fn start_next_link(&mut self) {
+        self.reassembly = Reassembly::None;
+        self.incomplete = 0;
+    }
+}
+
+#[test]
+fn messages_of_any_length_arrive_whole_once_and_in_order_unless_they_are_withdrawn() {
+    for_each_seed(|rng| {
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
+        let mut expected: Vec<Payload> = Vec::new();
+        lanes.get_or_insert(key());
+        for call in 0..100 {
+            match rng.below(12) {
+                0..=4 => {
+                    let payload = message(rng, call, 150_000);
+                    lanes.push(Instant::ZERO, key(), payload.clone()).map(drop).unwrap();
+                    expected.push(payload);
+                }
+                5 => {
+                    let mut run = RunBuilder::default();
+                    for _ in 0..=rng.below(9) {
+                        let payload =
+                            Payload::new(Header::Ack { call }, message(rng, call, 200).body.clone());
+                        run.push(&[], &payload.encode());
+                        expected.push(payload);
+                    }
+                    lanes.push_run(key(), run.finish());
+                }
+                6 => {
+                    // A recent call is cancelled.
+                    let call = call.saturating_sub(u32::try_from(rng.below(6)).unwrap());
+                    let was_queued = lanes.has_request(key().0, call);
+                    assert_eq!(lanes.remove_request(key().0, call), was_queued);
+                    expected.retain(|payload| !was_queued || payload.request() != Some(call));
+                }
+                7 if rng.chance(0.3) => {
+                    for request in lanes.take_requests(key()) {
+                        let at = expected.iter().position(|payload| payload.request() == request.request());
+                        expected.remove(at.unwrap());
+                    }
+                }
+                8 => {
+                    // A frame is lost, and the next link repeats its messages.
+                    let arrived = receiver.messages.len();
+                    let lost = receiver.receive(rng, &mut lanes);
+                    receiver.messages.truncate(arrived);
+                    receiver.start_next_link();
+                    lanes.restart_partial(key());
+                    lanes.requeue(key(), lost);
+                }
+                _ => drop(receiver.receive(rng, &mut lanes)),
+            }
+        }
+        for _ in 0..10_000 {
+            if lanes.get(key()).unwrap().is_empty() {
+                break;
+            }
+            receiver.receive(rng, &mut lanes);
+        }
+        assert!(receiver.messages == expected.iter().map(Payload::encode).collect::<Vec<_>>());
+        assert_eq!((lanes.queued, receiver.incomplete), (0, 0));
+    });
+}
+
+#[test]
+fn a_queue_accepts_exactly_the_messages_for_which_it_has_room_and_returns_them() {
+    let zeros = Bytes::from(alloc::vec![0; 80 << 20]);
+    for_each_seed(|rng| {
+        let mut lanes = Lanes::default();
+        lanes.has_long_messages = rng.chance(0.5);
+        let keys = [0, 1].map(|side| Lane::ALL.map(|lane| (member(side), lane))).concat();
+        let mut accepted = [const { Vec::new() }; 4];
+        for call in 0..300 {
+            let at = rng.index(keys.len());
+            let len = usize::try_from(rng.scaled(1_000..=zeros.len() as u64)).unwrap();
+            let payload = Payload::new(Header::Ack { call }, zeros.slice(..len));
+            let has_room = lanes.has_room(keys[at], payload.size());
+            match lanes.push(Instant::ZERO, keys[at], payload) {
+                Ok(_) if has_room => accepted[at].push(Header::Ack { call }),
+                Err(QueueError::Full) if !has_room => {}
+                result => panic!("{len} bytes: room {has_room}, but {:?}", result.map(drop)),
+            }
+            assert!(lanes.queued <= 65 << 20);
+        }
+        for (key, accepted) in keys.into_iter().zip(accepted) {
+            let returned: Vec<_> = lanes.take_all(key).iter().map(|payload| payload.header).collect();
+            assert_eq!(returned, accepted);
+        }
+        assert_eq!(lanes.queued, 0);
+    });
+}
