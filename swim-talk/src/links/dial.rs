@@ -28,6 +28,7 @@ const RETURN_REQUESTS_AFTER: Duration = Duration::from_secs(3);
 const COOLDOWN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Default)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum DialState {
     #[default]
     Idle,
@@ -43,6 +44,7 @@ pub(super) enum DialState {
 
 /// Failed dials since messages were queued.
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) struct Attempts {
     since: Instant,
     unreached: usize,
@@ -112,6 +114,8 @@ impl DialState {
             (Self::Idle | Self::CoolingDown { .. }, DialInput::Queued) => dial(first),
             // Rule "no silent loss": queued messages never stay without a link or a dial.
             (Self::Idle, DialInput::LinkEnded) if lane.has_messages && !lane.has_link => dial(first),
+            // Rule "nothing at rest": its last message was partly sent, and was dropped with the link.
+            (Self::Idle, DialInput::LinkEnded) if !lane.has_link => (Self::Idle, DialVerdict::RemoveLane),
             // With the longer timeout, because the path may be congested.
             (Self::Idle, DialInput::Stalled) => dial(Attempts { unreached: 1, ..first }),
 
