@@ -153,7 +153,7 @@ impl CallError {
         {
             return error;
         }
-        Self::refused("for a reason that this version does not know")
+        Self::refused("unknown error of a later release")
     }
 }
 
@@ -172,7 +172,7 @@ impl CallErrorKind {
             Self::Refused => "the request was refused",
             Self::CodecError => "the value has another type than expected",
             Self::NoHandler => "no member serves this topic",
-            Self::Busy => "the member did not take the request",
+            Self::Busy => "the member did not accept the request",
             Self::Unreachable => "the member cannot be reached",
             Self::Cancelled => "the request was cancelled",
             Self::TimedOut => "no response arrived in time",

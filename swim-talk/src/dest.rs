@@ -148,8 +148,8 @@ pub enum SendError {
 impl fmt::Display for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLong { len, max } => write!(f, "the message has {len} bytes: at most {max} are sent"),
-            Self::Full => f.write_str("too much waits for this member already: send more slowly"),
+            Self::TooLong { len, max } => write!(f, "the message has {len} bytes; the maximum is {max}"),
+            Self::Full => f.write_str("the send queue to this member is full: send more slowly"),
             Self::Unreachable => f.write_str("there is no connection to this member"),
             Self::UnknownMember => f.write_str("no live member with this id exchanges messages"),
             Self::TooManyCalls => f.write_str("too many calls are open: read or cancel some first"),

@@ -42,7 +42,7 @@ fn a_request_that_is_too_long_fails_before_it_is_sent() {
     let Poll::Ready(Err(fault)) = answer else { panic!("{answer:?}") };
     assert_eq!(fault.kind(), CallErrorKind::TooLong);
     assert!(!fault.kind().may_have_run());
-    assert!(fault.to_string().contains("1025 bytes: at most 1024"), "{fault}");
+    assert!(fault.to_string().contains("1025 bytes; the maximum is 1024"), "{fault}");
 }
 
 /// Drives a member for one turn, like a task of a runtime. Returns `Pending` if it yields to other tasks.

@@ -324,7 +324,7 @@ impl Calls {
             Ok(()) if in_parts => self.send_credit(cx, number, lane, &sent.to, INITIAL_WINDOW),
             Ok(()) => {}
             Err(SendError::Full) => {
-                let busy = CallError::new(CallErrorKind::Busy, "too much waits for it already");
+                let busy = CallError::new(CallErrorKind::Busy, "the send queue to this member is full");
                 self.on_unsent(cx, number, sent.peer, &busy);
             }
             Err(_) => self.on_unsent(cx, number, sent.peer, &CallErrorKind::Unreachable.into()),

@@ -116,7 +116,7 @@ pub(super) fn answered(calls: &mut ByCall<(Instant, Instant)>, step: &MessageSte
             let time = step.now.since(start);
             match end {
                 // Other calls may have filled the bounded queue to that member.
-                Ended::Failed { text, .. } if text.contains("too much waits") => {}
+                Ended::Failed { text, .. } if text.contains("send queue") => {}
                 Ended::Failed { text, .. } => {
                     return Err(format!("call {number} fails after {time:?} without any fault: {text}"));
                 }
