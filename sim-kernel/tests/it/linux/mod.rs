@@ -40,9 +40,11 @@ fn same_as_linux(program: fn(&mut Results)) {
         program(&mut results);
         results.0.join("\n")
     };
-    // The process of a run comes by here, too, before the simulation begins.
-    let linux = run();
+    // Only in the process of a run, which comes by here before the simulation begins. In the process of the tests, the program
+    // would share descriptors and signals with the others.
+    let linux = std::env::var_os("SIM_KERNEL_RUN").map(|_| run());
     sim_kernel::run(0..8, move |sim| {
+        let linux = linux.expect("the results of Linux");
         sim.allow_panics();
         let simulated = Arc::new(Mutex::new(String::new()));
         // A host, whose statics have nothing of the run on Linux.

@@ -2,7 +2,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::thread::JoinHandleExt;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -84,23 +83,23 @@ fn signals_without_a_handler() {
 fn interrupted_read(flags: i32) -> Result<usize, ErrorKind> {
     handle(libc::SIGUSR2, handler as *const () as usize, flags);
     let (mut reader, mut writer) = UnixStream::pair().unwrap();
-    let (ready, is_ready) = mpsc::channel();
-    let thread = thread::spawn(move || {
-        ready.send(()).unwrap();
-        reader.read(&mut [0; 9]).map_err(|error| error.kind())
-    });
-    is_ready.recv().unwrap();
-    while LAST.load(Ordering::SeqCst) == 0 {
-        // Long enough for the thread to read. The next signal comes if it does not.
-        thread::sleep(Duration::from_millis(50));
+    let thread = thread::spawn(move || reader.read(&mut [0; 9]).map_err(|error| error.kind()));
+    // On Linux a signal may come before the read. That cannot change the result of a read that restarts; the other one gets
+    // signals until it ends, for a minute at most.
+    let signals = if flags & libc::SA_RESTART == 0 { 6000 } else { 3 };
+    for _ in 0..signals {
+        thread::sleep(Duration::from_millis(10));
+        if thread.is_finished() {
+            break;
+        }
         // SAFETY: the thread is not joined yet.
         unsafe { libc::pthread_kill(thread.as_pthread_t(), libc::SIGUSR2) };
-        thread::sleep(Duration::from_millis(50));
     }
     // Fails if the thread has ended.
     let _ = writer.write_all(b"late");
-    LAST.store(0, Ordering::SeqCst);
-    thread.join().unwrap()
+    let result = thread.join().unwrap();
+    assert_eq!(LAST.swap(0, Ordering::SeqCst), libc::SIGUSR2);
+    result
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
 use std::time::Duration;
@@ -10,6 +10,11 @@ pub(super) fn pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     (client, listener.accept().unwrap().0)
+}
+
+/// Returns a loopback address of this process alone. At a shared one, another process could take a port that has become free.
+fn own_address() -> (Ipv4Addr, u16) {
+    (Ipv4Addr::from(0x7f80_0000 | std::process::id()), 0)
 }
 
 /// Waits for events of a socket, and returns those that it has.
@@ -88,7 +93,7 @@ fn streams_without_a_connection() {
 #[test]
 fn addresses() {
     same_as_linux(|results| {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind(own_address()).unwrap();
         let address = listener.local_addr().unwrap();
         results.io("a port in use", TcpListener::bind(address).map(drop));
         results
@@ -127,7 +132,7 @@ fn names() {
 #[test]
 fn datagrams() {
     same_as_linux(|results| {
-        let (a, b) = (UdpSocket::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+        let (a, b) = (UdpSocket::bind(own_address()).unwrap(), UdpSocket::bind(own_address()).unwrap());
         let address = b.local_addr().unwrap();
         results.io("without a peer", a.send(b"x"));
         results.io("too long", a.send_to(&[0; 65_508], address));
