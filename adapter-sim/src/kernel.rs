@@ -1,5 +1,7 @@
 //! Clusters on a simulated Linux, in which a plain `main` is a member, too.
 //!
+//! This module is frozen: it gets fixes, and no new features. New tests use [`sim_kernel::run`].
+//!
 //! ```
 //! use std::time::Duration;
 //!
@@ -136,14 +138,8 @@ impl Cluster<'_> {
         let (config, talk) = (self.config.clone(), self.talk);
         let (own_name, members) = (name.to_owned(), Arc::clone(&self.members));
         self.spawn_main(name, move || -> Outcome {
-            // Each start has its own statics, so the subscriber and the hook apply to this member alone.
+            // Each start has its own statics, so the subscriber applies to this member alone.
             tracing_subscriber::fmt().without_time().with_ansi(false).try_init()?;
-            let print_panic = std::panic::take_hook();
-            std::panic::set_hook(Box::new(move |panic| {
-                print_panic(panic);
-                // tokio would catch the panic of a task, and the test would pass.
-                std::process::exit(101);
-            }));
 
             let mut member = adapter_tokio::talk::member(&cluster, &own_name, keys.clone());
             member = member.config(config.clone()).messages(talk);

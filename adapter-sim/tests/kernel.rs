@@ -120,7 +120,7 @@ fn a_panic_of_a_task_fails_the_test() {
         });
         cluster.run_for(SECOND);
     });
-    assert!(message.contains("exit code 101 on host m"), "{message}");
+    assert!(message.contains("the program panicked on host m: out of coffee"), "{message}");
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::{ExitCode, Termination};
 use std::sync::Arc;
 
-use crate::panic::Policy;
 use crate::sim::{Host, LAUNCH, kernel, start};
+use crate::verdict::Policy;
 
 /// Gives a host its arguments, environment, files and names. [`Sim::build_host`](crate::Sim::build_host) returns it.
 ///
@@ -32,8 +32,7 @@ pub struct HostBuilder {
     environment: Vec<(String, String)>,
     files: Vec<(PathBuf, Vec<u8>)>,
     aliases: Vec<String>,
-    restarts: bool,
-    pub(crate) panics: Policy,
+    pub(crate) policy: Policy,
 }
 
 impl HostBuilder {
@@ -44,8 +43,7 @@ impl HostBuilder {
             environment: vec![("HOSTNAME".to_owned(), name.to_owned())],
             files: Vec::new(),
             aliases: Vec::new(),
-            restarts: false,
-            panics: Policy::Fail,
+            policy: Policy::Once,
         }
     }
 
@@ -81,10 +79,13 @@ impl HostBuilder {
         self
     }
 
-    /// Starts the program again a second after it returns an error or exits with one, as a service manager does. A panic still
-    /// fails the test.
+    /// Starts the program again a second after it returns an error or exits with one, as a service manager does.
+    ///
+    /// A panic or an abort still fails the test. So does a program that fails at each start for a minute after
+    /// [`Sim::sleep_with_faults`](crate::Sim::sleep_with_faults) has ended its faults. That is only a warning if the test has also
+    /// caused a fault itself, such as a cut, a kill or a full disk.
     pub fn restart_on_error(mut self) -> Self {
-        self.restarts = true;
+        self.policy = Policy::RestartOnError;
         self
     }
 
@@ -100,8 +101,7 @@ impl HostBuilder {
         host.program = Some(Arc::new(move || program().report() == ExitCode::SUCCESS));
         host.arguments = self.arguments;
         host.environment = self.environment;
-        host.restarts = self.restarts;
-        host.panics = self.panics;
+        host.policy = self.policy;
         for (path, content) in self.files {
             let path = kernel.hosts[id.0].current_directory.join(path);
             if let Err(error) = kernel.hosts[id.0].disk.preset(&path, &content) {

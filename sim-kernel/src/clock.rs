@@ -4,7 +4,7 @@ use crate::calls::{Answer, Args, Errno};
 use crate::gate::original;
 use crate::host::HostId;
 use crate::kernel::{Kernel, SECOND};
-use crate::thread::{Turn, Wait};
+use crate::thread::{Turn, Wait, without_preemption};
 
 /// The monotonic clock at the start of a run: hosts have been up for a while, so programs can subtract from an `Instant`.
 pub(crate) const UPTIME: u64 = 1_000_000 * SECOND;
@@ -152,4 +152,36 @@ pub(crate) unsafe extern "C" fn time_of_libc(to: *mut i64) -> i64 {
         return unsafe { original!(c"time", extern "C" fn(*mut i64) -> i64)(to) };
     };
     time(&mut kernel, Args([to as usize; 6])) as i64
+}
+
+// These functions hold a lock of libc while they read the time zone from its file.
+macro_rules! time_zone_functions {
+    ($($name:ident($($argument:ident: $type:ty),*) $(-> $result:ty)? = $symbol:literal;)*) => {
+        $(
+            #[unsafe(no_mangle)]
+            unsafe extern "C" fn $name($($argument: $type),*) $(-> $result)? {
+                // SAFETY: libc has this function, and its caller vouches for the arguments.
+                let function = unsafe { original!($symbol, extern "C" fn($($type),*) $(-> $result)?) };
+                without_preemption(|| function($($argument),*))
+            }
+        )*
+
+        /// Makes the linker find these functions before it looks into libc.
+        pub(crate) fn link() {
+            std::hint::black_box([$($name as *const ()),*]);
+        }
+    };
+}
+
+time_zone_functions! {
+    tzset() = c"tzset";
+    localtime(time: *const i64) -> *mut libc::tm = c"localtime";
+    localtime_r(time: *const i64, to: *mut libc::tm) -> *mut libc::tm = c"localtime_r";
+    gmtime(time: *const i64) -> *mut libc::tm = c"gmtime";
+    gmtime_r(time: *const i64, to: *mut libc::tm) -> *mut libc::tm = c"gmtime_r";
+    ctime(time: *const i64) -> *mut i8 = c"ctime";
+    ctime_r(time: *const i64, to: *mut i8) -> *mut i8 = c"ctime_r";
+    mktime(time: *mut libc::tm) -> i64 = c"mktime";
+    timegm(time: *mut libc::tm) -> i64 = c"timegm";
+    strftime(to: *mut i8, length: usize, format: *const i8, time: *const libc::tm) -> usize = c"strftime";
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::address::INTERFACES;
 use crate::calls::{Answer, Args, Errno};
 use crate::counter::{Counter, Timer};
+use crate::disk::NodeId;
 use crate::epoll::Epoll;
 use crate::file::OpenFile;
 use crate::gate::real;
@@ -38,8 +39,8 @@ pub(crate) struct File {
 }
 
 pub(crate) enum Kind {
-    /// A descriptor of the real kernel: a file of the machine that is only read, or the console.
-    Real(i32),
+    /// A descriptor of the real kernel: a file of the machine that is only read, or a device without state.
+    Real(i32, NodeId),
     Console,
     Disk(OpenFile),
     /// `/dev/urandom`
@@ -52,6 +53,17 @@ pub(crate) enum Kind {
     Tcp(SocketId),
     Udp(Udp),
     Unix(Unix),
+}
+
+impl Kind {
+    /// Returns the node of a file that was opened by its path.
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        match self {
+            Self::Real(_, node) => Some(*node),
+            Self::Disk(open) => Some(open.node),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -131,7 +143,7 @@ impl Kernel {
     pub(crate) fn close_file(&mut self, file: FileId) {
         let Some(open) = self.drop_file(file) else { return };
         match open.kind {
-            Kind::Real(descriptor) => {
+            Kind::Real(descriptor, _) => {
                 let _ = real(libc::SYS_close, [descriptor as usize, 0, 0, 0, 0, 0]);
             }
             Kind::Pipe(end) => self.close_pipe(end),
@@ -160,7 +172,7 @@ impl Kernel {
         const ALWAYS: i32 = libc::EPOLLIN | libc::EPOLLOUT;
         let Some(open) = self.files.open.get(&file) else { return libc::EPOLLERR as u32 };
         (match &open.kind {
-            Kind::Real(_) | Kind::Disk(_) | Kind::Console | Kind::Random => ALWAYS,
+            Kind::Real(..) | Kind::Disk(_) | Kind::Console | Kind::Random => ALWAYS,
             Kind::Counter(counter) => counter.readiness(),
             Kind::Timer(timer) => timer.readiness(),
             Kind::Epoll(epoll) => self.epoll_readiness(epoll),
@@ -190,6 +202,7 @@ impl Turn {
 
     pub(crate) fn open(&mut self, number: i32) -> Result<(FileId, &mut File), Errno> {
         let id = self.descriptor(number)?;
+        self.follow_copy(id);
         self.file(id).map(|file| (id, file)).ok_or(Errno(libc::EBADF))
     }
 
@@ -243,10 +256,16 @@ pub(crate) fn check_limit(kernel: &mut Turn, call: i64, args: Args) -> Result<()
     let limit = kernel.hosts[host.0].descriptor_limit;
     let own = kernel.files.open.values().filter(|file| file.host == host).map(|file| file.descriptors);
     // The first comparison saves the count for all hosts but those near their limit.
-    if kernel.descriptors.len() + new <= limit || STANDARD_STREAMS + own.sum::<usize>() + new <= limit {
+    let fits =
+        kernel.descriptors.len() + new <= limit || STANDARD_STREAMS + own.sum::<usize>() + new <= limit;
+    let accepts = matches!(call, libc::SYS_accept | libc::SYS_accept4);
+    let opens = matches!(call, libc::SYS_open | libc::SYS_openat | libc::SYS_creat | libc::SYS_socket);
+    // The fault of a seed spares the other calls. Runtimes make them on first use and panic if they fail, which a program cannot avoid.
+    let is_exhausted = (accepts || opens) && kernel.now < kernel.hosts[host.0].exhausted_until;
+    if fits && !is_exhausted {
         return Ok(());
     }
-    if matches!(call, libc::SYS_accept | libc::SYS_accept4) {
+    if accepts {
         // Many servers retry at once. At a microsecond each, that would use up the calls of the run.
         let until = kernel.now + MILLISECOND;
         kernel.wait(Wait::Time, Some(until));
@@ -286,7 +305,7 @@ pub(crate) fn fcntl(kernel: &mut Turn, args: Args) -> Answer {
         }
         libc::F_GETFL => {
             let access = match &file.kind {
-                Kind::Real(_) => libc::O_RDONLY,
+                Kind::Real(..) => libc::O_RDONLY,
                 Kind::Disk(open) => open.flags(),
                 Kind::Pipe(end) => end.flags(),
                 _ => libc::O_RDWR,

@@ -30,6 +30,8 @@ pub(crate) struct Disk {
     journal: Vec<Vec<Change>>,
     /// Free bytes.
     pub(crate) free: u64,
+    /// Number of faults that leave no free inode.
+    pub(crate) inode_faults: u32,
     /// The next flush fails.
     pub(crate) fails: bool,
     /// Nanoseconds that a flush takes.
@@ -65,6 +67,8 @@ pub(crate) enum Device {
     /// `/dev/null`, `/dev/zero` and `/dev/full`, whose use cannot change the machine.
     Stateless,
     Random,
+    /// `/dev/stdin`, `/dev/stdout` and `/dev/stderr`
+    Console,
     /// Fails to open, like a device without a driver.
     Absent,
 }
@@ -118,6 +122,7 @@ impl Disk {
             nodes: Vec::new(),
             journal: Vec::new(),
             free: 1 << 40,
+            inode_faults: 0,
             fails: false,
             latency: 0,
             last_change: None,
@@ -129,6 +134,14 @@ impl Disk {
         for path in EMPTY {
             if let Ok(Place { directory, name, .. }) = disk.find(ROOT, Path::new(path), true) {
                 let node = disk.add(Content::Directory(Directory::new(directory, None)), 0o1777, 0);
+                disk.set_durable(directory, &name, node);
+            }
+        }
+        // Those of the machine are links to the descriptors of the real process.
+        for path in ["/dev/stdin", "/dev/stdout", "/dev/stderr"] {
+            if let Ok(Place { directory, name, .. }) = disk.find(ROOT, Path::new(path), false) {
+                // `stat` reports the character device of this path.
+                let node = disk.add(Content::Special("/dev/null".into(), Device::Console), 0o666, 0);
                 disk.set_durable(directory, &name, node);
             }
         }
@@ -156,6 +169,8 @@ impl Disk {
     }
 
     pub(crate) fn set_permissions(&mut self, id: NodeId, permissions: u32) {
+        // Copies a file of the machine, whose own permissions `stat` would report.
+        let _ = self.data(id);
         self.node(id).permissions = permissions & 0o7777;
         self.report(id, libc::IN_ATTRIB);
     }
@@ -309,7 +324,8 @@ impl Disk {
         if place.node.is_some() {
             return Err(Errno(libc::EEXIST));
         }
-        if self.free == 0 {
+        // As on ext4, an empty file needs only an inode, and a directory also a block.
+        if self.inode_faults > 0 || self.free == 0 && matches!(content, Content::Directory(_)) {
             return Err(Errno(libc::ENOSPC));
         }
         let node = self.add(content, permissions, now);
@@ -522,6 +538,15 @@ impl Disk {
         for change in self.journal.drain(..end).collect::<Vec<_>>().into_iter().flatten() {
             if let Ok(directory) = self.directory(change.directory) {
                 directory.durable.insert(change.name, change.node);
+            }
+        }
+    }
+
+    /// Keeps all unflushed sectors from reaching the disk.
+    pub(crate) fn cancel_writes(&mut self) {
+        for node in &mut self.nodes {
+            if let Content::File(data) = &mut node.content {
+                data.fail_flush();
             }
         }
     }

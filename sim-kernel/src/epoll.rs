@@ -46,7 +46,7 @@ pub(crate) fn epoll_ctl(kernel: &mut Turn, args: Args) -> Answer {
                 .insert(key, Interest { events: event.events | ALWAYS, data: event.u64, in_ready: false });
             let file = kernel.file(file).ok_or(Errno(libc::EBADF))?;
             // Regular files are always ready, so Linux refuses to watch them.
-            if matches!(file.kind, Kind::Disk(_) | Kind::Real(_)) {
+            if matches!(file.kind, Kind::Disk(_) | Kind::Real(..)) {
                 kernel.stop_watching(epoll_id, descriptor, key.1);
                 return Err(Errno(libc::EPERM));
             }

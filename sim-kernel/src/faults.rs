@@ -9,6 +9,7 @@ use crate::network::Link;
 use crate::random::Random;
 use crate::run::FAULT;
 use crate::timeline;
+use crate::verdict::Policy;
 
 /// Longest time between the starts of two faults.
 const INTERVAL: u64 = 16 * SECOND;
@@ -37,7 +38,7 @@ pub struct Faults {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// A host loses power.
+    /// A host loses power, or all at once.
     PowerLoss,
     /// A program is killed or stopped.
     Kill,
@@ -49,7 +50,7 @@ pub enum FaultKind {
     Network,
     /// A disk is full or slow, or a flush fails.
     Disk,
-    /// A program that restarts on errors has no free descriptor.
+    /// A process that restarts on errors has no free descriptor for files and sockets. The next process has.
     Descriptors,
     /// A date jumps, or clocks drift.
     Clock,
@@ -76,15 +77,17 @@ impl Faults {
 
     fn includes(&self, kind: &Kind) -> bool {
         let kind = match kind {
-            Kind::PowerOff(_) | Kind::Aimed(_, Crash { loses_power: true, .. }) => FaultKind::PowerLoss,
+            Kind::PowerOff(_) | Kind::Blackout(_) | Kind::Aimed(_, Crash { loses_power: true, .. }) => {
+                FaultKind::PowerLoss
+            }
             Kind::Killed(_) | Kind::Stopped(_) | Kind::Aimed(..) => FaultKind::Kill,
             Kind::Paused(_) => FaultKind::Pause,
             Kind::CutOff(_) | Kind::Split(_) | Kind::OneWay(..) => FaultKind::Partition,
             Kind::Slow(_) | Kind::Duplicates | Kind::Fragments => FaultKind::Network,
-            Kind::FullDisk(..) | Kind::FailedFlush(_) | Kind::SlowDisk(..) | Kind::FlushTime(..) => {
+            Kind::FullDisk { .. } | Kind::FailedFlush(_) | Kind::SlowDisk(..) | Kind::FlushTime(..) => {
                 FaultKind::Disk
             }
-            Kind::NoDescriptors(..) => FaultKind::Descriptors,
+            Kind::NoDescriptors(_) => FaultKind::Descriptors,
             Kind::Clock(..) | Kind::Drift(..) => FaultKind::Clock,
         };
         self.only.as_ref().is_none_or(|only| only.contains(&kind)) && !self.without.contains(&kind)
@@ -98,6 +101,7 @@ pub(crate) struct Plan {
     rare: Random,
     /// For aimed crashes, one-way failures, drift, and the conditions of a whole period.
     subtle: Random,
+    blackouts: Random,
     /// Number of faults so far.
     count: usize,
     /// Numbers of the faults to skip, to find those that a failure needs.
@@ -115,6 +119,8 @@ pub(crate) struct Fault {
 
 enum Kind {
     PowerOff(HostId),
+    /// A loss of power that the other hosts share. No unflushed write survives, or one of the replicas would mostly keep it.
+    Blackout(HostId),
     Killed(HostId),
     /// It gets the signal `SIGTERM`, and is killed at the end if it still runs.
     Stopped(HostId),
@@ -123,13 +129,19 @@ enum Kind {
     /// One side of a partition.
     Split(Vec<HostId>),
     Slow(Link),
-    /// The bytes that were free before.
-    FullDisk(HostId, u64),
+    FullDisk {
+        host: HostId,
+        /// The bytes that were free before.
+        free: u64,
+        /// Whether empty files can still be created.
+        has_inodes: bool,
+    },
+    /// It lasts until the next flush, or until the end of all faults.
     FailedFlush(HostId),
     /// Nanoseconds that each flush takes.
     SlowDisk(HostId, u64),
-    /// The limit of descriptors before.
-    NoDescriptors(HostId, usize),
+    /// It ends with the process that it hits.
+    NoDescriptors(HostId),
     /// A permanent jump of the date, in seconds.
     Clock(HostId, i64),
     /// The host stays down from the crash until the end of the fault.
@@ -149,7 +161,9 @@ impl Plan {
     pub(crate) fn new(seed: u64, left_out: BTreeSet<usize>) -> Self {
         // The kernel draws from the seed itself, as often as the programs make it.
         let (frequent, rare) = (Random::new(!seed), Random::new((!seed).rotate_left(32) ^ 1));
-        Self { frequent, rare, subtle: Random::new((!seed).rotate_left(16) ^ 2), count: 0, left_out }
+        let subtle = Random::new((!seed).rotate_left(16) ^ 2);
+        let blackouts = Random::new((!seed).rotate_left(48) ^ 3);
+        Self { frequent, rare, subtle, blackouts, count: 0, left_out }
     }
 
     /// Draws faults from now until `end`, and reports them to the process that started this one.
@@ -163,16 +177,19 @@ impl Plan {
                 while start < end && !hosts.is_empty() {
                     let duration = SHORTEST + random.below(LONGEST - SHORTEST);
                     let host = hosts[random.below(hosts.len() as u64) as usize];
-                    faults.push(Fault::new(start, end.min(start + duration), draw_kind(random, host)));
+                    let kind = draw_kind(random, host);
+                    // A program may flush rarely.
+                    let until = if let Kind::FailedFlush(_) = kind { end } else { end.min(start + duration) };
+                    faults.push(Fault::new(start, until, kind));
                     start += random.below(interval);
                 }
             };
         draw(&mut self.frequent, INTERVAL, end, &|random, host| draw_frequent(random, host, hosts));
         // These end early, so that the last slow flush and the last restart of a service are over by `end`.
         draw(&mut self.rare, 4 * INTERVAL, end.saturating_sub(3 * SECOND), &|random, host| {
-            // No runtime starts without descriptors, and only a service survives that.
-            if random.below(2) == 0 && kernel.hosts[host.0].restarts {
-                Kind::NoDescriptors(host, 0)
+            // Most programs end when `accept` fails, which is correct only if they are restarted.
+            if random.below(2) == 0 && kernel.hosts[host.0].policy != Policy::Once {
+                Kind::NoDescriptors(host)
             } else {
                 Kind::SlowDisk(host, (10 * MILLISECOND) << random.below(9))
             }
@@ -188,6 +205,7 @@ impl Plan {
                 }
             }
         }
+        self.draw_blackouts(&mut faults, kernel.now, end, hosts);
         faults.retain(|fault| selection.includes(&fault.kind));
         faults.sort_by_key(|fault| fault.start);
         faults.retain_mut(|fault| {
@@ -198,6 +216,21 @@ impl Plan {
             !self.left_out.contains(&fault.number)
         });
         faults
+    }
+
+    /// Takes the power from all hosts at once. Each is a separate fault, so that a report names only the hosts that matter.
+    fn draw_blackouts(&mut self, faults: &mut Vec<Fault>, now: u64, end: u64, hosts: &[HostId]) {
+        // Half of the seeds have a blackout in a minute.
+        const INTERVAL: u64 = 120 * SECOND;
+        let mut start = now + self.blackouts.below(INTERVAL);
+        while start < end && hosts.len() > 1 {
+            for host in hosts {
+                // Hosts boot at different speeds.
+                let duration = SHORTEST + self.blackouts.below(2 * SECOND);
+                faults.push(Fault::new(start, end.min(start + duration), Kind::Blackout(*host)));
+            }
+            start += self.blackouts.below(INTERVAL);
+        }
     }
 
     /// Aims crashes at the code that runs only once: the first start of a program, and its recovery from a crash.
@@ -251,8 +284,11 @@ fn draw_frequent(random: &mut Random, host: HostId, hosts: &[HostId]) -> Kind {
             let latency = MILLISECOND << below(10);
             Kind::Slow(Link { latency: latency..2 * latency, loss: below(200_000) })
         }
-        8 if below(2) == 0 => Kind::FullDisk(host, 0),
-        8 => Kind::FailedFlush(host),
+        8 => match below(8) {
+            // Mostly with inodes: a program that cannot create its file never gets to the write that it mishandles.
+            number @ (0 | 2 | 4 | 6) => Kind::FullDisk { host, free: 0, has_inodes: number > 0 },
+            _ => Kind::FailedFlush(host),
+        },
         _ => {
             let seconds = 1 << below(17);
             Kind::Clock(host, if below(2) == 0 { seconds } else { -seconds })
@@ -269,7 +305,7 @@ impl Fault {
         let name = |host: &HostId| &*kernel.hosts[host.0].name;
         let time = format!("for {:.1} s", (self.end - self.start) as f64 / SECOND as f64);
         match &self.kind {
-            Kind::PowerOff(host) => format!("{} has no power {time}", name(host)),
+            Kind::PowerOff(host) | Kind::Blackout(host) => format!("{} has no power {time}", name(host)),
             Kind::Killed(host) => format!("{} is killed, and down {time}", name(host)),
             Kind::Stopped(host) => format!("{} is stopped, and down {time}", name(host)),
             Kind::Paused(host) => format!("{} is paused {time}", name(host)),
@@ -282,12 +318,15 @@ impl Fault {
                 let (latency, loss) = (latency.start / MILLISECOND, loss / 10_000);
                 format!("packets take {latency} ms or more {time}, and {loss} % are lost")
             }
-            Kind::FullDisk(host, _) => format!("the disk of {} is full {time}", name(host)),
+            Kind::FullDisk { host, has_inodes, .. } => {
+                let inodes = if *has_inodes { "" } else { ", and has no free inode" };
+                format!("the disk of {} is full {time}{inodes}", name(host))
+            }
             Kind::FailedFlush(host) => format!("the next flush of the disk of {} fails", name(host)),
             Kind::SlowDisk(host, latency) => {
                 format!("a flush of the disk of {} takes {} ms {time}", name(host), latency / MILLISECOND)
             }
-            Kind::NoDescriptors(host, _) => format!("{} has no free descriptor {time}", name(host)),
+            Kind::NoDescriptors(host) => format!("{} has no free descriptor {time}", name(host)),
             Kind::Clock(host, seconds) => {
                 let way = if *seconds < 0 { "back" } else { "forward" };
                 format!("the date of {} jumps {way} by {} s", name(host), seconds.abs())
@@ -306,10 +345,17 @@ impl Fault {
         }
     }
 
-    /// Returns false if nothing happens, because the program has ended before.
+    /// Returns false if nothing happens, because the program has ended before or is only starting.
     pub(crate) fn begin(&mut self, kernel: &mut Kernel) -> bool {
-        if let Kind::PowerOff(host) | Kind::Killed(host) | Kind::Stopped(host) = &self.kind
+        if let Kind::PowerOff(host) | Kind::Blackout(host) | Kind::Killed(host) | Kind::Stopped(host) =
+            &self.kind
             && kernel.hosts[host.0].power != Power::On
+        {
+            return false;
+        }
+        // A new process has not had the time to use up its descriptors.
+        if let Kind::NoDescriptors(host) = &self.kind
+            && (kernel.hosts[host.0].power != Power::On || kernel.now < kernel.hosts[host.0].started + SECOND)
         {
             return false;
         }
@@ -318,16 +364,26 @@ impl Fault {
         kernel.network.cut.extend(cut);
         match &mut self.kind {
             Kind::PowerOff(host) => kernel.power_off(*host),
+            Kind::Blackout(host) => {
+                kernel.hosts[host.0].disk.cancel_writes();
+                kernel.power_off(*host);
+            }
             Kind::Killed(host) => kernel.end_process(*host),
             Kind::Stopped(host) => kernel.signal(*host, libc::SIGTERM, None),
             Kind::Paused(host) => kernel.pause(*host),
             Kind::CutOff(_) | Kind::Split(_) | Kind::OneWay(..) => {}
             Kind::Slow(link) => kernel.network.slow.push(link.clone()),
-            Kind::FullDisk(host, free) => *free = std::mem::take(&mut kernel.hosts[host.0].disk.free),
-            Kind::FailedFlush(host) => kernel.hosts[host.0].disk.fails = true,
+            Kind::FullDisk { host, free, has_inodes } => {
+                let disk = &mut kernel.hosts[host.0].disk;
+                *free = std::mem::take(&mut disk.free);
+                disk.inode_faults += u32::from(!*has_inodes);
+            }
+            // If it is set already, the fault or the test that has set it decides how long it lasts.
+            Kind::FailedFlush(host) => return !std::mem::replace(&mut kernel.hosts[host.0].disk.fails, true),
             Kind::SlowDisk(host, latency) => kernel.hosts[host.0].disk.latency += *latency,
-            Kind::NoDescriptors(host, limit) => {
-                *limit = std::mem::take(&mut kernel.hosts[host.0].descriptor_limit);
+            Kind::NoDescriptors(host) => {
+                let until = &mut kernel.hosts[host.0].exhausted_until;
+                *until = self.end.max(*until);
             }
             Kind::Clock(host, seconds) => kernel.shift_clock(*host, *seconds * SECOND as i64),
             Kind::Aimed(host, crash) => drop(kernel.hosts[host.0].crashes.insert(self.number, *crash)),
@@ -353,17 +409,21 @@ impl Fault {
                 kernel.end_process(*host);
                 return Some(*host);
             }
-            Kind::PowerOff(host) | Kind::Killed(host) | Kind::Stopped(host) => {
+            Kind::PowerOff(host) | Kind::Blackout(host) | Kind::Killed(host) | Kind::Stopped(host) => {
                 return (kernel.hosts[host.0].power != Power::On).then_some(*host);
             }
             Kind::Paused(host) => kernel.resume(*host),
             Kind::Slow(link) => remove_first(&mut kernel.network.slow, link),
-            Kind::FullDisk(host, free) => kernel.hosts[host.0].disk.free += free,
+            Kind::FullDisk { host, free, has_inodes } => {
+                let disk = &mut kernel.hosts[host.0].disk;
+                disk.free += free;
+                disk.inode_faults -= u32::from(!has_inodes);
+            }
+            Kind::FailedFlush(host) => kernel.hosts[host.0].disk.fails = false,
             Kind::SlowDisk(host, latency) => {
                 let disk = &mut kernel.hosts[host.0].disk;
                 disk.latency = disk.latency.saturating_sub(*latency);
             }
-            Kind::NoDescriptors(host, limit) => kernel.hosts[host.0].descriptor_limit += limit,
             Kind::Aimed(host, _) => {
                 let has_crashed = kernel.hosts[host.0].crashes.remove(&self.number).is_none();
                 return (has_crashed && kernel.hosts[host.0].power != Power::On).then_some(*host);
@@ -377,7 +437,11 @@ impl Fault {
             }
             Kind::Duplicates => kernel.network.duplicating -= 1,
             Kind::Fragments => kernel.network.fragmenting -= 1,
-            Kind::CutOff(_) | Kind::Split(_) | Kind::OneWay(..) | Kind::FailedFlush(_) | Kind::Clock(..) => {}
+            Kind::CutOff(_)
+            | Kind::Split(_)
+            | Kind::OneWay(..)
+            | Kind::NoDescriptors(_)
+            | Kind::Clock(..) => {}
         }
         None
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::calls::{Answer, Args, Errno};
 use crate::clock::{DATE, from_timespec, to_timespec};
 use crate::crash::Point;
-use crate::descriptor::{FileId, Kind};
+use crate::descriptor::{File, FileId, Kind};
 use crate::disk::{Content, Device, Directory, Disk, NodeId, Place};
 use crate::gate::real;
 use crate::pipe::PipeEnd;
@@ -66,7 +66,7 @@ pub(crate) fn read(kernel: &mut Turn, descriptor: i32, buffers: &mut [&mut [u8]]
         Kind::Epoll(_) => Err(Errno(libc::EINVAL)),
         Kind::Console => Ok(0),
         Kind::Random => buffers.iter_mut().map(|buffer| random::getrandom(kernel, buffer)).sum(),
-        Kind::Real(descriptor) => {
+        Kind::Real(descriptor, _) => {
             let descriptor = *descriptor as usize;
             let Some(buffer) = buffers.iter_mut().find(|buffer| !buffer.is_empty()) else { return Ok(0) };
             real(libc::SYS_read, [descriptor, buffer.as_mut_ptr() as usize, buffer.len(), 0, 0, 0])
@@ -84,7 +84,7 @@ pub(crate) fn read_at(
     let node = match &kernel.open(descriptor)?.1.kind {
         Kind::Disk(open) if open.flags & libc::O_ACCMODE == libc::O_WRONLY => return Err(Errno(libc::EBADF)),
         Kind::Disk(open) => open.node,
-        Kind::Real(descriptor) => {
+        Kind::Real(descriptor, _) => {
             let Some(buffer) = buffers.iter_mut().find(|buffer| !buffer.is_empty()) else { return Ok(0) };
             let (to, length) = (buffer.as_mut_ptr() as usize, buffer.len());
             return real(libc::SYS_pread64, [*descriptor as usize, to, length, position, 0, 0]);
@@ -125,7 +125,7 @@ pub(crate) fn write(kernel: &mut Turn, descriptor: i32, bytes: &[u8]) -> Answer 
         Kind::Timer(_) | Kind::Epoll(_) => Err(Errno(libc::EINVAL)),
         Kind::Pipe(PipeEnd::Read(_)) | Kind::Random | Kind::Inotify(_) => Err(Errno(libc::EBADF)),
         // A device such as /dev/null: only those are opened for writing.
-        Kind::Real(descriptor) => {
+        Kind::Real(descriptor, _) => {
             real(libc::SYS_write, [*descriptor as usize, bytes.as_ptr() as usize, bytes.len(), 0, 0, 0])
         }
     }
@@ -168,7 +168,7 @@ pub(crate) fn mmap(kernel: &mut Turn, args: Args) -> Answer {
     let (access, flags) = (args.int(2), args.int(3));
     let writes_file = access & libc::PROT_WRITE != 0 && flags & libc::MAP_SHARED != 0;
     let descriptor = match &kernel.open(args.int(4))?.1.kind {
-        Kind::Real(descriptor) => *descriptor,
+        Kind::Real(descriptor, _) => *descriptor,
         Kind::Disk(open) if writes_file && open.flags & libc::O_ACCMODE != libc::O_RDWR => {
             return Err(Errno(libc::EACCES));
         }
@@ -182,21 +182,31 @@ pub(crate) fn mmap(kernel: &mut Turn, args: Args) -> Answer {
     real(libc::SYS_mmap, [address, length, access as usize, flags as usize, descriptor as usize, offset])
 }
 
-/// Returns the position in a file on a simulated disk from which `SEEK_SET`, `SEEK_CUR` or `SEEK_END` counts.
+/// Returns the position in a file from which `SEEK_SET`, `SEEK_CUR` or `SEEK_END` counts.
 pub(crate) fn origin(kernel: &mut Turn, descriptor: i32, whence: i32) -> Answer {
-    let Kind::Disk(open) = &kernel.open(descriptor)?.1.kind else { return Err(Errno(libc::ESPIPE)) };
-    let (node, position) = (open.node, open.position);
+    let (node, position) = match &kernel.open(descriptor)?.1.kind {
+        Kind::Disk(open) => (open.node, open.position),
+        Kind::Real(descriptor, node) => (*node, real_position(*descriptor)),
+        _ => return Err(Errno(libc::ESPIPE)),
+    };
     match (whence, &kernel.disk().node(node).content) {
         (libc::SEEK_SET, _) => Ok(0),
         (libc::SEEK_CUR, _) => Ok(position),
         (libc::SEEK_END, Content::File(data)) => Ok(data.len()),
+        (libc::SEEK_END, Content::Machine(path)) => {
+            path.metadata().map(|metadata| metadata.len() as usize).map_err(|_| Errno(libc::EIO))
+        }
         _ => Err(Errno(libc::EINVAL)),
     }
 }
 
+fn real_position(descriptor: i32) -> usize {
+    real(libc::SYS_lseek, [descriptor as usize, 0, libc::SEEK_CUR as usize, 0, 0, 0]).unwrap_or_default()
+}
+
 /// `lseek(2)`
 pub(crate) fn lseek(kernel: &mut Turn, args: Args) -> Answer {
-    if let Kind::Real(descriptor) = &kernel.open(args.int(0))?.1.kind {
+    if let Kind::Real(descriptor, _) = &kernel.open(args.int(0))?.1.kind {
         return real(libc::SYS_lseek, [*descriptor as usize, args.0[1], args.0[2], 0, 0, 0]);
     }
     let base = origin(kernel, args.int(0), args.int(2))?;
@@ -238,15 +248,14 @@ pub(crate) fn fsync(kernel: &mut Turn, descriptor: i32) -> Answer {
             let node = open.node;
             kernel.wait_for_disk().flush(node)
         }
-        Kind::Real(_) => Ok(0),
+        Kind::Real(..) => Ok(0),
         _ => Err(Errno(libc::EINVAL)),
     }
 }
 
 /// `fchmod(2)`
 pub(crate) fn fchmod(kernel: &mut Turn, args: Args) -> Answer {
-    let Kind::Disk(open) = &kernel.open(args.int(0))?.1.kind else { return Err(Errno(libc::EROFS)) };
-    let node = open.node;
+    let node = kernel.open(args.int(0))?.1.kind.node().ok_or(Errno(libc::EROFS))?;
     kernel.disk().set_permissions(node, args.0[1] as u32);
     Ok(0)
 }
@@ -298,6 +307,20 @@ impl Turn {
     pub(crate) fn disk(&mut self) -> &mut Disk {
         let host = self.host();
         &mut self.hosts[host.0].disk
+    }
+
+    /// Lets an open file of the machine continue in the host's copy, if the host has made one since.
+    pub(crate) fn follow_copy(&mut self, file: FileId) {
+        let Some(&mut File { host, kind: Kind::Real(descriptor, node), .. }) = self.file(file) else {
+            return;
+        };
+        if let Content::File(_) = self.hosts[host.0].disk.node(node).content
+            && let Some(open) = self.file(file)
+        {
+            let position = real_position(descriptor);
+            open.kind = Kind::Disk(OpenFile { position, ..OpenFile::new(node, libc::O_RDONLY) });
+            let _ = real(libc::SYS_close, [descriptor as usize, 0, 0, 0, 0, 0]);
+        }
     }
 
     /// Waits for the disk to complete a flush, and returns it. No signal interrupts this wait.
@@ -357,16 +380,18 @@ pub(crate) fn open(kernel: &mut Turn, directory: i32, path: &Path, flags: i32, p
             return Err(Errno(libc::ENOTDIR));
         }
         Content::Special(_, Device::Random) => return kernel.install(Kind::Random, flags),
+        Content::Special(_, Device::Console) => return kernel.install(Kind::Console, flags),
         Content::Special(_, Device::Absent) => return Err(Errno(libc::ENXIO)),
         Content::Special(path, Device::Stateless) => {
             let descriptor = open_real(path, flags & libc::O_ACCMODE)?;
-            return kernel.install(Kind::Real(descriptor), flags);
+            return kernel.install(Kind::Real(descriptor, node), flags);
         }
         Content::Machine(path) if !writes => {
             let descriptor = open_real(path, libc::O_RDONLY)?;
-            return kernel.install(Kind::Real(descriptor), flags);
+            return kernel.install(Kind::Real(descriptor, node), flags);
         }
-        Content::Machine(_) => {}
+        // From now on the host has its own copy.
+        Content::Machine(_) => _ = kernel.disk().data(node)?,
     }
     if flags & libc::O_DIRECTORY != 0 && !matches!(kernel.disk().node(node).content, Content::Directory(_)) {
         return Err(Errno(libc::ENOTDIR));
@@ -394,7 +419,7 @@ pub(crate) fn stat(kernel: &mut Turn, directory: i32, path: &Path, to: Args, fla
     let node = if path.as_os_str().is_empty() && flags & libc::AT_EMPTY_PATH != 0 {
         match &kernel.open(directory)?.1.kind {
             Kind::Disk(open) => open.node,
-            Kind::Real(descriptor) => {
+            Kind::Real(descriptor, _) => {
                 return real(libc::SYS_fstat, [*descriptor as usize, to.0[0], 0, 0, 0, 0]);
             }
             kind => {

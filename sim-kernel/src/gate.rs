@@ -251,6 +251,7 @@ macro_rules! system_calls {
 
         /// Makes the linker find this crate's functions before it looks into libc.
         pub(crate) fn link() {
+            clock::link();
             black_box([
                 $($name as *const (),)*
                 syscall as *const (),

@@ -10,10 +10,10 @@ use crate::crash::Crash;
 use crate::descriptor::FileId;
 use crate::disk::{Disk, NodeId};
 use crate::kernel::Kernel;
-use crate::panic::Policy;
 use crate::random::{Random, Stream};
 use crate::thread::{ThreadId, Wait};
 use crate::unix;
+use crate::verdict::{CrashLoop, Policy};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HostId(pub(crate) usize);
@@ -28,9 +28,8 @@ pub(crate) struct Host {
     pub(crate) aliases: Vec<String>,
     /// The `/etc/hosts` that the simulator keeps up to date.
     pub(crate) hosts_file: Option<NodeId>,
-    /// Whether the program starts again after a failure, which would end the test otherwise.
-    pub(crate) restarts: bool,
-    pub(crate) panics: Policy,
+    pub(crate) policy: Policy,
+    pub(crate) crash_loop: Option<CrashLoop>,
     pub(crate) v4: Ipv4Addr,
     pub(crate) v6: Ipv6Addr,
     pub(crate) power: Power,
@@ -45,6 +44,10 @@ pub(crate) struct Host {
     pub(crate) drift: Drift,
     /// `RLIMIT_NOFILE`
     pub(crate) descriptor_limit: usize,
+    /// Time at which the current process starts, or has started.
+    pub(crate) started: u64,
+    /// Time until which a fault leaves the current process no descriptor for files and sockets.
+    pub(crate) exhausted_until: u64,
     pub(crate) current_directory: PathBuf,
     /// Names of Unix sockets.
     pub(crate) unix_names: BTreeMap<unix::Key, FileId>,
@@ -93,8 +96,8 @@ impl Kernel {
             environment: Vec::new(),
             aliases,
             hosts_file: None,
-            restarts: false,
-            panics: Policy::Fail,
+            policy: Policy::Once,
+            crash_loop: None,
             v4: Ipv4Addr::from(0x0a00_0000 | number),
             v6: Ipv6Addr::from((0xfd00 << 112) | u128::from(number)),
             power: Power::Idle,
@@ -105,6 +108,8 @@ impl Kernel {
             crashes: BTreeMap::new(),
             drift: Drift::default(),
             descriptor_limit: 1 << 20,
+            started: 0,
+            exhausted_until: 0,
             current_directory: std::env::current_dir().unwrap_or_default(),
             unix_names: BTreeMap::new(),
             line: Vec::new(),
@@ -134,6 +139,8 @@ impl Kernel {
 
     fn leave(&mut self, host: HostId, power: Power) {
         self.hosts[host.0].power = power;
+        self.hosts[host.0].exhausted_until = 0;
+        self.hosts[host.0].current_directory = std::env::current_dir().unwrap_or_default();
         self.hosts[host.0].unix_names.clear();
         self.statics.forget(host);
         self.signals.remove(&host);

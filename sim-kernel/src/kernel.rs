@@ -16,6 +16,7 @@ use crate::signal::Signals;
 use crate::tcp::{Connections, SocketId};
 use crate::thread::{Thread, ThreadId};
 use crate::timeline::Trace;
+use crate::verdict::Causes;
 
 pub(crate) const MICROSECOND: u64 = 1_000;
 pub(crate) const MILLISECOND: u64 = 1_000_000;
@@ -37,6 +38,7 @@ pub(crate) struct Kernel {
     pub(crate) call_limit: u64,
     /// Set by `Sim::allow_panics`.
     pub(crate) allows_panics: bool,
+    pub(crate) causes: Causes,
     /// Functions of the test that answer system calls, by their number.
     pub(crate) handlers: BTreeMap<i64, CallHandler>,
 
@@ -131,6 +133,7 @@ impl Kernel {
             // Half a minute of processor time.
             call_limit: 10_000_000,
             allows_panics: false,
+            causes: Causes::default(),
             handlers: BTreeMap::new(),
             threads: Vec::new(),
             ready: Vec::new(),

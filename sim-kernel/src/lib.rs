@@ -3,6 +3,8 @@
 //! A program is what you ship: a `main` with std, tokio or a C library. It needs no feature, no flag and no other types. An
 //! hour passes in milliseconds, and a seed repeats a run exactly.
 //!
+//! This crate is frozen: it gets fixes, and no new features.
+//!
 //! ```
 //! use std::io::{Read, Write};
 //! use std::net::{TcpListener, TcpStream};
@@ -32,7 +34,7 @@
 //!
 //! # Hosts
 //!
-//! Each [`Host`] has a name, which the others resolve, an address, and a disk. It finds the files of your machine and changes
+//! Each [`Host`] has a name, which the others resolve, an address, a `machine-id` and a disk. It finds the files of your machine and changes
 //! copies of them; `/tmp` and `/run` are empty at first. Four processors, a fixed date and the seed's randomness give the same
 //! run on every machine. Of the machine's devices it can open only `null`, `zero`, `full` and `(u)random`. The test itself is a
 //! host, too.
@@ -66,7 +68,9 @@
 //!
 //! # When a run fails
 //!
-//! A panic in any thread or task of a host fails the run, unless the test calls [`Sim::allow_panics`].
+//! A panic in any thread or task of a host fails the run, whatever its hook does, unless the test calls [`Sim::allow_panics`]. So
+//! does an abort, and an error of `main`. With [`HostBuilder::restart_on_error`], errors fail it only if they do not stop after the
+//! faults.
 //!
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
@@ -103,7 +107,14 @@
 //!   std's locks and channels: `parking_lot`, on which tokio waits with its feature `full`, cannot wake a thread of another host.
 //! * The global allocator must be that of libc, or wrap it. mimalloc and jemalloc are refused.
 //! * Threads switch only at system calls and when they read the clock, so a race between two uncontended locks or atomics is not found.
-//!   A spin loop also yields, after some milliseconds of real time, unless it counts or a debugger is attached.
+//!   A spin loop also yields, after some milliseconds of real time, unless it counts or a debugger is attached. An optimised loop
+//!   that counts in memory may yield, too, and then has another count in each run of a seed: let it sleep or yield.
+//! * Reading the clock draws from the seed, so an added log line with a timestamp can change which seeds fail.
+//! * Directories are flushed as on ext4, which promises more than `fsync(2)`. Changes of names reach the disk in order, flushing any
+//!   directory saves them all, and flushing a new file saves its name.
+//! * Hosts share the locks of libc. If a host is killed inside a function such as `getpwuid`, the next caller can deadlock. Name
+//!   resolution and time zones are safe.
+//! * `/dev/stdout` and `/dev/stderr` always lead to the output of the host. `/dev/fd` and `/proc/self/fd` do not show its descriptors.
 //! * A program cannot start another one.
 //! * Random numbers of the processor (`rdrand`) do not follow the seed. aws-lc-rs uses them, ring does not.
 //! * The clock of the processor (`rdtsc`) is virtual in programs, and real in the test itself.
@@ -151,6 +162,7 @@ mod timeline;
 mod tsc;
 mod udp;
 mod unix;
+mod verdict;
 
 pub use builder::HostBuilder;
 pub use faults::{FaultKind, Faults};

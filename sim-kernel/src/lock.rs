@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::calls::{Answer, Args, Errno};
-use crate::descriptor::{FileId, Kind};
+use crate::descriptor::FileId;
 use crate::disk::NodeId;
 use crate::host::HostId;
 use crate::kernel::Kernel;
@@ -80,11 +80,10 @@ fn acquire(kernel: &mut Turn, lock: Lock, waits: bool) -> Answer {
     Ok(0)
 }
 
-/// Returns the host and node of an open file. None if it is not on a simulated disk, where a lock is always free.
+/// Returns the host and node of an open file. None for a pipe or a socket, whose lock is always free.
 fn node_of(kernel: &mut Turn, file: FileId) -> Option<(HostId, NodeId)> {
     let file = kernel.file(file)?;
-    let Kind::Disk(open) = &file.kind else { return None };
-    Some((file.host, open.node))
+    Some((file.host, file.kind.node()?))
 }
 
 /// `flock(2)`

@@ -8,6 +8,7 @@ use crate::data::Data;
 use crate::disk::Content;
 use crate::host::{Host, HostId};
 use crate::kernel::Kernel;
+use crate::random::{Random, Stream};
 
 pub(crate) const NAME_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 255, 255, 253)), 53);
 
@@ -21,14 +22,18 @@ fn names(host: &Host) -> impl Iterator<Item = &String> {
 }
 
 impl Kernel {
-    /// Gives a new host its name and its resolver, and lets all hosts find it.
+    /// Gives a new host its name, its ID and its resolver, and lets all hosts find it.
     pub(crate) fn publish_names(&mut self, new: HostId) {
+        let mut random = Random::stream(self.seed, Stream::MachineId(new));
+        let id = format!("{:016x}{:016x}\n", random.next(), random.next());
         let host = &mut self.hosts[new.0];
         let name = format!("{}\n", host.name);
         let resolver = format!("nameserver {}\n", NAME_SERVER.ip());
         for (path, text) in [
             ("/etc/hostname", &*name),
             ("/proc/sys/kernel/hostname", &name),
+            ("/etc/machine-id", &id),
+            ("/var/lib/dbus/machine-id", &id),
             ("/etc/resolv.conf", &resolver),
             // libc must not wait for the name server: it would hold locks that all hosts share.
             ("/etc/nsswitch.conf", "hosts: files\n"),

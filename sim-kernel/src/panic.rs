@@ -1,6 +1,7 @@
 //! Panics in any thread of a host, also those that a runtime catches.
 //!
-//! A program may replace the panic hook, so the hook only supplies the message. A panic is detected when it starts to unwind.
+//! A program may replace the panic hook, so the hook only supplies the message. A panic is detected when it starts to unwind, or
+//! when its process ends before that.
 
 use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
@@ -8,29 +9,30 @@ use std::io::Write;
 
 use crate::gate::original;
 use crate::host::HostId;
-use crate::thread::{TEST, Turn};
-use crate::{report, timeline};
+use crate::kernel::Kernel;
+use crate::thread::{State, TEST, Turn};
+use crate::timeline;
 
-/// Begins a line for each panic of a service.
-pub(crate) const PANIC: &str = "sim-kernel panic: ";
+/// Begins a line for each failure that does not fail the test, such as a panic of a service.
+pub(crate) const WARNING: &str = "sim-kernel warning: ";
 
 /// Begins a line with the location of a panic that may end the run.
 pub(crate) const SITE: &str = "sim-kernel site: ";
 
-/// Effect of a panic on the test.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Policy {
-    Fail,
-    /// The test continues, and prints the panic even if it passes.
-    Report,
+/// Progress of the panic of a thread.
+pub(crate) enum Panicking {
+    No,
+    InHook(Panic),
+    /// The panic has been judged.
+    Unwinding,
 }
 
 /// Message and source location of a panic.
 #[derive(Default)]
 pub(crate) struct Panic {
     /// Empty, or a colon and the message.
-    text: String,
-    location: String,
+    pub(crate) text: String,
+    pub(crate) location: String,
 }
 
 /// Records the messages of panics on the current host, which has its own hook as it has its own statics.
@@ -45,7 +47,8 @@ pub(crate) fn install_hook() {
             }
             let me = kernel.me();
             let location = info.location().map(|location| format!(" at {location}")).unwrap_or_default();
-            kernel.threads[me.0].panic = Some(Panic { text: text(info.payload()), location });
+            kernel.threads[me.0].panicking =
+                Panicking::InHook(Panic { text: text(info.payload()), location });
         }
     }));
 }
@@ -72,35 +75,52 @@ pub(crate) unsafe extern "C-unwind" fn raise_exception(exception: *mut [u8; 8]) 
 fn handle_panic() {
     let Some(mut kernel) = Turn::take() else { return };
     let (me, host) = (kernel.me(), kernel.host());
-    let Panic { text, location } = kernel.threads[me.0].panic.take().unwrap_or_default();
+    let panic = match std::mem::replace(&mut kernel.threads[me.0].panicking, Panicking::Unwinding) {
+        Panicking::InHook(panic) => panic,
+        Panicking::No | Panicking::Unwinding => Panic::default(),
+    };
     // The test's own thread may catch its panics. It fails the run when it ends with one.
     if me == TEST {
-        timeline::write(&format!("{SITE}{location}\n"));
-        return;
+        timeline::write(&format!("{SITE}{}\n", panic.location));
+    } else {
+        kernel.judge_panic(host, panic);
     }
-    let name = &kernel.hosts[host.0].name;
-    match kernel.hosts[host.0].panics {
-        Policy::Report => {
-            let first_line = text.lines().next().unwrap_or_default();
-            timeline::write(&format!("{PANIC}service {name} panicked{location}\t{first_line}\n"));
-        }
-        Policy::Fail if kernel.allows_panics => {}
-        Policy::Fail => {
-            timeline::write(&format!("{SITE}{location}\n{}", kernel.summary()));
-            if host == HostId(0) {
-                report::end(&format!("the test panicked{text}"));
-            }
-            report::end(&format!("the program panicked on host {name}{text}"));
+}
+
+impl Turn {
+    /// Records whether the current thread is in a panic hook, which may be one that the program has installed.
+    pub(crate) fn observe_panic(&mut self) {
+        let me = self.me();
+        let state = &mut self.threads[me.0].panicking;
+        if !std::thread::panicking() {
+            *state = Panicking::No;
+        } else if let Panicking::No = state {
+            *state = Panicking::InHook(Panic::default());
         }
     }
 }
 
-/// Panics of services in all runs of a test: for each host and location the lowest seed, its message, and the number of panics.
+impl Kernel {
+    /// Returns the panic of a thread of this host that has not begun to unwind.
+    pub(crate) fn take_panic_in_hook(&mut self, host: HostId) -> Option<Panic> {
+        for thread in &mut self.threads {
+            if thread.host == host
+                && !matches!(thread.state, State::Ended)
+                && let Panicking::InHook(panic) = &mut thread.panicking
+            {
+                return Some(std::mem::take(panic));
+            }
+        }
+        None
+    }
+}
+
+/// Warnings of all runs of a test: for each subject the lowest seed, its message, and the number of warnings.
 #[derive(Default)]
 pub(crate) struct Reported(BTreeMap<String, (u64, String, usize)>);
 
 impl Reported {
-    /// Adds a line that a run has written behind [`PANIC`].
+    /// Adds a line that a run has written behind [`WARNING`].
     pub(crate) fn add(&mut self, seed: u64, line: &str) {
         let (site, text) = line.split_once('\t').unwrap_or((line, ""));
         let (first, message, count) = self.0.entry(site.to_owned()).or_insert((seed, text.to_owned(), 0));

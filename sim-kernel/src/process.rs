@@ -12,6 +12,7 @@ use crate::gate::{original, real};
 use crate::host::HostId;
 use crate::report;
 use crate::thread::Turn;
+use crate::verdict::End;
 
 /// Processors of each host. A fixed number gives the same run on every machine.
 pub(crate) const PROCESSORS: u32 = 4;
@@ -91,16 +92,11 @@ pub(crate) fn uname(kernel: &mut Turn, args: Args) -> Answer {
     Ok(0)
 }
 
-/// Exit codes of programs that have done what they were asked to, the last two after Ctrl-C and SIGTERM.
-const SUCCESS: [i32; 3] = [0, 128 + libc::SIGINT, 128 + libc::SIGTERM];
-
 /// `exit_group(2)`: ends the process of a host, or the run if the test itself calls it.
 pub(crate) fn exit(kernel: &mut Turn, code: i32) -> ! {
     let host = kernel.host();
-    if host == HostId(0) || !SUCCESS.contains(&code) {
-        report::fail(kernel, host, &format!("the process has ended with exit code {code}"));
-    }
-    kernel.end_process(host);
+    kernel.observe_panic();
+    kernel.judge_end(host, End::Exit(code));
     kernel.wait_for_ever()
 }
 

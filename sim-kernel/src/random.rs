@@ -11,6 +11,7 @@ pub(crate) enum Stream {
     Disk(HostId),
     /// The random numbers that programs get.
     Entropy(HostId),
+    MachineId(HostId),
 }
 
 /// SplitMix64, from Steele, Lea and Flood: Fast splittable pseudorandom number generators.
@@ -27,6 +28,7 @@ impl Random {
             Stream::Network => 0,
             Stream::Disk(host) => 1 + 2 * host.0 as u64,
             Stream::Entropy(host) => 2 + 2 * host.0 as u64,
+            Stream::MachineId(host) => u64::MAX - host.0 as u64,
         };
         Self(Self(Self(seed).next() ^ number).next())
     }

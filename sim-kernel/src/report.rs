@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::gate::real;
-use crate::host::HostId;
 use crate::kernel::{Kernel, MILLISECOND, SECOND};
 use crate::spin;
 use crate::thread::{State, Thread, ThreadId, Turn};
@@ -24,16 +23,6 @@ pub(crate) fn refuse_outside(to: SocketAddr) -> ! {
         "a program sends to {to}, outside of the simulated network, {}: start a host for it, and use the host's name",
         place()
     ))
-}
-
-/// Ends the program of a host with a failure, whose text may follow a colon. A service starts again, and the run ends otherwise.
-pub(crate) fn fail(kernel: &mut Kernel, host: HostId, what: &str) -> ! {
-    if kernel.hosts[host.0].restarts {
-        crate::sim::restart(kernel, host, what);
-    }
-    write(&kernel.summary());
-    let (what, text) = what.split_at(what.find(':').unwrap_or(what.len()));
-    end(&format!("{what} on host {}{text}", kernel.hosts[host.0].name))
 }
 
 /// Ends the run because no thread can ever run again.

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 
 use crate::faults::Plan;
 use crate::kernel::Kernel;
-use crate::panic::{PANIC, Reported, SITE};
+use crate::panic::{Reported, SITE, WARNING};
 use crate::report::{self, end};
 use crate::sim::Sim;
 use crate::{gate, panic, replay, thread, timeline};
@@ -63,8 +63,8 @@ struct Outcome {
     output: String,
     /// The faults that the seed drew, with those that were left out.
     faults: Vec<String>,
-    /// The panics of services.
-    panics: Vec<String>,
+    /// Failures that do not fail the test.
+    warnings: Vec<String>,
     /// Location of the panic that ended the run.
     site: String,
 }
@@ -250,7 +250,7 @@ fn begin() -> Option<(Call, Option<Run>)> {
     (wanted.parse() == Ok(number)).then(|| (call, seed.parse().ok().map(|seed| Run { seed, left_out })))
 }
 
-/// Plays seeds on all processors until `limit` of them have failed, and reports the panics of services. Returns the failures.
+/// Plays seeds on all processors until `limit` of them have failed, and prints their warnings. Returns the failures.
 fn failures(seeds: Seeds, limit: usize, play: impl Fn(u64) -> Outcome + Sync) -> BTreeMap<u64, Outcome> {
     let seeds = Mutex::new(seeds.0);
     let failures = Mutex::new(BTreeMap::new());
@@ -261,7 +261,7 @@ fn failures(seeds: Seeds, limit: usize, play: impl Fn(u64) -> Outcome + Sync) ->
             scope.spawn(|| {
                 while let Some(seed) = next() {
                     let outcome = play(seed);
-                    for line in &outcome.panics {
+                    for line in &outcome.warnings {
                         reported.lock().unwrap().add(seed, line);
                     }
                     if !outcome.passed {
@@ -372,13 +372,13 @@ impl Call {
         let mut bytes = Vec::new();
         child.stderr.take().expect("a pipe").read_to_end(&mut bytes).expect("read the output of a run");
         let status = child.wait().expect("the end of a run");
-        let (mut output, mut faults, mut panics) = (String::new(), Vec::new(), Vec::new());
+        let (mut output, mut faults, mut warnings) = (String::new(), Vec::new(), Vec::new());
         let mut site = String::new();
         for line in String::from_utf8_lossy(&bytes).lines() {
             if let Some(fault) = line.strip_prefix(FAULT) {
                 faults.push(fault.to_owned());
-            } else if let Some(panic) = line.strip_prefix(PANIC) {
-                panics.push(panic.to_owned());
+            } else if let Some(warning) = line.strip_prefix(WARNING) {
+                warnings.push(warning.to_owned());
             } else if let Some(location) = line.strip_prefix(SITE) {
                 location.clone_into(&mut site);
             } else {
@@ -394,7 +394,7 @@ impl Call {
         } else if !matches!(status.code(), Some(PASSED | FAILED)) {
             output += &format!("{REASON}the test did not reach this call when it ran again\n");
         }
-        Outcome { passed: status.code() == Some(PASSED), output, faults, panics, site }
+        Outcome { passed: status.code() == Some(PASSED), output, faults, warnings, site }
     }
 
     /// Returns where two runs of a seed begin to differ.

@@ -9,6 +9,7 @@ use crate::host::{HostId, Power};
 use crate::kernel::Kernel;
 use crate::report;
 use crate::thread::{State, Thread, ThreadId, Turn, Wait};
+use crate::verdict::End;
 
 /// The signals of a process.
 #[derive(Default)]
@@ -193,14 +194,7 @@ impl Kernel {
             _ if target.is_none() => {}
             libc::SIG_IGN => return,
             libc::SIG_DFL if IGNORED.contains(&signal) => return,
-            libc::SIG_DFL if signal == libc::SIGABRT => report::fail(self, host, "the process was aborted"),
-            libc::SIG_DFL if OF_FAULTS.contains(&signal) || signal == libc::SIGSEGV || host == HostId(0) => {
-                report::fail(self, host, &format!("the process was ended by signal {signal}"));
-            }
-            libc::SIG_DFL => {
-                self.say(host, &format!("-- ended by signal {signal}"));
-                return self.end_process(host);
-            }
+            libc::SIG_DFL => return self.judge_end(host, End::Signal(signal)),
             _ => {}
         }
         // Linux does not count them either.

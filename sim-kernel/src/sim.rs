@@ -11,8 +11,8 @@ use crate::class::{self, Class};
 use crate::faults::{Faults, Plan};
 use crate::host::{HostId, Power};
 use crate::kernel::{Kernel, SECOND};
-use crate::panic::Policy;
 use crate::thread::{Turn, Wait, leave_call};
+use crate::verdict::{End, Policy};
 use crate::{panic, process, report};
 
 /// Time until a program runs. In it the test can reach `sleep_with_faults`, which then aims at the first start.
@@ -29,6 +29,13 @@ pub struct Host(pub(crate) HostId);
 
 pub(crate) fn kernel() -> Turn {
     Turn::take().expect("only threads of the simulation use it")
+}
+
+/// Returns the kernel for a fault that the test causes itself.
+fn kernel_for_fault() -> Turn {
+    let mut kernel = kernel();
+    kernel.causes.is_scripted = true;
+    kernel
 }
 
 impl Sim {
@@ -61,25 +68,27 @@ impl Sim {
 
     /// Adds a host whose program starts again a second after it has failed, as service managers do.
     ///
-    /// Its panics do not fail the test. They are printed as warnings, also if the test passes. Prefer
+    /// Its panics, aborts and crash loops do not fail the test. They are printed as warnings, also if the test passes. Prefer
     /// [`HostBuilder::restart_on_error`], with which they fail it.
     pub fn service<T: Termination>(
         &self,
         name: &str,
         program: impl Fn() -> T + Send + Sync + 'static,
     ) -> Host {
-        let mut builder = self.build_host(name).restart_on_error();
-        builder.panics = Policy::Report;
+        let mut builder = self.build_host(name);
+        builder.policy = Policy::Service;
         builder.start(program)
     }
 
-    /// Lets time pass, with faults that the seed chooses: hosts lose their power, are paused or cut off, programs are killed, the
+    /// Lets time pass, with faults that the seed chooses: hosts lose their power alone or together, are paused or cut off, programs are killed, the
     /// network is split or slow, disks are full, slow or fail, services run out of descriptors, and dates jump. In the end all are
     /// repaired, except for the clocks.
     ///
     /// Some crashes are aimed at flushes, renames and writes, also at those of a program that is starting. To cover its first start,
     /// call this right after adding its host. Links also fail in one direction, and clocks drift. In half of the seeds each,
     /// flushes take time, datagrams are duplicated, and streams are written and received in arbitrary parts.
+    ///
+    /// While a host with [`HostBuilder::restart_on_error`] is failing at each start, this returns later: when the host has recovered.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
@@ -89,7 +98,8 @@ impl Sim {
     /// Lets time pass as [`Sim::sleep_with_faults`] does, with a selection of its faults.
     pub fn sleep_with(&self, selection: &Faults, duration: Duration) {
         let (end, mut faults) = {
-            let kernel = kernel();
+            let mut kernel = kernel();
+            kernel.begin_faults();
             let end = kernel.now + duration.as_nanos() as u64;
             (end, self.faults.lock().unwrap().draw(&kernel, end, selection))
         };
@@ -113,6 +123,11 @@ impl Sim {
         }
         let mut kernel = kernel();
         while kernel.wait(Wait::Time, Some(end)) {}
+        kernel.end_faults();
+        // Otherwise a test that ends here would pass with a host that never starts again.
+        while let Some(time) = kernel.recovery_time() {
+            kernel.wait(Wait::Time, Some(time));
+        }
     }
 
     /// Returns the seed of this run.
@@ -126,7 +141,7 @@ impl Sim {
 
     /// Cuts the network between two hosts. Packets are lost, and neither gets a notice.
     pub fn cut(&self, a: &Host, b: &Host) {
-        let mut kernel = kernel();
+        let mut kernel = kernel_for_fault();
         kernel.network.cut.extend([(a.0, b.0), (b.0, a.0)]);
         let name = kernel.hosts[b.0.0].name.clone();
         kernel.say(a.0, &format!("-- cut from {name}"));
@@ -189,7 +204,7 @@ impl Sim {
 
     /// Sets the share of packets that are lost, from 0 to 1.
     pub fn set_loss(&self, share: f64) {
-        kernel().network.link.loss = (share * 1e6) as u64;
+        kernel_for_fault().network.link.loss = (share * 1e6) as u64;
     }
 }
 
@@ -209,7 +224,7 @@ impl Host {
     /// Takes the power from the host. Its program stops, what it has not flushed to the disk may be lost, and others hear nothing of
     /// it.
     pub fn power_off(&self) {
-        let mut kernel = kernel();
+        let mut kernel = kernel_for_fault();
         kernel.say(self.0, "-- power off");
         kernel.power_off(self.0);
     }
@@ -222,14 +237,14 @@ impl Host {
 
     /// Sends a signal to the program, such as 2 (`SIGINT`), which is Ctrl-C.
     pub fn signal(&self, signal: i32) {
-        let mut kernel = kernel();
+        let mut kernel = kernel_for_fault();
         kernel.say(self.0, &format!("-- gets signal {signal}"));
         kernel.signal(self.0, signal, None);
     }
 
     /// Ends the program at once, as `kill -9` does. Its connections are closed, and its files are as it wrote them.
     pub fn kill(&self) {
-        let mut kernel = kernel();
+        let mut kernel = kernel_for_fault();
         kernel.say(self.0, "-- killed");
         kernel.end_process(self.0);
     }
@@ -247,7 +262,7 @@ impl Host {
 
     /// Stops the program until [`Host::resume`], as a machine that is moved or out of memory does.
     pub fn pause(&self) {
-        let mut kernel = kernel();
+        let mut kernel = kernel_for_fault();
         kernel.say(self.0, "-- paused");
         kernel.pause(self.0);
     }
@@ -267,9 +282,9 @@ impl Host {
         kernel.hosts[self.0.0].disk.fails = true;
     }
 
-    /// Sets how many bytes the disk has room for. It is a terabyte at first.
+    /// Sets how many bytes the disk has room for. It is a terabyte at first. An empty file needs no room, but a directory does.
     pub fn set_free_space(&self, bytes: u64) {
-        kernel().hosts[self.0.0].disk.free = bytes;
+        kernel_for_fault().hosts[self.0.0].disk.free = bytes;
     }
 
     /// Sets how long a flush of the disk takes, such as `fsync`. It takes no time at first.
@@ -279,7 +294,7 @@ impl Host {
 
     /// Sets how many descriptors the program may have, as `ulimit -n` does. It is 1 048 576 at first.
     pub fn set_descriptor_limit(&self, descriptors: u32) {
-        kernel().hosts[self.0.0].descriptor_limit = descriptors as usize;
+        kernel_for_fault().hosts[self.0.0].descriptor_limit = descriptors as usize;
     }
 
     /// Sets the host's date forward by some seconds, or back for a negative number, as a time server does that was away for long. An
@@ -319,20 +334,20 @@ pub(crate) fn start(host: HostId, delay: Duration) {
         kernel.threads[me.0].next_host = Some(host);
         let variables = kernel.hosts[host.0].environment.clone();
         kernel.statics.prepare_environment(host, &variables);
+        let started = kernel.now + delay.as_nanos() as u64;
         let host = &mut kernel.hosts[host.0];
+        host.started = started;
         host.power = Power::On;
         (host.name.clone(), host.program.clone().expect("a host with a program"), host.arguments.clone())
     };
     let main = move || {
-        let result = catch_unwind(AssertUnwindSafe(|| program()));
+        let end = match catch_unwind(AssertUnwindSafe(|| program())) {
+            Ok(true) => End::Success,
+            Ok(false) => End::Error,
+            Err(panic) => End::Unwound(panic::text(&*panic)),
+        };
         let mut kernel = kernel();
-        match result {
-            Ok(true) => kernel.end_process(host),
-            Ok(false) => report::fail(&mut kernel, host, "the program returned an error"),
-            Err(panic) => {
-                report::fail(&mut kernel, host, &format!("the program panicked{}", panic::text(&*panic)));
-            }
-        }
+        kernel.judge_end(host, end);
         kernel.wait_for_ever();
     };
     let begin = move || {

@@ -13,7 +13,7 @@ use crate::descriptor::FileId;
 use crate::gate::real;
 use crate::host::HostId;
 use crate::kernel::{Event, Kernel, MICROSECOND};
-use crate::panic::Panic;
+use crate::panic::Panicking;
 use crate::report::{CALLS, endless, set_running};
 use crate::signal::run_handlers;
 
@@ -41,8 +41,7 @@ pub(crate) struct Thread {
     pub(crate) next_host: Option<HostId>,
     /// Handle from `pthread_create(3)`.
     pub(crate) handle: libc::pthread_t,
-    /// Set from the panic hook until unwinding starts.
-    pub(crate) panic: Option<Panic>,
+    pub(crate) panicking: Panicking,
     /// Number of times that it has yielded in a spin loop since its last system call.
     pub(crate) spin_sleeps: u32,
 }
@@ -115,6 +114,7 @@ impl Turn {
     pub(crate) fn tick(&mut self) {
         let me = self.me();
         self.threads[me.0].spin_sleeps = 0;
+        self.observe_panic();
         self.calls += 1;
         CALLS.store(self.calls, Ordering::Relaxed);
         if self.calls > self.call_limit {
@@ -201,11 +201,15 @@ impl Turn {
     }
 }
 
-/// Ends a system call early, to call a function whose own ones are simulated again.
+/// Ends a system call early, to call a function whose own ones are simulated again. The thread ends afterwards.
 pub(crate) fn leave_call(function: impl FnOnce()) -> ! {
     INSIDE.set(false);
     function();
-    Turn::take().expect("a simulated thread").wait_for_ever()
+    let mut kernel = Turn::take().expect("a simulated thread");
+    // If the function has yielded, the thread would otherwise count as one of the next process.
+    let me = kernel.me();
+    kernel.threads[me.0].state = State::Ended;
+    kernel.wait_for_ever()
 }
 
 const FUTEX_WAIT: usize = (libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG) as usize;
@@ -273,7 +277,7 @@ impl Kernel {
             real_id: 0,
             next_host: None,
             handle: 0,
-            panic: None,
+            panicking: Panicking::No,
             spin_sleeps: 0,
         });
         ThreadId(self.threads.len() - 1)

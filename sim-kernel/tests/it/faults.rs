@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use sim_kernel::{Sim, run};
+use sim_kernel::{FaultKind, Faults, Sim, run};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -400,5 +400,78 @@ fn a_host_that_is_paused_while_it_resolves_a_name_blocks_no_other() {
             "host:80".to_socket_addrs().unwrap();
             host.resume();
         }
+    });
+}
+
+#[test]
+fn a_host_that_is_killed_while_it_reads_the_time_zone_blocks_no_other() {
+    unsafe extern "C" {
+        fn tzset();
+    }
+    fn read_time_zone() {
+        // SAFETY: a zeroed `tm` is valid, and only one thread of a simulation runs at a time.
+        unsafe {
+            let mut time = std::mem::zeroed();
+            tzset();
+            libc::localtime_r(&0, &raw mut time);
+            libc::mktime(&raw mut time);
+        }
+    }
+    run(0..3, |sim| {
+        // With this variable, libc reads the file only once.
+        // SAFETY: as above.
+        unsafe { std::env::remove_var("TZ") };
+        let host = sim.host("host", || {
+            loop {
+                read_time_zone();
+                std::thread::yield_now();
+            }
+        });
+        for _ in 0..50 {
+            sleep(SECOND / 2_000);
+            host.kill();
+            read_time_zone();
+            host.power_on();
+        }
+    });
+}
+
+#[test]
+fn no_flush_fails_after_the_faults() {
+    run(0..3, |sim| {
+        let host = sim.host("host", || File::open("/var")?.sync_all());
+        host.join();
+        sim.sleep_with(&Faults::default().only([FaultKind::Disk]), 1000 * SECOND);
+        host.power_on();
+        host.join();
+    });
+}
+
+#[test]
+fn a_full_disk_has_room_for_an_empty_file_but_not_for_a_directory() {
+    run(1, |sim| {
+        let host = sim.host("host", || {
+            let mut file = File::create("/var/file").unwrap();
+            assert_eq!(file.write(b"x").unwrap_err().kind(), ErrorKind::StorageFull);
+            assert_eq!(fs::create_dir("/var/directory").unwrap_err().kind(), ErrorKind::StorageFull);
+        });
+        host.set_free_space(0);
+        host.join();
+    });
+}
+
+#[test]
+fn a_seed_also_takes_the_inodes_of_a_disk() {
+    run(0..3, |sim| {
+        let host = sim.host("host", || {
+            for number in 0.. {
+                if let Err(error) = File::create(format!("/var/{number}")) {
+                    println!("{error}");
+                }
+                sleep(5 * SECOND);
+            }
+        });
+        sim.sleep_with(&Faults::default().only([FaultKind::Disk]), 10_000 * SECOND);
+        assert!(host.output().contains("No space left"));
     });
 }

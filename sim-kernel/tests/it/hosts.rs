@@ -1,6 +1,10 @@
 //! One `main` on several hosts, each with its own configuration.
 
+use std::fs::{File, Permissions, TryLockError};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 use std::{env, fs};
@@ -113,5 +117,80 @@ fn the_time_stamp_counter_of_a_program_follows_virtual_time() {
             assert_eq!(cycles / 1_000_000_000, 100);
         };
         sim.host("a", program).join();
+    });
+}
+
+#[test]
+fn each_start_begins_in_the_directory_of_the_test() {
+    run(1, |sim| {
+        let first = env::current_dir().unwrap();
+        let host = sim.host("a", move || {
+            assert_eq!(env::current_dir().unwrap(), first);
+            env::set_current_dir("/var")
+        });
+        host.join();
+        host.power_on();
+        host.join();
+    });
+}
+
+#[test]
+fn a_file_of_the_machine_behaves_like_any_other() {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let [written, private] = ["written", "private"].map(|name| folder.join(format!("fixture-{name}")));
+    let create = || {
+        fs::create_dir_all(folder).unwrap();
+        for path in [&written, &private] {
+            fs::write(path, "fixture").unwrap();
+        }
+    };
+    create();
+    run(1, |_| {
+        // A run does not see a build directory below `/tmp`.
+        if !written.exists() {
+            create();
+        }
+        let mut reader = File::open(&written).unwrap();
+        reader.read_exact(&mut [0; 3]).unwrap();
+        reader.lock_shared().unwrap();
+        let mut writer = File::options().write(true).open(&written).unwrap();
+        assert_eq!(writer.seek(SeekFrom::End(0)).unwrap(), 7);
+        assert!(matches!(writer.try_lock(), Err(TryLockError::WouldBlock)));
+        writer.write_all(b"s").unwrap();
+        assert_eq!(std::io::read_to_string(reader).unwrap(), "tures");
+
+        File::open(&private).unwrap().set_permissions(Permissions::from_mode(0o400)).unwrap();
+        assert_eq!(fs::metadata(&private).unwrap().permissions().mode() & 0o777, 0o400);
+    });
+    assert_eq!(fs::read(&written).unwrap(), b"fixture");
+    assert!(!fs::metadata(&private).unwrap().permissions().readonly());
+}
+
+#[test]
+fn the_standard_streams_have_their_names() {
+    run(1, |sim| {
+        let host = sim.host("a", || {
+            assert_eq!(fs::read("/dev/stdin")?, b"");
+            fs::write("/dev/stdout", "out\n")?;
+            File::options().append(true).open("/dev/stderr")?.write_all(b"error\n")
+        });
+        host.join();
+        assert_eq!(host.output(), "out\nerror\n");
+    });
+}
+
+#[test]
+fn each_host_has_its_own_machine_id() {
+    run(1, |sim| {
+        let program = || fs::read_to_string("/etc/machine-id").map(|id| print!("{id}"));
+        let [a, b] = ["a", "b"].map(|name| sim.host(name, program));
+        sleep(SECOND);
+        let id = a.output();
+        assert!(id.len() == 33 && u128::from_str_radix(id.trim(), 16).is_ok(), "{id}");
+        assert_ne!(id, b.output());
+        a.power_off();
+        a.power_on();
+        a.join();
+        assert_eq!(a.output(), id.repeat(2));
     });
 }

@@ -13,3 +13,4 @@ mod programs;
 mod runtimes;
 mod search;
 mod swim;
+mod verdicts;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
-use std::thread::{sleep, spawn};
+use std::thread::{scope, sleep, spawn};
 use std::time::{Duration, Instant};
 
 use sim_kernel::Sim;
@@ -26,6 +26,8 @@ fn each_bug_of_storage_is_found_and_its_cure_passes() {
             ("a file written in place", written_in_place),
             ("a commit record without a flush before it", early_commit),
             ("a store that cannot open after a crash during its creation", torn_creation),
+            ("a buffer that is dropped on a full disk", dropped_buffer),
+            ("replicas that respond before they flush", early_response),
         ],
         5,
     );
@@ -122,6 +124,85 @@ fn torn_creation(sim: &Sim, right: bool) {
         sleep(2 * PERIOD);
         Ok(())
     });
+}
+
+fn dropped_buffer(sim: &Sim, right: bool) {
+    sim.build_host("store").file("/var/state", "valid").restart_on_error().start(
+        move || -> io::Result<()> {
+            loop {
+                assert_eq!(fs::read("/var/state")?, b"valid");
+                let file = File::create("/var/state.new")?;
+                let mut buffer = BufWriter::new(&file);
+                buffer.write_all(b"valid")?;
+                if right {
+                    buffer.flush()?;
+                }
+                drop(buffer);
+                file.sync_all()?;
+                fs::rename("/var/state.new", "/var/state")?;
+                sleep(SECOND);
+            }
+        },
+    );
+    sim.sleep_with_faults(PERIOD);
+}
+
+/// Takes a command and a key, and responds whether it has the key. The bug: it flushes a key only after its response.
+fn replica(right: bool) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open("/var/keys")?;
+    let socket = UdpSocket::bind("0.0.0.0:80")?;
+    loop {
+        let mut request = [0; 2];
+        let (_, client) = socket.recv_from(&mut request)?;
+        let [command, key] = request;
+        if command == b'w' {
+            file.write_all_at(&[1], key.into())?;
+        }
+        if right {
+            file.sync_data()?;
+        }
+        let mut value = [0];
+        file.read_exact_at(&mut value, key.into())?;
+        socket.send_to(&[command, key, value[0]], client)?;
+        sleep(SECOND / 5);
+        // Only a loss of power is to show the bug.
+        while file.sync_data().is_err() {
+            file.write_all_at(&value, key.into())?;
+        }
+    }
+}
+
+/// A key that all replicas have acknowledged must survive on one of them.
+fn early_response(sim: &Sim, right: bool) {
+    let replicas = ["a", "b", "c"].map(|name| {
+        sim.build_host(name).file("/var/keys", [0; 256]).restart_on_error().start(move || replica(right))
+    });
+    // Returns the number of replicas that respond with the key.
+    let ask = |command: u8, key: u8| {
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        for replica in replicas {
+            socket.send_to(&[command, key], (replica.address(), 80)).unwrap();
+        }
+        sleep(SECOND / 4);
+        socket.set_nonblocking(true).unwrap();
+        let mut holders = BTreeSet::new();
+        let mut response = [0; 3];
+        while let Ok((_, from)) = socket.recv_from(&mut response) {
+            if response == [command, key, 1] {
+                holders.insert(from);
+            }
+        }
+        holders.len()
+    };
+    let acknowledged: Vec<_> = scope(|scope| {
+        scope.spawn(|| sim.sleep_with_faults(PERIOD));
+        (0..80).filter(|key| ask(b'w', *key) == replicas.len()).collect()
+    });
+    // A replica that was paused has requests left.
+    sleep(PERIOD);
+    for key in acknowledged {
+        assert!(ask(b'r', key) > 0, "key {key} is lost");
+    }
 }
 
 fn assertion_in_task(sim: &Sim, right: bool) {
