@@ -38,14 +38,6 @@ pub(crate) type Handle<M = Talk> = adapter_smol::Handle<M>;
 pub(crate) type Events<M = Talk> = adapter_smol::Events<M>;
 
 impl Adapter {
-    /// Starts the executor of smol, which opens descriptors on first use and panics if none are free. The other adapters
-    /// return an error from [`spawn`](Self::spawn) then.
-    pub(crate) fn prepare(self) {
-        if self == Self::Smol {
-            block_on(smol::spawn(async {}));
-        }
-    }
-
     pub(crate) fn spawn<M>(self, member: M, sockets: Sockets) -> io::Result<(Handle<M>, Events<M>)>
     where
         M: Membership + Send + 'static,

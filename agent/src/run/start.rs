@@ -63,8 +63,6 @@ impl PreparedNode {
     /// Waits while DNS does not respond or an address is not available yet.
     pub(crate) fn new(settings: &Settings, output: &Output, signals: &Signals) -> Result<Self, StartError> {
         let (name, endpoint, keyring) = validate(settings)?;
-        // The steps below can wait for a long time, during which descriptors may run out.
-        settings.adapter.prepare();
         let resolver = AddressResolver { settings, output, signals };
         let sockets = resolver.bind(endpoint)?;
         let addr = resolver.advertised(sockets.local_addr())?;

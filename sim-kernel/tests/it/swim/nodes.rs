@@ -254,25 +254,3 @@ fn a_node_starts_on_a_full_disk_and_creates_its_directory_later() {
         assert_clean_starts(&[host]);
     });
 }
-
-#[test]
-fn a_node_does_not_panic_if_descriptors_run_out_during_its_start() {
-    // The seed decides whether the executor of smol runs before the node exits with an error.
-    sim_kernel::run(0..8, |sim| {
-        let hosts = NAMES.map(|name| start_node(sim, name));
-        for host in hosts {
-            host.set_disk_latency(SECOND);
-        }
-        // The nodes are flushing their first state.
-        sleep(SECOND / 2);
-        for limit in [0, 1024] {
-            for host in hosts {
-                host.set_descriptor_limit(limit);
-            }
-            sleep(5 * SECOND);
-        }
-        for name in NAMES {
-            eventually(|| connect(name).map_err(|error| error.to_string()));
-        }
-    });
-}

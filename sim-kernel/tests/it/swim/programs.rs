@@ -135,8 +135,6 @@ impl Cluster {
             Ok(handle)
         };
         if name == "smol" {
-            // smol panics if it starts without free descriptors. Reading the key file has just shown that there are some.
-            smol::block_on(smol::spawn(async {}));
             return Ok(Self::Smol(spawn(adapter_smol::talk::member("test", name, key))?));
         }
         let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
