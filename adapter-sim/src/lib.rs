@@ -45,6 +45,9 @@
 //! `tokio::time` and `tokio::spawn` panic, and the text names the method of the handle to use. Channels and locks of
 //! `tokio::sync`, `join!` and `select!` with `biased` work.
 //!
+//! These three modules, the tokio runtime and the module `kernel` are frozen: they get fixes, and no new features. New tests on
+//! Linux use `sim_kernel::run`.
+//!
 //! | with a runtime | in the simulator |
 //! |---|---|
 //! | `tokio::net`, `tokio::process`, `tokio::signal` | use `adapter_sim::net` in place of `tokio::net`, and no processes or signals |

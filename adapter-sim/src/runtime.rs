@@ -1,5 +1,7 @@
 //! A runtime of tokio for the program of one member, on the member's clock.
 //!
+//! This module is frozen: it gets fixes, and no new features.
+//!
 //! tokio's clock is paused, and a runtime that waits would move it to the next timer. So each call ends just before, when all
 //! tasks wait, and the simulator calls again when that timer is due. tokio reports its timers only to `tracing`.
 

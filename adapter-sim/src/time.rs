@@ -1,4 +1,6 @@
 //! The wall clock of a member, in place of the one of `std::time`.
+//!
+//! This module is frozen: it gets fixes, and no new features. New tests on Linux use `sim_kernel::run`.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Codecs for the protocols of three other systems, so that their unchanged programs can communicate with a cluster.
 //!
+//! This crate is frozen: it gets fixes, and no new features.
+//!
 //! | module | peers | transport |
 //! |---|---|---|
 //! | [`swim_protocol`] | members that run Python's `swim-protocol` 0.6.3 | UDP, and TCP for long packets |

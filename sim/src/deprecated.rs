@@ -1,4 +1,6 @@
 //! Former descriptions of runs. Each is translated to a [`Scenario`], which took their place.
+//!
+//! This module is frozen: it gets fixes, and no new features.
 
 #![allow(deprecated, missing_docs)]
 

@@ -1,5 +1,7 @@
 //! The disk of a member, in place of `std::fs`, with the results and errors that `std::fs` has on Linux.
 //!
+//! This module is frozen: it gets fixes, and no new features. New tests on Linux use `sim_kernel::run`.
+//!
 //! Relative paths begin in an empty working folder; `/tmp`, `/var/lib` and `/var/log` exist.
 //!
 //! A power cut, such as [`Cluster::crash`](crate::Cluster::crash), keeps what was flushed, and any part of later changes. Flush

@@ -1,5 +1,7 @@
 //! TCP between members, in place of `tokio::net`.
 //!
+//! This module is frozen: it gets fixes, and no new features. New tests on Linux use `sim_kernel::run`.
+//!
 //! Tests import `TcpListener` and `TcpStream` from here. Everything that builds on [`AsyncRead`] and [`AsyncWrite`], such as
 //! hyper, then runs in the simulator. Connections have the latency, partitions and crashes of the messages between members.
 //!

@@ -1,5 +1,7 @@
 //! `swim bridge`: a node that is also a peer of another system.
 //!
+//! The bridges are frozen: they get fixes, and no new features.
+//!
 //! Several bridges may connect the same two systems. Only the oldest one forwards broadcasts, which would otherwise
 //! arrive twice. The next one takes over when it is gone.
 
