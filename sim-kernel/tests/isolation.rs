@@ -5,23 +5,30 @@ use std::ffi::CString;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Returns the sockets that the real kernel has for this process.
-fn real_sockets() -> usize {
-    let links =
-        std::fs::read_dir("/proc/self/fd").unwrap().flatten().map(|entry| std::fs::read_link(entry.path()));
-    links.flatten().filter(|target| target.to_string_lossy().starts_with("socket:")).count()
+/// Returns the descriptors of the sockets that the real kernel has for this process.
+fn real_sockets() -> Vec<String> {
+    let mut sockets = Vec::new();
+    for entry in fs::read_dir("/proc/self/fd").unwrap().flatten() {
+        if fs::read_link(entry.path()).is_ok_and(|target| target.to_string_lossy().starts_with("socket:")) {
+            sockets.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    sockets
 }
 
 #[test]
 fn sockets_are_not_real() {
-    let before = real_sockets();
+    // Other tests open and close sockets in this process, so only this one is looked for.
     let real = UdpSocket::bind("127.0.0.1:0").unwrap();
-    assert_eq!(real_sockets(), before + 1, "outside of a run they are");
+    assert!(real_sockets().contains(&real.as_raw_fd().to_string()), "outside of a run they are");
     drop(real);
+    // The run repeats this test alone in a new process, and compares with the sockets of that one.
+    let before = real_sockets();
     sim_kernel::run(1, move |_| {
         let listener = TcpListener::bind("127.0.0.1:80").unwrap();
         let _client = TcpStream::connect("127.0.0.1:80").unwrap();
