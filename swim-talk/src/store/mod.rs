@@ -428,6 +428,7 @@ impl Store {
                 self.server.accept(cx, id, &Request::default(), &self.copies);
             }
             Received::Offers { from, offers, is_response } => {
+                self.offers.record_ignored(cx, &offers);
                 let Comparison { wanted, ahead, restarts } = self.copies.compare(cx, &offers);
                 for (owner, version) in wanted {
                     self.fetcher.request(cx.now, owner, version, Some(from));
@@ -494,6 +495,7 @@ impl Store {
         for owner in self.copies.review(cx) {
             self.fetcher.confirm(cx.now, owner);
         }
+        self.offers.on_members_changed(cx);
         let mut holders = 0_u64;
         for member in cx.node.members().skip(1).filter(StoreView::is_published_by) {
             let id = u64::from_be_bytes(*member.name().id().as_bytes());

@@ -7,6 +7,7 @@
 //! An owner may restart and depart before its new values reach anybody. A holder that knows of that start has no version
 //! to offer, so it sends the start instead: in each round, and in response to an offer of the earlier run.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -31,12 +32,28 @@ pub(super) struct Offers {
     pub(super) next_round: Option<Instant>,
     /// Position of the next copy to offer, if they do not fit one datagram.
     next_copy: usize,
+    /// Owners whose values were offered while this member considered them alive. The member table bounds their number.
+    ignored: BTreeSet<MemberId>,
 }
 
 impl Offers {
     pub(super) fn start(&mut self, cx: &Context) {
         self.rounds = ROUNDS;
         self.next_round.get_or_insert(cx.now + cx.node.config().gossip_interval);
+    }
+
+    pub(super) fn record_ignored(&mut self, cx: &Context, offers: &[Offer]) {
+        self.ignored.extend(offers.iter().map(|offer| offer.owner).filter(|&owner| cx.is_live(owner)));
+    }
+
+    /// Starts rounds once the owner of an ignored offer has departed here, too. Its holders' rounds may be over, and
+    /// if its register never arrived, nothing else shows that it had key-values.
+    pub(super) fn on_members_changed(&mut self, cx: &Context) {
+        let before = self.ignored.len();
+        self.ignored.retain(|&owner| cx.is_live(owner));
+        if self.ignored.len() < before {
+            self.start(cx);
+        }
     }
 
     pub(super) fn send(&mut self, cx: &mut Context, copies: &Copies) {

@@ -35,6 +35,16 @@ fn add(
     })
 }
 
+/// Plays a scenario with so many seeds, under all laws.
+fn play(text: &str, seeds: u64) {
+    let scenario = Scenario::parse("departed", text, None).unwrap();
+    for seed in 0..seeds {
+        if let Some(failure) = scenario.transcript(seed).1.failure {
+            panic!("seed {seed}: {failure}");
+        }
+    }
+}
+
 fn status(cluster: &Cluster<App>, node: NodeId, owner: usize) -> StoreStatus {
     cluster.app(node).talk.store_status(id(owner))
 }
@@ -248,12 +258,30 @@ run 3 s
 leave n4
 expect recovery
 ";
-    let scenario = Scenario::parse("restart", text, None).unwrap();
-    for seed in 0..30 {
-        if let Some(failure) = scenario.transcript(seed).1.failure {
-            panic!("seed {seed}: {failure}");
-        }
-    }
+    play(text, 30);
+}
+
+#[test]
+fn a_member_that_detects_a_failure_last_and_without_the_register_gets_the_newest_values() {
+    let text = "cluster 7
+run 1 s
+store everyone 2
+run 5 s
+partition n3, n6, n5, n1, n2, n0 | n4
+run 100 ms
+store n0 2
+run 5 ms
+restart n0 through n2
+store n0 2 of 50 KB
+crash n0
+restart n0 through n3
+store n0 2
+run 1 s
+crash n0
+run 5 s
+expect recovery
+";
+    play(text, 50);
 }
 
 #[test]
