@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use std::{fmt, io, process};
+use std::{fmt, io};
 
 use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Instant, Keyring, Local, Machine, Membership, Name, Node,
@@ -28,7 +28,7 @@ use crate::outbox::Outbox;
 use crate::routes::{SystemRoutes, ipv4_fallback};
 use crate::sockets::Sockets;
 use crate::state::Shared;
-use crate::state_file::{StateError, StateFile};
+use crate::state_file::{StateFile, absolute};
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
 
@@ -185,7 +185,14 @@ impl<S> Builder<S> {
     /// Keeps the state of the member in this file: its registers, the addresses of other members, and bans. After a
     /// restart, it finds the cluster again without [`join`](Self::join), even if all members were stopped.
     ///
-    /// Registers that the builder sets belong to one run. A damaged file or a full disk causes a warning.
+    /// Registers that the builder sets belong to one run. A damaged file or a full disk causes a warning. A relative path
+    /// starts at the directory that is current at [`spawn`](Self::spawn).
+    ///
+    /// The file is locked until the member ends or its last handle is dropped. That drop blocks until the state is
+    /// saved. `spawn` blocks for up to 3 s while the file is locked, and then fails.
+    ///
+    /// A process that forks without `exec` should drop the handles in the child. Otherwise the child keeps the file
+    /// locked if its parent crashes.
     pub fn state_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.state = Some(file.into());
         self
@@ -295,15 +302,10 @@ impl<S> Builder<S> {
         // First without the state, so that a wrong configuration is not blamed on the file.
         let mut node =
             Node::new(self.config.clone(), local.clone(), self.keyring.clone(), seed, Instant::ZERO)?;
-        let mut state = self.state.map(|file| StateFile::new(&file, |text| warn!("{text}"))).transpose()?;
+        let mut state =
+            self.state.map(|file| StateFile::new(&absolute(file), |text| warn!("{text}"))).transpose()?;
         if let Some(state) = &mut state {
-            let locked = state.lock(&name);
-            // The program may have dropped the last handle of this member, which is still leaving and writing.
-            let is_leaving = matches!(&locked, Err(StateError::InUse(_, holder, pid))
-                if *holder == self.name && *pid == process::id().to_string());
-            if !is_leaving {
-                locked?;
-            }
+            state.lock(&name)?;
             let restored = state.restore(|saved| {
                 Node::restore(
                     self.config.clone(),
@@ -317,9 +319,7 @@ impl<S> Builder<S> {
             })?;
             node = restored.unwrap_or(node);
             state.configured.clone_from(&self.registers);
-            if !is_leaving {
-                state.write_initial(&node)?;
-            }
+            state.write_initial(&node)?;
         }
         if let Some(zone) = &self.zone {
             node.set(Instant::ZERO, ZONE, zone.as_bytes())?;

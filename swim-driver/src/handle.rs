@@ -338,14 +338,19 @@ pub(crate) fn unexpected_end(node: &Node) -> Option<&Fact> {
 
 impl<M: Machine> Drop for Owner<M> {
     fn drop(&mut self) {
-        if self.shared.process.is_forked() {
-            return;
+        if !self.shared.process.is_forked() {
+            match self.farewell {
+                None => self.shared.lock().end(),
+                Some(farewell) => {
+                    if self.shared.while_lent(farewell).is_none() {
+                        // A simulator may have the machine. It calls this when it lends the machine again.
+                        self.shared.lock().farewell = Some(farewell);
+                    }
+                }
+            }
         }
-        let Some(farewell) = self.farewell else { return self.shared.lock().end() };
-        if self.shared.while_lent(farewell).is_none() {
-            // A simulator may have the machine. It calls this when it lends the machine again.
-            self.shared.lock().farewell = Some(farewell);
-        }
+        // Now, and not after the leave: the program may exit next, or block its runtime to start the member again.
+        self.shared.close_state_file();
     }
 }
 

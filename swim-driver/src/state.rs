@@ -42,8 +42,12 @@ pub(crate) struct Shared<M: Machine> {
     pub(crate) address: Mutex<Option<OwnAddress>>,
     /// Number of the current discovery. Earlier ones end.
     pub(crate) discovery: AtomicU64,
+    /// Set if the member has a state file; see [`close_state_file`](Self::close_state_file).
+    pub(crate) state_file_closer: OnceLock<Closer<M>>,
     pub(crate) process: Process,
 }
+
+type Closer<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
 // fields are always consistent.
@@ -151,6 +155,7 @@ impl<M: Machine> Shared<M> {
             runtime: OnceLock::new(),
             address: Mutex::default(),
             discovery: AtomicU64::default(),
+            state_file_closer: OnceLock::new(),
             process: Process::default(),
         }
     }
@@ -165,6 +170,14 @@ impl<M: Machine> Shared<M> {
     /// Returns `None` in a forked process. A thread of the parent may have held the lock at the fork.
     pub(crate) fn lock_unless_forked(&self) -> Option<Guard<'_, State<M>>> {
         (!self.process.is_forked()).then(|| self.state.lock())
+    }
+
+    /// Writes the state file for the last time and unlocks it, unless that is done. Blocks until it is. A forked process
+    /// only closes its copy of the lock.
+    pub(crate) fn close_state_file(&self) {
+        if let Some(close) = self.state_file_closer.get() {
+            close(self);
+        }
     }
 
     pub(crate) fn runtime(&self) -> &dyn Runtime {

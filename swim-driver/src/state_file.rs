@@ -2,11 +2,14 @@
 //!
 //! A damaged file or a full disk causes one warning, and the member runs. A path that cannot be right, or that belongs
 //! to another program or member, is an error. Nothing is overwritten that is not this member's own.
+//!
+//! Only the lock shows that a state is in use. The name and process id in the lock file are for the error message:
+//! containers have the same ids.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{mem, process};
@@ -17,9 +20,10 @@ use swim_core::{
 };
 
 use crate::Error;
+use crate::clock::monotonic;
 use crate::handle::Handle;
-use crate::state::EndWaiter;
-use crate::system::files::{lock, private, sync_folder};
+use crate::state::{EndWaiter, Shared};
+use crate::system::files::{FileLock, private, sync_folder};
 
 /// Suffix of a file that is being written.
 const NEW: &str = ".new";
@@ -36,6 +40,10 @@ const SIZE_MAX: u64 = 1 << 30;
 const LINKS_MAX: usize = 40;
 /// Interval for checking whether the state has an important change, which is saved at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum time that a start waits for the lock. It covers the last write of the previous run on a slow disk.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval between attempts to take the lock. No system has a call that waits for it with a timeout.
+const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A state file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -70,9 +78,10 @@ impl From<StateError> for Error {
 #[derive(Debug)]
 pub struct StateFile {
     file: PathBuf,
-    lock: Option<File>,
-    /// Set while a full disk keeps the folder from being created.
-    lacks_folder: bool,
+    /// Shared, so that a forked process can close its copy although a write was in progress at the fork.
+    lock: Arc<Mutex<Option<FileLock>>>,
+    /// Name of the member, while a full disk keeps the folder or the lock file from being created.
+    pending_lock: Option<Name>,
     warn: fn(&str),
     /// Reason why the last write failed.
     failure: Option<String>,
@@ -88,25 +97,42 @@ impl StateFile {
         name.and_then(|_| check_folder(&file)).map_err(|error| StateError::Write(file.clone(), error))?;
         check_free(&file)?;
         check_free(&with_suffix(&file, NEW))?;
-        Ok(Self { file, lock: None, lacks_folder: false, warn, failure: None, configured: Vec::new() })
+        Ok(Self {
+            file,
+            lock: Arc::default(),
+            pending_lock: None,
+            warn,
+            failure: None,
+            configured: Vec::new(),
+        })
     }
 
-    /// Creates the folder, and keeps others from using the file until the member with this name has ended.
+    /// Creates the folder, and keeps others from using the file until the member with this name has ended. Waits a moment
+    /// if the file is in use, because the previous run may be writing it for the last time.
     pub fn lock(&mut self, name: &Name) -> Result<(), StateError> {
-        let file = with_suffix(&self.file, ".lock");
-        match fs::create_dir_all(folder_of(&file)) {
-            // The first write reports it.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                self.lacks_folder = true;
-                return Ok(());
+        let deadline = monotonic() + LOCK_TIMEOUT;
+        loop {
+            match self.try_lock(name) {
+                #[allow(clippy::disallowed_methods, reason = "the release of a lock wakes nobody")]
+                Err(StateError::InUse(..)) if monotonic() < deadline => thread::sleep(LOCK_INTERVAL),
+                // The first write tries again, and reports it.
+                Err(StateError::Write(_, error)) if error.kind() == io::ErrorKind::StorageFull => {
+                    self.pending_lock = Some(name.clone());
+                    return Ok(());
+                }
+                result => return result,
             }
-            created => created.map_err(|error| StateError::Write(self.file.clone(), error))?,
         }
-        match lock(&file) {
+    }
+
+    fn try_lock(&self, name: &Name) -> Result<(), StateError> {
+        let file = with_suffix(&self.file, ".lock");
+        fs::create_dir_all(folder_of(&file)).map_err(|error| StateError::Write(self.file.clone(), error))?;
+        match FileLock::try_new(&file) {
             Ok(Some(mut lock)) => {
                 // The content is only for the error below, so a full disk does not matter.
-                let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{} {name}", process::id()));
-                self.lock = Some(lock);
+                let _ = lock.file.set_len(0).and_then(|()| writeln!(lock.file, "{} {name}", process::id()));
+                *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = Some(lock);
             }
             Ok(None) => {
                 let content = read(&file, 1_024).unwrap_or_default();
@@ -114,8 +140,10 @@ impl StateFile {
                 let (pid, name) = content.split_once(' ').unwrap_or(("?", "another node"));
                 return Err(StateError::InUse(self.file.clone(), name.into(), pid.into()));
             }
-            Err(error) if is_path_error(&error) => return Err(StateError::Write(self.file.clone(), error)),
-            // A full disk or a file system without locks does not keep the member from running.
+            Err(error) if is_path_error(&error) || error.kind() == io::ErrorKind::StorageFull => {
+                return Err(StateError::Write(self.file.clone(), error));
+            }
+            // A file system without locks does not keep the member from running.
             Err(error) => tracing::warn!(file = %file.display(), %error, "cannot lock the state file"),
         }
         Ok(())
@@ -176,54 +204,56 @@ impl StateFile {
         Ok(())
     }
 
-    /// Starts a thread that writes the state soon after important changes, after each `interval`, and at the end of the
-    /// member, for which [`Handle::closed`] waits. It calls `report` each second, with the failure of the last write.
+    /// Starts a thread that writes the state soon after important changes, and after each `interval`. It calls `report`
+    /// each second, with the failure of the last write.
+    ///
+    /// The last write is at the end of the member, for which [`Handle::closed`] waits, or in the drop of its last handle.
     pub fn keep<M: Membership + Send + 'static>(
-        mut self,
+        self,
         handle: &Handle<M>,
         interval: Duration,
         mut report: impl FnMut(Option<&str>) + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
         let shared = Arc::clone(handle.shared());
+        let writer = Arc::new(Writer { lock: Arc::clone(&self.lock), file: Mutex::new(Some(self)) });
+        let closer = Arc::clone(&writer);
+        let _first = shared.state_file_closer.set(Box::new(move |shared| closer.close(shared)));
         // It differs from any state, because the first snapshot lacks the registers that were set since.
         let (mut saved, mut elapsed) = ((u64::MAX, Important::default()), Duration::ZERO);
         let run = move || {
-            let (end, snapshot) = (EndWaiter::new(&shared), || shared.lock().machine.node().snapshot());
+            let end = EndWaiter::new(&shared);
             while !end.wait(CHECK_INTERVAL) {
+                let mut guard = writer.file.lock().unwrap_or_else(PoisonError::into_inner);
+                // The last handle was dropped, and the file may belong to the next run.
+                let Some(file) = guard.as_mut() else { return };
                 elapsed = elapsed.saturating_add(CHECK_INTERVAL);
                 let has_changed = has_important_change(shared.lock().machine.node(), &mut saved);
                 // The change that a failed write was to save is still unsaved.
-                if has_changed || self.failure.is_some() || elapsed >= interval {
+                if has_changed || file.failure.is_some() || elapsed >= interval {
                     elapsed = Duration::ZERO;
-                    let failure = self.write(&snapshot()).err().map(|error| error.to_string());
+                    let snapshot = shared.lock().machine.node().snapshot();
+                    let failure = file.write(&snapshot).err().map(|error| error.to_string());
                     // One warning, even if the disk is full for hours.
-                    if let (None, Some(failure)) = (&self.failure, &failure) {
-                        (self.warn)(failure);
+                    if let (None, Some(failure)) = (&file.failure, &failure) {
+                        (file.warn)(failure);
                     }
-                    self.failure = failure;
+                    file.failure = failure;
                 }
-                report(self.failure.as_deref());
+                let failure = file.failure.clone();
+                drop(guard);
+                report(failure.as_deref());
             }
-            let written = self.write(&snapshot());
-            self.lock = None;
-            let mut state = shared.lock();
-            state.is_saving = false;
-            state.wake_all();
-            drop(state);
-            if let Err(error) = written {
-                (self.warn)(&format!("{error}. The next start restores an older state"));
-            }
+            writer.close(&shared);
         };
         handle.shared().lock().is_saving = true;
         let started = thread::Builder::new().name("swim-state".into()).spawn(run);
-        started.inspect_err(|_| handle.shared().lock().is_saving = false)
+        started.inspect_err(|_| handle.shared().close_state_file())
     }
 
     fn write(&mut self, snapshot: &[u8]) -> Result<(), StateError> {
-        if self.lacks_folder {
-            fs::create_dir_all(folder_of(&self.file))
-                .map_err(|error| StateError::Write(self.file.clone(), error))?;
-            self.lacks_folder = false;
+        if let Some(name) = &self.pending_lock {
+            self.try_lock(name)?;
+            self.pending_lock = None;
         }
         replace(&self.file, self.for_next_run(snapshot).as_deref().unwrap_or(snapshot))
             .map_err(|error| StateError::Write(self.file.clone(), error))
@@ -239,6 +269,39 @@ impl StateFile {
             }
             _ => true,
         })
+    }
+}
+
+/// The state file of a running member, shared by its thread and the drop of the last handle.
+struct Writer {
+    /// `None` after the last write.
+    file: Mutex<Option<StateFile>>,
+    lock: Arc<Mutex<Option<FileLock>>>,
+}
+
+impl Writer {
+    /// See [`Shared::close_state_file`].
+    fn close<M: Membership>(&self, shared: &Shared<M>) {
+        if shared.process.is_forked() {
+            // A thread that held the mutex at the fork does not exist here.
+            if let Ok(mut lock) = self.lock.try_lock() {
+                *lock = None;
+            }
+            return;
+        }
+        // Held during the write, so that a second caller waits for it.
+        let mut guard = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(mut file) = guard.take() else { return };
+        let snapshot = shared.lock().machine.node().snapshot();
+        if let Err(error) = file.write(&snapshot) {
+            (file.warn)(&format!("{error}. The next start restores an older state"));
+        }
+        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        // A task that is woken below may drop the last handle.
+        drop(guard);
+        let mut state = shared.lock();
+        state.is_saving = false;
+        state.wake_all();
     }
 }
 
@@ -321,6 +384,17 @@ pub fn remove(file: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         // An earlier attempt may have removed the file, and failed to sync its folder.
         _ => sync_folder(folder_of(file)),
+    }
+}
+
+/// Makes a path independent of the current directory, which a program may change. Returns it unchanged if that
+/// directory has no usable path, as after `sudo -u` in the home of another user.
+pub(crate) fn absolute(file: PathBuf) -> PathBuf {
+    match std::env::current_dir() {
+        Ok(current) if current.is_dir() && file.file_name().is_some() => {
+            std::path::absolute(&file).unwrap_or(file)
+        }
+        _ => file,
     }
 }
 

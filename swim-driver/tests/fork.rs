@@ -1,9 +1,12 @@
 //! Handles in a forked process. A program of its own, so that no other test holds a lock at the fork.
 #![cfg(all(unix, feature = "talk"))]
 
+use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::exit;
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +14,7 @@ use std::task::{Context, Waker};
 
 use fork::{Fork, fork, waitpid};
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node};
-use swim_driver::{Driving, Events, Handle, Sockets, start, talk};
+use swim_driver::{Builder, Driving, Error, Events, Handle, Sockets, start, talk};
 use swim_talk::{Bytes, CallOptions, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic};
 
 const TOPIC: Topic<Bytes, Bytes, Raw> = Topic::new("fork");
@@ -88,7 +91,7 @@ fn a_handle_refuses_to_work_in_a_forked_process() {
 #[cfg(target_os = "linux")]
 #[test]
 fn an_aborted_stream_ends_for_the_peer_while_a_copy_of_its_socket_is_open() {
-    use std::io::{ErrorKind, Read};
+    use std::io::ErrorKind;
     use std::net::TcpListener;
     use std::time::Duration;
 
@@ -105,4 +108,84 @@ fn an_aborted_stream_ends_for_the_peer_while_a_copy_of_its_socket_is_open() {
     turn.fail(stream);
     peer.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     assert_eq!(peer.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
+}
+
+/// Returns the path of a state file in a folder that does not exist yet.
+fn state_file(test: &str) -> PathBuf {
+    std::env::temp_dir().join(format!("swim-fork-{test}-{}", std::process::id())).join("state")
+}
+
+fn member_with_state(file: &Path) -> Result<(Handle, Driving<Node>), Error> {
+    let member = Builder::new("fork", "a", Keyring::plain(), |handle, _, driving| Ok((handle, driving)));
+    member.bind("127.0.0.1:0").state_file(file).spawn()
+}
+
+/// Waits until all copies of the other end are closed.
+fn wait_for_close(mut stream: UnixStream) {
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+}
+
+/// Starts a member with this state under another name, so that only the lock decides. Removes the folder.
+fn start_successor(file: &Path) -> Result<(), Error> {
+    let member = Builder::new("fork", "b", Keyring::plain(), |handle, _, _| Ok(handle));
+    let started = member.bind("127.0.0.1:0").state_file(file).spawn().map(drop);
+    let _ = std::fs::remove_dir_all(file.parent().unwrap());
+    started
+}
+
+#[test]
+fn a_state_is_free_after_its_member_has_ended_while_a_forked_process_lives() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let file = state_file("ended");
+    let member = member_with_state(&file).unwrap();
+    let (parent_end, child_end) = UnixStream::pair().unwrap();
+    let Fork::Parent(child) = fork().unwrap() else {
+        drop(parent_end);
+        wait_for_close(child_end);
+        exit(0);
+    };
+    drop(member);
+    let started = start_successor(&file);
+    drop(parent_end);
+    assert_eq!(waitpid(child).unwrap(), 0);
+    started.unwrap();
+}
+
+#[test]
+fn a_forked_process_that_drops_a_member_leaves_its_state_locked() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let file = state_file("dropped");
+    let member = member_with_state(&file).unwrap();
+    let Fork::Parent(child) = fork().unwrap() else {
+        drop(member);
+        exit(0);
+    };
+    assert_eq!(waitpid(child).unwrap(), 0);
+    let lock = std::fs::File::open(file.with_extension("lock")).unwrap();
+    let locked = rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive);
+    drop(member);
+    let _ = std::fs::remove_dir_all(file.parent().unwrap());
+    assert_eq!(locked, Err(rustix::io::Errno::WOULDBLOCK));
+}
+
+#[test]
+fn a_state_is_free_after_a_crash_while_a_forked_process_lives_that_has_dropped_the_handle() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let file = state_file("crashed");
+    let (test_end, worker_end) = UnixStream::pair().unwrap();
+    let (ready, not_ready) = UnixStream::pair().unwrap();
+    let Fork::Parent(program) = fork().unwrap() else {
+        drop(test_end);
+        let member = member_with_state(&file).unwrap();
+        if let Fork::Child = fork().unwrap() {
+            drop((member, not_ready));
+            wait_for_close(worker_end);
+        }
+        // No destructor runs, as in a crash.
+        exit(0);
+    };
+    drop(not_ready);
+    assert_eq!(waitpid(program).unwrap(), 0);
+    wait_for_close(ready);
+    start_successor(&file).unwrap();
 }

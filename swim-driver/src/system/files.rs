@@ -14,25 +14,53 @@ pub fn private() -> OpenOptions {
     options
 }
 
-/// Locks a file until it is closed. Returns `None` if it is locked already.
-#[cfg(unix)]
-pub(crate) fn lock(file: &Path) -> io::Result<Option<File>> {
-    let lock = private().read(true).write(true).create(true).truncate(false).open(file)?;
-    match rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-        locked => Ok(locked.map(|()| Some(lock))?),
+/// An exclusive lock on a file, until this is dropped or the process ends.
+#[derive(Debug)]
+pub(crate) struct FileLock {
+    pub(crate) file: File,
+    #[cfg(unix)]
+    process: crate::process::Process,
+}
+
+impl FileLock {
+    /// Returns `None` if the file is locked already. Earlier releases take the same lock.
+    #[cfg(unix)]
+    pub(crate) fn try_new(file: &Path) -> io::Result<Option<Self>> {
+        let file = private().read(true).write(true).create(true).truncate(false).open(file)?;
+        match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Some(Self { file, process: crate::process::Process::default() })),
+            Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    #[cfg(windows)]
+    pub(crate) fn try_new(file: &Path) -> io::Result<Option<Self>> {
+        use std::os::windows::fs::OpenOptionsExt;
+        const FILE_SHARE_READ: u32 = 1;
+        const ERROR_SHARING_VIOLATION: i32 = 32;
+        match private()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .share_mode(FILE_SHARE_READ)
+            .open(file)
+        {
+            Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Ok(None),
+            opened => opened.map(|file| Some(Self { file })),
+        }
     }
 }
 
-#[cfg(windows)]
-pub(crate) fn lock(file: &Path) -> io::Result<Option<File>> {
-    use std::os::windows::fs::OpenOptionsExt;
-    const FILE_SHARE_READ: u32 = 1;
-    const ERROR_SHARING_VIOLATION: i32 = 32;
-    match private().read(true).write(true).create(true).truncate(false).share_mode(FILE_SHARE_READ).open(file)
-    {
-        Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Ok(None),
-        opened => opened.map(Some),
+#[cfg(unix)]
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Forked processes share the lock. Closing the file would not release it while they live, and unlocking it in
+        // one of them would take it from the parent.
+        if !self.process.is_forked() {
+            let _ = rustix::fs::flock(&self.file, rustix::fs::FlockOperation::Unlock);
+        }
     }
 }
 

@@ -78,8 +78,8 @@ async fn the_state_of_another_member_is_refused_while_that_runs_and_kept_afterwa
 #[tokio::test]
 async fn a_member_starts_again_while_its_dropped_run_is_leaving() {
     let folder = Folder::new("dropped");
-    drop(folder.start("alice").expect("it starts"));
-    folder.start("alice").expect("it starts again").leave().await;
+    folder.start("alice").expect("it starts").set("role", "old").expect("a register");
+    assert_eq!(folder.run("alice", "new").await.as_deref(), Some("old"));
 }
 
 #[tokio::test]

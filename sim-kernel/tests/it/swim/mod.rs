@@ -4,6 +4,7 @@
 
 mod nodes;
 mod programs;
+mod state;
 mod tokio;
 
 use std::env;
