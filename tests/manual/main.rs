@@ -1,0 +1,239 @@
+//! Each Rust example of the manual runs as a short program beside a cluster: it starts, acts at once, and ends at once.
+//!
+//! `build.rs` takes the examples from the pages. They run unchanged, because `sim-kernel` provides their addresses,
+//! host names and files. An example that is only a function or a statement gets the shortest `main` around it.
+
+#![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
+#![allow(clippy::disallowed_methods, reason = "the clock is simulated")]
+// An example that is included, but not called.
+#![deny(dead_code)]
+
+mod cluster;
+mod port;
+
+/// Includes the example `PAGE/HEADING/NUMBER`.
+macro_rules! example {
+    ($name:literal) => {
+        include! { concat!(env!("OUT_DIR"), "/", $name, ".rs") }
+    };
+}
+
+/// Examples that do not run here.
+const EXEMPT: [&str; 3] = [
+    // Programs of other libraries.
+    "docs/migrating.md/foca/1",
+    "docs/migrating.md/chitchat/1",
+    // It has no member, and `sim-kernel/programs` runs it.
+    "docs/sim-kernel.md/test-a-program-under-faults/1",
+];
+
+#[test]
+fn each_example_of_the_manual_has_a_test() {
+    let examples: Vec<_> = include_str!(concat!(env!("OUT_DIR"), "/examples.txt")).lines().collect();
+    for name in &examples {
+        let has_test = include_str!("main.rs").contains(&format!("example!({name:?})"));
+        assert!(has_test || EXEMPT.contains(name), "no test runs example!({name:?}): add one to {}", file!());
+    }
+    for name in EXEMPT {
+        assert!(examples.contains(&name), "the manual has no example {name}: remove it from EXEMPT");
+    }
+}
+
+mod readme_member {
+    example!("README.md/a-program/1");
+
+    #[test]
+    fn the_others_see_its_register_and_the_end_of_its_process() {
+        crate::cluster::run("orders", main, |cluster| {
+            cluster.wait_for_output("; 3 members");
+            // It has no handler for the signal, so it does not leave.
+            cluster.example.stop();
+            assert_eq!(cluster.history("alice"), ["joined", "role=primary", "failed"]);
+        });
+    }
+}
+
+mod readme_call {
+    example!("README.md/a-program/2");
+
+    #[test]
+    fn it_prints_the_sum_and_the_others_see_it_leave() {
+        crate::cluster::run("orders", main, |cluster| {
+            assert_eq!(cluster.history("alice"), ["joined", "left"]);
+            assert_eq!(cluster.example.output(), "3\n");
+        });
+    }
+}
+
+mod guide_member {
+    example!("docs/guide.md/start-a-member/1");
+
+    #[test]
+    fn the_others_see_its_register_and_its_leave() {
+        crate::cluster::run("orders", main, |cluster| {
+            cluster.wait_for_output("bob is Some");
+            cluster.example.stop();
+            assert_eq!(cluster.history("alice"), ["joined", "role=primary", "left"]);
+        });
+    }
+
+    #[test]
+    fn the_others_see_no_failure_if_it_is_stopped_before_its_join() {
+        crate::cluster::run("orders", main, |cluster| {
+            cluster.wait_for_output("bob is None");
+            cluster.example.stop();
+            assert!(!cluster.history("alice").contains(&"failed".into()));
+        });
+    }
+}
+
+mod guide_transport {
+    use adapter_tokio::{Error, member};
+
+    #[tokio::main]
+    async fn main() -> Result<(), Error> {
+        let key = crate::cluster::key();
+        let port = crate::port::Port::bind("10.0.0.1:443").await?;
+        let cluster = example!("docs/guide.md/a-port-of-your-program/1");
+        cluster.set("role", "primary")?;
+        cluster.joined().await?;
+        assert!(cluster.leave().await);
+        Ok(())
+    }
+
+    #[test]
+    fn the_others_see_its_register_and_its_leave() {
+        crate::cluster::run_on_port("orders", 443, main, |cluster| {
+            assert_eq!(cluster.history("alice"), ["joined", "role=primary", "left"]);
+        });
+    }
+}
+
+mod guide_config {
+    use adapter_tokio::{Error, member};
+
+    use crate::cluster::{SEED, key};
+
+    #[tokio::main]
+    async fn main() -> Result<(), Error> {
+        let config = example!("docs/guide.md/preset-and-zone/1");
+        let (cluster, _) = member("orders", "alice", key()).config(config).join(SEED).spawn()?;
+        cluster.joined().await?;
+        assert!(cluster.leave().await);
+        Ok(())
+    }
+
+    #[test]
+    fn the_others_see_a_member_with_it_join_and_leave() {
+        crate::cluster::run("orders", main, |cluster| {
+            assert_eq!(cluster.history("alice"), ["joined", "left"]);
+        });
+    }
+}
+
+mod messaging_call_and_publish {
+    example!("docs/messaging.md/messages-between-members/1");
+
+    /// It starts both members itself, with another key.
+    #[test]
+    fn alice_reads_what_bob_publishes_and_the_others_see_neither() {
+        crate::cluster::run("shop", main, |cluster| {
+            assert_eq!(cluster.history("alice"), [""; 0]);
+            assert_eq!(cluster.example.output(), "alice reads 3\n");
+        });
+    }
+}
+
+mod messaging_key_values {
+    use crate::cluster::{SEED, key, until_stopped};
+
+    example!("docs/messaging.md/key-values/1");
+
+    #[tokio::main]
+    async fn main() -> Result<(), Error> {
+        let (cluster, _) = adapter_tokio::talk::member("search", "alice", key()).join(SEED).spawn()?;
+        until_stopped(index(cluster.clone())).await?;
+        assert!(cluster.leave().await);
+        Ok(())
+    }
+
+    #[test]
+    fn it_reads_the_values_of_the_others_and_they_keep_its_last_write() {
+        crate::cluster::run("search", main, |cluster| {
+            cluster.wait_for_output("task:3: 6 bytes");
+            cluster.example.stop();
+            assert_eq!(cluster.history("alice"), ["joined", "left"]);
+            assert_eq!(cluster.store_of("alice"), ["shard:7=done"]);
+        });
+    }
+}
+
+mod messaging_handler {
+    use crate::cluster::{SEED, key};
+
+    example!("docs/messaging.md/errors-and-retries/1");
+
+    const TOTAL: Topic<String, u64> = Topic::new("shop/total");
+
+    /// Leaves as soon as its first request has arrived.
+    #[tokio::main]
+    async fn main() -> Result<(), adapter_tokio::Error> {
+        let (cluster, _) = adapter_tokio::talk::member("shop", "alice", key()).join(SEED).spawn()?;
+        let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
+        let handle = cluster.clone();
+        cluster.serve(&TOTAL, 1, move |count, request| {
+            started.send(()).expect("main waits");
+            total(handle.clone(), count, request)
+        })?;
+        has_started.recv().await;
+        assert!(cluster.leave().await);
+        Ok(())
+    }
+
+    #[test]
+    fn its_caller_gets_a_response_that_needs_a_third_member() {
+        crate::cluster::run("shop", main, |cluster| {
+            let options = CallOptions::new().wait_for_handler(std::time::Duration::from_secs(4));
+            assert_eq!(cluster.observer.ask_with(Dest::Any, &TOTAL, &"4".into(), options).unwrap(), 100);
+            assert_eq!(cluster.history("alice"), ["joined", "left"]);
+        });
+    }
+}
+
+mod migrating_foca {
+    example!("docs/migrating.md/foca/2");
+
+    #[tokio::main]
+    async fn main() -> Result<(), Error> {
+        crate::cluster::until_stopped(run()).await
+    }
+
+    #[test]
+    fn it_prints_the_others_and_they_see_it_leave() {
+        crate::cluster::run("orders", main, |cluster| {
+            cluster.wait_for_output("bob\n");
+            cluster.wait_for_output("indexer-3\n");
+            cluster.example.stop();
+            assert_eq!(cluster.history("db-1"), ["joined", "left"]);
+        });
+    }
+}
+
+mod migrating_chitchat {
+    example!("docs/migrating.md/chitchat/2");
+
+    #[tokio::main]
+    async fn main() -> Result<(), Error> {
+        crate::cluster::until_stopped(run()).await
+    }
+
+    #[test]
+    fn it_prints_the_values_of_the_others_and_they_keep_its_own() {
+        crate::cluster::run("search", main, |cluster| {
+            cluster.wait_for_output("task:3");
+            cluster.example.stop();
+            assert_eq!(cluster.history("indexer-1"), ["joined", "left"]);
+            assert_eq!(cluster.store_of("indexer-1"), ["role=indexer", "task:1=running"]);
+        });
+    }
+}
