@@ -244,9 +244,9 @@ impl Broadcasts {
     /// Handles a message that was received by datagram.
     pub(crate) fn on_payload(&mut self, cx: &mut Context, from: MemberId, payload: &[u8]) {
         let received = Received::decode(from, payload, |from, to| Bytes::copy_from_slice(&payload[from..to]));
-        if let Some(Received { header: Header::Frontier { is_answer, is_whole }, body, .. }) = received {
+        if let Some(Received { header: Header::Frontier { is_response, is_whole }, body, .. }) = received {
             if cx.is_live(from) {
-                self.on_frontier(cx, from, &body, is_answer, is_whole);
+                self.on_frontier(cx, from, &body, is_response, is_whole);
             } else {
                 self.sync.has_ignored_frontier = true;
             }
@@ -258,7 +258,7 @@ impl Broadcasts {
         cx: &mut Context,
         from: MemberId,
         mut entries: &[u8],
-        is_answer: bool,
+        is_response: bool,
         is_whole: bool,
     ) {
         let mut remote = BTreeMap::new();
@@ -273,7 +273,7 @@ impl Broadcasts {
                 self.fetch(cx, from, origin, first, last);
             }
         }
-        if is_answer {
+        if is_response {
             return;
         }
         // An origin that is not listed is unknown to the peer only if the list is complete.
@@ -337,9 +337,9 @@ fn origins_per_datagram(cx: &Context) -> usize {
 }
 
 /// Sends as much of a frontier as fits a datagram.
-fn send_frontier(cx: &mut Context, to: MemberId, frontier: &[(Origin, u64)], is_answer: bool) {
+fn send_frontier(cx: &mut Context, to: MemberId, frontier: &[(Origin, u64)], is_response: bool) {
     let listed = frontier.get(..origins_per_datagram(cx)).unwrap_or(frontier);
-    let header = Header::Frontier { is_answer, is_whole: listed.len() == frontier.len() };
+    let header = Header::Frontier { is_response, is_whole: listed.len() == frontier.len() };
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     for origin in listed {
         payload.extend(postcard::to_allocvec(origin).unwrap_or_default());

@@ -88,7 +88,7 @@ pub(crate) enum Header {
     /// The last broadcast of each origin that the sender has. Travels by datagram.
     Frontier {
         /// Set in a response, which gets no response itself.
-        is_answer: bool,
+        is_response: bool,
         /// Set if all origins of the sender are listed.
         is_whole: bool,
     },
@@ -137,7 +137,7 @@ pub(crate) enum Header {
     /// The versions of the sender's copies of departed members' key-values. Travels by datagram.
     Offers {
         /// Set in a response, which gets no response itself.
-        is_answer: bool,
+        is_response: bool,
     },
     /// Starts of departed members that supersede copies of their key-values. Travels by datagram.
     Restarts,
@@ -630,7 +630,7 @@ mod tests {
                 &[8, 9, 9, 9, 9, 9, 9, 9, 9, 2, 1, 0, 7, 8, 1, 2, 3, 4, 5, 6, 7, 8, 1, 1],
             ),
             (Header::Fetch { origin, first: 1, last: 2 }, &[9, 9, 9, 9, 9, 9, 9, 9, 9, 2, 1, 2]),
-            (Header::Frontier { is_answer: false, is_whole: true }, &[10, 0, 1]),
+            (Header::Frontier { is_response: false, is_whole: true }, &[10, 0, 1]),
             (Header::Forward { author: [9; 8], hops: 1, to: 2 }, &[11, 9, 9, 9, 9, 9, 9, 9, 9, 1, 2]),
             (Header::Credit { call: 4, bytes: 65_536 }, &[12, 4, 128, 128, 4]),
             (Header::Part { call: 4, part, last: false, load }, &[13, 4, 0, 0, 3]),

@@ -36,7 +36,6 @@ macro_rules! violated {
     };
 }
 
-mod answers;
 mod broadcast;
 mod call_error;
 mod calls;
@@ -53,7 +52,10 @@ mod owners;
 mod parts;
 mod publish;
 mod requests;
+mod responder;
 mod schema;
+#[cfg(test)]
+mod seeded;
 mod sha256;
 mod stats;
 mod store;
@@ -61,7 +63,6 @@ mod subscriptions;
 mod talk;
 mod topic;
 
-pub use answers::{RawResponse, ResponseError};
 pub use bytes::Bytes;
 pub use call_error::{CallError, CallErrorKind};
 pub use calls::{CallEvent, CallOptions};
@@ -75,6 +76,7 @@ pub use message::{
     WatchId,
 };
 pub use owners::ShardKey;
+pub use responder::{RawResponse, ResponseError};
 pub use schema::Schema;
 pub use stats::TalkStats;
 pub use store::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite};
@@ -87,12 +89,6 @@ pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};
 
 // Names of earlier releases. Unlike type aliases, these let programs import variants.
-#[doc(hidden)]
-#[deprecated(note = "use `RawResponse`")]
-pub use answers::RawResponse as Answer;
-#[doc(hidden)]
-#[deprecated(note = "use `ResponseError`")]
-pub use answers::ResponseError as AnswerError;
 #[doc(hidden)]
 #[deprecated(note = "use `CallError`")]
 pub use call_error::CallError as Fault;
@@ -111,6 +107,12 @@ pub use dest::OwnedDest as To;
 #[doc(hidden)]
 #[deprecated(note = "use `SubscribeOptions`")]
 pub use inbox::SubscribeOptions as Inbox;
+#[doc(hidden)]
+#[deprecated(note = "use `RawResponse`")]
+pub use responder::RawResponse as Answer;
+#[doc(hidden)]
+#[deprecated(note = "use `ResponseError`")]
+pub use responder::ResponseError as AnswerError;
 #[doc(hidden)]
 #[deprecated(note = "use `Schema`")]
 pub use schema::Schema as Form;

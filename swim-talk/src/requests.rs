@@ -41,7 +41,7 @@ pub(crate) struct OpenRequest {
     /// Whether the request was delivered to the program.
     pub(crate) is_active: bool,
     /// Set while the response waits for room in a queue.
-    pub(crate) is_answered: bool,
+    pub(crate) has_response: bool,
     pub(crate) parts: SentParts,
 }
 

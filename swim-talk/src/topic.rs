@@ -79,7 +79,7 @@ impl TopicId {
     pub fn with_schema(self, schema: &'static Schema) -> Self {
         let mut id = self;
         if let Some(hash) = id.parents.get_mut(usize::from(id.levels)).filter(|_| self.schema.is_none()) {
-            *hash = schema.hash().beside(self.key);
+            *hash = schema.hash().to_id(self.key);
             (id.levels, id.schema) = (id.levels + 1, Some(schema));
         }
         id

@@ -5,7 +5,7 @@ mod layers;
 
 /// Each module uses only those in earlier lines.
 const LAYERS: &[&[&str]] = &[
-    &["config", "parts", "sha256", "stats"],
+    &["config", "parts", "seeded", "sha256", "stats"],
     &["owners"],
     &["dest"],
     &["call_error"],
@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["header", "requests"],
     &["links", "inbox"],
     &["context"],
-    &["answers", "broadcast", "calls", "publish"],
+    &["broadcast", "calls", "publish", "responder"],
     &["store"],
     &["talk"],
     &["deprecated"],

@@ -170,7 +170,7 @@ impl Context {
         let error = |why: &Difference| CodecError::new(&own.mismatch(why));
         let Some(text) = self.schemas.text(remote) else {
             let text = "its type has another schema, and its sender left before sending it".into();
-            return Err(error(&Difference { is_in_answer: false, text }));
+            return Err(error(&Difference { is_in_response: false, text }));
         };
         let compared = compare(text, own.text()).map_err(|why| error(&why));
         // The caller of a request receives an error instead.

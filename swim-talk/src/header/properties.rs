@@ -1,28 +1,17 @@
 //! Round trips of drawn headers. Each test runs a few fixed seeds, and prints them.
 
-extern crate std;
-
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use sim::{Rng, Seed};
+use sim::Rng;
 use swim_core::{Epoch, MemberId};
 
 use super::{BroadcastHeader, COUNT_MAX, Header, ID_LEN, Ids, Origin, Payload, Prefix, Received, SeqNo};
 use crate::message::TraceContext;
+use crate::seeded::for_each_seed;
 use crate::topic::TopicId;
 
 const PEER: MemberId = MemberId::from_bytes([1; 8]);
-
-fn for_each_seed(test: impl Fn(&mut Rng)) {
-    for seed in 0..20 {
-        std::println!("seed {seed}");
-        let mut rng = Rng::new(Seed::from(seed));
-        for _ in 0..200 {
-            test(&mut rng);
-        }
-    }
-}
 
 /// Returns a number of any magnitude up to `max`, so that its varint has any length.
 fn number<N: TryFrom<u64>>(rng: &mut Rng, max: u64) -> N {
@@ -72,7 +61,7 @@ fn header(rng: &mut Rng) -> Header {
             ids,
         }),
         Header::Fetch { origin, first: large, last: stamp },
-        Header::Frontier { is_answer: flag, is_whole: !flag },
+        Header::Frontier { is_response: flag, is_whole: !flag },
         Header::Forward { author: [load; ID_LEN], hops: load, to: before % 300 },
         Header::Credit { call, bytes: stamp },
         Header::Part { call, part, last: flag, load },
@@ -83,7 +72,7 @@ fn header(rng: &mut Rng) -> Header {
         Header::Schema { schema },
         Header::SchemaMismatch { topic },
         Header::FirstSeqNo { topic, number: seq_no(rng), reader_epoch: medium, is_unicast: flag, ids },
-        Header::Offers { is_answer: flag },
+        Header::Offers { is_response: flag },
     ];
     headers[rng.index(headers.len())]
 }
@@ -101,7 +90,7 @@ fn decode(bytes: &Bytes) -> Option<Received> {
 
 #[test]
 fn a_message_decodes_to_its_header_ids_and_body() {
-    for_each_seed(|rng| {
+    for_each_seed(4000, |rng| {
         let sent = payload(rng);
         let encoded = sent.encode();
         let received = decode(&encoded).unwrap();
@@ -112,7 +101,7 @@ fn a_message_decodes_to_its_header_ids_and_body() {
 
 #[test]
 fn a_message_that_ends_before_its_body_is_rejected() {
-    for_each_seed(|rng| {
+    for_each_seed(4000, |rng| {
         let sent = payload(rng);
         let encoded = sent.encode();
         let len = rng.index(encoded.len() - sent.body.len());
@@ -122,7 +111,7 @@ fn a_message_that_ends_before_its_body_is_rejected() {
 
 #[test]
 fn a_forwarded_message_is_unwrapped_unless_it_was_forwarded_itself() {
-    for_each_seed(|rng| {
+    for_each_seed(4000, |rng| {
         let (sent, author) = (payload(rng), MemberId::from_bytes([2; 8]));
         let to: Vec<_> = (0..number(rng, 9)).map(|id| MemberId::from_bytes([id; 8])).collect();
         let wrapped = decode(&Payload::forward(author, 1, &to, sent.encode()).encode()).unwrap();
@@ -138,7 +127,7 @@ fn a_forwarded_message_is_unwrapped_unless_it_was_forwarded_itself() {
 
 #[test]
 fn a_message_to_one_member_keeps_its_sequence_number_and_the_count_of_earlier_ones() {
-    for_each_seed(|rng| {
+    for_each_seed(4000, |rng| {
         let topic = TopicId::new(["a", "a/b", "a/b/c"][rng.index(3)], "raw");
         let seq_no = SeqNo { epoch: number(rng, u32::MAX.into()), count: seq_no(rng).count.max(1) };
         let earlier = number(rng, u32::MAX.into());
@@ -154,7 +143,7 @@ fn a_message_to_one_member_keeps_its_sequence_number_and_the_count_of_earlier_on
 
 #[test]
 fn a_prefix_is_the_encoding_of_the_next_message_or_ends() {
-    for_each_seed(|rng| {
+    for_each_seed(4000, |rng| {
         let (topic, first) = (number(rng, u64::MAX), seq_no(rng));
         let message = |count| Payload::to_subscribers(topic, &[7], SeqNo { count, ..first }, Bytes::new());
         let mut prefix = Prefix::default();

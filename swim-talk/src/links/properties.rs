@@ -1,12 +1,10 @@
 //! Queues under drawn operations, compared with a plain list. Each test runs a few fixed seeds, and prints them.
 
-extern crate std;
-
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use sim::{Rng, Seed};
+use sim::Rng;
 use swim_codec::LinkMessages;
 use swim_core::{Instant, Keyring};
 
@@ -16,14 +14,8 @@ use super::receive::{Arrived, Buffers, FrameReader, Reassembly};
 use crate::config::TalkConfig;
 use crate::header::{Header, Ids, Payload};
 use crate::message::RunBuilder;
+use crate::seeded::for_each_seed;
 use crate::stats::TalkStats;
-
-fn for_each_seed(test: impl Fn(&mut Rng)) {
-    for seed in 0..50 {
-        std::println!("seed {seed}");
-        test(&mut Rng::new(Seed::from(seed)));
-    }
-}
 
 fn key() -> LaneKey {
     (member(1), Lane::Bulk)
@@ -84,7 +76,7 @@ impl Receiver {
 
 #[test]
 fn messages_of_any_length_arrive_whole_once_and_in_order_unless_they_are_withdrawn() {
-    for_each_seed(|rng| {
+    for_each_seed(50, |rng| {
         let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
         let mut expected: Vec<Payload> = Vec::new();
         lanes.get_or_insert(key());
@@ -144,7 +136,7 @@ fn messages_of_any_length_arrive_whole_once_and_in_order_unless_they_are_withdra
 #[test]
 fn a_queue_accepts_exactly_the_messages_for_which_it_has_room_and_returns_them() {
     let zeros = Bytes::from(alloc::vec![0; 80 << 20]);
-    for_each_seed(|rng| {
+    for_each_seed(50, |rng| {
         let mut lanes = Lanes::default();
         lanes.has_long_messages = rng.chance(0.5);
         let keys = [0, 1].map(|side| Lane::ALL.map(|lane| (member(side), lane))).concat();

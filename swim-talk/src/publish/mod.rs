@@ -228,7 +228,7 @@ impl Publisher {
             self.windows.admit(cx.now, topic.raw(), number, body.len(), &receivers.members, has_room);
         let skipped = skipped.ok_or(SendError::Full)?;
 
-        let schema = topic.schema().map(|schema| schema.hash().beside(topic.raw()));
+        let schema = topic.schema().map(|schema| schema.hash().to_id(topic.raw()));
         let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(schema).collect();
         parents.extend(names::ids(topic.raw(), name));
         let epoch = cx.node.local().epoch();

@@ -23,7 +23,7 @@ const SIGNED: [&str; 4] = ["i16", "i32", "i64", "i128"];
 #[derive(Debug)]
 pub(crate) struct Difference {
     /// Whether the types of the responses differ, and not those of the requests or messages.
-    pub(crate) is_in_answer: bool,
+    pub(crate) is_in_response: bool,
     /// The position, and the types of both sides there.
     pub(crate) text: String,
 }
@@ -32,14 +32,14 @@ pub(crate) struct Difference {
 pub(crate) fn compare(sent: &str, read: &str) -> Result<(), Difference> {
     let (Some(sent), Some(read)) = (Parts::parse(sent), Parts::parse(read)) else {
         return Err(Difference {
-            is_in_answer: false,
+            is_in_response: false,
             text: "its sender has sent a malformed schema".into(),
         });
     };
-    let compare = |is_in_answer, [one, other]: [usize; 2], sides| {
+    let compare = |is_in_response, [one, other]: [usize; 2], sides| {
         let (sent, read, seen) = (&sent, &read, BTreeSet::new());
-        let compared = Comparison { sent, read, sides, seen, depth: 0 }.parts(one, other, "");
-        compared.map_err(|text| Difference { is_in_answer, text })
+        let compared = Comparison { sent, read, sides, seen, depth: 0 }.compare_parts(one, other, "");
+        compared.map_err(|text| Difference { is_in_response, text })
     };
     compare(false, [sent.request, read.request], ["sender", "reader"])?;
     compare(true, [sent.response, read.response], ["caller", "server"])
@@ -56,7 +56,7 @@ struct Comparison<'c> {
 }
 
 impl Comparison<'_> {
-    fn parts(&mut self, sent: usize, read: usize, place: &str) -> Result<(), String> {
+    fn compare_parts(&mut self, sent: usize, read: usize, place: &str) -> Result<(), String> {
         if !self.seen.insert((sent, read)) {
             return Ok(());
         }
@@ -64,12 +64,12 @@ impl Comparison<'_> {
             return Err("the two types are recursive in different ways".into());
         }
         self.depth += 1;
-        let compared = self.pair(sent, read, place);
+        let compared = self.compare_pair(sent, read, place);
         self.depth -= 1;
         compared
     }
 
-    fn pair(&mut self, sent: usize, read: usize, place: &str) -> Result<(), String> {
+    fn compare_pair(&mut self, sent: usize, read: usize, place: &str) -> Result<(), String> {
         let (sent_parts, read_parts) = (self.sent, self.read);
         let fits = match (&sent_parts.all[sent].kind, &read_parts.all[read].kind) {
             (Kind::Unknown, _) | (_, Kind::Unknown) => true,
@@ -78,17 +78,17 @@ impl Comparison<'_> {
             }
             (Kind::Plain("bytes"), Kind::List(part)) => read_parts.is_byte(*part),
             (Kind::List(part), Kind::Plain("bytes")) => sent_parts.is_byte(*part),
-            (Kind::Option(a), Kind::Option(b)) => return self.parts(*a, *b, place),
-            (Kind::List(a), Kind::List(b)) => return self.parts(*a, *b, &format!("{place}[]")),
+            (Kind::Option(a), Kind::Option(b)) => return self.compare_parts(*a, *b, place),
+            (Kind::List(a), Kind::List(b)) => return self.compare_parts(*a, *b, &format!("{place}[]")),
             (Kind::Array(a, sent), Kind::Array(b, read)) if sent == read => {
-                return self.parts(*a, *b, &format!("{place}[]"));
+                return self.compare_parts(*a, *b, &format!("{place}[]"));
             }
             (Kind::Fields(a), Kind::Fields(b)) if a.len() == b.len() && have_same_names(a, b) => {
-                return self.each(a, b, place);
+                return self.compare_fields(a, b, place);
             }
             // The side that does not know a variant rejects its values.
             (Kind::Variants(a), Kind::Variants(b)) if have_same_names(a, b) && !has_alias_moved(a, b) => {
-                return self.each(a, b, place);
+                return self.compare_fields(a, b, place);
             }
             _ => false,
         };
@@ -101,11 +101,16 @@ impl Comparison<'_> {
         Err(format!("{at}its {one} has {sent}, and its {other} {read}"))
     }
 
-    fn each(&mut self, sent: &[(&str, usize)], read: &[(&str, usize)], place: &str) -> Result<(), String> {
+    fn compare_fields(
+        &mut self,
+        sent: &[(&str, usize)],
+        read: &[(&str, usize)],
+        place: &str,
+    ) -> Result<(), String> {
         for (number, (&(name, a), &(_, b))) in sent.iter().zip(read).enumerate() {
             let dot = if place.is_empty() { "" } else { "." };
             let name = if name.is_empty() { format!("{number}") } else { name.into() };
-            self.parts(a, b, &format!("{place}{dot}{name}"))?;
+            self.compare_parts(a, b, &format!("{place}{dot}{name}"))?;
         }
         Ok(())
     }
@@ -285,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_change_and_what_may_not() {
+    fn only_the_documented_changes_are_compatible() {
         let fits = |sent: &str, read: &str| compare(sent, read).is_ok() && compare(read, sent).is_ok();
         for (old, new) in [
             ("<Run | Stop>", "<Run | Stop | Pause>"),

@@ -50,7 +50,7 @@ pub(crate) const SCHEMA_MAX: usize = 16 << 10;
 pub struct Schema {
     name: &'static str,
     /// Name of the type of the response.
-    answer: &'static str,
+    response_name: &'static str,
     /// Parts of the type, without those of the response.
     graph: Graph,
     text: String,
@@ -81,12 +81,12 @@ impl Schema {
 
     /// Returns the schema of a request with this response.
     #[must_use]
-    pub fn with_answer(&self, answer: &Self) -> Option<Self> {
-        Self::new([self.name, answer.name], self.graph.clone(), Some(&answer.graph))
+    pub fn with_answer(&self, response: &Self) -> Option<Self> {
+        Self::new([self.name, response.name], self.graph.clone(), Some(&response.graph))
     }
 
     /// Writes the schema with as much detail as fits.
-    fn new([name, answer]: [&'static str; 2], graph: Graph, response: Option<&Graph>) -> Option<Self> {
+    fn new([name, response_name]: [&'static str; 2], graph: Graph, response: Option<&Graph>) -> Option<Self> {
         let all = Detail { levels: usize::MAX, repeated_levels: usize::MAX, has_field_names: true };
         // Most types are large because they repeat others, which are still compared at their first occurrence. After
         // that, the outer parts matter most: the order of variants, and the fields of a message.
@@ -107,7 +107,7 @@ impl Schema {
                 }
                 Some((writer.text, writer.is_complete))
             })?;
-        Some(Self { name, answer, graph, hash: SchemaHash::of(&text), text, is_complete })
+        Some(Self { name, response_name, graph, hash: SchemaHash::of(&text), text, is_complete })
     }
 
     /// Returns the name of the type, which is not compared.
@@ -118,8 +118,8 @@ impl Schema {
 
     /// Returns the error for a value of another type.
     pub(crate) fn mismatch(&self, why: &Difference) -> String {
-        let Difference { is_in_answer, text } = why;
-        let what = if *is_in_answer { ("its response", self.answer) } else { ("it", self.name) };
+        let Difference { is_in_response, text } = why;
+        let what = if *is_in_response { ("its response", self.response_name) } else { ("it", self.name) };
         alloc::format!(
             "{} is no {}: {text}. Add variants at the end, and give other types a topic of another name",
             what.0,
@@ -268,14 +268,14 @@ impl SchemaHash {
 
     /// Returns the id that is sent with the parent topics of a message. Members of earlier releases take it for one
     /// without subscribers.
-    pub(crate) fn beside(self, topic: u64) -> u64 {
+    pub(crate) fn to_id(self, topic: u64) -> u64 {
         u64::from(self.0) << 32 | mix(!topic ^ u64::from(self.0)) >> 32
     }
 
     /// Finds the hash among the ids of a message.
-    pub(crate) fn find(topic: u64, mut beside: impl Iterator<Item = u64>) -> Option<Self> {
+    pub(crate) fn find(topic: u64, mut ids: impl Iterator<Item = u64>) -> Option<Self> {
         let hash = |beside: u64| Self((beside >> 32) as u32);
-        beside.find(|&beside| hash(beside).beside(topic) == beside).map(hash)
+        ids.find(|&beside| hash(beside).to_id(topic) == beside).map(hash)
     }
 }
 
@@ -284,10 +284,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_stands_beside_its_topic_only() {
+    fn a_hash_is_found_only_among_the_ids_of_its_topic() {
         let hash = SchemaHash::of("u8");
-        assert_eq!(SchemaHash::find(7, [1, 2, hash.beside(7), 3].into_iter()), Some(hash));
-        assert_eq!(SchemaHash::find(8, [1, 2, hash.beside(7), 3].into_iter()), None);
+        assert_eq!(SchemaHash::find(7, [1, 2, hash.to_id(7), 3].into_iter()), Some(hash));
+        assert_eq!(SchemaHash::find(8, [1, 2, hash.to_id(7), 3].into_iter()), None);
         assert_eq!(SchemaHash::find(0, [0, 0].into_iter()), None);
     }
 }

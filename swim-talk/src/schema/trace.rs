@@ -81,7 +81,7 @@ pub(super) fn trace<T: DeserializeOwned>() -> Graph {
 }
 
 struct Trace {
-    deserialize: fn(At<'_>),
+    deserialize: fn(Tracer<'_>),
     graph: Graph,
     /// Nodes by the name of their visitor.
     known: BTreeMap<(&'static str, Kind, &'static [&'static str]), usize>,
@@ -158,7 +158,7 @@ impl Trace {
     }
 
     fn follow(&mut self, route: &[usize]) -> Attempt {
-        (self.deserialize)(At { trace: self, route: Some(route), depth: 0 });
+        (self.deserialize)(Tracer { trace: self, route: Some(route), depth: 0 });
         mem::take(&mut self.attempt)
     }
 
@@ -195,30 +195,30 @@ fn is_derived<V>() -> bool {
 }
 
 /// Deserializer of one value.
-struct At<'t> {
+struct Tracer<'t> {
     trace: &'t mut Trace,
     /// Route from here to the part that is sought. `None` in a sample.
     route: Option<&'t [usize]>,
     depth: usize,
 }
 
-impl<'t> At<'t> {
+impl<'t> Tracer<'t> {
     /// Begins a value, or ends the attempt if the route ends here. Parts with the same `visitor` are one node.
     fn enter(
         self,
         visitor: Option<&'static str>,
         kind: Kind,
         names: &'static [&'static str],
-    ) -> Result<Parts<'t>, Refused> {
+    ) -> Result<Children<'t>, TraceError> {
         let Self { trace, route, depth } = self;
         trace.reads = trace.reads.saturating_add(1);
         if depth >= DEPTH_MAX || trace.reads >= READS_MAX {
-            return Err(Refused);
+            return Err(TraceError);
         }
         let (step, route) = match route {
             Some([]) => {
                 trace.record(visitor, kind, names);
-                return Err(Refused);
+                return Err(TraceError);
             }
             Some([step, route @ ..]) => (Some(*step), route),
             None => (None, &[][..]),
@@ -229,17 +229,17 @@ impl<'t> At<'t> {
             Kind::Map => step.map_or(0, |_| 2),
             _ => step.map_or(0, |_| 1),
         };
-        Ok(Parts { trace, step, route, names, next: 0, len, depth: depth + 1, takes_samples: false })
+        Ok(Children { trace, step, route, names, next: 0, len, depth: depth + 1, takes_samples: false })
     }
 
     /// Returns the sample for a plain value. All types of the standard library accept it.
-    fn plain<T>(self, name: &'static str, sample: T) -> Result<T, Refused> {
+    fn plain<T>(self, name: &'static str, sample: T) -> Result<T, TraceError> {
         self.enter(None, Kind::Plain(name), &[]).map(|_| sample)
     }
 }
 
 /// The fields, items or variants of a value.
-struct Parts<'t> {
+struct Children<'t> {
     trace: &'t mut Trace,
     /// The part through which the route leads, and the route behind it. `None` in a sample.
     step: Option<usize>,
@@ -252,8 +252,8 @@ struct Parts<'t> {
     takes_samples: bool,
 }
 
-impl Parts<'_> {
-    fn visit_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+impl Children<'_> {
+    fn visit_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, TraceError> {
         let is_of_serde = ["serde::", "serde_core::"].iter().any(|root| type_name::<V>().starts_with(root));
         self.takes_samples = is_of_serde || is_derived::<V>();
         let value = visitor.visit_seq(&mut self)?;
@@ -263,28 +263,32 @@ impl Parts<'_> {
         }
         // Its destructor is code of the program, too.
         mem::forget(value);
-        Err(Refused)
+        Err(TraceError)
     }
 
     /// Returns the deserializer of the part through which the route leads.
-    fn on_route(&mut self) -> At<'_> {
-        At { trace: self.trace, route: Some(self.route), depth: self.depth }
+    fn on_route(&mut self) -> Tracer<'_> {
+        Tracer { trace: self.trace, route: Some(self.route), depth: self.depth }
     }
 
-    fn read<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
+    fn read<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, TraceError> {
         let position = self.next;
         self.next += 1;
         match self.step {
             Some(step) if step == position => seed.deserialize(self.on_route()),
             // A visitor may ignore the error at the end of the route, and continue.
-            Some(step) if step < position => Err(Refused),
-            Some(_) if !(self.takes_samples && is_standard(type_name::<S::Value>())) => Err(Refused),
-            _ => seed.deserialize(At { trace: self.trace, route: None, depth: self.depth }),
+            Some(step) if step < position => Err(TraceError),
+            Some(_) if !(self.takes_samples && is_standard(type_name::<S::Value>())) => Err(TraceError),
+            _ => seed.deserialize(Tracer { trace: self.trace, route: None, depth: self.depth }),
         }
     }
 
     /// Selects a field or a variant by its name, if the type was derived. Otherwise by its number, as postcard does.
-    fn identify<S: DeserializeSeed<'static>>(&mut self, seed: S, index: usize) -> Result<S::Value, Refused> {
+    fn identify<S: DeserializeSeed<'static>>(
+        &mut self,
+        seed: S,
+        index: usize,
+    ) -> Result<S::Value, TraceError> {
         match self.names.get(index) {
             Some(name) if type_name::<S::Value>().ends_with("::__Field") => {
                 let field = seed.deserialize(BorrowedStrDeserializer::new(name))?;
@@ -293,15 +297,15 @@ impl Parts<'_> {
                 }
                 Ok(field)
             }
-            _ => seed.deserialize(U32Deserializer::new(u32::try_from(index).map_err(|_| Refused)?)),
+            _ => seed.deserialize(U32Deserializer::new(u32::try_from(index).map_err(|_| TraceError)?)),
         }
     }
 }
 
-impl SeqAccess<'static> for Parts<'_> {
-    type Error = Refused;
+impl SeqAccess<'static> for Children<'_> {
+    type Error = TraceError;
 
-    fn next_element_seed<S>(&mut self, seed: S) -> Result<Option<S::Value>, Refused>
+    fn next_element_seed<S>(&mut self, seed: S) -> Result<Option<S::Value>, TraceError>
     where
         S: DeserializeSeed<'static>,
     {
@@ -314,10 +318,13 @@ impl SeqAccess<'static> for Parts<'_> {
 }
 
 /// A map with one entry, or a struct as a map with only the field on the route.
-impl MapAccess<'static> for Parts<'_> {
-    type Error = Refused;
+impl MapAccess<'static> for Children<'_> {
+    type Error = TraceError;
 
-    fn next_key_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<Option<S::Value>, Refused> {
+    fn next_key_seed<S: DeserializeSeed<'static>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, TraceError> {
         match self.step {
             None => Ok(None),
             // A visitor that skips invalid entries continues until the end.
@@ -330,12 +337,12 @@ impl MapAccess<'static> for Parts<'_> {
         }
     }
 
-    fn next_value_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, Refused> {
+    fn next_value_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value, TraceError> {
         self.read(seed)
     }
 
     /// Reaches the value without a sample of the key.
-    fn next_entry_seed<K, V>(&mut self, key: K, value: V) -> Result<Option<(K::Value, V::Value)>, Refused>
+    fn next_entry_seed<K, V>(&mut self, key: K, value: V) -> Result<Option<(K::Value, V::Value)>, TraceError>
     where
         K: DeserializeSeed<'static>,
         V: DeserializeSeed<'static>,
@@ -345,40 +352,43 @@ impl MapAccess<'static> for Parts<'_> {
             Some(0) => mem::forget(key.deserialize(self.on_route())),
             Some(_) => mem::forget(value.deserialize(self.on_route())),
         }
-        Err(Refused)
+        Err(TraceError)
     }
 }
 
-impl<'t> EnumAccess<'static> for Parts<'t> {
-    type Error = Refused;
-    type Variant = At<'t>;
+impl<'t> EnumAccess<'static> for Children<'t> {
+    type Error = TraceError;
+    type Variant = Tracer<'t>;
 
-    fn variant_seed<S: DeserializeSeed<'static>>(mut self, seed: S) -> Result<(S::Value, At<'t>), Refused> {
+    fn variant_seed<S: DeserializeSeed<'static>>(
+        mut self,
+        seed: S,
+    ) -> Result<(S::Value, Tracer<'t>), TraceError> {
         let index = self.step.unwrap_or(0);
         let variant = self.identify(seed, index);
         if self.step.is_some() && variant.is_err() {
             self.trace.attempt.outcome = Outcome::Absent;
         }
         if index >= self.len {
-            return Err(Refused);
+            return Err(TraceError);
         }
-        Ok((variant?, At { trace: self.trace, route: self.step.map(|_| self.route), depth: self.depth }))
+        Ok((variant?, Tracer { trace: self.trace, route: self.step.map(|_| self.route), depth: self.depth }))
     }
 }
 
 /// The content of a variant. It has no visitor to be recognised by, because those of one enum have equal names.
-impl VariantAccess<'static> for At<'_> {
-    type Error = Refused;
+impl VariantAccess<'static> for Tracer<'_> {
+    type Error = TraceError;
 
-    fn unit_variant(self) -> Result<(), Refused> {
+    fn unit_variant(self) -> Result<(), TraceError> {
         self.enter(None, Kind::Tuple(0), &[]).map(drop)
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'static>>(self, seed: S) -> Result<S::Value, Refused> {
+    fn newtype_variant_seed<S: DeserializeSeed<'static>>(self, seed: S) -> Result<S::Value, TraceError> {
         self.enter(None, Kind::Tuple(1), &[])?.read(seed)
     }
 
-    fn tuple_variant<V: Visitor<'static>>(self, len: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn tuple_variant<V: Visitor<'static>>(self, len: usize, visitor: V) -> Result<V::Value, TraceError> {
         self.enter(None, Kind::Tuple(len.min(TUPLE_MAX)), &[])?.visit_seq(visitor)
     }
 
@@ -386,12 +396,12 @@ impl VariantAccess<'static> for At<'_> {
         self,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, TraceError> {
         visit_struct(self.enter(None, Kind::Struct, fields)?, visitor)
     }
 }
 
-fn visit_struct<V: Visitor<'static>>(fields: Parts<'_>, visitor: V) -> Result<V::Value, Refused> {
+fn visit_struct<V: Visitor<'static>>(fields: Children<'_>, visitor: V) -> Result<V::Value, TraceError> {
     // A derived struct is also a map, so each field is reached without samples of those before it. Other visitors may
     // only read sequences.
     if is_derived::<V>() && fields.step.is_some_and(|step| step < fields.len) {
@@ -403,7 +413,7 @@ fn visit_struct<V: Visitor<'static>>(fields: Parts<'_>, visitor: V) -> Result<V:
 
 macro_rules! numbers {
     ($($method:ident $visit:ident $type:ident)*) => {$(
-        fn $method<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+        fn $method<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
             visitor.$visit(self.plain(stringify!($type), $type::from(true))?)
         }
     )*};
@@ -411,14 +421,14 @@ macro_rules! numbers {
 
 macro_rules! unknown {
     ($($method:ident)*) => {$(
-        fn $method<V: Visitor<'static>>(self, _: V) -> Result<V::Value, Refused> {
-            Err(Refused)
+        fn $method<V: Visitor<'static>>(self, _: V) -> Result<V::Value, TraceError> {
+            Err(TraceError)
         }
     )*};
 }
 
-impl Deserializer<'static> for At<'_> {
-    type Error = Refused;
+impl Deserializer<'static> for Tracer<'_> {
+    type Error = TraceError;
 
     numbers! {
         deserialize_bool visit_bool bool
@@ -443,37 +453,37 @@ impl Deserializer<'static> for At<'_> {
         false
     }
 
-    fn deserialize_char<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_char<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         visitor.visit_char(self.plain("char", 'a')?)
     }
 
-    fn deserialize_str<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_str<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         visitor.visit_borrowed_str(self.plain("str", "")?)
     }
 
-    fn deserialize_string<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_string<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_bytes<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_bytes<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         visitor.visit_borrowed_bytes(self.plain("bytes", &[])?)
     }
 
-    fn deserialize_byte_buf<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_byte_buf<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         self.deserialize_bytes(visitor)
     }
 
-    fn deserialize_option<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_option<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         let mut content = self.enter(Some(type_name::<V>()), Kind::Option, &[])?;
         if content.step.is_some() { visitor.visit_some(content.on_route()) } else { visitor.visit_none() }
     }
 
-    fn deserialize_unit<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_unit<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         self.unit_variant()?;
         visitor.visit_unit()
     }
 
-    fn deserialize_unit_struct<V>(self, _name: &'static str, visitor: V) -> Result<V::Value, Refused>
+    fn deserialize_unit_struct<V>(self, _name: &'static str, visitor: V) -> Result<V::Value, TraceError>
     where
         V: Visitor<'static>,
     {
@@ -481,25 +491,25 @@ impl Deserializer<'static> for At<'_> {
     }
 
     /// A newtype has the schema of its content.
-    fn deserialize_newtype_struct<V>(self, _name: &'static str, visitor: V) -> Result<V::Value, Refused>
+    fn deserialize_newtype_struct<V>(self, _name: &'static str, visitor: V) -> Result<V::Value, TraceError>
     where
         V: Visitor<'static>,
     {
         if self.depth >= DEPTH_MAX {
-            return Err(Refused);
+            return Err(TraceError);
         }
         visitor.visit_newtype_struct(Self { depth: self.depth + 1, ..self })
     }
 
-    fn deserialize_seq<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_seq<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         self.enter(Some(type_name::<V>()), Kind::List, &[])?.visit_seq(visitor)
     }
 
-    fn deserialize_tuple<V: Visitor<'static>>(self, len: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_tuple<V: Visitor<'static>>(self, len: usize, visitor: V) -> Result<V::Value, TraceError> {
         let kind = match len {
             _ if type_name::<V::Value>().starts_with('[') => Kind::Array(len),
             ..=TUPLE_MAX => Kind::Tuple(len),
-            _ => return Err(Refused),
+            _ => return Err(TraceError),
         };
         self.enter(Some(type_name::<V>()), kind, &[])?.visit_seq(visitor)
     }
@@ -509,11 +519,11 @@ impl Deserializer<'static> for At<'_> {
         _name: &'static str,
         len: usize,
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, TraceError> {
         self.deserialize_tuple(len, visitor)
     }
 
-    fn deserialize_map<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_map<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, TraceError> {
         visitor.visit_map(self.enter(Some(type_name::<V>()), Kind::Map, &[])?)
     }
 
@@ -522,7 +532,7 @@ impl Deserializer<'static> for At<'_> {
         _name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, TraceError> {
         visit_struct(self.enter(Some(type_name::<V>()), Kind::Struct, fields)?, visitor)
     }
 
@@ -531,7 +541,7 @@ impl Deserializer<'static> for At<'_> {
         name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, TraceError> {
         if self.route.is_some_and(<[usize]>::is_empty) && !self.trace.graph.enums.contains(&(name, variants))
         {
             self.trace.graph.enums.push((name, variants));
@@ -542,17 +552,17 @@ impl Deserializer<'static> for At<'_> {
 
 /// Ends an attempt: the route has ended, or cannot be followed.
 #[derive(Debug)]
-struct Refused;
+struct TraceError;
 
-impl fmt::Display for Refused {
+impl fmt::Display for TraceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the value is refused")
     }
 }
 
-impl core::error::Error for Refused {}
+impl core::error::Error for TraceError {}
 
-impl serde::de::Error for Refused {
+impl serde::de::Error for TraceError {
     fn custom<T: fmt::Display>(_: T) -> Self {
         Self
     }

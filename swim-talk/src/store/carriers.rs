@@ -80,8 +80,8 @@ impl Received {
     /// Translates the payload of a datagram; `None` if it is not about key-values.
     pub(super) fn from_datagram(from: MemberId, payload: &[u8]) -> Option<Self> {
         match postcard::take_from_bytes(payload).ok()? {
-            (Header::Offers { is_answer }, body) => {
-                Some(Self::Offers { from, offers: Offer::decode_all(body), is_response: is_answer })
+            (Header::Offers { is_response }, body) => {
+                Some(Self::Offers { from, offers: Offer::decode_all(body), is_response })
             }
             (Header::Restarts, body) => Some(Self::Restarts(Restart::decode_all(body))),
             _ => None,

@@ -23,13 +23,13 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId, Name, RegisterError};
 
-use crate::answers::Answers;
 use crate::calls::Calls;
 use crate::context::{Context, Lifecycle};
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
 use crate::owners::mix;
 use crate::publish::Publisher;
+use crate::responder::Responder;
 use crate::stats::count;
 use crate::store::carriers::Received;
 use crate::store::copies::{Applied, Comparison, Copies};
@@ -87,7 +87,7 @@ pub(crate) struct Services<'a> {
     pub(crate) cx: &'a mut Context,
     pub(crate) publisher: &'a mut Publisher,
     pub(crate) calls: &'a mut Calls,
-    pub(crate) answers: &'a mut Answers,
+    pub(crate) responder: &'a mut Responder,
 }
 
 pub(crate) struct Store {
@@ -313,7 +313,7 @@ impl Store {
 impl Store {
     /// Does everything that is due.
     pub(crate) fn process(&mut self, services: &mut Services<'_>) {
-        while let Some(delivery) = services.answers.next_delivery(services.cx, self.inbox) {
+        while let Some(delivery) = services.responder.next_delivery(services.cx, self.inbox) {
             // After missed messages, the register or an offer shows what to fetch.
             if let Delivery::Message(message) = delivery {
                 let received = Received::from_message(services.cx, &message);

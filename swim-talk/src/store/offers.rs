@@ -91,7 +91,7 @@ pub(super) fn send(
     is_response: bool,
 ) -> usize {
     let offers = owners.iter().filter_map(|&owner| copies.offer(cx.now, owner)).map(|offer| offer.encode());
-    let (payload, count) = fill(cx, Header::Offers { is_answer: is_response }, offers);
+    let (payload, count) = fill(cx, Header::Offers { is_response }, offers);
     cx.node.send_payload(to, &payload);
     count
 }

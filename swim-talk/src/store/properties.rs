@@ -1,26 +1,17 @@
 //! Properties of updates, offers and restarts on drawn inputs. Each test prints its seeds.
 
-extern crate std;
-
 use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
-use std::println;
 
 use bytes::Bytes;
-use sim::{Rng, Seed};
+use sim::Rng;
 use swim_core::{Instant, MemberId, Name};
 
+use crate::seeded::for_each_seed;
 use crate::store::copy::{Provenance, RunEpoch, Start};
 use crate::store::replica::{Change, Key, Replica, Update, Version};
 use crate::store::wire::{Offer, Part, Restart};
-
-fn for_each_seed(test: impl Fn(&mut Rng)) {
-    for seed in 0..200_u64 {
-        println!("seed {seed}");
-        test(&mut Rng::new(Seed::from(seed)));
-    }
-}
 
 /// Returns a number of any magnitude, because the length of a varint depends on that.
 fn number(rng: &mut Rng) -> u64 {
@@ -79,7 +70,7 @@ fn values(replica: &Replica) -> Vec<(Key, Bytes)> {
 
 #[test]
 fn a_copy_that_fetches_in_parts_at_any_time_from_any_holder_equals_the_owner_at_that_version() {
-    for_each_seed(|rng| {
+    for_each_seed(200, |rng| {
         let mut history = alloc::vec![Replica::new(7)];
         let mut holders = [Replica::new(7), Replica::new(7), Replica::new(7)];
         for _ in 0..30 {
@@ -114,7 +105,7 @@ fn a_copy_that_fetches_in_parts_at_any_time_from_any_holder_equals_the_owner_at_
 
 #[test]
 fn a_damaged_part_is_rejected_or_keeps_the_count_of_bytes_true() {
-    for_each_seed(|rng| {
+    for_each_seed(200, |rng| {
         let mut source = Replica::new(7);
         write(rng, &mut source);
         let mut copy = source.clone();
@@ -137,7 +128,7 @@ fn a_damaged_part_is_rejected_or_keeps_the_count_of_bytes_true() {
 
 #[test]
 fn offers_and_restarts_arrive_equal_and_fit_the_room_reserved_for_one() {
-    for_each_seed(|rng| {
+    for_each_seed(200, |rng| {
         let mut offers = Vec::new();
         let mut restarts = Vec::new();
         for _ in 0..rng.below(10) {

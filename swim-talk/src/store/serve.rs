@@ -7,9 +7,9 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::answers::{RawResponse, ResponseError};
 use crate::context::Context;
 use crate::message::RequestId;
+use crate::responder::{RawResponse, ResponseError};
 use crate::store::Services;
 use crate::store::copies::Copies;
 use crate::store::replica::Update;
@@ -73,14 +73,14 @@ impl Server {
 
 impl Response {
     fn send(&mut self, services: &mut Services<'_>, copies: &Copies) -> Progress {
-        let Services { cx, answers, .. } = services;
-        while answers.has_room(self.request) {
+        let Services { cx, responder, .. } = services;
+        while responder.has_room(self.request) {
             let body = self.unsent.take().or_else(|| self.next_part(cx, copies));
             let response = match &body {
                 Some(body) => RawResponse::Part(body.clone()),
                 None => RawResponse::End,
             };
-            match answers.answer(cx, self.request, response) {
+            match responder.answer(cx, self.request, response) {
                 Ok(()) if body.is_some() => {}
                 Err(ResponseError::Full) => {
                     self.unsent = body;

@@ -44,7 +44,7 @@ impl Talk {
             let (links, mut cx) = self.cx.split_links();
             links.replace_all(&mut cx);
         }
-        self.answers.send_unsent(&mut self.cx);
+        self.responder.send_unsent(&mut self.cx);
         loop {
             // Events first: the end of a member's earlier epoch precedes messages of its current one.
             if let Some(event) = self.cx.links.events.pop_front() {
@@ -52,8 +52,8 @@ impl Talk {
             } else if let Some(received) = self.cx.links.received.pop_front() {
                 self.on_received(received);
             } else if let Some(store) = &mut self.store {
-                let Self { cx, publisher, calls, answers, .. } = self;
-                store.process(&mut Services { cx, publisher, calls, answers });
+                let Self { cx, publisher, calls, responder, .. } = self;
+                store.process(&mut Services { cx, publisher, calls, responder });
                 // It may have sent messages to this member itself.
                 if self.cx.links.events.is_empty() && self.cx.links.received.is_empty() {
                     break;
@@ -63,7 +63,7 @@ impl Talk {
             }
         }
         if let Lifecycle::Draining(until) = self.cx.lifecycle {
-            let is_done = self.answers.is_idle()
+            let is_done = self.responder.is_idle()
                 && self.cx.links.is_idle()
                 && self.store.as_ref().is_none_or(|store| store.is_handed_off(&self.cx));
             if is_done || until <= self.cx.now {
@@ -112,7 +112,7 @@ impl Talk {
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
-        let Self { cx, publisher, calls, answers, broadcasts, .. } = self;
+        let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
         match event {
             LinkEvent::Undelivered(member, payload) => match payload.request() {
                 Some(number) => calls.on_unsent(cx, number, member, &CallErrorKind::Unreachable.into()),
@@ -129,7 +129,7 @@ impl Talk {
             LinkEvent::Broken(member) => {
                 publisher.on_maybe_lost(cx, member);
                 broadcasts.start_sync(cx);
-                answers.on_broken(cx, member);
+                responder.on_broken(cx, member);
                 calls.on_broken(cx, member);
                 // The last reports may be lost with the link, and the member would wait for them.
                 for topic in cx.inboxes.topics_read_from(member) {
@@ -143,7 +143,7 @@ impl Talk {
         if received.is_too_long {
             return self.on_too_long(&received);
         }
-        let Self { cx, publisher, calls, answers, broadcasts, .. } = self;
+        let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
         let Received { peer, from, .. } = received;
         match received.header {
             Header::Tell { topic, number, .. } => cx.on_tell(received, topic, number),
@@ -162,12 +162,12 @@ impl Talk {
             }
             Header::Read { topic, number } => publisher.on_read(cx, from, topic, number),
             Header::Ask { call, topic, timeout, acks, .. } => {
-                answers.on_request(cx, &received, call, topic, Duration::from_millis(timeout.into()), acks);
+                responder.on_request(cx, &received, call, topic, Duration::from_millis(timeout.into()), acks);
             }
-            Header::Trace { call, trace } => answers.on_trace(peer, call, trace),
-            Header::Credit { call, bytes } => answers.on_credit(cx, peer, call, bytes),
+            Header::Trace { call, trace } => responder.on_trace(peer, call, trace),
+            Header::Credit { call, bytes } => responder.on_credit(cx, peer, call, bytes),
             // Either a request to this member, or one that it has forwarded.
-            Header::Cancel { call } if answers.on_cancel(cx, peer, call) => {}
+            Header::Cancel { call } if responder.on_cancel(cx, peer, call) => {}
             Header::Cancel { call } => calls.on_cancel(cx, peer, call),
             Header::Ack { call } => calls.on_ack(cx, &received, call),
             Header::Response { call, last: is_last, load } => {
@@ -248,7 +248,7 @@ impl Machine for Talk {
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
         self.begin(now);
         if self.cx.links.owns(stream) {
-            let is_awaited = |peer| self.answers.owes(peer) || self.calls.is_waiting_for(peer);
+            let is_awaited = |peer| self.responder.owes(peer) || self.calls.is_waiting_for(peer);
             let (links, mut cx) = self.cx.split_links();
             links.handle_stream(&mut cx, stream, input, is_awaited);
         } else {
@@ -274,9 +274,9 @@ impl Machine for Talk {
         self.begin(now);
         self.cx.node.handle_timeout(now);
         let (links, mut cx) = self.cx.split_links();
-        links.handle_timeout(&mut cx, |member| self.answers.owes(member));
+        links.handle_timeout(&mut cx, |member| self.responder.owes(member));
         self.calls.handle_timeout(&mut self.cx);
-        self.answers.handle_timeout(&mut self.cx);
+        self.responder.handle_timeout(&mut self.cx);
         self.publisher.handle_timeout(&mut self.cx);
         self.cx.repeat_late_reads();
         self.cx.repeat_schema_requests();
@@ -293,7 +293,7 @@ impl Machine for Talk {
             }
             let (links, mut cx) = self.cx.split_links();
             let transmit = links.next_transmit(&mut cx, buf)?;
-            self.answers.on_written(&mut self.cx);
+            self.responder.on_written(&mut self.cx);
             self.publisher.on_written(&mut self.cx);
             Some(transmit)
         })
@@ -323,7 +323,7 @@ impl Machine for Talk {
             self.cx.schemas.next_deadline(),
             self.publisher.next_deadline(),
             self.calls.next_deadline(),
-            self.answers.next_deadline(),
+            self.responder.next_deadline(),
             self.broadcasts.next_deadline(),
             self.store.as_ref().and_then(|store| store.next_deadline(&self.cx)),
             draining,

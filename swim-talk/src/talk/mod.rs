@@ -12,7 +12,6 @@ use swim_core::{
     StreamId, is_reserved,
 };
 
-use crate::answers::{Answers, RawResponse, ResponseError};
 use crate::broadcast::Broadcasts;
 use crate::calls::{CallEvent, CallOptions, Calls};
 use crate::config::{TalkConfig, TalkConfigError};
@@ -22,6 +21,7 @@ use crate::inbox::SubscribeOptions;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
+use crate::responder::{RawResponse, Responder, ResponseError};
 use crate::stats::TalkStats;
 use crate::store::{
     self, Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite,
@@ -43,7 +43,7 @@ pub struct Talk {
     cx: Context,
     publisher: Publisher,
     calls: Calls,
-    answers: Answers,
+    responder: Responder,
     broadcasts: Broadcasts,
     store: Option<Box<Store>>,
     /// [`Node::version`] when the members were last processed.
@@ -79,7 +79,7 @@ impl Talk {
         Self {
             publisher: Publisher::default(),
             calls: Calls::default(),
-            answers: Answers::default(),
+            responder: Responder::default(),
             broadcasts: Broadcasts::new(node.now()),
             store: None,
             members_version: 0,
@@ -382,7 +382,7 @@ impl Talk {
         answer: RawResponse,
     ) -> Result<(), ResponseError> {
         self.begin(now);
-        let answered = self.answers.answer(&mut self.cx, request, answer);
+        let answered = self.responder.answer(&mut self.cx, request, answer);
         self.process(now);
         answered
     }
@@ -391,19 +391,19 @@ impl Talk {
     /// not use [flow control](CallOptions::in_parts).
     #[must_use]
     pub fn has_room(&self, request: RequestId) -> bool {
-        self.answers.has_room(request)
+        self.responder.has_room(request)
     }
 
     /// Returns the number that [`poll_ready`](swim_core::Machine::poll_ready) returns when the next part of a response
     /// may be tried, or the request has ended.
     pub fn wait_to_answer(&mut self, request: RequestId) -> u64 {
-        self.answers.wait_to_answer(&mut self.cx, request)
+        self.responder.wait_to_answer(&mut self.cx, request)
     }
 
     /// Returns whether the caller still waits for a response.
     #[must_use]
     pub fn is_open(&self, request: RequestId) -> bool {
-        self.answers.is_open(request)
+        self.responder.is_open(request)
     }
 }
 
@@ -436,7 +436,7 @@ impl Talk {
     /// Returns the next item of an inbox; `None` if it is empty.
     pub fn next_delivery(&mut self, now: Instant, inbox: InboxId) -> Option<Delivery> {
         self.begin(now);
-        let delivery = self.answers.next_delivery(&mut self.cx, inbox);
+        let delivery = self.responder.next_delivery(&mut self.cx, inbox);
         self.process_loopback(now);
         delivery
     }
@@ -454,7 +454,7 @@ impl Talk {
                 (Some((Delivery::Message(last), _)), Some(queue)) => queue.next_run(last, batch),
                 _ => None,
             };
-            let next = || Some((self.answers.next_delivery(&mut self.cx, inbox)?, Run::default()));
+            let next = || Some((self.responder.next_delivery(&mut self.cx, inbox)?, Run::default()));
             let Some((delivery, run)) = run.or_else(next) else { break };
             let body = if let Delivery::Message(message) = &delivery { message.body.len() } else { 0 };
             count += 1 + run.len();
@@ -486,7 +486,7 @@ impl Talk {
         for topic in topics {
             self.cx.subscriptions.remove(&mut self.cx.node, self.cx.now, topic.raw(), usage);
         }
-        self.answers.on_inbox_closed(&mut self.cx, inbox);
+        self.responder.on_inbox_closed(&mut self.cx, inbox);
         self.process(now);
     }
 }

@@ -265,7 +265,7 @@ fn a_leaving_member_rejects_new_requests() {
     let CallEvent::Fault(_, fault) = late else { panic!("{late:?}") };
     // On this kind, callers of every release ask another member.
     assert_eq!(fault.kind(), CallErrorKind::Busy);
-    assert_eq!(fault.to_string(), "the member did not accept the request: it leaves the cluster");
+    assert_eq!(fault.to_string(), "the member did not accept the request: it is leaving the cluster");
 }
 
 #[test]

@@ -243,10 +243,11 @@ impl Wire for ModelWire {
     }
 }
 
-// The patterns name each field, so that a new one is not left out of the state. Received messages and events are taken
-// after each step, and buffers only hold memory.
-impl Clone for Links<ModelNode> {
-    fn clone(&self) -> Self {
+impl Links<ModelNode> {
+    /// Returns the fields that make up a state of the model.
+    fn state(&self) -> impl Hash {
+        // The pattern names each field, so that a new one is not left out. Received messages and events are taken after
+        // each step, and buffers only hold memory.
         let Self {
             links,
             lanes,
@@ -259,14 +260,20 @@ impl Clone for Links<ModelNode> {
             buffers: _,
             events: _,
         } = self;
+        (links, lanes, incomplete, writable, commands, deadlines, addr)
+    }
+}
+
+impl Clone for Links<ModelNode> {
+    fn clone(&self) -> Self {
         Self {
-            links: links.clone(),
-            lanes: lanes.clone(),
-            incomplete: *incomplete,
-            writable: writable.clone(),
-            commands: commands.clone(),
-            deadlines: deadlines.clone(),
-            addr: addr.clone(),
+            links: self.links.clone(),
+            lanes: self.lanes.clone(),
+            incomplete: self.incomplete,
+            writable: self.writable.clone(),
+            commands: self.commands.clone(),
+            deadlines: self.deadlines.clone(),
+            addr: self.addr.clone(),
             ..Self::default()
         }
     }
@@ -274,19 +281,7 @@ impl Clone for Links<ModelNode> {
 
 impl Hash for Links<ModelNode> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self {
-            links,
-            lanes,
-            incomplete,
-            writable,
-            commands,
-            deadlines,
-            addr,
-            received: _,
-            buffers: _,
-            events: _,
-        } = self;
-        (links, lanes, incomplete, writable, commands, deadlines, addr).hash(state);
+        self.state().hash(state);
     }
 }
 

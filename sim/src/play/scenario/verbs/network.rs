@@ -273,7 +273,7 @@ pub(super) const VERBS: &[Verb] = &[
     ),
     Verb::new(
         "throttle SIZE [for TIME]",
-        "the streams from one node to another carry this much in a second, until `repair`; 32 kB is 256 kbit/s",
+        "the streams from one node to another carry this much in a second, until `repair`; 32 KB is 256 kbit/s",
         |words| {
             let rate = words.size(1 << 30)?;
             passing(words, vec![NetworkFault::Throttle(rate)])

@@ -25,7 +25,7 @@ use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
 /// Message of a `Busy` error.
-const OVERLOADED: &str = "it has too much to do";
+const OVERLOADED: &str = "its queue is full";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Maximum number of traces whose requests have not been received.
@@ -46,7 +46,7 @@ pub enum RawResponse {
 }
 
 #[derive(Default)]
-pub(crate) struct Answers {
+pub(crate) struct Responder {
     requests: Requests,
     /// Traces that were received ahead of their requests.
     traces: BTreeMap<(MemberId, u32), TraceContext>,
@@ -58,7 +58,7 @@ pub(crate) struct Answers {
 }
 
 /// The program's side.
-impl Answers {
+impl Responder {
     pub(crate) fn next_delivery(&mut self, cx: &mut Context, inbox: InboxId) -> Option<Delivery> {
         let delivery = match cx.schemas.take_held(inbox.0) {
             Some(message) => Delivery::Message(message),
@@ -93,7 +93,7 @@ impl Answers {
         answer: RawResponse,
     ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
-        let Some(&OpenRequest { peer, call, ref parts, is_answered: false, .. }) =
+        let Some(&OpenRequest { peer, call, ref parts, has_response: false, .. }) =
             self.requests.get(request.0)
         else {
             return Err(ResponseError::Closed);
@@ -131,7 +131,7 @@ impl Answers {
             }
             Err(SendError::Full) if !is_in_parts => {
                 if let Some(open) = self.requests.get_mut(request.0) {
-                    open.is_answered = true;
+                    open.has_response = true;
                     self.unsent.insert((peer, lane, request.0), payload);
                 }
                 return Ok(());
@@ -201,7 +201,7 @@ impl Answers {
     }
 
     pub(crate) fn is_open(&self, request: RequestId) -> bool {
-        self.requests.get(request.0).is_some_and(|request| !request.is_answered)
+        self.requests.get(request.0).is_some_and(|request| !request.has_response)
     }
 
     /// Returns whether no request is open.
@@ -220,7 +220,7 @@ impl Answers {
 }
 
 /// The callers' side.
-impl Answers {
+impl Responder {
     pub(crate) fn on_request(
         &mut self,
         cx: &mut Context,
@@ -235,7 +235,7 @@ impl Answers {
         let busy = |why| CallError::new(CallErrorKind::Busy, why);
         let inbox = cx.inboxes.serving(core::iter::once(topic).chain(received.parents()));
         if !cx.is_running() && (inbox.is_none() || inbox != cx.served_while_leaving) {
-            return reject(cx, peer, call, &busy("it leaves the cluster"));
+            return reject(cx, peer, call, &busy("it is leaving the cluster"));
         }
         let Some(inbox) = inbox else { return reject(cx, peer, call, &CallErrorKind::NoHandler.into()) };
         if !self.requests.has_room(peer, inbox, call) {
@@ -258,7 +258,7 @@ impl Answers {
             trace,
             inbox,
             is_active: false,
-            is_answered: false,
+            has_response: false,
             parts: SentParts::default(),
         };
         self.requests.add(id, request);
@@ -319,7 +319,7 @@ impl Answers {
     fn end_request(&mut self, cx: &mut Context, id: u64) -> Option<Box<OpenRequest>> {
         let mut request = self.requests.remove(id)?;
         cx.ready.extend(request.parts.waiting.take());
-        if request.is_answered {
+        if request.has_response {
             for lane in Lane::ALL {
                 self.unsent.remove(&(request.peer, lane, id));
             }

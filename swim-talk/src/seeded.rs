@@ -1,0 +1,13 @@
+//! Tests on drawn inputs.
+
+extern crate std;
+
+use sim::{Rng, Seed};
+
+/// Runs a test once for each of so many seeds. The last one that it has printed is the one that failed.
+pub(crate) fn for_each_seed(count: u64, test: impl Fn(&mut Rng)) {
+    for seed in 0..count {
+        std::println!("seed {seed}");
+        test(&mut Rng::new(Seed::from(seed)));
+    }
+}
