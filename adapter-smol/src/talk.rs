@@ -35,8 +35,8 @@ pub use swim_driver::talk::{
 #[cfg(feature = "json")]
 pub use swim_talk::Json;
 pub use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, Postcard, Raw, Request, StoreChange,
-    StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, OwnedDest, Postcard, Raw,
+    Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
 };
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]
@@ -51,8 +51,8 @@ use crate::{Events, Handle, run};
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
-/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s, and
-/// then leaves.
+/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
+/// delivers its messages, and then leaves.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {
     Builder::talking(cluster, name, keys, run)
 }

@@ -1,6 +1,7 @@
 //! The blocking handle of a running machine, and its events.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -25,11 +26,30 @@ struct Owner<M: Machine> {
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Set if the machine ends by itself after the last handle was dropped.
     leaves: bool,
+    /// Dropped after `inner`, whose drop starts the leave.
+    _delivery: Delivery,
+}
+
+/// Blocks when it is dropped, until the messages of a machine that leaves have arrived. The process may end next.
+struct Delivery(Mutex<Pin<Box<dyn Future<Output = ()> + Send>>>);
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            block_on(self.0.get_mut().unwrap_or_else(PoisonError::into_inner));
+        }
+    }
 }
 
 impl<M: Machine> Handle<M> {
-    pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self {
-        Self { owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), leaves }) }
+    pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self
+    where
+        M: Machine<Event: Send> + Send + 'static,
+    {
+        let delivery = Delivery(Mutex::new(Box::pin(inner.delivered())));
+        Self {
+            owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), leaves, _delivery: delivery }),
+        }
     }
 
     #[cfg(feature = "talk")]
@@ -185,6 +205,16 @@ impl<M: Membership> Handle<M> {
         self.owner.inner.join(seeds);
     }
 
+    /// Blocks until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
+    /// seeds and no other one responds within 4 s.
+    ///
+    /// # Errors
+    ///
+    /// See [`swim_driver::Handle::joined`].
+    pub fn joined(&self) -> Result<(), Error> {
+        block_on(self.owner.inner.joined())
+    }
+
     /// Bans a member. The ban spreads to the other members, which requires that this member has an
     /// [identity](crate::Identity) signed by the same operator. Members that do not
     /// [require identities](swim_core::Member::requires_identity) still accept messages from the banned one.
@@ -197,8 +227,9 @@ impl<M: Membership> Handle<M> {
     /// have confirmed that it left, or after its [`leave_timeout`](swim_core::Config::leave_timeout).
     /// [`Node::leave_confirmations`] distinguishes the two.
     ///
-    /// A member that exchanges messages first completes the requests in progress. The last second of `timeout`, or the
-    /// second half of a shorter one, is reserved to notify the other members.
+    /// A member that exchanges messages first completes the requests in progress, and waits until all that it has sent or
+    /// written has arrived. If that takes too long, the result is `false`, and a warning in the log says what is missing.
+    /// The last second of `timeout`, or the second half of a shorter one, is reserved to notify the other members.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub fn leave(&self, timeout: Duration) -> bool {
         let left = block_on_timeout(timeout, self.owner.inner.leave_within(timeout)).unwrap_or(false);

@@ -39,8 +39,8 @@ pub use swim_driver::talk::{
 #[cfg(feature = "json")]
 pub use swim_talk::Json;
 pub use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, Postcard, Raw, Request, StoreChange,
-    StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, OwnedDest, Postcard, Raw,
+    Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
 };
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]
@@ -68,8 +68,8 @@ pub use swim_driver::talk::TypedCallEvent as TypedReply;
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
-/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s, and
-/// then leaves.
+/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
+/// delivers its messages, and then leaves. The drop blocks until they have arrived, for up to 8 s.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {
     Builder::talking(cluster, name, keys, |handle, events, driving| run(handle, events, driving, true))
 }
@@ -105,7 +105,16 @@ impl Handle<Talk> {
         self.inner().tell(to, topic, value)
     }
 
-    /// Sends a message to all subscribers of the topic. Blocks while a subscriber that applies
+    /// Blocks until all that this member has sent or written so far has arrived, for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// See [`swim_driver::Handle::flush`].
+    pub fn flush(&self, timeout: Duration) -> Result<(), FlushError> {
+        block_on(self.inner().flush(timeout))
+    }
+
+    /// Sends a message to all subscribers of the topic. Blocks until the join, and while a subscriber that applies
     /// [backpressure](WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
     ///
     /// # Errors
@@ -485,8 +494,8 @@ impl Handle<Talk> {
         self.inner().stores()
     }
 
-    /// Waits until the copies have all changes that the live members have announced. Returns whether that happened
-    /// within `timeout`. Call it after this member has joined: one that is alone has nothing to wait for.
+    /// Waits until this member has joined, and the copies have all changes that the live members had announced by then.
+    /// Returns whether that happened within `timeout`.
     ///
     /// # Errors
     ///

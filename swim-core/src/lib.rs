@@ -186,3 +186,4 @@ pub use swim_codec::{
     InvalidKey, InvalidName, Key, KeyFingerprint, KeyId, Keyring, KeyringError, MemberId, Mode, Name,
     Operator, OperatorKey, Origin, Record, Snapshot, SnapshotError, SnapshotWriter, State, Suite,
 };
+pub use sync::join_status::{JoinError, JoinStatus, SeedList};

@@ -352,11 +352,12 @@ impl<S> Builder<S> {
                 // Watches stay open, and the node limits the time of all other streams.
                 let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
                 let options = Options { limits, farewell: Some(Node::leave) };
-                launch.start(node, options, run, carry)
+                launch.start(node, options, None, run, carry)
             }
             #[cfg(feature = "talk")]
             Kind::Talk(run, carry) => {
-                launch.start(Talk::new(node, self.messages)?, crate::talk::options(), run, carry)
+                let talk = Talk::new(node, self.messages)?;
+                launch.start(talk, crate::talk::options(), Some(Talk::leave_without_serving), run, carry)
             }
         }
     }
@@ -378,6 +379,7 @@ impl Launch {
         self,
         machine: M,
         options: Options<M>,
+        deliver: Option<fn(&mut M, Instant)>,
         run: Start<S, M>,
         carry: Carry<M>,
     ) -> Result<S, Error>
@@ -388,6 +390,7 @@ impl Launch {
         driving.has_own_thread = self.has_own_thread;
         // If the runtime ends first, requests in progress are lost, so there is no reason to wait for them.
         driving.farewell = Some(|member, now| member.leave_within(now, Duration::ZERO));
+        driving.deliver = deliver;
         let shared = Arc::clone(handle.shared());
         if self.follows_address {
             handle.follow_address(&self.discovery.addrs)?;
@@ -396,7 +399,10 @@ impl Launch {
             state.keep(&handle, SAVE_INTERVAL, |_| {})?;
         }
         let _first = shared.cluster.set(self.cluster);
-        shared.lock().end_warning = Some(|member| unexpected_end(member.node()).map(ToString::to_string));
+        shared.lock().end_warning = Some(|member| {
+            unexpected_end(member.node()).map(ToString::to_string).or_else(|| member.leave_warning())
+        });
+        shared.lock().delivering = Some(|member| member.is_delivering().into());
         let started = run(handle.clone(), events, driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;

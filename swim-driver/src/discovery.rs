@@ -13,7 +13,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 use std::{io, mem, thread};
 
-use swim_core::{Addr, Membership};
+use swim_core::{Addr, Membership, SeedList};
 use tracing::{debug, info, warn};
 
 use crate::handle::Handle;
@@ -158,6 +158,11 @@ impl<T: Resolve> Discovery<T> {
         let shared = Arc::clone(handle.shared());
         let number = shared.discovery.fetch_add(1, Relaxed) + 1;
         // A member on a Unix socket cannot join the IP addresses to which names resolve.
+        let has_names = !self.names.is_empty() && shared.local_addr.as_ip().is_some();
+        if has_names {
+            shared.while_running(|member, now| member.describe_seeds(now, SeedList::Pending));
+        }
+        self.describe_own(&shared, &BTreeMap::new(), !has_names);
         if self.names.is_empty() && self.advertise.is_none() || shared.local_addr.as_ip().is_none() {
             return Ok(());
         }
@@ -171,6 +176,7 @@ impl<T: Resolve> Discovery<T> {
                 let (has_others, mut failed) = self.join(&shared, results, &mut resolved, &mut joined);
                 let unanswered = lookups.running.iter().chain(&lookups.queued);
                 failed.extend(unanswered.map(|name| (name.to_string(), "no name server responds".into())));
+                self.describe_own(&shared, &resolved, failed.is_empty());
                 let has_other_addrs = self.addrs.iter().any(|addr| !shared.is_own(addr));
                 let expects_others = has_other_addrs || has_others || !failed.is_empty();
                 if !has_others && failed.is_empty() && !self.names.is_empty() {
@@ -200,6 +206,24 @@ impl<T: Resolve> Discovery<T> {
             }
         };
         thread::Builder::new().name("swim-discovery".into()).spawn(run).map(drop)
+    }
+
+    /// Tells the member if it is one of its seeds, so that it can be the first one. `is_complete` is set if all names
+    /// were resolved.
+    fn describe_own<M: Membership>(
+        &self,
+        shared: &Shared<M>,
+        resolved: &BTreeMap<T, Vec<SocketAddr>>,
+        is_complete: bool,
+    ) {
+        let all = self.addrs.iter().cloned().chain(resolved.values().flatten().copied().map(Addr::from));
+        let (own, others): (Vec<_>, Vec<_>) = all.partition(|addr| shared.is_own(addr));
+        if !own.is_empty() {
+            // A name such as `localhost` also has an address of another family.
+            let is_only = is_complete && !others.iter().any(|addr| can_reach(&shared.local_addr, addr));
+            let seeds = if is_only { SeedList::OnlySelf } else { SeedList::WithSelf };
+            shared.while_running(|member, now| member.describe_seeds(now, seeds));
+        }
     }
 
     /// Joins new addresses as they arrive. `joined` has those that the node retries by itself. Returns whether there

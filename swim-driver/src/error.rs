@@ -5,7 +5,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use swim_core::{ConfigError, Fact, InvalidName, RegisterError, ZONE_MAX};
+use swim_core::{ConfigError, Fact, InvalidName, JoinError, RegisterError, ZONE_MAX};
 
 use crate::endpoint::InvalidEndpoint;
 
@@ -81,6 +81,9 @@ pub enum Error {
     /// The member has ended because of a name conflict or a ban.
     #[error("{0}")]
     Ended(Fact),
+    /// No seed has responded.
+    #[error(transparent)]
+    Join(#[from] JoinError),
     /// A register cannot be set or removed.
     #[error(transparent)]
     Register(#[from] RegisterError),
@@ -102,6 +105,10 @@ pub enum Error {
     #[cfg(feature = "talk")]
     #[error(transparent)]
     Call(#[from] swim_talk::CallError),
+    /// Messages or key-values have not arrived.
+    #[cfg(feature = "talk")]
+    #[error(transparent)]
+    Flush(#[from] swim_talk::FlushError),
     /// The key-values of this member cannot be changed.
     #[cfg(feature = "talk")]
     #[error(transparent)]

@@ -8,14 +8,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use swim_core::{
-    Addr, BanOutcome, Entry, Fact, Instant, Machine, Member, MemberId, Membership, Metrics, Name, Node, Peer,
-    RegisterError, Roster, SetRegisters,
+    Addr, BanOutcome, Entry, Fact, Instant, JoinStatus, Machine, Member, MemberId, Membership, Metrics, Name,
+    Node, Peer, RegisterError, Roster, SetRegisters,
 };
 
 use crate::events::{Changes, Events, Watch};
 use crate::io::Binding;
 use crate::limits::IoStats;
-use crate::state::{Phase, Shared, State};
+use crate::state::{Phase, Shared, State, Version};
 use crate::{Error, sockets};
 
 /// A running machine. It can be cloned, and used by any number of threads and tasks.
@@ -152,6 +152,27 @@ impl<M: Machine> Handle<M> {
     pub async fn shutdown(&self) {
         self.abort();
         self.closed().await;
+    }
+
+    /// Returns a future that is ready unless the machine leaves and still waits for its messages. It does not keep the
+    /// machine running. For adapters, whose threads end with the process.
+    #[doc(hidden)]
+    pub fn delivered(&self) -> impl Future<Output = ()> + use<M> {
+        let shared = Arc::clone(&self.owner.shared);
+        async move {
+            let Some(waiter) = shared.lock_unless_forked().map(|state| state.watchers.register()) else {
+                return;
+            };
+            poll_fn(|cx| {
+                let mut state = shared.lock();
+                let Some(current) = state.delivering.filter(|_| state.is_delivering()) else {
+                    return Poll::Ready(());
+                };
+                state.deferred.drop_wakers(waiter.wait(Version { current, seen: 1 }, cx.waker()));
+                Poll::Pending
+            })
+            .await;
+        }
     }
 
     /// Waits until the machine has ended, the driver has stopped, all descriptors are closed and the state is saved.
@@ -295,25 +316,79 @@ impl<M: Membership> Handle<M> {
         self.with(|member, now| member.ban(now, ban))
     }
 
-    /// Leaves the cluster, and waits until the driver has stopped. Returns whether the node has ended by itself: after
-    /// others have confirmed that it left, or after its [`leave_timeout`](swim_core::Config::leave_timeout).
-    /// [`Node::leave_confirmations`] distinguishes the two.
-    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
-    pub async fn leave(&self) -> bool {
-        self.owner.shared.while_running(M::leave);
-        self.closed().await;
-        self.with(|member, _| member.node().has_left())
+    /// Waits until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
+    /// seeds and no other one responds within 4 s.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// cluster.joined().await?;
+    /// println!("{} members", cluster.members().len());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Join`] if no seed has responded within 4 s. The member goes on trying, so a later call can succeed. If
+    /// this member ends first, the same errors as [`set`](Self::set).
+    pub async fn joined(&self) -> Result<(), Error> {
+        /// Returns a number that changes with the status.
+        fn phase<M: Membership>(member: &M) -> u64 {
+            match member.node().join_status() {
+                JoinStatus::Joining { until } => until.map_or(1, Instant::as_nanos),
+                _ => 0,
+            }
+        }
+
+        let waiter = self.owner.shared.lock().watchers.register();
+        poll_fn(|cx| {
+            let mut state = self.owner.shared.lock();
+            let until = match state.machine.node().join_status() {
+                JoinStatus::Joining { until } => until,
+                JoinStatus::Failed(error) => return Poll::Ready(Err(error.into())),
+                _ => return Poll::Ready(Ok(())),
+            };
+            if state.has_ended() {
+                let reason = unexpected_end(state.machine.node()).cloned();
+                return Poll::Ready(Err(reason.map_or(RegisterError::Leaving.into(), Error::Ended)));
+            }
+            if let Some(until) = until {
+                state.alarm = Some(until);
+                state.wake_driver_by(until);
+            }
+            let version = Version { current: phase::<M>, seen: phase(&*state.machine) };
+            state.deferred.drop_wakers(waiter.wait(version, cx.waker()));
+            Poll::Pending
+        })
+        .await
     }
 
-    /// Like [`leave`](Self::leave), for a program that waits for at most `time`. A member that exchanges messages first
-    /// completes the requests in progress. The last second, or the second half of a shorter time, is reserved to notify
-    /// the other members.
+    /// Leaves the cluster, and waits until the driver has stopped. A member that exchanges messages first completes the
+    /// requests in progress, for up to 1 s, and waits until all that it has sent or written has arrived: as long as bytes
+    /// make progress, and for up to 8 s.
+    ///
+    /// Returns whether all has arrived, and the node has ended by itself: after others have confirmed that it left, or
+    /// after its [`leave_timeout`](swim_core::Config::leave_timeout). [`Node::leave_confirmations`] distinguishes the
+    /// two. A warning in the log says what has not arrived.
+    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
+    pub async fn leave(&self) -> bool {
+        self.leave_by(M::leave).await
+    }
+
+    /// Like [`leave`](Self::leave), for a program that waits for at most `time`. Requests and messages get all of it,
+    /// with or without progress, except for the last second, or the second half of a shorter time. That is reserved to
+    /// notify the other members.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub async fn leave_within(&self, time: Duration) -> bool {
         let reserved = Duration::from_secs(1).min(time / 2);
-        self.owner.shared.while_running(|member, now| member.leave_within(now, time - reserved));
+        self.leave_by(|member, now| member.leave_within(now, time - reserved)).await
+    }
+
+    async fn leave_by(&self, leave: impl FnOnce(&mut M, Instant)) -> bool {
+        self.owner.shared.lock().end_warning.get_or_insert(M::leave_warning);
+        self.owner.shared.while_running(leave);
         self.closed().await;
-        self.with(|member, _| member.node().has_left())
+        self.with(|member, _| member.node().has_left() && member.leave_warning().is_none())
     }
 
     /// Returns the counters of this member in the text format of Prometheus. The names are those that the program

@@ -47,6 +47,8 @@ pub(crate) struct Io {
     pub(crate) binding: Binding,
     pub(crate) streams: Streams,
     pub(crate) stats: IoStats,
+    /// Number of reads from streams that have returned data.
+    pub(crate) stream_reads: u64,
     /// Set when the driver has to look at its sources again, because there is another one or one has to be written.
     pub(crate) sources_changed: bool,
     bind_params: BindParams,
@@ -91,6 +93,7 @@ impl Io {
             binding,
             streams: Streams::default(),
             stats: IoStats::default(),
+            stream_reads: 0,
             sources_changed: true,
             limits,
             binding_changes: 0,
@@ -311,6 +314,7 @@ impl Io {
         reports_end: bool,
     ) -> Progress {
         let step = self.streams.read(stream, &mut self.buffer);
+        self.stream_reads += u64::from(matches!(step, Step::Data(_)));
         let is_drained = matches!(step, Step::Data(len) if len < self.buffer.len());
         let progress = self.handle_step(machine, now, stream, step);
         if is_drained && reports_end { Progress::Drained } else { progress }

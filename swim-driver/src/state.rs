@@ -69,6 +69,10 @@ pub(crate) struct State<M: Machine> {
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Returns the warning to log if the machine has ended unexpectedly.
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
+    /// Returns 1 while the machine leaves and waits for its messages, and otherwise 0.
+    pub(crate) delivering: Option<fn(&M) -> u64>,
+    /// Time of a turn that a task needs, although the machine has no deadline then.
+    pub(crate) alarm: Option<Instant>,
     /// Returns the next warning of the machine for the log.
     pub(crate) next_warning: Option<fn(&mut M) -> Option<String>>,
     /// Sends datagrams through the transport of the program, after its runtime has ended.
@@ -139,6 +143,8 @@ impl<M: Machine> Shared<M> {
             batching: Batching::default(),
             farewell: None,
             end_warning: None,
+            delivering: None,
+            alarm: None,
             next_warning: None,
             last_sender: None,
             deferred: DeferredWakes::default(),
@@ -248,7 +254,8 @@ impl<M: Machine> State<M> {
             self.end();
             return None;
         };
-        Some(io_deadline.map_or(deadline, |io| io.min(deadline)))
+        self.alarm.take_if(|at| *at <= now);
+        Some(io_deadline.into_iter().chain(self.alarm).fold(deadline, Instant::min))
     }
 
     /// Takes the next event from the machine if a task waits for one, and wakes the tasks whose condition is met.
@@ -330,6 +337,11 @@ impl<M: Machine> State<M> {
         {
             self.deferred.wake([reader]);
         }
+    }
+
+    /// Returns whether the machine leaves, and waits until its messages have arrived.
+    pub(crate) fn is_delivering(&self) -> bool {
+        !self.has_ended() && self.delivering.is_some_and(|delivering| delivering(&self.machine) == 1)
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -27,6 +27,9 @@ use crate::streams::Stream;
 const LEAVE_MAX: Duration = Duration::from_secs(3);
 /// Time without a datagram after which no other member is expected to respond.
 const SILENCE_MAX: Duration = Duration::from_millis(300);
+/// Time in which a member that is not on a loopback address must get any input, if it has messages to deliver. Longer
+/// than the interval of probes, whose acks count.
+const FIRST_INPUT_MAX: Duration = Duration::from_millis(1_500);
 /// Time between two turns while a machine leaves without a runtime.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -50,7 +53,11 @@ pub(crate) fn start_on<M: Machine>(
     let phase = Phase::Running { io, driver: None, sleeps_until: Instant::ZERO };
     let shared = Arc::new(Shared::new(Some(machine), phase, Time::System(clock), local_addr));
     let (handle, events) = Handle::new(&shared, options.farewell);
-    (handle, events, Driving { shared, clock, has_own_thread: false, farewell: options.farewell })
+    (
+        handle,
+        events,
+        Driving { shared, clock, has_own_thread: false, farewell: options.farewell, deliver: None },
+    )
 }
 
 /// Held by the task or thread that drives a machine. Dropping it shuts the machine down and notifies the tasks that
@@ -61,6 +68,8 @@ pub struct Driving<M: Machine> {
     pub(crate) has_own_thread: bool,
     /// Makes the machine leave if its runtime ends before it.
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
+    /// Precedes that: makes the machine leave once its messages have arrived.
+    pub(crate) deliver: Option<fn(&mut M, Instant)>,
 }
 
 /// A socket that an adapter waits for.
@@ -143,6 +152,39 @@ impl<M: Machine> Driving<M> {
         self.clock
     }
 
+    /// Drives a machine whose runtime has ended until its messages have arrived, or it gives up.
+    fn deliver(&self) {
+        let has_sockets =
+            matches!(&self.shared.lock().phase, Phase::Running { io, .. } if io.outbox().is_none());
+        let Some(deliver) = self.deliver.filter(|_| has_sockets && !thread::panicking()) else { return };
+        if self.shared.while_lent(deliver).is_none() || !self.shared.lock().is_delivering() {
+            return;
+        }
+        // The receivers may be members of the same runtime, which no longer respond.
+        let is_remote = self.shared.local_addr.as_ip().is_some_and(|addr| !addr.ip().is_loopback());
+        let patience = if is_remote { FIRST_INPUT_MAX } else { SILENCE_MAX };
+        let started = monotonic();
+        let previous = SILENCE.take().filter(|silence| started - silence.until < LEAVE_MAX);
+        let mut silence = previous.unwrap_or(Silence { since: started, until: started });
+        let mut first_inputs = None;
+        while let Some(mut turn) = self.turn(Waker::noop()) {
+            turn.poll_sources();
+            turn.settle();
+            // What the first turn has received is no response.
+            let inputs = turn.io().map(|io| io.stats.datagrams_received + io.stream_reads);
+            silence.until = monotonic();
+            if *first_inputs.get_or_insert(inputs) != inputs {
+                silence.since = silence.until;
+            }
+            if !turn.state.is_delivering() || silence.until - silence.since > patience {
+                break;
+            }
+            drop(turn);
+            thread::park_timeout(LEAVE_INTERVAL);
+        }
+        SILENCE.set(Some(silence));
+    }
+
     /// Makes a machine leave that still runs although its runtime has ended, and drives it for as long as other members
     /// respond. Over a transport it only sends datagrams, because everything else needs the runtime.
     fn leave(&self, sender: Option<&Sender>) {
@@ -157,10 +199,7 @@ impl<M: Machine> Driving<M> {
         let mut silence = previous.unwrap_or(Silence { since: started, until: started });
         let mut received = None;
         while let Some(mut turn) = self.turn(Waker::noop()) {
-            let sources: Vec<Source> = turn.sources().map(|(source, _)| source).collect();
-            for source in sources {
-                let _ = (turn.write(source), turn.read(source));
-            }
+            turn.poll_sources();
             let outbox = turn.io().and_then(Io::outbox).cloned();
             // The machine would wait for its links to close.
             for stream in outbox.as_ref().map(|outbox| outbox.lock().streams()).unwrap_or_default() {
@@ -211,6 +250,7 @@ impl<M: Machine> Drop for Driving<M> {
         if !self.shared.process.is_forked() {
             // Bound first, so that the transport is dropped without the lock.
             let sender = self.shared.lock().last_sender.take();
+            self.deliver();
             self.leave(sender.as_ref());
             self.shared.lock().close();
         }
@@ -265,6 +305,14 @@ impl<M: Machine> Turn<'_, M> {
         let deadline = if mem::take(&mut io.sources_changed) { self.now } else { deadline };
         *sleeps_until = deadline;
         Some(deadline)
+    }
+
+    /// Writes and reads each source once, whether or not it is ready.
+    fn poll_sources(&mut self) {
+        let sources: Vec<Source> = self.sources().map(|(source, _)| source).collect();
+        for source in sources {
+            let _ = (self.write(source), self.read(source));
+        }
     }
 
     /// Returns the streams whose write has blocked since the last turn.

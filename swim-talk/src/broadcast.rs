@@ -44,6 +44,8 @@ pub(crate) struct Broadcasts {
     last: (u64, u64),
     topics: TopicCounters,
     sync: SyncState,
+    /// Number of broadcasts of this member since it began to join. They are stored, and sent after the join.
+    before_join: u64,
 }
 
 /// Numbers of the broadcasts of this member on each topic.
@@ -70,7 +72,7 @@ impl TopicCounters {
 impl Broadcasts {
     pub(crate) fn new(now: Instant) -> Self {
         let (store, topics, sync) = (Store::default(), TopicCounters::default(), SyncState::default());
-        Self { store, started: now, clock: 0, last: (0, 0), topics, sync }
+        Self { store, started: now, clock: 0, last: (0, 0), topics, sync, before_join: 0 }
     }
 
     pub(crate) fn broadcast(
@@ -88,6 +90,10 @@ impl Broadcasts {
             return Err(SendError::Leaving);
         }
         let epoch = cx.node.local().epoch().get();
+        // It would evict one that no other member has.
+        if cx.is_joining() && !self.store.has_room(Origin::new(cx.id, epoch), body.len()) {
+            return Err(SendError::Full);
+        }
         // A running node can change its epoch, and the numbers then start again.
         self.last = if self.last.0 == epoch { (epoch, self.last.1 + 1) } else { (epoch, 1) };
         self.clock = self.clock.saturating_add(1);
@@ -105,14 +111,27 @@ impl Broadcasts {
         };
         let stored = Stored::new(cx.now, header, ids, body);
         self.store.add(cx.now, stored.clone());
-        let payload = self.store.payload(cx.now, &stored);
-        let members = cx.node.members().map(|member| member.name().id());
-        let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
-        // Members that it does not reach fetch it.
-        let _unsent = cx.fan_out((cx.id, 0), 0, others, &payload);
+        if cx.is_joining() {
+            self.before_join += 1;
+        } else {
+            send_to_all(cx, &self.store.payload(cx.now, &stored));
+        }
         self.deliver(cx, origin);
         self.start_sync(cx);
         Ok(Stamp(header.stamp))
+    }
+
+    pub(crate) fn count_before_join(&self) -> u64 {
+        self.before_join
+    }
+
+    /// Sends the broadcasts that have waited for the join.
+    pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
+        let (epoch, last) = self.last;
+        let first = (last + 1).saturating_sub(core::mem::take(&mut self.before_join));
+        for payload in self.store.payloads(cx.now, Origin::new(cx.id, epoch), first, last) {
+            send_to_all(cx, &payload);
+        }
     }
 
     pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: &Received, header: BroadcastHeader) {
@@ -170,6 +189,15 @@ impl Broadcasts {
             self.deliver(cx, origin);
         }
         self.continue_sync(cx);
+    }
+}
+
+fn send_to_all(cx: &mut Context, payload: &Payload) {
+    let members = cx.node.members().map(|member| member.name().id());
+    let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
+    for member in cx.fan_out((cx.id, 0), 0, others, payload) {
+        // It fetches the broadcast, if a member that has it stays.
+        cx.lose(member, payload.cargo);
     }
 }
 
@@ -444,6 +472,17 @@ impl Store {
         self.all.insert((origin, number), stored);
         self.evict(origin);
         true
+    }
+
+    /// Returns whether another broadcast with a body of this length fits the share of an origin.
+    fn has_room(&self, origin: Origin, len: usize) -> bool {
+        // Its parent topics and its name take less than this, in bytes.
+        const IDS_MAX: usize = 1_024;
+        let size = size_of::<Stored>() + IDS_MAX + len;
+        let fits = |progress: &Progress| {
+            progress.count < COUNT_MAX / SHARES && progress.bytes + size <= BYTES_MAX / SHARES
+        };
+        self.origins.get(&origin).is_none_or(fits)
     }
 
     /// Removes the oldest broadcasts, first of this origin, then of all, until the limits are met.

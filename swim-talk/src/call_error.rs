@@ -205,6 +205,7 @@ impl From<SendError> for CallError {
             | SendError::Unreachable
             | SendError::UnknownMember
             | SendError::TooManyCalls
+            | SendError::NotJoined
             | SendError::Leaving => CallErrorKind::Unreachable,
         };
         Self::new(kind, &error.to_string())

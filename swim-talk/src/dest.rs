@@ -31,9 +31,37 @@ pub enum Dest<'a> {
     OwnerOf(ShardKey),
     /// Up to so many other members with the topic: those with the shortest round trips.
     Nearest(usize),
+    /// A destination whose condition this member keeps, from [`OwnedDest::dest`]. Unlike a borrowed condition, it also
+    /// applies to members that become known later: after the join, or in place of one that has left.
+    Owned(&'a OwnedDest),
 }
 
 impl Dest<'_> {
+    /// Returns the destination without [`Dest::Owned`].
+    pub(crate) fn borrowed(self) -> Self {
+        if let Self::Owned(owned) = self { owned.borrowed() } else { self }
+    }
+
+    /// Returns `None` for a borrowed condition.
+    pub(crate) fn to_owned(self) -> Option<OwnedDest> {
+        match self {
+            Self::One(member) => Some(OwnedDest::One(member)),
+            Self::Any => Some(OwnedDest::Any),
+            Self::All => Some(OwnedDest::All),
+            Self::Where(_) | Self::AnyWhere(_) => None,
+            Self::Owner(key) => Some(OwnedDest::Owner(ShardKey::new(key.as_ref()))),
+            Self::OwnerOf(key) => Some(OwnedDest::Owner(key)),
+            Self::Nearest(count) => Some(OwnedDest::Nearest(count)),
+            Self::Owned(owned) => Some(owned.clone()),
+        }
+    }
+
+    /// Returns whether it can be more than one member.
+    #[must_use]
+    pub fn is_many(self) -> bool {
+        matches!(self.borrowed(), Dest::All | Dest::Where(_) | Dest::Nearest(_))
+    }
+
     /// Returns the member with this name, like [`Dest::One`]. Text that is not a valid name is an unknown member.
     #[must_use]
     pub fn named(name: &str) -> Self {
@@ -90,6 +118,13 @@ impl OwnedDest {
     #[must_use]
     pub fn dest(&self) -> Dest<'_> {
         match self {
+            Self::Where(_) | Self::AnyWhere(_) => Dest::Owned(self),
+            _ => self.borrowed(),
+        }
+    }
+
+    pub(crate) fn borrowed(&self) -> Dest<'_> {
+        match self {
             Self::One(member) => Dest::One(*member),
             Self::Any => Dest::Any,
             Self::All => Dest::All,
@@ -103,7 +138,7 @@ impl OwnedDest {
 
 impl fmt::Debug for OwnedDest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.dest().fmt(f)
+        self.borrowed().fmt(f)
     }
 }
 
@@ -118,6 +153,7 @@ impl fmt::Debug for Dest<'_> {
             Self::Owner(key) => write!(f, "Owner(\"{}\")", key.as_ref().escape_ascii()),
             Self::OwnerOf(key) => f.debug_tuple("OwnerOf").field(key).finish(),
             Self::Nearest(count) => f.debug_tuple("Nearest").field(count).finish(),
+            Self::Owned(owned) => owned.fmt(f),
         }
     }
 }
@@ -143,6 +179,8 @@ pub enum SendError {
     TooManyCalls,
     /// This member is leaving the cluster.
     Leaving,
+    /// This member is joining, and cannot keep the borrowed condition of the destination until it knows the members.
+    NotJoined,
 }
 
 impl fmt::Display for SendError {
@@ -154,6 +192,9 @@ impl fmt::Display for SendError {
             Self::UnknownMember => f.write_str("no live member with this id exchanges messages"),
             Self::TooManyCalls => f.write_str("too many calls are open: read or cancel some first"),
             Self::Leaving => f.write_str("this member is leaving the cluster"),
+            Self::NotJoined => f.write_str(
+                "this member has not joined yet: wait for `joined`, or pass the condition as an `OwnedDest`",
+            ),
         }
     }
 }

@@ -29,6 +29,9 @@ pub(crate) const HEADER_MAX: usize = 64;
 /// Maximum number of times that a message is forwarded.
 pub(crate) const HOPS_MAX: u8 = 4;
 
+/// The topic of key-values.
+pub(crate) const STORE_TOPIC: TopicId = TopicId::new("talk/store", "1");
+
 const ID_LEN: usize = 8;
 /// Upper bound of all counters in headers, so that adding to a received one cannot overflow.
 const COUNT_MAX: u64 = 1 << 62;
@@ -141,6 +144,9 @@ pub(crate) enum Header {
     },
     /// Starts of departed members that supersede copies of their key-values. Travels by datagram.
     Restarts,
+    /// The first and last sequence numbers of a member that leaves before its messages have arrived. Travels by
+    /// datagram.
+    Farewell,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -249,6 +255,7 @@ impl Header {
             | Self::Schema { .. }
             | Self::Offers { .. }
             | Self::Restarts
+            | Self::Farewell
             | Self::SchemaMismatch { .. } => 0,
         }
     }
@@ -265,6 +272,42 @@ pub(crate) struct Content {
     pub(crate) body: Bytes,
     encoded_header: [u8; HEADER_MAX],
     encoded_len: usize,
+    pub(crate) cargo: Cargo,
+}
+
+/// What a message carries for the program, which decides how a flush treats it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cargo {
+    /// Nothing. No flush waits for it.
+    Control,
+    /// A request, or an update of key-values. A flush waits for it, and the call or the store deals with its loss.
+    Tracked,
+    /// A response or a broadcast, whose loss soon stops to matter: the caller gets an error, and members fetch it.
+    Transient,
+    /// A message without a response.
+    Message,
+}
+
+impl Cargo {
+    fn of(header: &Header, body: &[u8]) -> Self {
+        match *header {
+            Header::Tell { topic, .. } if topic == STORE_TOPIC.raw() => Self::Tracked,
+            Header::Tell { .. } => Self::Message,
+            Header::Ask { topic, .. } if topic == STORE_TOPIC.raw() => Self::Control,
+            Header::Ask { .. } => Self::Tracked,
+            Header::Response { .. }
+            | Header::Part { .. }
+            | Header::End { .. }
+            | Header::Error { .. }
+            | Header::Broadcast(_) => Self::Transient,
+            Header::Forward { .. } => match postcard::take_from_bytes(body) {
+                // A message is wrapped at most once.
+                Ok((Header::Forward { .. }, _)) | Err(_) => Self::Control,
+                Ok((inner, rest)) => Self::of(&inner, rest),
+            },
+            _ => Self::Control,
+        }
+    }
 }
 
 impl Deref for Payload {
@@ -284,7 +327,14 @@ impl Payload {
     pub(crate) fn with_ids(header: Header, ids: Bytes, body: Bytes) -> Self {
         let mut encoded_header = [0; HEADER_MAX];
         let encoded_len = postcard::to_slice(&header, &mut encoded_header).map_or(0, |header| header.len());
-        Self(Arc::new(Content { header, ids, body, encoded_header, encoded_len }))
+        let cargo = Cargo::of(&header, &body);
+        Self(Arc::new(Content { header, ids, body, encoded_header, encoded_len, cargo }))
+    }
+
+    /// Marks a response that is not from the program.
+    pub(crate) fn into_control(mut self) -> Self {
+        Arc::make_mut(&mut self.0).cargo = Cargo::Control;
+        self
     }
 
     /// Creates a message to the subscribers of a topic.
@@ -377,6 +427,25 @@ impl Payload {
             },
             _ => None,
         }
+    }
+
+    /// Returns whether this is a reply to a call, also a forwarded one. Its number means nothing to another run of the
+    /// caller.
+    pub(crate) fn is_reply(&self) -> bool {
+        let header = match self.header {
+            Header::Forward { .. } => {
+                postcard::take_from_bytes(&self.body).map_or(self.header, |(inner, _)| inner)
+            }
+            header => header,
+        };
+        matches!(
+            header,
+            Header::Response { .. }
+                | Header::Part { .. }
+                | Header::End { .. }
+                | Header::Error { .. }
+                | Header::Ack { .. }
+        )
     }
 
     /// Returns the approximate length in bytes: at least the one on the wire.
@@ -613,7 +682,7 @@ mod tests {
         let origin = Origin::new(MemberId::from_bytes([9; 8]), 2);
         let broadcast =
             BroadcastHeader { origin, number: 1, before: 0, stamp: 7, age: 8, topic, count: 1, ids };
-        let headers: [(Header, &[u8]); 18] = [
+        let headers: [(Header, &[u8]); 19] = [
             (Header::Tell { topic, number, ids }, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2, 1]),
             (
                 Header::Ask { call: 200, topic, timeout: 5_000, acks: true, ids },
@@ -621,6 +690,7 @@ mod tests {
             ),
             (Header::Response { call: 4, last: true, load }, &[2, 4, 1, 3]),
             (Header::Error { call: 4 }, &[3, 4]),
+            (Header::Farewell, &[23]),
             (Header::Ack { call: 4 }, &[4, 4]),
             (Header::Cancel { call: 4 }, &[5, 4]),
             (Header::Read { topic, number: 6 }, &[6, 1, 2, 3, 4, 5, 6, 7, 8, 6]),

@@ -18,6 +18,8 @@
 //! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
 //! * A request starts at most once, unless the call is [idempotent](CallOptions::idempotent). `calls/mod.rs` has the argument.
 //! * A slow receiver loses only its own messages.
+//! * What a program does before the join waits for it. A [flush](Talk::flush) and a [leave](Talk::leave) wait until all has
+//!   arrived, or say what has not.
 //!
 //! # Features
 //!
@@ -43,6 +45,7 @@ mod config;
 mod context;
 mod deprecated;
 mod dest;
+mod flush_error;
 mod header;
 mod inbox;
 mod links;
@@ -70,16 +73,19 @@ pub use config::{TalkConfig, TalkConfigError};
 #[allow(deprecated, reason = "former names stay available")]
 pub use deprecated::OwnedKey;
 pub use dest::{Dest, OwnedDest, SendError};
+pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
 pub use message::{
-    CallId, Deliveries, Delivery, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext,
-    WatchId,
+    CallId, Deliveries, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp,
+    TraceContext, WatchId,
 };
 pub use owners::ShardKey;
 pub use responder::{RawResponse, ResponseError};
 pub use schema::Schema;
 pub use stats::TalkStats;
-pub use store::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite};
+pub use store::{
+    StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
+};
 pub use swim_core::is_reserved;
 pub use talk::Talk;
 #[cfg(feature = "json")]

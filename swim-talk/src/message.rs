@@ -286,6 +286,10 @@ pub struct CallId(pub(crate) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatchId(pub(crate) u64);
 
+/// Identifies a wait until the messages of this member have arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FlushId(pub(crate) u64);
+
 macro_rules! ids {
     ($($id:ident)+) => {$(
         impl $id {
@@ -298,7 +302,7 @@ macro_rules! ids {
     )+};
 }
 
-ids!(RequestId InboxId CallId WatchId);
+ids!(RequestId InboxId CallId WatchId FlushId);
 
 /// The trace of a request: the `traceparent` of [W3C Trace Context][w3c].
 ///

@@ -16,7 +16,7 @@ use swim_core::{Instant, MemberId};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Compatibility, Context};
 use crate::dest::SendError;
-use crate::header::{Header, Payload, Received};
+use crate::header::{Cargo, Header, Payload, Received};
 use crate::links::{Lane, lane_for};
 use crate::message::{Delivery, InboxId, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
@@ -93,7 +93,7 @@ impl Responder {
         answer: RawResponse,
     ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
-        let Some(&OpenRequest { peer, call, ref parts, has_response: false, .. }) =
+        let Some(&OpenRequest { peer, call, inbox, ref parts, has_response: false, .. }) =
             self.requests.get(request.0)
         else {
             return Err(ResponseError::Closed);
@@ -119,6 +119,7 @@ impl Responder {
             },
             RawResponse::Fault(error) => Payload::error(call, &error),
         };
+        let payload = if Some(inbox) == cx.served_while_leaving { payload.into_control() } else { payload };
         let size = part_size(&payload.body);
         // Parts stay on one lane, so that none overtakes another.
         let lane = if is_in_parts { Lane::Bulk } else { lane_for(payload.size()) };
@@ -207,6 +208,11 @@ impl Responder {
     /// Returns whether no request is open.
     pub(crate) fn is_idle(&self) -> bool {
         self.requests.is_empty()
+    }
+
+    /// Returns the caller of each response that waits for room in a queue.
+    pub(crate) fn unsent(&self) -> impl Iterator<Item = MemberId> {
+        self.unsent.iter().filter(|(_, payload)| payload.cargo != Cargo::Control).map(|(&(peer, ..), _)| peer)
     }
 
     /// Returns whether a member waits for a response.
@@ -337,7 +343,7 @@ impl Responder {
 
 fn reject(cx: &mut Context, to: MemberId, call: u32, why: &CallError) {
     count(&mut cx.stats.requests_refused);
-    let _sent = cx.send(to, Lane::Quick, Payload::error(call, why));
+    let _sent = cx.send(to, Lane::Quick, Payload::error(call, why).into_control());
 }
 
 /// The error when answering a request.

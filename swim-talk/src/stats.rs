@@ -33,6 +33,8 @@ counters! {
     links_refused,
     /// Messages lost with a link, or because the member could not be reached.
     messages_lost,
+    /// Long messages of which only a part was received, because their link ended.
+    messages_cut,
     /// Messages rejected because a queue was full.
     queues_full,
     /// Messages forwarded for other members.

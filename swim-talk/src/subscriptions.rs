@@ -105,13 +105,23 @@ pub(crate) fn can_forward(member: &Member<'_>) -> bool {
     flags.is_some_and(|flags| u64::from_be_bytes(*flags) & FORWARDS != 0)
 }
 
-/// Returns whether a member is leaving or has just left, so that its topics may soon be served again.
-pub(crate) fn may_restart(now: Instant, member: &Member<'_>) -> bool {
+/// Returns whether a member is leaving, or has just left or exited, so that a topic may soon be served again.
+pub(crate) fn may_restart(now: Instant, member: &Member<'_>, topic: &TopicId) -> bool {
+    let is_recent = now.since(member.since()) < RESTART_TIME;
     match member.state() {
-        State::Left => can_talk(member) && now.since(member.since()) < RESTART_TIME,
-        State::Dead => false,
-        _ => member.register(REGISTERS[0]) == Some(&(FORWARDS | LEAVES).to_be_bytes()),
+        // It has removed its topics.
+        State::Left => is_recent && can_talk(member),
+        State::Dead => {
+            let mut topics = core::iter::once(topic.raw()).chain(topic.parents().iter().copied());
+            is_recent && member.has_exited() && topics.any(|topic| usage_of(member, topic).is_some())
+        }
+        _ => is_leaving(member),
     }
+}
+
+/// Returns whether a member has left, or has removed its topics to do so.
+pub(crate) fn is_leaving(member: &Member<'_>) -> bool {
+    member.state() == State::Left || member.register(REGISTERS[0]) == Some(&(FORWARDS | LEAVES).to_be_bytes())
 }
 
 fn usage_of(member: &Member<'_>, topic: TopicKey) -> Option<Usage> {
@@ -238,6 +248,11 @@ impl Subscriptions {
     /// [`Arc`] until they change, and up to 100 ms old.
     pub(crate) fn receivers(&mut self, node: &Node, now: Instant, topic: &TopicId) -> &Arc<Receivers> {
         self.receivers_since(node, now, topic, COLLECT_INTERVAL)
+    }
+
+    /// Drops the cached receivers, after a join has made them wrong.
+    pub(crate) fn forget_receivers(&mut self) {
+        self.cache.clear();
     }
 
     /// Returns the live members that serve requests on a topic.

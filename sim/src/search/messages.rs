@@ -3,10 +3,12 @@
 //! After all faults, every member must have received all messages to it, or know how many it missed. Members run programs that
 //! send, receive, call and respond, and record [`Note`]s. Laws compare these with the guarantees in docs/messaging.md.
 
+mod scripts;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-pub use crate::laws::messages::{Asked, Ended, MemberRun, Note, Rules};
+pub use crate::laws::messages::{Asked, Done, Ended, MemberRun, Note, Rules};
 pub use crate::play::scenario::Outcome;
 use crate::play::scenario::{Scenario, Size, Time};
 use crate::search::swarm::WATCHED;
@@ -21,6 +23,8 @@ const LARGE: u64 = 6;
 const LARGE_MODULUS: u64 = 8;
 /// Seeds with this remainder have key-values of members that come and go.
 const STORES: u64 = 3;
+/// Seeds with this remainder have members that live for a second.
+const SCRIPTS: u64 = 5;
 /// Number of commands, with pauses.
 const STEPS: usize = 12;
 /// Maximum number of bytes that one command sends to all receivers together.
@@ -56,6 +60,7 @@ pub fn text(seed: u64) -> String {
     let is_large = seed % LARGE_MODULUS == LARGE;
     let settings = match seed % LARGE_MODULUS {
         LARGE => draw.large_cluster(),
+        SCRIPTS => draw.scripts(),
         STORES => draw.changing_cluster(),
         _ => draw.small_cluster(),
     };

@@ -520,11 +520,12 @@ fn advertise<M: Participant>(machine: &mut M, now: Instant, addr: &Addr) {
     machine.member().advertise(now, addr).expect("a usable address");
 }
 
-/// Ends the process of a node that leaves, later if it was paused meanwhile.
+/// Ends the process of a node that leaves, later if it was paused meanwhile or still has messages to deliver.
 pub(crate) fn exit<M: Participant>(cluster: &mut Cluster<M>, node: NodeId) {
-    cluster.at(cluster.now() + EXIT, move |cluster| match cluster.machines().get(node).map(M::node) {
-        Some(machine) if machine.has_left() => drop(cluster.crash(node)),
-        Some(machine) if machine.local().state() == State::Left => exit(cluster, node),
+    cluster.at(cluster.now() + EXIT, move |cluster| match cluster.machines().get(node) {
+        Some(machine) if machine.node().has_left() => drop(cluster.crash(node)),
+        Some(machine) if machine.node().local().state() == State::Left => exit(cluster, node),
+        Some(machine) if machine.program().is_some_and(program::Program::is_leaving) => exit(cluster, node),
         Some(_) | None => {}
     });
 }

@@ -131,7 +131,7 @@ impl Participant for Program {
     }
 
     fn leave(&mut self, now: Instant) {
-        Self::leave(self, now, TIME_TO_LEAVE);
+        Self::leave(self, now, Some(TIME_TO_LEAVE));
     }
 
     fn reconfigure(&mut self, now: Instant, config: Config) -> Result<(), ConfigError> {

@@ -2,6 +2,7 @@
 //! the laws what happens to them.
 
 mod calls;
+mod lifetime;
 mod messages;
 mod stores;
 
@@ -17,6 +18,7 @@ use crate::laws::HasNode;
 use crate::laws::messages::{MemberRun, Note};
 pub(crate) use calls::CallSpec;
 use calls::{Calls, Jobs};
+use lifetime::Lifetime;
 pub(crate) use messages::SendKind;
 use messages::{Inboxes, Sending};
 pub use messages::{Reader, To};
@@ -120,6 +122,12 @@ pub(crate) enum ProgramCommand {
         every: Duration,
         time: Duration,
     },
+    /// Waits for this time until all that was sent has arrived.
+    Flush(Duration),
+    /// Waits until the copies of key-values have caught up.
+    AwaitStores,
+    /// Leaves when nothing else is to do: within this time, or as by default.
+    Finish(Option<Duration>),
     /// Rejects all requests from now on.
     RejectRequests,
     /// Notes that all messages should have arrived.
@@ -144,6 +152,7 @@ pub struct Program {
     calls: Calls,
     jobs: Jobs,
     store: Option<Store>,
+    lifetime: Lifetime,
     /// Number of the last message, request or write.
     last: u64,
     /// Numbers of inboxes, calls and queues that have become ready.
@@ -204,6 +213,7 @@ impl Program {
             calls: Calls::default(),
             jobs: Jobs::default(),
             store: None,
+            lifetime: Lifetime::default(),
             last: 0,
             ready: BTreeSet::new(),
             notes: vec![Note::Began],
@@ -239,6 +249,9 @@ impl Program {
             ProgramCommand::Store { bytes, lease } => self.write_store(now, bytes, lease),
             ProgramCommand::ReadSlowly { every, time } => self.read_slowly(now, every, time),
             ProgramCommand::WatchSlowly { every, time } => self.watch_slowly(now, every, time),
+            ProgramCommand::Flush(within) => self.flush(now, within),
+            ProgramCommand::AwaitStores => self.await_stores(now),
+            ProgramCommand::Finish(within) => self.finish(now, within),
             ProgramCommand::RejectRequests => self.talk.close(now, self.inboxes.jobs()),
             ProgramCommand::Settle => self.note(Note::Settled),
             ProgramCommand::Rest => self.rests = true,
@@ -264,12 +277,6 @@ impl Program {
         self.sendings.is_empty()
     }
 
-    /// Starts to leave, with this time to finish its jobs.
-    pub(crate) fn leave(&mut self, now: Instant, time: Duration) {
-        self.note(Note::Leaves { until: now + time });
-        self.talk.leave_within(now, time);
-    }
-
     /// Does everything that is possible now, like the tasks of an application that were woken.
     pub(super) fn step(&mut self, now: Instant) {
         self.now = self.now.max(now);
@@ -283,7 +290,9 @@ impl Program {
         if std::mem::replace(&mut self.replaced, replaced) != replaced {
             self.note(Note::Replaced);
         }
+        self.note_join(now);
         self.read_stores(now);
+        self.note_end();
         loop {
             self.collect_ready();
             for number in std::mem::take(&mut self.ready) {
@@ -295,7 +304,13 @@ impl Program {
             if self.has_ended() {
                 return;
             }
-            let progress = [self.read(now), self.serve(now), self.read_replies(now), self.send(now)];
+            let progress = [
+                self.read(now),
+                self.serve(now),
+                self.read_replies(now),
+                self.send(now),
+                self.note_results(now),
+            ];
             if !progress.contains(&true) && self.ready.is_empty() {
                 return;
             }

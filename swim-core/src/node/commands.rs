@@ -1,6 +1,7 @@
 //! Commands of the application, the traits through which adapters call them, and journals, which record them with all
 //! other calls of a node.
 
+use alloc::string::String;
 use core::time::Duration;
 
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
@@ -14,6 +15,7 @@ use crate::members::MemberIndex;
 use crate::members::registers::{Register, RegisterError, validate};
 use crate::node::Node;
 use crate::node::metrics::Metrics;
+use crate::sync::join_status::{JoinError, JoinStatus, SeedList};
 use crate::sync::seed_timeout;
 use crate::timers::Timer;
 
@@ -42,6 +44,24 @@ impl Node {
     pub fn joined_through(&self, seed: &Addr) -> Option<Result<(), JoinFailure>> {
         let seed = seed.clone().canonical();
         self.sync.seeds().find(|(addr, _)| **addr == seed).and_then(|(_, result)| result)
+    }
+
+    /// Returns whether this node has joined, as of its last call.
+    #[must_use]
+    pub fn join_status(&self) -> JoinStatus {
+        self.sync.join_status(&self.cx)
+    }
+
+    /// Returns what is known so far about why no seed has responded.
+    #[must_use]
+    pub fn join_error(&self) -> JoinError {
+        self.sync.join_error()
+    }
+
+    /// Tells the node about seeds that the driver finds by name, or knows to be this node under another address. It
+    /// affects only [`join_status`](Self::join_status).
+    pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        self.sync.describe_seeds(&self.cx, now, seeds);
     }
 
     /// Leaves the cluster. The other members learn that this node has left, instead of detecting a failure.
@@ -221,6 +241,18 @@ pub trait Membership: Machine<Event = Event> {
         let _: Duration = time;
         self.leave(now);
     }
+    /// [`Node::describe_seeds`]. The default implementation does nothing.
+    fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        let _: (Instant, SeedList) = (now, seeds);
+    }
+    /// Returns whether the machine leaves, and still waits until its messages have arrived.
+    fn is_delivering(&self) -> bool {
+        false
+    }
+    /// Returns a line that says which messages have not arrived, if the machine has left without them.
+    fn leave_warning(&self) -> Option<String> {
+        None
+    }
     /// [`Node::ban`]. The default implementation rejects all bans.
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
         let _: (Instant, &Ban) = (now, ban);
@@ -260,6 +292,10 @@ impl Membership for Node {
 
     fn leave(&mut self, now: Instant) {
         Self::leave(self, now);
+    }
+
+    fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        Self::describe_seeds(self, now, seeds);
     }
 
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {

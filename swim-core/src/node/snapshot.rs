@@ -139,6 +139,9 @@ impl Node {
             }
         }
         node.cx.lost_addresses.shuffle(&mut node.cx.rng);
+        if node.cx.lost_addresses.addrs().next().is_some() {
+            node.sync.wait_for_join(&node.cx, node.cx.now);
+        }
         node.cx.timers.set(Timer::LostAddresses, node.cx.now);
         node.publish_identity();
         for proof in snapshot.proofs() {

@@ -11,6 +11,7 @@ use swim_codec::{Addr, MemberId};
 use crate::context::Context;
 use crate::event::{Fact, JoinFailure};
 use crate::sync::Sync;
+use crate::sync::join_status::SeedList;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
 use crate::transport::{Outgoing, Recipient};
@@ -79,6 +80,11 @@ impl Join {
         self.seeds.truncate(SEEDS_MAX);
     }
 
+    /// Returns whether all seeds were tried without a response.
+    pub(super) fn has_failed_round(&self) -> bool {
+        self.failed_rounds > 0
+    }
+
     /// Returns the next seed to try in this round.
     fn next_seed(&mut self) -> Option<&mut Seed> {
         self.seeds.iter_mut().find(|seed| self.is_in_round && !seed.is_tried)
@@ -112,7 +118,15 @@ impl Join {
 impl Sync {
     pub(crate) fn start_joining(&mut self, cx: &mut Context, seeds: &[Addr]) {
         let local = cx.table.local().addr();
-        self.join.add_seeds(seeds.iter().cloned().map(Addr::canonical).filter(|seed| *seed != local));
+        let (own, others): (Vec<_>, Vec<_>) =
+            seeds.iter().cloned().map(Addr::canonical).partition(|seed| *seed == local);
+        if !own.is_empty() {
+            self.describe_seeds(cx, cx.now, SeedList::WithSelf);
+        }
+        if !others.is_empty() {
+            self.describe_seeds(cx, cx.now, SeedList::Pending);
+        }
+        self.join.add_seeds(others.into_iter());
         self.join.is_requested = true;
         self.join.failed_rounds = 0;
         if self.join.is_in_round {
@@ -217,6 +231,7 @@ impl Sync {
     }
 
     pub(crate) fn on_joined(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
+        self.first_join.on_joined();
         self.join.record_member(cx, &seed, member);
         self.join.is_requested = false;
         if self.join.is_in_round || cx.timers.is_set(Timer::Join) {

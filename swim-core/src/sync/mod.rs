@@ -25,24 +25,32 @@ use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::stats::DropReason;
 use crate::sync::join::Join;
+use crate::sync::join_status::FirstJoin;
 use crate::sync::reconnect::Reconnects;
 use crate::transport::exchange::Purpose;
 use crate::transport::{Outgoing, Recipient, Transfer, buckets_that_fit, fit_datagrams};
 
 mod join;
+pub(crate) mod join_status;
 mod reconnect;
 
 pub(crate) use self::join::seed_timeout;
 
 pub(crate) struct Sync {
     join: Join,
+    first_join: FirstJoin,
     comparison: Comparison,
     reconnects: Reconnects,
 }
 
 impl Sync {
     pub(crate) fn new() -> Self {
-        Self { join: Join::default(), comparison: Comparison::new(), reconnects: Reconnects::default() }
+        Self {
+            join: Join::default(),
+            first_join: FirstJoin::default(),
+            comparison: Comparison::new(),
+            reconnects: Reconnects::default(),
+        }
     }
 
     /// Returns the addresses that were given to [`Node::join`](crate::Node::join), the latest first, each with the result
@@ -298,6 +306,10 @@ impl Sync {
     /// Records the end of a stream for a repair.
     pub(crate) fn on_repair_ended(&mut self, has_failed: bool) {
         self.comparison.has_stream_failed = has_failed;
+        if !has_failed {
+            // A node that was restored from a snapshot learns the members in this way.
+            self.first_join.on_joined();
+        }
     }
 
     /// Sends the records of some buckets: few in datagrams, and more over a stream, or the other way if the last answer

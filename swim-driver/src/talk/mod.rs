@@ -14,11 +14,12 @@ use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use swim_core::{Fact, Instant, Machine, MemberId, Name, RegisterError};
 use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallId, CallOptions, CodecError, Dest, Format, FormatName, InboxId,
-    Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
+    Bytes, CallError, CallErrorKind, CallId, CallOptions, CodecError, Dest, FlushError, FlushId, Format,
+    FormatName, InboxId, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
@@ -52,7 +53,7 @@ impl Limits {
     /// length, because the machine has its own limits for links.
     #[must_use]
     pub fn for_links() -> Self {
-        Self { streams: 576, stream_time: std::time::Duration::MAX, stream_bytes: u64::MAX }
+        Self { streams: 576, stream_time: Duration::MAX, stream_bytes: u64::MAX }
     }
 }
 
@@ -65,7 +66,8 @@ pub fn options() -> Options<Talk> {
 
 /// Messages.
 impl Handle<Talk> {
-    /// Sends a message without a response. Returns the number of receivers, which can be 0.
+    /// Sends a message without a response. Returns the number of receivers, which can be 0. Before the
+    /// [join](Self::joined) the message waits, and the result is 1.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
@@ -95,8 +97,8 @@ impl Handle<Talk> {
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
     }
 
-    /// Sends a message to all subscribers of the topic. Waits while an inbox is full whose subscriber lets senders
-    /// [wait](swim_talk::WhenFull::Wait). Returns the number of receivers, which can be 0. The message is not sent
+    /// Sends a message to all subscribers of the topic. Waits for the [join](Self::joined), and while an inbox is full
+    /// whose subscriber lets senders [wait](swim_talk::WhenFull::Wait). Returns the number of receivers, which can be 0. The message is not sent
     /// before the future is polled, or if the future is dropped while it waits.
     ///
     /// # Errors
@@ -139,6 +141,45 @@ impl Handle<Talk> {
         let sent =
             self.shared().send(|state, now| state.machine.broadcast_named(now, id, topic.as_str(), body));
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
+    }
+
+    /// Waits until all that this member has sent or written so far has arrived, for at most `timeout`. See
+    /// [`Talk::flush`].
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use swim_driver::{Error, Handle};
+    /// # use swim_talk::{Talk, Topic};
+    /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
+    /// const NEWS: Topic<String> = Topic::new("news");
+    /// cluster.publish(&NEWS, &"a backup begins".into()).await?;
+    /// cluster.flush(Duration::from_secs(10)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`FlushError`] names the members that have not confirmed something in time, or for which a message was lost since
+    /// the last flush.
+    pub async fn flush(&self, timeout: Duration) -> Result<(), FlushError> {
+        /// Cancels the flush if its future is dropped.
+        struct Open<'a>(&'a Shared<Talk>, FlushId);
+
+        impl Drop for Open<'_> {
+            fn drop(&mut self) {
+                self.0.while_lent(|talk, now| talk.cancel_flush(now, self.1));
+            }
+        }
+
+        if let Some(flush) = self.shared().while_running(|talk, now| talk.flush(now, timeout)) {
+            let _open = Open(self.shared(), flush);
+            if let Some(result) = self.read(flush.number(), |talk, _| talk.poll_flush(flush)).await {
+                return result;
+            }
+        }
+        // This member has ended, so nothing more arrives.
+        self.with(|talk, _| talk.undelivered()).map_or(Ok(()), Err)
     }
 
     /// Calls one member and waits for its response. The request is sent immediately. Dropping the future cancels the
@@ -217,7 +258,7 @@ impl Handle<Talk> {
         value: &Q,
         ask: CallOptions,
     ) -> Responses<A, F> {
-        let is_one = !matches!(to, Dest::All | Dest::Where(_) | Dest::Nearest(_));
+        let is_one = !to.is_many();
         Responses::new(self, topic.name(), self.start_call(to, topic, value, ask.in_parts()), is_one)
     }
 
@@ -422,7 +463,12 @@ impl Shared<Talk> {
                 state.deferred.wake([cx.waker().clone()]);
                 return Poll::Pending;
             }
-            match state.machine.tell_named(now, Dest::All, topic, name, body.clone()) {
+            let sent = if state.machine.is_joining() {
+                Err(SendError::Full)
+            } else {
+                state.machine.tell_named(now, Dest::All, topic, name, body.clone())
+            };
+            match sent {
                 Err(SendError::Full) => {
                     let room = state.machine.wait_for_room(now, topic);
                     state.wait_until_ready(room, cx.waker());

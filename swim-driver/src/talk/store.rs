@@ -8,9 +8,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_core::Stream;
-use swim_core::{Name, RegisterError};
+use swim_core::{Machine as _, Name, RegisterError};
 use swim_talk::{
-    Bytes, StoreChange, StoreConfig, StoreError, StoreStatus, StoreView, StoreWrite, Talk, WatchId,
+    Bytes, StoreChange, StoreConfig, StoreError, StoreStatus, StoreView, StoreWrite, StoresWait, Talk,
+    WatchId,
 };
 
 use crate::handle::Handle;
@@ -59,23 +60,28 @@ impl Handle<Talk> {
         Ok(OwnStore { cluster: self.clone() })
     }
 
-    /// Waits until the copies have all changes that the live members have announced. Call it after this member has
-    /// joined: one that is alone has nothing to wait for.
+    /// Waits until this member has [joined](Self::joined), and the copies have all changes that the live members had
+    /// announced by then, or at the call. It does not wait for later ones.
     ///
     /// # Errors
     ///
-    /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::Refused`] if the values of a member exceed a
-    /// limit, and [`StoreError::Register`] if this member ends first.
+    /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::NotJoined`] if no seed responds,
+    /// [`StoreError::Refused`] if the values of a member exceed a limit, and [`StoreError::Register`] if this member ends first.
     pub async fn stores_ready(&self) -> Result<(), StoreError> {
+        let mut wait = StoresWait::default();
         poll_fn(|cx| {
             let mut state = self.shared().lock();
-            match state.machine.wait_for_stores()? {
+            match state.machine.poll_stores(&mut wait)? {
                 None => Poll::Ready(Ok(())),
                 Some(_) if state.has_ended() => {
                     Poll::Ready(Err(StoreError::Register(RegisterError::Leaving)))
                 }
                 Some(number) => {
                     state.wait_until_ready(number, cx.waker());
+                    // The wait may have set a deadline.
+                    if let Some(deadline) = state.machine.poll_timeout() {
+                        state.wake_driver_by(deadline);
+                    }
                     Poll::Pending
                 }
             }

@@ -18,18 +18,20 @@
 //! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not
 //! run.
 
+use alloc::collections::BTreeSet;
+use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use swim_core::{Instant, Member, MemberId};
+use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId};
 
 use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
 use crate::calls::table::{Call, CallTable, Callee, SentRequest};
 use crate::context::Context;
-use crate::dest::{Dest, SendError};
+use crate::dest::{Dest, OwnedDest, SendError};
 use crate::header::{Header, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
 use crate::message::CallId;
@@ -46,7 +48,6 @@ mod table;
 
 pub use self::options::{CallEvent, CallOptions};
 
-#[derive(Default)]
 pub(crate) struct Calls {
     table: CallTable,
     balance: Balance,
@@ -57,6 +58,11 @@ pub(crate) struct Calls {
 
 /// The program's side.
 impl Calls {
+    pub(crate) fn new(epoch: Epoch) -> Self {
+        let table = CallTable::new(epoch);
+        Self { table, balance: Balance::default(), backlog: Backlog::default(), is_draining: false }
+    }
+
     pub(crate) fn ask(
         &mut self,
         cx: &mut Context,
@@ -69,34 +75,55 @@ impl Calls {
         if !self.table.has_room() {
             return Err(SendError::TooManyCalls);
         }
+        let selection = match to {
+            Dest::Owned(_) | Dest::Nearest(_) => to.to_owned(),
+            _ => None,
+        };
+        let waits_for_join = cx.is_joining() && !is_served_locally(cx, to, &topic);
+        if waits_for_join && to.to_owned().is_none() {
+            return Err(SendError::NotJoined);
+        }
+        let callee = match to.borrowed() {
+            Dest::One(member) => Callee::One(member),
+            Dest::Any | Dest::AnyWhere(_) => Callee::Any,
+            Dest::Owner(key) => Callee::Owner(ShardKey::new(key.as_ref())),
+            Dest::OwnerOf(key) => Callee::Owner(key),
+            Dest::All | Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) => Callee::Many,
+        };
         let id = cx.next_id();
-        let among = cx.receivers_among(to, &topic);
-        let (callee, members) = match to {
-            Dest::One(member) => (Callee::One(member), Vec::new()),
-            Dest::Any | Dest::AnyWhere(_) => (Callee::Any, Vec::new()),
-            Dest::Owner(key) => (Callee::Owner(ShardKey::new(key.as_ref())), Vec::new()),
-            Dest::OwnerOf(key) => (Callee::Owner(key), Vec::new()),
-            Dest::All => (Callee::Many, cx.receivers_where(&topic, &|_| true)),
-            Dest::Where(_) | Dest::Nearest(_) => (Callee::Many, among.clone().unwrap_or_default()),
-        };
         let mut call = Call::new(cx.now, callee, topic, body, options);
-        call.among = match to {
-            // None of them serves the topic now, but one may be restarting.
-            Dest::AnyWhere(matches) if among.as_ref().is_some_and(Vec::is_empty) => {
+        call.selection = selection;
+        // A borrowed condition selects the members now, and a selection does at each attempt.
+        if let Dest::Where(matches) | Dest::AnyWhere(matches) = to {
+            let mut among = cx.receivers_where(&topic, matches);
+            if among.is_empty() {
+                // None of them serves the topic now, but one may be restarting.
                 let all = cx.node.members().chain(cx.node.departed());
-                let restarting = all.filter(|member| may_restart(cx.now, member) && matches(member));
-                Some(restarting.map(|member| member.name().id()).collect())
+                let restarting = all.filter(|member| may_restart(cx.now, member, &topic) && matches(member));
+                among.extend(restarting.map(|member| member.name().id()));
             }
-            _ => among,
-        };
+            call.among = Some(among);
+        }
         self.table.insert(id, call);
-        match callee {
-            Callee::One(member) => self.request(cx, id, member),
-            Callee::Any => self.request_any(cx, id),
-            Callee::Owner(key) => self.request_owner(cx, id, key),
-            Callee::Many => self.request_all(cx, id, members),
+        if waits_for_join {
+            self.table.wait_for_join(id);
+        } else {
+            self.start(cx, id, callee);
         }
         Ok(CallId(id))
+    }
+
+    /// Starts the calls that have waited for the join.
+    pub(crate) fn start_after_join(&mut self, cx: &mut Context) {
+        for id in self.table.take_before_join(cx.now) {
+            if let Some(call) = self.table.get(id) {
+                self.start(cx, id, call.to);
+            }
+        }
+    }
+
+    pub(crate) fn count_before_join(&self) -> usize {
+        self.table.count_before_join()
     }
 
     pub(crate) fn next_reply(&mut self, cx: &mut Context, call: CallId) -> Option<CallEvent> {
@@ -151,7 +178,26 @@ impl Calls {
 
 /// Requests.
 impl Calls {
+    fn start(&mut self, cx: &mut Context, id: u64, callee: Callee) {
+        match callee {
+            Callee::One(member) => self.request(cx, id, member),
+            Callee::Any => self.request_any(cx, id),
+            Callee::Owner(key) => self.request_owner(cx, id, key),
+            Callee::Many => self.request_many(cx, id),
+        }
+    }
+
+    /// Applies the selection of a call to the members that are known now.
+    fn select(&mut self, cx: &mut Context, id: u64) {
+        if let Some(call) = self.table.get_mut(id)
+            && let Some(selection) = &call.selection
+        {
+            call.among = cx.receivers_among(selection.borrowed(), &call.topic);
+        }
+    }
+
     fn request_any(&mut self, cx: &mut Context, id: u64) {
+        self.select(cx, id);
         let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
         // Waiting brings no other member after a rejection.
         let may_wait = call.tried.is_empty();
@@ -164,26 +210,29 @@ impl Calls {
         match member.or_else(|| choose(&self.balance, cx, &call.topic, among, &call.tried)) {
             Some(member) => self.request(cx, id, member),
             None if may_wait && self.wait(cx, id) => {}
-            None => self.fail(cx, id, None, CallErrorKind::NoHandler.into()),
+            None => self.fail(cx, id, None, explain(cx, CallErrorKind::NoHandler)),
         }
     }
 
-    /// Lets a call to one member wait for a member to ask. Returns `false` if it may not wait any longer.
+    /// Lets a call wait for a member to ask. Returns `false` if it may not wait any longer.
     ///
-    /// While a member that it could ask is restarting, it waits until its deadline, as it does after a crash.
+    /// One rule for all destinations: while a member that the call could ask is leaving, or has just left or exited, it
+    /// waits until its deadline, as it does after a crash that is not detected yet.
     fn wait(&mut self, cx: &Context, id: u64) -> bool {
         let Some(call) = self.table.get(id) else { return false };
-        let is_candidate = |member: &Member<'_>| match call.to {
-            Callee::One(callee) => member.name().id() == callee,
+        let is_candidate = |member: &Member<'_>| match (call.to, &call.selection) {
+            (Callee::One(callee), _) => member.name().id() == callee,
+            (_, Some(OwnedDest::Where(matches) | OwnedDest::AnyWhere(matches))) => matches(member),
+            (_, Some(_)) => true,
             _ => call.among.as_ref().is_none_or(|among| among.contains(&member.name().id())),
         };
         let mut all = cx.node.members().skip(1).chain(cx.node.departed());
         if call.options.waits_for_restart
-            && all.any(|member| may_restart(cx.now, &member) && is_candidate(&member))
+            && all.any(|member| may_restart(cx.now, &member, &call.topic) && is_candidate(&member))
         {
             self.table.wait_until_deadline(id);
         } else if call.among.is_some() && !call.waits_until_deadline() {
-            // A condition selects the members when the call starts, so no other one can follow.
+            // No member matches the condition, and none is expected.
             return false;
         }
         self.table.wait(cx.now, id)
@@ -203,15 +252,23 @@ impl Calls {
         }
     }
 
-    fn request_all(&mut self, cx: &mut Context, id: u64, members: Vec<MemberId>) {
-        if members.is_empty() {
-            let may_wait = self.table.get(id).is_some_and(|call| call.among.is_none());
-            let is_waiting = may_wait && self.table.wait(cx.now, id);
-            if !is_waiting {
-                self.time_out(cx, id, CallErrorKind::NoHandler);
-            }
-            return;
+    /// Sends a request to all members of a call's destination, or waits until there are some.
+    fn request_many(&mut self, cx: &mut Context, id: u64) {
+        self.select(cx, id);
+        let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
+        let mut members = cx.receivers_where(&call.topic, &|_| true);
+        if let Some(among) = &call.among {
+            let receivers: BTreeSet<MemberId> = members.into_iter().collect();
+            members = among.iter().copied().filter(|member| receivers.contains(member)).collect();
         }
+        if !members.is_empty() {
+            self.request_all(cx, id, members);
+        } else if !self.wait(cx, id) {
+            self.time_out(cx, id, CallErrorKind::NoHandler);
+        }
+    }
+
+    fn request_all(&mut self, cx: &mut Context, id: u64, members: Vec<MemberId>) {
         // First all numbers, then all requests: an immediate error must not end the call before the last member is
         // asked.
         let mut numbers = Vec::new();
@@ -327,7 +384,10 @@ impl Calls {
                 let busy = CallError::new(CallErrorKind::Busy, "the send queue to this member is full");
                 self.on_unsent(cx, number, sent.peer, &busy);
             }
-            Err(_) => self.on_unsent(cx, number, sent.peer, &CallErrorKind::Unreachable.into()),
+            Err(_) => {
+                let error = explain(cx, CallErrorKind::Unreachable);
+                self.on_unsent(cx, number, sent.peer, &error);
+            }
         }
     }
 
@@ -357,17 +417,14 @@ impl Calls {
             }
         }
         for id in self.table.take_waiting() {
-            match self.table.get(id).map(|call| (call.to, call.topic)) {
-                Some((Callee::Owner(key), _)) => self.request_owner(cx, id, key),
-                Some((Callee::Many, topic)) => {
-                    let members = cx.receivers_where(&topic, &|_| true);
-                    self.request_all(cx, id, members);
-                }
-                Some((Callee::One(member), _)) if cx.is_live(member) => {
+            match self.table.get(id).map(|call| call.to) {
+                Some(Callee::Owner(key)) => self.request_owner(cx, id, key),
+                Some(Callee::Many) => self.request_many(cx, id),
+                Some(Callee::One(member)) if cx.is_live(member) => {
                     let waiting = self.table.requests_of(id).into_iter().map(|(number, _)| number);
                     self.send_waiting(cx, waiting.collect());
                 }
-                Some((Callee::One(_), _)) => {
+                Some(Callee::One(_)) => {
                     self.wait(cx, id);
                 }
                 _ => self.request_any(cx, id),
@@ -420,6 +477,11 @@ impl Calls {
     }
 
     fn time_out(&mut self, cx: &mut Context, id: u64, kind: CallErrorKind) {
+        let error = if self.table.waits_for_join(id) {
+            CallError::new(CallErrorKind::Unreachable, "this member has not joined yet")
+        } else {
+            explain(cx, kind)
+        };
         let mut open = self.table.end(id);
         for (number, sent) in &mut open {
             if cx.links.lanes.has_request(sent.peer, *number) {
@@ -428,7 +490,7 @@ impl Calls {
             }
             self.cancel_request(cx, *number, sent);
         }
-        if self.table.time_out(id, kind, &open) {
+        if self.table.time_out(id, error, &open) {
             cx.ready.push_back(id);
         }
     }
@@ -440,6 +502,24 @@ impl Calls {
 
     pub(crate) fn remove_member(&mut self, member: MemberId) {
         self.balance.remove_member(member);
+    }
+}
+
+/// Returns whether this member can take a message or a call itself, whichever other members there are.
+pub(crate) fn is_served_locally(cx: &mut Context, to: Dest<'_>, topic: &TopicId) -> bool {
+    match to.borrowed() {
+        Dest::One(member) => member == cx.id,
+        Dest::Any => cx.receivers_where(topic, &|_| true).contains(&cx.id),
+        Dest::AnyWhere(matches) => cx.receivers_where(topic, matches).contains(&cx.id),
+        _ => false,
+    }
+}
+
+/// Returns an error of this kind, with the cause if this member could not join.
+fn explain(cx: &Context, kind: CallErrorKind) -> CallError {
+    match &cx.join {
+        JoinStatus::Failed(error) if !kind.may_have_run() => CallError::new(kind, &error.to_string()),
+        _ => kind.into(),
     }
 }
 

@@ -9,7 +9,9 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use super::options::{CallEvent, CallOptions};
 use crate::call_error::{CallError, CallErrorKind};
-use crate::owners::ShardKey;
+use crate::dest::OwnedDest;
+use crate::links::FIRST_BARRIER;
+use crate::owners::{ShardKey, mix};
 use crate::parts::{ReceivedParts, part_size};
 use crate::topic::{TopicId, TopicKey};
 
@@ -31,6 +33,8 @@ pub(crate) struct Call {
     pub(crate) tries: usize,
     /// The members that may be asked; `None` for all.
     pub(crate) among: Option<Vec<MemberId>>,
+    /// The destination that selects them, unless its condition was borrowed.
+    pub(crate) selection: Option<OwnedDest>,
     /// Members to which a connection broke after they had the request. It may have run there, whatever others respond.
     pub(crate) lost: Vec<MemberId>,
     /// The last rejection by the owner of the key.
@@ -85,6 +89,7 @@ impl Call {
             tried: Vec::new(),
             tries: 0,
             among: None,
+            selection: None,
             lost: Vec::new(),
             rejection: None,
             caller: None,
@@ -121,12 +126,12 @@ impl Call {
     }
 
     /// Adds the reply for the requests that are still open at a deadline.
-    fn time_out(&mut self, kind: CallErrorKind, open: &[(u32, SentRequest)]) {
+    fn time_out(&mut self, error: CallError, open: &[(u32, SentRequest)]) {
         let mut unanswered = open.iter().flat_map(|(_, sent)| &sent.to).copied();
         let reply = match (self.to, self.rejection.take()) {
             (Callee::Many, _) => {
-                if kind == CallErrorKind::NoHandler {
-                    self.replies.push_back(CallEvent::error(None, kind.into()));
+                if !error.kind().may_have_run() {
+                    self.replies.push_back(CallEvent::error(None, error));
                 }
                 CallEvent::Done { unanswered: unanswered.collect() }
             }
@@ -135,8 +140,8 @@ impl Call {
             }
             _ => {
                 // The member has not accepted the request, so it has not run.
-                let error = open.iter().find_map(|(_, sent)| sent.waits_for.clone());
-                CallEvent::error(unanswered.next(), error.unwrap_or_else(|| kind.into()))
+                let rejection = open.iter().find_map(|(_, sent)| sent.waits_for.clone());
+                CallEvent::error(unanswered.next(), rejection.unwrap_or(error))
             }
         };
         self.replies.push_back(self.correct_if_lost(reply));
@@ -167,6 +172,8 @@ pub(crate) struct CallTable {
     deadlines: BTreeSet<(Instant, u64)>,
     /// Calls that wait for a member to ask.
     waiting: BTreeSet<u64>,
+    /// Calls that wait for the join.
+    before_join: BTreeSet<u64>,
 }
 
 #[derive(Clone)]
@@ -186,6 +193,12 @@ pub(crate) struct SentRequest {
 
 /// Calls.
 impl CallTable {
+    /// Each run starts at another number, so that it does not take a late response to an earlier run for its own.
+    pub(crate) fn new(epoch: Epoch) -> Self {
+        // 27 bits, so that a number takes four bytes on the wire.
+        Self { last_number: u32::try_from(mix(epoch.get()) >> 37).unwrap_or(0), ..Self::default() }
+    }
+
     pub(crate) fn has_room(&self) -> bool {
         self.all.len() < CALLS_MAX
     }
@@ -231,6 +244,28 @@ impl CallTable {
         }
     }
 
+    pub(crate) fn wait_for_join(&mut self, id: u64) {
+        self.before_join.insert(id);
+    }
+
+    /// Returns the calls that have waited for the join. Their time to wait for a handler starts now.
+    pub(crate) fn take_before_join(&mut self, now: Instant) -> BTreeSet<u64> {
+        for id in &self.before_join {
+            if let Some(call) = self.all.get_mut(id) {
+                call.handler_deadline = call.deadline.min(now + call.options.wait_for_handler);
+            }
+        }
+        core::mem::take(&mut self.before_join)
+    }
+
+    pub(crate) fn count_before_join(&self) -> usize {
+        self.before_join.len()
+    }
+
+    pub(crate) fn waits_for_join(&self, id: u64) -> bool {
+        self.before_join.contains(&id)
+    }
+
     pub(crate) fn take_waiting(&mut self) -> BTreeSet<u64> {
         core::mem::take(&mut self.waiting)
     }
@@ -265,9 +300,9 @@ impl CallTable {
 
     /// Adds the last reply of a call that [`end`](Self::end) has ended with these requests. Returns whether to wake the
     /// program.
-    pub(crate) fn time_out(&mut self, id: u64, kind: CallErrorKind, open: &[(u32, SentRequest)]) -> bool {
+    pub(crate) fn time_out(&mut self, id: u64, error: CallError, open: &[(u32, SentRequest)]) -> bool {
         let Some(call) = self.all.get_mut(&id) else { return false };
-        call.time_out(kind, open);
+        call.time_out(error, open);
         core::mem::take(&mut call.is_awaited)
     }
 
@@ -279,6 +314,7 @@ impl CallTable {
         self.deadlines.remove(&(call.deadline, id));
         self.deadlines.remove(&(call.handler_deadline, id));
         self.waiting.remove(&id);
+        self.before_join.remove(&id);
         let open = core::mem::take(&mut call.open).into_iter();
         open.filter_map(|number| Some((number, self.requests.remove(&number)?))).collect()
     }
@@ -328,7 +364,7 @@ impl CallTable {
     ) -> u32 {
         loop {
             self.last_number = self.last_number.wrapping_add(1);
-            if !self.requests.contains_key(&self.last_number) {
+            if self.last_number < FIRST_BARRIER && !self.requests.contains_key(&self.last_number) {
                 break;
             }
         }

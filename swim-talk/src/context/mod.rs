@@ -5,15 +5,16 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Epoch, Instant, Member, MemberId, Node, State};
+use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId, Node, State};
 
 use crate::config::TalkConfig;
 use crate::context::delivery::LateReads;
 use crate::context::routing::Relays;
 use crate::context::schemas::Schemas;
 use crate::dest::{Dest, SendError};
+use crate::header::Cargo;
 use crate::inbox::Inboxes;
-use crate::links::{LinkContext, Links};
+use crate::links::{LinkContext, Links, Tally};
 use crate::owners::ShardKey;
 use crate::stats::TalkStats;
 use crate::subscriptions::{Subscriptions, can_forward, can_talk};
@@ -38,6 +39,7 @@ pub(crate) struct Context {
     pub(crate) config: TalkConfig,
     pub(crate) stats: TalkStats,
     pub(crate) now: Instant,
+    pub(crate) join: JoinStatus,
     pub(crate) lifecycle: Lifecycle,
     /// The inbox of the key-values, whose requests are accepted until this member has left.
     pub(crate) served_while_leaving: Option<u64>,
@@ -57,8 +59,10 @@ pub(crate) struct Context {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lifecycle {
     Running,
-    /// Open requests are answered until this time. New ones are rejected.
-    Draining(Instant),
+    /// Open requests are answered, and new ones are rejected.
+    Serving,
+    /// Messages in flight are delivered, and the program can send no new ones.
+    Sending,
     /// The node is leaving the cluster.
     Leaving,
 }
@@ -68,6 +72,7 @@ impl Context {
         Self {
             id: node.local().name().id(),
             now: node.now(),
+            join: node.join_status(),
             node,
             config,
             stats: TalkStats::default(),
@@ -91,6 +96,20 @@ impl Context {
 
     pub(crate) fn is_running(&self) -> bool {
         self.lifecycle == Lifecycle::Running
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
+        matches!(self.join, JoinStatus::Joining { .. })
+    }
+
+    /// Returns whether the program may still send messages. Handlers may while this member leaves.
+    pub(crate) fn accepts_messages(&self) -> bool {
+        matches!(self.lifecycle, Lifecycle::Running | Lifecycle::Serving)
+    }
+
+    /// Records that a message was accepted for a member, and will not reach it.
+    pub(crate) fn lose(&mut self, member: MemberId, cargo: Cargo) {
+        self.links.lose(member, Tally::of(cargo, 1));
     }
 
     pub(crate) fn next_id(&mut self) -> u64 {
@@ -127,6 +146,7 @@ impl Context {
     pub(crate) fn receivers_among(&mut self, to: Dest<'_>, topic: &TopicId) -> Option<Vec<MemberId>> {
         match to {
             Dest::AnyWhere(matches) | Dest::Where(matches) => Some(self.receivers_where(topic, matches)),
+            Dest::Owned(owned) => self.receivers_among(owned.borrowed(), topic),
             Dest::Nearest(count) => {
                 let mut members = self.receivers_where(topic, &|_| true);
                 members.retain(|&member| member != self.id);

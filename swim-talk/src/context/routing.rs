@@ -16,7 +16,7 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::header::{HOPS_MAX, Header, Payload};
+use crate::header::{Cargo, HOPS_MAX, Header, Payload};
 use crate::links::{Lane, QueueError};
 use crate::owners::mix;
 use crate::stats::count;
@@ -140,7 +140,7 @@ impl Context {
                 self.push_on_any_lane(member, payload.clone())
             };
             if sent.is_err() {
-                count(&mut self.stats.messages_lost);
+                self.give_up(member, payload.cargo);
             }
             return;
         };
@@ -149,23 +149,30 @@ impl Context {
         let (from, message) = match wrapped.unwrap_forwarded(author) {
             Some(message) if hops < HOPS_MAX && !receivers.is_empty() => (message.from, message.to_payload()),
             // It is malformed, has no hop left, or was on its last one.
-            _ => return count(&mut self.stats.messages_lost),
+            _ => return self.give_up(member, payload.cargo),
         };
         let (own, others): (Vec<_>, Vec<_>) = receivers.into_iter().partition(|&receiver| receiver == member);
         if own.is_empty() {
             // The member was only the relay.
             for receiver in others {
                 if self.relay(receiver, hops + 1, &message).is_err() {
-                    count(&mut self.stats.messages_lost);
+                    self.give_up(receiver, payload.cargo);
                 }
             }
             return;
         }
         // The member was a receiver that should have forwarded the message to the others.
-        self.fan_out((from, hops), 0, others, &message);
-        if from != self.id || self.relay(member, hops + 1, &message).is_err() {
-            count(&mut self.stats.messages_lost);
+        for receiver in self.fan_out((from, hops), 0, others, &message) {
+            self.lose(receiver, payload.cargo);
         }
+        if from != self.id || self.relay(member, hops + 1, &message).is_err() {
+            self.give_up(member, payload.cargo);
+        }
+    }
+
+    fn give_up(&mut self, member: MemberId, cargo: Cargo) {
+        count(&mut self.stats.messages_lost);
+        self.lose(member, cargo);
     }
 }
 

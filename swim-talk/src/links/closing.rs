@@ -5,6 +5,7 @@ use core::time::Duration;
 use swim_core::{Epoch, Instant, MemberId, StreamId};
 
 use super::dial::{DialInput, DialState};
+use super::in_flight::Tally;
 use super::queue::{Lane, LaneKey};
 use super::send::{Announce, Command, WriteState};
 use super::state::{DELIVERED_AFTER, Ending, Input, Loss};
@@ -143,8 +144,15 @@ impl<T: Transport> Links<T> {
     }
 
     /// Removes a link whose stream has ended, or ends with the command that is executed.
-    pub(super) fn remove(&mut self, stream: StreamId) {
-        let Some(link) = self.links.remove(&stream) else { return violated!("a stream in use has a link") };
+    pub(super) fn remove(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(mut link) = self.links.remove(&stream) else {
+            return violated!("a stream in use has a link");
+        };
+        // Rule "arrived means confirmed".
+        self.lose_unconfirmed(cx.now, &mut link);
+        if link.reassembly.len() > 0 {
+            count(&mut cx.stats.messages_cut);
+        }
         self.deadlines.retain(|(_, deadline)| deadline.stream() != Some(stream));
         self.incomplete -= link.reassembly.len();
         self.detach(stream, link.lane_key());
@@ -168,8 +176,9 @@ impl<T: Transport> Links<T> {
                 count(&mut cx.stats.links_broken);
                 self.events.push_back(LinkEvent::Broken(key.0));
                 // Rule "at most once": a request that was partly sent is reported as lost, so it must not be sent again.
-                if self.lanes.drop_partial(key) {
+                if let Some(cargo) = self.lanes.drop_partial(key) {
                     count(&mut cx.stats.messages_lost);
+                    self.lose(key.0, Tally::of(cargo, 1));
                 }
                 self.step_dial(cx, key, DialInput::LinkEnded);
             }
@@ -190,6 +199,10 @@ impl<T: Transport> Links<T> {
         };
         for stream in self.streams_where(is_older) {
             self.step(cx, stream, Input::Break);
+        }
+        // Also if the link of those calls has broken before. Earlier releases number the calls of each run from 1.
+        for lane in Lane::ALL {
+            self.lanes.drop_replies_before((member, lane), epoch);
         }
     }
 

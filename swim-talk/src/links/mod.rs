@@ -26,9 +26,12 @@
 //! * **In order.** A message overtakes an earlier one of its lane only if the sender gets a [`LinkEvent`].
 //! * **No silent loss.** A message arrives, or is returned, or its sender gets a [`LinkEvent`] after it was written.
 //!   Without receipts there is one exception: a link that this end closes while its connection hangs.
+//! * **Arrived means confirmed.** A message of the program is [in flight](in_flight) until its peer has confirmed it,
+//!   or it is counted as lost.
 //! * **Nothing after FIN.** No message is written after the peer's FIN: its process may have been killed.
 //! * **No earlier epoch.** When a later epoch of a member becomes known, its established links take no further
-//!   message. The stream of a member that has restarted can seem open for minutes.
+//!   message, and queued replies to its calls are dropped. The stream of a member that has restarted can seem open
+//!   for minutes.
 //! * **A stall loses nothing.** If a connection stops without an error and a new one works, all messages arrive, and
 //!   no call fails. Both members need receipts for that, and neither may close the link as idle meanwhile.
 //! * **Replaced only by a working link.** A link is retired only if it is still stalled when the handshake of the next
@@ -37,6 +40,7 @@
 
 mod closing;
 mod dial;
+mod in_flight;
 mod opening;
 mod queue;
 mod receipts;
@@ -56,6 +60,8 @@ use swim_codec::LinkMessages;
 use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 
 use self::dial::DialInput;
+use self::in_flight::Unreceipted;
+pub(crate) use self::in_flight::{FIRST_BARRIER, Tally, Ticket};
 pub(crate) use self::queue::{Lane, QueueError};
 use self::queue::{LaneKey, LaneState, Lanes, Queued};
 use self::receipts::{RECEIPTS_VERSION, Receipts};
@@ -86,6 +92,10 @@ pub(crate) struct Links<T: Transport = Node> {
     pub(crate) events: VecDeque<LinkEvent>,
     /// Address of this member when the links were last checked.
     addr: Option<Addr>,
+    /// Messages that may not have arrived, by their receiver, until a flush learns of them.
+    pub(crate) lost: BTreeMap<MemberId, Tally>,
+    /// Set while a flush waits.
+    is_flushing: bool,
 }
 
 /// A failure that concerns messages.
@@ -153,6 +163,7 @@ struct Link<W> {
     urgent: Urgent,
     /// `None` unless the peer has announced a version with receipts.
     receipts: Option<Receipts>,
+    unreceipted: Unreceipted,
     reassembly: Reassembly,
 }
 
@@ -181,6 +192,7 @@ impl<W: Wire> Link<W> {
             announce: Announce::WithFirstMessage,
             urgent: Urgent::Nothing,
             receipts: None,
+            unreceipted: Unreceipted::default(),
             reassembly: Reassembly::None,
         }
     }
@@ -248,7 +260,7 @@ impl<T: Transport> Links<T> {
                 self.on_ended(cx, key, ending);
             }
             Verdict::Remove(ending) => {
-                self.remove(stream);
+                self.remove(cx, stream);
                 self.on_ended(cx, key, ending);
             }
         }
@@ -439,6 +451,8 @@ impl<T: Transport> Default for Links<T> {
             deadlines: BTreeSet::new(),
             events: VecDeque::new(),
             addr: None,
+            lost: BTreeMap::new(),
+            is_flushing: false,
         }
     }
 }

@@ -267,7 +267,9 @@ impl<T: Transport> Links<T> {
         count(&mut cx.stats.links_opened);
         self.deadlines.insert((cx.now + cx.config.link_idle, LinkDeadline::Idle(stream)));
         // Rule "in order": a lane keeps its carrier. The new link may still have to announce itself.
-        let carrier = *self.lanes.get_or_insert(key).carrier.get_or_insert(stream);
+        let lane = self.lanes.get_or_insert(key);
+        lane.epoch = lane.epoch.max(Some(epoch));
+        let carrier = *lane.carrier.get_or_insert(stream);
         let input = match stream {
             StreamId::Dialed(_) => DialInput::Completed,
             StreamId::Accepted(_) => DialInput::Accepted,

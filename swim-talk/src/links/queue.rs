@@ -5,10 +5,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_codec::{FrameWriter, PAYLOAD_OVERHEAD};
-use swim_core::{Instant, MemberId, StreamId};
+use swim_core::{Epoch, Instant, MemberId, StreamId};
 
 use super::dial::DialState;
-use crate::header::{HEADER_MAX, Payload, Received};
+use super::in_flight::Ticket;
+use crate::header::{Cargo, HEADER_MAX, Payload, Received};
 use crate::message::Run;
 
 /// Maximum number of bytes queued on one lane.
@@ -60,6 +61,8 @@ pub(crate) struct Lanes {
     pub(crate) extra_per_lane: usize,
     /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
     pub(crate) has_long_messages: bool,
+    /// Ticket of the last message that was queued.
+    pub(crate) last_ticket: Ticket,
 }
 
 #[derive(Default)]
@@ -69,6 +72,8 @@ pub(super) struct LaneState {
     /// The link that carries the queue.
     pub(super) carrier: Option<StreamId>,
     pub(super) dial: DialState,
+    /// Epoch of the member for which replies are queued.
+    pub(super) epoch: Option<Epoch>,
 }
 
 impl LaneState {
@@ -92,7 +97,8 @@ impl LaneState {
     }
 
     fn has_room_for_long(&self, size: usize) -> bool {
-        let long = |queued: &Queued| if let Queued::Long(payload) = queued { payload.size() } else { 0 };
+        let long =
+            |queued: &Queued| if let Content::Long(payload) = &queued.content { payload.size() } else { 0 };
         let queued: usize = self.queue.messages.iter().map(long).sum();
         queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
     }
@@ -145,7 +151,8 @@ impl Lanes {
         if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
             return Err(QueueError::Unreachable(payload));
         }
-        let queued = if is_long { Queued::Long(payload) } else { Queued::One(payload) };
+        let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
+        let queued = Queued { content, ticket: self.last_ticket.next() };
         self.queued += queued.size();
         lane.queue.push(queued);
         Ok(lane)
@@ -157,7 +164,7 @@ impl Lanes {
             violated!("a burst ends before its lanes change");
             return None;
         };
-        let run = Queued::Run(run);
+        let run = Queued { content: Content::Run(run), ticket: self.last_ticket.next() };
         self.queued += run.size();
         lane.queue.push(run);
         lane.carrier
@@ -198,9 +205,23 @@ impl Lanes {
         lanes.any(|lane| lane.queue.request_position(call).is_some())
     }
 
-    /// Removes the first message if a part of it was sent. Returns whether one was removed.
-    pub(super) fn drop_partial(&mut self, key: LaneKey) -> bool {
-        self.update(key, |queue| queue.sent > 0 && queue.pop().is_some()) == Some(true)
+    pub(super) fn has_partial(&self, key: LaneKey) -> bool {
+        self.get(key).is_some_and(LaneState::has_partial)
+    }
+
+    /// Removes the first message if a part of it was sent, and returns what it carried.
+    pub(super) fn drop_partial(&mut self, key: LaneKey) -> Option<Cargo> {
+        let partial = self.update(key, |queue| if queue.sent > 0 { queue.pop() } else { None })?;
+        Some(partial?.cargo())
+    }
+
+    /// Removes the replies that were queued for a member before it restarted in this epoch.
+    pub(super) fn drop_replies_before(&mut self, key: LaneKey, epoch: Epoch) {
+        let Some(lane) = self.all.get_mut(&key) else { return };
+        if lane.epoch.is_some_and(|before| before < epoch) {
+            lane.epoch = Some(epoch);
+            self.update(key, |queue| queue.take_where(Payload::is_reply));
+        }
     }
 
     /// Sends the first message from its start again: the next link does not have the part that was sent.
@@ -210,7 +231,7 @@ impl Lanes {
 
     /// Removes and returns the requests that are still queued.
     pub(super) fn take_requests(&mut self, key: LaneKey) -> Vec<Payload> {
-        self.update(key, Queue::take_requests).unwrap_or_default()
+        self.update(key, |queue| queue.take_where(|payload| payload.request().is_some())).unwrap_or_default()
     }
 
     /// Removes and returns all messages of a lane.
@@ -255,6 +276,10 @@ impl Lanes {
         queued
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (LaneKey, &LaneState)> {
+        self.all.iter().map(|(&key, lane)| (key, lane))
+    }
+
     pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
         self.all.keys().map(|&(member, _)| member)
     }
@@ -271,7 +296,13 @@ struct Queue {
 }
 
 #[cfg_attr(test, derive(Clone, Hash))]
-pub(super) enum Queued {
+pub(super) struct Queued {
+    content: Content,
+    pub(super) ticket: Ticket,
+}
+
+#[cfg_attr(test, derive(Clone, Hash))]
+enum Content {
     One(Payload),
     Long(Payload),
     /// Encoded messages that are written in one frame.
@@ -281,23 +312,28 @@ pub(super) enum Queued {
 impl Queued {
     /// Returns at least the length on the wire, in bytes. A long message has its own limit, and counts only its header.
     fn size(&self) -> usize {
-        match self {
-            Self::One(payload) => payload.size(),
-            Self::Long(_) => HEADER_MAX,
-            Self::Run(run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
+        match &self.content {
+            Content::One(payload) => payload.size(),
+            Content::Long(_) => HEADER_MAX,
+            Content::Run(run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
         }
     }
 
     /// Returns the number of messages, and of their bytes in memory.
     pub(super) fn count_and_len(&self) -> (u64, usize) {
-        match self {
-            Self::One(payload) | Self::Long(payload) => (1, payload.size()),
-            Self::Run(run) => (run.len() as u64, run.total_len()),
+        match &self.content {
+            Content::One(payload) | Content::Long(payload) => (1, payload.size()),
+            Content::Run(run) => (run.len() as u64, run.total_len()),
         }
     }
 
     pub(super) fn payload(&self) -> Option<&Payload> {
-        if let Self::One(payload) | Self::Long(payload) = self { Some(payload) } else { None }
+        if let Content::One(payload) | Content::Long(payload) = &self.content { Some(payload) } else { None }
+    }
+
+    pub(super) fn cargo(&self) -> Cargo {
+        // Only published messages form a run.
+        self.payload().map_or(Cargo::Message, |payload| payload.cargo)
     }
 
     fn request(&self) -> Option<u32> {
@@ -319,9 +355,9 @@ impl Queue {
         };
         let mut payloads = Vec::new();
         for queued in self.messages {
-            match queued {
-                Queued::One(payload) | Queued::Long(payload) => payloads.push(payload),
-                Queued::Run(run) => payloads.extend(run.iter().filter_map(decode)),
+            match queued.content {
+                Content::One(payload) | Content::Long(payload) => payloads.push(payload),
+                Content::Run(run) => payloads.extend(run.iter().filter_map(decode)),
             }
         }
         payloads
@@ -331,7 +367,7 @@ impl Queue {
     fn push_front(&mut self, payload: Payload) {
         if self.sent == 0 {
             self.bytes += payload.size();
-            self.messages.push_front(Queued::One(payload));
+            self.messages.push_front(Queued { content: Content::One(payload), ticket: Ticket::default() });
         }
     }
 
@@ -358,26 +394,25 @@ impl Queue {
         request.is_some()
     }
 
-    fn take_requests(&mut self) -> Vec<Payload> {
-        let mut requests = Vec::new();
+    /// Removes and returns the messages that match, except for one that is partly sent.
+    fn take_where(&mut self, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
+        let mut taken = Vec::new();
         for queued in self.messages.split_off(self.partial().min(self.messages.len())) {
-            match queued {
-                Queued::One(payload) | Queued::Long(payload) if payload.request().is_some() => {
-                    requests.push(payload);
-                }
-                other => self.messages.push_back(other),
+            match queued.payload() {
+                Some(payload) if matches(payload) => taken.push(payload.clone()),
+                _ => self.messages.push_back(queued),
             }
         }
         self.bytes = self.messages.iter().map(Queued::size).sum();
-        requests
+        taken
     }
 
     fn fill(&mut self, frame: &mut FrameWriter<'_>, mut written: impl FnMut(Queued)) {
         while let Some(first) = self.messages.front() {
-            let parts = match first {
-                Queued::One(payload) | Queued::Long(payload) => payload.encoded_parts(),
-                Queued::Run(_) if first.size() > frame.remaining() => return,
-                Queued::Run(run) => {
+            let parts = match &first.content {
+                Content::One(payload) | Content::Long(payload) => payload.encoded_parts(),
+                Content::Run(_) if first.size() > frame.remaining() => return,
+                Content::Run(run) => {
                     for message in run.iter() {
                         let _fits = frame.push_payload(&[message]);
                     }

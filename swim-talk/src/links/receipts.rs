@@ -9,6 +9,7 @@ use core::time::Duration;
 
 use swim_core::{Instant, StreamId};
 
+use super::in_flight::Tally;
 use super::queue::Queued;
 use super::receive::Arrived;
 use super::send::Urgent;
@@ -44,10 +45,17 @@ pub(super) struct Outbound {
     bytes: usize,
     /// Number of messages that were written before the first of `messages`.
     first: u64,
+    /// Those of them that were dropped for lack of room, and not confirmed.
+    dropped: Tally,
+    last_input: LastInput,
     /// Time of the last byte that arrived, or of the first write since all was confirmed.
     progress: Instant,
     timer: StallTimer,
 }
+
+/// Time of the last byte that arrived. Only a flush depends on it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct LastInput(Instant);
 
 /// State of [`LinkDeadline::Stalled`].
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -76,6 +84,9 @@ impl Outbound {
 
     pub(super) fn push(&mut self, queued: Queued) {
         while self.bytes > UNCONFIRMED_MAX {
+            if let Some(oldest) = self.messages.front() {
+                self.dropped.add(oldest);
+            }
             self.pop();
         }
         self.bytes += queued.count_and_len().1;
@@ -93,7 +104,25 @@ impl Outbound {
         while self.first < received && !self.messages.is_empty() {
             self.pop();
         }
+        if self.first <= received {
+            self.dropped = Tally::default();
+        }
         self.first == received
+    }
+
+    pub(super) fn dropped(&self) -> Tally {
+        self.dropped
+    }
+
+    /// Counts all messages that are not confirmed.
+    pub(super) fn tally(&self) -> Tally {
+        let mut tally = self.dropped;
+        self.messages.iter().for_each(|queued| tally.add(queued));
+        tally
+    }
+
+    pub(super) fn last_input(&self) -> Instant {
+        self.last_input.0
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -212,6 +241,7 @@ impl<T: Transport> Links<T> {
             outbound.timer = StallTimer::Running;
         }
         outbound.progress = now;
+        outbound.last_input = LastInput(now);
         if let Some(received) = arrived.receipt {
             outbound.confirm(received);
         }

@@ -59,7 +59,7 @@ pub(super) struct Resume {
 pub(super) struct Handover {
     stream: StreamId,
     pub(super) own: Resume,
-    outbound: Outbound,
+    pub(super) outbound: Outbound,
     /// Whether it carried the messages of its lane to the end. Otherwise later ones have overtaken it.
     was_carrier: bool,
 }
@@ -281,6 +281,8 @@ impl<T: Transport> Links<T> {
             Some(receipts) => (mem::take(&mut receipts.outbound), receipts.inbound.received()),
             None => (Outbound::default(), 0),
         };
+        // The next link repeats a message that was partly received.
+        self.incomplete -= mem::take(&mut link.reassembly).len();
         let own = Resume { link: link.wire.id(), received };
         let was_carrier = self.lanes.carrier(key) == Some(stream);
         if was_carrier {
@@ -318,6 +320,7 @@ impl<T: Transport> Links<T> {
     /// Rule "no silent loss": the unconfirmed messages of the retired link are not sent again.
     pub(super) fn fail_handover(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, handover: &Handover) {
         self.events.push_back(LinkEvent::Broken(key.0));
+        self.lose(key.0, handover.outbound.tally());
         self.abort_retired(cx, handover);
     }
 

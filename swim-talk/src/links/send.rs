@@ -86,8 +86,14 @@ impl<T: Transport> Links<T> {
         match lane.carrier {
             Some(stream) => self.schedule_write(stream),
             // The check avoids a search for each message.
-            None if lane.dial.is_pending() => {}
-            None => self.step_dial(&mut cx, key, DialInput::Queued),
+            None if lane.dial.is_pending() && lane.epoch.is_some() => {}
+            None => {
+                // Rule "no earlier epoch": a reply is for the run that has a link now.
+                let epoch = self.epoch_of(to).or_else(|| cx.node.epoch_of(to));
+                let lane = self.lanes.get_or_insert(key);
+                lane.epoch = lane.epoch.or(epoch);
+                self.step_dial(&mut cx, key, DialInput::Queued);
+            }
         }
         Ok(())
     }
@@ -139,7 +145,7 @@ impl<T: Transport> Links<T> {
                 Some(Transmit::Finish { stream })
             }
             Command::Abort(stream) if self.owns(stream) => {
-                self.remove(stream);
+                self.remove(cx, stream);
                 Some(Transmit::Abort { stream })
             }
             Command::Abort(_) => None,
@@ -165,11 +171,17 @@ impl<T: Transport> Links<T> {
         };
         let must_announce = matches!(link.announce, Announce::Now { .. } | Announce::Again);
         let urgent = mem::replace(&mut link.urgent, Urgent::Nothing);
+        // Not between the fragments of a message.
+        let barrier = if self.is_flushing && link.state.can_carry() && !self.lanes.has_partial(key) {
+            link.unreceipted.next_barrier(link.lane)
+        } else {
+            None
+        };
         // Rule "nothing at rest": no frame without a reason.
-        if !has_messages && !must_announce && urgent == Urgent::Nothing {
+        if !has_messages && !must_announce && urgent == Urgent::Nothing && barrier.is_none() {
             return false;
         }
-        let is_probe = urgent == Urgent::Probe;
+        let is_probe = urgent == Urgent::Probe || self.is_flushing && has_messages;
         if let Some(receipts) = &mut link.receipts
             && (has_messages || is_probe)
             && receipts.outbound.await_receipt(cx.now)
@@ -200,14 +212,18 @@ impl<T: Transport> Links<T> {
             // A peer without receipts skips a probe, but its system resets a link that it no longer has.
             None => (0, false),
         };
-        if is_owed || urgent != Urgent::Nothing {
+        if is_owed || is_probe || urgent != Urgent::Nothing {
             let _fits = frame.push_receipt(received, is_probe);
+        }
+        if let Some(barrier) = barrier {
+            let _fits = frame.push_payload(&barrier.encoded_parts());
         }
         if has_messages {
             self.lanes.fill(key, &mut frame, |written| {
                 // Rule "a stall loses nothing": a message is kept until a receipt covers it.
-                if let Some(receipts) = &mut link.receipts {
-                    receipts.outbound.push(written);
+                match &mut link.receipts {
+                    Some(receipts) => receipts.outbound.push(written),
+                    None => link.unreceipted.add(cx.now, &written),
                 }
             });
         }

@@ -30,7 +30,7 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::header::{HEADER_MAX, Header, Payload, Prefix, SeqNo, decode_topics};
+use crate::header::{Cargo, HEADER_MAX, Header, Payload, Prefix, SeqNo, decode_topics};
 use crate::links::Lane;
 use crate::message::RunBuilder;
 use crate::names;
@@ -186,14 +186,24 @@ impl Publisher {
         body: &Bytes,
     ) -> usize {
         if receivers.len() <= cx.config.max_direct {
-            let mut send = |&member: &MemberId| self.send_to(cx, member, topic, name, body.clone()).is_ok();
-            return receivers.iter().filter(|member| send(member)).count();
+            let mut reached = 0;
+            for member in receivers {
+                match self.send_to(cx, member, topic, name, body.clone()) {
+                    Ok(()) => reached += 1,
+                    Err(_) => cx.lose(member, Cargo::Message),
+                }
+            }
+            return reached;
         }
         // Forwarders send the same message to all, so it cannot have the next number of each member.
         let ids: Vec<TopicKey> = names::with_parents(topic, name).collect();
         let payload = Payload::to_subscribers(topic.raw(), &ids, SeqNo::default(), body.clone());
         let count = receivers.len();
-        count - cx.fan_out((cx.id, 0), 0, receivers, &payload).len()
+        let unsent = cx.fan_out((cx.id, 0), 0, receivers, &payload);
+        for &member in &unsent {
+            cx.lose(member, Cargo::Message);
+        }
+        count - unsent.len()
     }
 
     /// Sends a message to all subscribers, and returns their number and the message. Returns [`SendError::Full`], and
@@ -258,6 +268,7 @@ impl Publisher {
             unsent.extend(cx.fan_out((cx.id, 0), 0, forwarded, &payload));
         }
         for member in unsent {
+            cx.lose(member, payload.cargo);
             self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);
         }
         Ok((receivers.members.len(), payload))
@@ -487,6 +498,11 @@ impl Publisher {
         }
     }
 
+    /// Lets all waiting programs try again.
+    pub(crate) fn wake_all(&mut self, cx: &mut Context) {
+        cx.ready.extend(self.waiting.drain(..).map(|(_, id)| id));
+    }
+
     fn schedule_retry(&mut self, at: Instant) {
         self.retry = Some(self.retry.map_or(at, |retry| retry.min(at)));
     }
@@ -500,8 +516,7 @@ impl Publisher {
             Some(at) if at <= cx.now => self.retry = None,
             _ => return,
         }
-        let waiting = core::mem::take(&mut self.waiting);
-        cx.ready.extend(waiting.into_iter().map(|(_, id)| id));
+        self.wake_all(cx);
         self.send_last_seq_nos(cx);
     }
 }
@@ -622,6 +637,14 @@ impl Publisher {
         let salt = u64::from(unconfirmed.repeats) + 1;
         let _unsent = cx.fan_out((cx.id, 0), salt, to, &self.last_seq_no(cx, key));
         count
+    }
+
+    /// Returns the first and last sequence number of each recent series to a member, those of the latest series first.
+    pub(crate) fn seq_nos(&self, cx: &Context, member: MemberId) -> Vec<[Payload; 2]> {
+        let mut series = self.series_since(member, cx.now - RECENT);
+        series.sort_by_key(|key| core::cmp::Reverse(self.series.get(key).map(|series| series.last_sent)));
+        let both = |key| Some([self.first_seq_no(cx, member, key)?, self.last_seq_no(cx, key)]);
+        series.into_iter().filter_map(both).collect()
     }
 
     /// Returns the series of a member with a message since that time.

@@ -26,8 +26,8 @@ use crate::store::wire::{Offer, Part, Request, Restart};
 pub(super) enum Received {
     /// A complete update, and the input that it is for the copy.
     Update(Part, Input),
-    /// A request for updates; `None` if it is malformed.
-    Request(RequestId, Option<Request>),
+    /// A request for updates, and whether it is only for their versions; `None` if it is malformed.
+    Request(RequestId, Option<(Request, bool)>),
     Offers {
         from: MemberId,
         offers: Vec<Offer>,
@@ -44,7 +44,7 @@ impl Received {
     /// Translates a message of the topic: a request, a broadcast or a publication.
     pub(super) fn from_message(cx: &Context, message: &Message) -> Self {
         if let Some(request) = message.request {
-            return Self::Request(request.id, postcard::from_bytes(&message.body).ok());
+            return Self::Request(request.id, Request::decode(&message.body));
         }
         // Only broadcasts have a stamp, and no update is as short as an id.
         if message.stamp.is_some()
@@ -100,7 +100,7 @@ pub(super) fn announce(cx: &mut Context, version: Version) -> Result<(), Registe
 }
 
 /// Returns the version in a member's register.
-fn announced(member: &Member<'_>) -> Option<Version> {
+pub(super) fn announced(member: &Member<'_>) -> Option<Version> {
     let (run, number) = member.register(REGISTER)?.split_first_chunk()?;
     Some(Version { run: u64::from_be_bytes(*run), number: u64::from_be_bytes(*number.first_chunk()?) })
 }

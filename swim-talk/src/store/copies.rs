@@ -70,8 +70,10 @@ pub(super) enum Applied {
     Ignored,
     /// The changes before it are missing.
     Gap,
-    /// It exceeds a limit, in bytes, with this name.
-    TooLarge(&'static str, usize),
+    /// The values would exceed the limit of one member.
+    TooLarge,
+    /// The values would have this size, in bytes, and not fit beside those of the other live members.
+    NoRoom(usize),
 }
 
 /// The result of another holder's offers.
@@ -266,11 +268,11 @@ impl Copies {
         };
         let is_live = matches!(step.next.state, State::Live(_));
         if after > self.config.max_bytes {
-            return Applied::TooLarge("max_bytes", self.config.max_bytes);
+            return Applied::TooLarge;
         }
         // A departed copy is applied in any case, and evicted if it does not fit: its older version must not stay.
         if is_live && !self.fits_live(owner, self.bytes - before + after) {
-            return Applied::TooLarge("max_total_bytes", self.config.max_total_bytes);
+            return Applied::NoRoom(after);
         }
         self.commit(owner, step);
         let entry = self.entries.entry(owner).or_default();
@@ -425,6 +427,11 @@ impl Copies {
 
 /// Limits, which keep rule 5 of [`Copy`]: live owners come first.
 impl Copies {
+    /// Returns whether the copy of a live owner may have this size, in bytes.
+    pub(super) fn has_room_for(&self, owner: MemberId, bytes: usize) -> bool {
+        self.fits_live(owner, self.bytes - self.get(owner).map_or(0, Replica::bytes) + bytes)
+    }
+
     /// Returns whether the copies may grow to `total` bytes for a live owner. Departed copies do not count.
     fn fits_live(&self, owner: MemberId, total: usize) -> bool {
         // Avoids a pass over all copies for each update.

@@ -52,14 +52,12 @@ pub(super) fn random_holder(cx: &mut Context) -> Option<MemberId> {
 pub(super) fn send(
     services: &mut Services<'_>,
     to: MemberId,
-    request: &Request,
+    request: Bytes,
     timeout: Duration,
 ) -> Option<CallId> {
-    let body = Bytes::from(postcard::to_allocvec(request).unwrap_or_default());
-    services
-        .calls
-        .ask(services.cx, Dest::One(to), TOPIC, body, CallOptions::new().in_parts().timeout(timeout))
-        .ok()
+    // After a failure, another member is asked.
+    let options = CallOptions::new().in_parts().timeout(timeout).wait_for_handler(Duration::ZERO);
+    services.calls.ask(services.cx, Dest::One(to), TOPIC, request, options).ok()
 }
 
 #[derive(Default)]
@@ -79,6 +77,8 @@ struct Retry {
     reason: Reason,
     /// A member that has offered the changes.
     source: Option<MemberId>,
+    /// Size of values that were refused for lack of room, in bytes.
+    needs: Option<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -116,7 +116,7 @@ pub(super) enum Fetched {
 
 impl Retry {
     fn new(due: Instant, reason: Reason) -> Self {
-        Self { due, attempts: 0, reason, source: None }
+        Self { due, attempts: 0, reason, source: None, needs: None }
     }
 
     fn is_needed(&self, cx: &Context, copies: &Copies, owner: MemberId) -> bool {
@@ -174,10 +174,22 @@ impl Fetcher {
     }
 
     /// Requests the changes of a member much later, because its store was too large.
-    pub(super) fn refuse(&mut self, now: Instant, owner: MemberId, run: u64) {
+    pub(super) fn refuse(&mut self, now: Instant, owner: MemberId, run: u64, needs: Option<usize>) {
         self.forget(owner);
-        self.behind
-            .insert(owner, Retry { attempts: 1, ..Retry::new(now + LONG_PAUSE, Reason::Refused(run)) });
+        self.behind.insert(
+            owner,
+            Retry { attempts: 1, needs, ..Retry::new(now + LONG_PAUSE, Reason::Refused(run)) },
+        );
+    }
+
+    /// Requests refused stores now, if they fit. `fits` gets their size if it is known.
+    pub(super) fn retry_refused(&mut self, now: Instant, fits: impl Fn(MemberId, Option<usize>) -> bool) {
+        for (&owner, retry) in &mut self.behind {
+            if matches!(retry.reason, Reason::Refused(_)) && fits(owner, retry.needs) {
+                retry.due = retry.due.min(now);
+                retry.needs = None;
+            }
+        }
     }
 
     /// Ends the backoff for an owner whose copy has reached this version.
@@ -242,7 +254,7 @@ impl Fetcher {
             }
             let request = self.compose(now, copies, &owners);
             if let Some(to) = callee.or_else(|| random_holder(cx))
-                && let Some(id) = send(services, to, &request, TIMEOUT)
+                && let Some(id) = send(services, to, request.encode(), TIMEOUT)
             {
                 self.call = Some(OpenCall {
                     id,

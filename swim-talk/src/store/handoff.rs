@@ -1,26 +1,50 @@
-//! Finds out, for a member that leaves, whether another member has its last change.
+//! Finds out, for a member that flushes or leaves, which other members have its last change.
+//!
+//! It requests that change from each of them, as if it were missing. Only a member that has it responds with a part.
 
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use swim_core::Instant;
+use swim_core::{Instant, MemberId};
 
 use crate::calls::CallEvent;
+use crate::context::Context;
 use crate::message::CallId;
-use crate::store::Services;
-use crate::store::fetch::{random_holder, send};
+use crate::store::fetch::send;
 use crate::store::replica::Version;
 use crate::store::wire::{Part, Request};
+use crate::store::{Services, StoreView};
 
-/// Pause between two requests.
-const INTERVAL: Duration = Duration::from_millis(20);
-/// Time after which another member is asked, within the second that a leave has by default.
-const TIMEOUT: Duration = Duration::from_millis(500);
+/// Pause after the first request to a member, doubled after each further one. Requests share a slow link with the values.
+const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// Limit of a request. Releases before 0.6 respond with the values, of which the first part has up to 1 MiB.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// A change that others must confirm.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) number: u64,
+    /// Maximum number of members to ask.
+    pub(super) holders: usize,
+}
 
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Number of the last change that another member is known to have.
+    /// Number of the last change that any other member is known to have.
     pub(super) confirmed: u64,
+    /// The members that are asked.
+    holders: BTreeMap<MemberId, Holder>,
+    /// [`Node::internal_version`](swim_core::Node::internal_version) and the limit with which they were chosen.
+    chosen: Option<(u64, usize)>,
+}
+
+#[derive(Default)]
+struct Holder {
+    /// Number of the last change that it is known to have.
+    confirmed: u64,
     state: State,
+    pause: Duration,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -32,42 +56,113 @@ enum State {
 }
 
 impl Handoff {
+    /// Returns the members that were asked for a change, and have not confirmed it.
+    pub(super) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
+        self.holders.iter().filter(move |(_, holder)| holder.confirmed < number).map(|(&member, _)| member)
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        match self.state {
+        let paused = self.holders.values().filter_map(|holder| match holder.state {
             State::PausedUntil(until) => Some(until),
             State::Idle | State::Asking(_) => None,
+        });
+        paused.min()
+    }
+
+    /// Reads responses, and sends the requests that are due. Without a wanted change, it cancels all.
+    pub(super) fn poll(&mut self, services: &mut Services<'_>, run: u64, wanted: Option<Wanted>) {
+        let Some(Wanted { number, holders }) = wanted else {
+            if self.chosen.take().is_some() {
+                for holder in self.holders.values_mut() {
+                    holder.stop(services);
+                }
+            }
+            return;
+        };
+        self.choose_holders(services, holders);
+        for (&member, holder) in &mut self.holders {
+            holder.poll(services, member, Version { run, number });
+            self.confirmed = self.confirmed.max(holder.confirmed);
         }
     }
 
-    /// Requests the last change of this member, as if it were missing. Only a member that has it sends a part.
-    pub(super) fn poll(&mut self, services: &mut Services<'_>, own: Version) {
+    /// Drops the members that have departed, and adds others up to the limit.
+    fn choose_holders(&mut self, services: &mut Services<'_>, limit: usize) {
+        let chosen = Some((services.cx.node.internal_version(), limit));
+        if self.chosen == chosen {
+            return;
+        }
+        self.chosen = chosen;
+        self.holders.retain(|&member, holder| {
+            let is_kept = is_holder(services.cx, member);
+            if !is_kept {
+                holder.stop(services);
+            }
+            is_kept
+        });
+        let local = services.cx.id;
+        for member in services.cx.node.members().filter(StoreView::is_published_by) {
+            if self.holders.len() >= limit {
+                break;
+            }
+            if member.name().id() != local {
+                self.holders.entry(member.name().id()).or_default();
+            }
+        }
+    }
+}
+
+fn is_holder(cx: &Context, member: MemberId) -> bool {
+    cx.is_live(member)
+        && cx.node.member_by_id(member).is_some_and(|member| StoreView::is_published_by(&member))
+}
+
+impl Holder {
+    fn poll(&mut self, services: &mut Services<'_>, member: MemberId, wanted: Version) {
         let Services { cx, calls, .. } = services;
         match self.state {
             State::Asking(call) => {
                 let Some(reply) = calls.next_reply(cx, call) else { return };
                 if let CallEvent::Answer { body, .. } = reply
                     && let Some(part) = Part::decode(cx.now, &body)
-                    && part.update.to.run == own.run
+                    && part.update.to.run == wanted.run
                 {
                     self.confirmed = part.update.to.number;
+                    self.pause = Duration::ZERO;
                 }
                 calls.cancel(cx, call.0);
-                self.state = State::PausedUntil(cx.now + INTERVAL);
+                self.pause(cx.now);
             }
             State::PausedUntil(until) if cx.now < until => {}
+            State::Idle | State::PausedUntil(_) if self.confirmed >= wanted.number => {
+                self.state = State::Idle
+            }
             State::Idle | State::PausedUntil(_) => {
-                self.state = State::Idle;
-                if self.confirmed == own.number {
-                    return;
-                }
-                let Some(to) = random_holder(cx) else { return };
-                let known =
-                    (*cx.id.as_bytes(), Some(Version { number: own.number.saturating_sub(1), ..own }));
-                let request = Request { known: alloc::vec![known], wants_others: false };
-                if let Some(call) = send(services, to, &request, TIMEOUT) {
-                    self.state = State::Asking(call);
+                let before = Version { number: wanted.number - 1, ..wanted };
+                let request =
+                    Request { known: alloc::vec![(*cx.id.as_bytes(), Some(before))], wants_others: false };
+                match send(services, member, request.encode_for_versions(), TIMEOUT) {
+                    Some(call) => {
+                        self.state = State::Asking(call);
+                        // The call may have failed at once.
+                        self.poll(services, member, wanted);
+                    }
+                    None => self.pause(services.cx.now),
                 }
             }
         }
+    }
+
+    fn pause(&mut self, now: Instant) {
+        self.pause = (self.pause * 2).clamp(PAUSE, PAUSE_MAX);
+        self.state = State::PausedUntil(now + self.pause);
+    }
+
+    fn stop(&mut self, services: &mut Services<'_>) {
+        if let State::Asking(call) = self.state {
+            services.calls.cancel(services.cx, call.0);
+        }
+        self.state = State::Idle;
+        self.pause = Duration::ZERO;
     }
 }

@@ -24,7 +24,8 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId, Name, RegisterError};
 
 use crate::calls::Calls;
-use crate::context::{Context, Lifecycle};
+use crate::context::Context;
+use crate::header::STORE_TOPIC as TOPIC;
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
 use crate::owners::mix;
@@ -35,13 +36,13 @@ use crate::store::carriers::Received;
 use crate::store::copies::{Applied, Comparison, Copies};
 use crate::store::copy::{Input, Provenance, RunEpoch, earliest};
 use crate::store::fetch::{Fetched, Fetcher};
-use crate::store::handoff::Handoff;
+use crate::store::handoff::{Handoff, Wanted};
 use crate::store::offers::Offers;
+use crate::store::ready::Waiting;
 use crate::store::replica::{Change, Key, Replica, Update, Version};
 use crate::store::serve::Server;
 use crate::store::watch::Watches;
 use crate::store::wire::{Part, Request};
-use crate::topic::TopicId;
 
 mod carriers;
 mod copies;
@@ -49,16 +50,17 @@ mod copy;
 mod fetch;
 mod handoff;
 mod offers;
+mod ready;
 mod replica;
 mod serve;
 mod types;
 mod watch;
 mod wire;
 
+pub use self::ready::StoresWait;
 pub use self::replica::StoreView;
 pub use self::types::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreWrite};
 
-pub(crate) const TOPIC: TopicId = TopicId::new("talk/store", "1");
 /// The register with the version of the last change.
 const REGISTER: &str = "talk/store";
 /// Maximum length of a key, in bytes.
@@ -75,10 +77,8 @@ const PUBLISHED_MAX: usize = 1 << 20;
 const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum time between two comparisons of all copies with the registers.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after a write in which a member that leaves without a confirmed copy warns of that.
+/// Time after a write in which a flush waits until the other members have it.
 const RECENT_WRITE: Duration = Duration::from_secs(60);
-/// Maximum number of programs that wait for the copies. Some may have given up.
-const WAITING_MAX: usize = 65_536;
 /// Maximum number of warnings that the program has not read.
 const WARNINGS_MAX: usize = 64;
 
@@ -98,10 +98,11 @@ pub(crate) struct Store {
     server: Server,
     offers: Offers,
     handoff: Handoff,
+    /// The change that a flush or a leave waits for.
+    wanted: Option<Wanted>,
     watches: Watches,
     compared: Compared,
-    /// Numbers for `poll_ready`, of programs that wait until the copies have caught up.
-    waiting: Vec<u64>,
+    waiting: Waiting,
     pub(crate) warnings: VecDeque<String>,
 }
 
@@ -148,9 +149,10 @@ impl Store {
             server: Server::default(),
             offers: Offers::default(),
             handoff: Handoff::default(),
+            wanted: None,
             watches: Watches::default(),
             compared: Compared::default(),
-            waiting: Vec::new(),
+            waiting: Waiting::default(),
             warnings: VecDeque::new(),
         };
         let opened =
@@ -176,7 +178,7 @@ impl Store {
         if write.changes.is_empty() {
             return Ok(());
         }
-        if cx.lifecycle == Lifecycle::Leaving {
+        if !cx.accepts_messages() {
             return Err(StoreError::Register(RegisterError::Leaving));
         }
         let max = VALUE_MAX.min(cx.config.max_message.saturating_sub(PART_OVERHEAD));
@@ -210,6 +212,7 @@ impl Store {
     pub(crate) fn configure(&mut self, now: Instant, change: impl FnOnce(StoreConfig) -> StoreConfig) {
         self.copies.config = change(self.copies.config);
         self.copies.next_review = Some(now);
+        self.fetcher.retry_refused(now, |_, _| true);
     }
 
     pub(crate) fn view(&self, member: MemberId) -> Option<StoreView<'_>> {
@@ -242,29 +245,6 @@ impl Store {
         }
     }
 
-    /// Returns `None` while a copy is on its way.
-    pub(crate) fn caught_up(&self, cx: &Context) -> Option<Result<(), StoreError>> {
-        let mut result = Ok(());
-        for member in cx.node.members().map(|member| member.name().id()) {
-            match self.status(cx, member) {
-                StoreStatus::Behind => return None,
-                StoreStatus::Refused => result = Err(StoreError::Refused { member }),
-                _ => {}
-            }
-        }
-        if self.fetcher.is_joining() { None } else { Some(result) }
-    }
-
-    pub(crate) fn wait(&mut self, cx: &mut Context) -> u64 {
-        if self.waiting.len() >= WAITING_MAX {
-            // Those that still wait ask again.
-            cx.ready.extend(self.waiting.drain(..));
-        }
-        let number = cx.next_id();
-        self.waiting.push(number);
-        number
-    }
-
     pub(crate) fn usage(&self, cx: &Context) -> StoreUsage {
         StoreUsage {
             refused: self.fetcher.refused().filter(|&(owner, _)| cx.is_live(owner)).count(),
@@ -284,16 +264,39 @@ impl Store {
         self.watches.next(id, &self.copies)
     }
 
-    /// Returns whether a member that leaves need not wait for a copy of its last change.
+    /// Returns the number of the last change, if it is so recent that other members may still lack it.
+    pub(crate) fn recent_write(&self, cx: &Context) -> Option<u64> {
+        let number = self.own_version(cx).number;
+        if number > 0 && cx.now.since(self.unpublished.written) < RECENT_WRITE { Some(number) } else { None }
+    }
+
+    /// Sets the change that the other members are asked for, until they have confirmed it. Returns whether it is another.
+    pub(crate) fn await_copies(&mut self, cx: &Context, flushed: Option<u64>) -> bool {
+        let last = self.own_version(cx).number;
+        let wanted = match flushed {
+            // As many as get a message directly.
+            Some(number) => Some(Wanted { number, holders: cx.config.max_direct }),
+            // The others fetch an old change from one that has it. The second member stands in for a slow one.
+            None if !cx.is_running() && last > 0 => Some(Wanted { number: last, holders: 2 }),
+            None => None,
+        };
+        mem::replace(&mut self.wanted, wanted) != wanted
+    }
+
+    /// Returns the members that have not confirmed a change that is [awaited](Self::await_copies).
+    pub(crate) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
+        self.handoff.lacking(number)
+    }
+
+    /// Returns whether another member has the last change, or none could.
     pub(crate) fn is_handed_off(&self, cx: &Context) -> bool {
-        let has_others = cx.node.members().skip(1).any(|member| StoreView::is_published_by(&member));
-        let is_joining = cx.node.members().len() == 1 && cx.node.load().streams > 0;
-        !(has_others || is_joining) || self.handoff.confirmed == self.own_version(cx).number
+        let last = self.own_version(cx).number;
+        self.handoff.confirmed == last || self.lacking(last).next().is_none()
     }
 
     /// Warns if this member leaves now, and its last change may be lost.
     pub(crate) fn on_left(&mut self, cx: &Context) {
-        if !self.is_handed_off(cx) && cx.now.since(self.unpublished.written) < RECENT_WRITE {
+        if self.recent_write(cx).is_some() && (cx.is_joining() || !self.is_handed_off(cx)) {
             self.warn("left before another member had confirmed the last change of the key-values: allow more time with `leave_within`".into());
         }
     }
@@ -324,7 +327,7 @@ impl Store {
             match fetched {
                 Fetched::Received(received) => self.handle(services.cx, received),
                 Fetched::TooLarge(owner, run) => {
-                    self.refuse(services.cx, owner, run, "max_bytes", self.copies.config.max_bytes);
+                    self.refuse(services.cx, owner, run, None);
                 }
             }
         }
@@ -345,13 +348,9 @@ impl Store {
         }
         self.fetcher.start(services, &self.copies);
         self.server.send(services, &self.copies);
-        if matches!(services.cx.lifecycle, Lifecycle::Draining(_)) {
-            let own = self.own_version(services.cx);
-            self.handoff.poll(services, own);
-        }
-        if !self.waiting.is_empty() && self.caught_up(services.cx).is_some() {
-            services.cx.ready.extend(self.waiting.drain(..));
-        }
+        let run = self.own_version(services.cx).run;
+        self.handoff.poll(services, run, self.wanted);
+        self.wake_waiting(services.cx);
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
@@ -361,6 +360,8 @@ impl Store {
             self.offers.next_round,
             self.fetcher.next_deadline(),
             self.server.next_deadline(),
+            self.wanted.and_then(|_| self.handoff.next_deadline()),
+            self.next_wait_deadline(),
         ]
         .into_iter()
         .flatten()
@@ -374,9 +375,6 @@ impl Store {
         if self.compared.version != cx.node.internal_version() {
             next = earliest(next, Some(self.compared.at + COMPARE_INTERVAL));
         }
-        if matches!(cx.lifecycle, Lifecycle::Draining(_)) {
-            next = earliest(next, self.handoff.next_deadline());
-        }
         next
     }
 
@@ -386,7 +384,7 @@ impl Store {
         let Some(own) = self.copies.get(cx.id) else {
             return violated!("an open store has the values of this member");
         };
-        if !self.unpublished.keys.is_empty() && (self.unpublished.next <= cx.now || !cx.is_running()) {
+        if !self.unpublished.keys.is_empty() && (self.unpublished.next <= cx.now || self.wanted.is_some()) {
             let max = PUBLISHED_MAX.min(cx.config.max_message.saturating_sub(PART_OVERHEAD));
             let Update { from, to, changes } =
                 own.update_of(mem::take(&mut self.unpublished.keys), self.unpublished.sent, max);
@@ -421,11 +419,13 @@ impl Store {
     fn handle(&mut self, cx: &mut Context, received: Received) {
         match received {
             Received::Update(part, input) => self.on_update(cx, part, input),
-            Received::Request(id, Some(request)) => self.server.accept(cx, id, &request, &self.copies),
+            Received::Request(id, Some((request, wants_versions))) => {
+                self.server.accept(cx, id, &request, wants_versions, &self.copies);
+            }
             Received::Request(id, None) => {
                 count(&mut cx.stats.store_updates_rejected);
                 // The empty response ends the call.
-                self.server.accept(cx, id, &Request::default(), &self.copies);
+                self.server.accept(cx, id, &Request::default(), false, &self.copies);
             }
             Received::Offers { from, offers, is_response } => {
                 self.offers.record_ignored(cx, &offers);
@@ -470,11 +470,17 @@ impl Store {
             }
             Applied::Ignored => {}
             Applied::Gap => self.fetcher.request(cx.now, owner, version, None),
-            Applied::TooLarge(limit, max) => self.refuse(cx, owner, version.run, limit, max),
+            Applied::TooLarge => self.refuse(cx, owner, version.run, None),
+            Applied::NoRoom(bytes) => self.refuse(cx, owner, version.run, Some(bytes)),
         }
     }
 
-    fn refuse(&mut self, cx: &mut Context, owner: MemberId, run: u64, limit: &str, max: usize) {
+    /// `needs` is the size of values that are refused for lack of room, and not for their own limit.
+    fn refuse(&mut self, cx: &mut Context, owner: MemberId, run: u64, needs: Option<usize>) {
+        let (limit, max) = match needs {
+            Some(_) => ("max_total_bytes", self.copies.config.max_total_bytes),
+            None => ("max_bytes", self.copies.config.max_bytes),
+        };
         count(&mut cx.stats.store_updates_rejected);
         if !self.fetcher.is_refused(owner)
             && let Some(member) = cx.node.member_by_id(owner)
@@ -485,7 +491,7 @@ impl Store {
             ));
         }
         self.copies.mark_refused(owner);
-        self.fetcher.refuse(cx.now, owner, run);
+        self.fetcher.refuse(cx.now, owner, run, needs);
     }
 
     /// Compares the copies with the registers of all members.
@@ -495,6 +501,9 @@ impl Store {
         for owner in self.copies.review(cx) {
             self.fetcher.confirm(cx.now, owner);
         }
+        let fits =
+            |owner, needs: Option<usize>| needs.is_some_and(|bytes| self.copies.has_room_for(owner, bytes));
+        self.fetcher.retry_refused(cx.now, fits);
         self.offers.on_members_changed(cx);
         let mut holders = 0_u64;
         for member in cx.node.members().skip(1).filter(StoreView::is_published_by) {

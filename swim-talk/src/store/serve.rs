@@ -46,8 +46,20 @@ enum Progress {
 }
 
 impl Server {
-    pub(super) fn accept(&mut self, cx: &Context, id: RequestId, request: &Request, copies: &Copies) {
+    pub(super) fn accept(
+        &mut self,
+        cx: &Context,
+        id: RequestId,
+        request: &Request,
+        wants_versions: bool,
+        copies: &Copies,
+    ) {
         let mut updates = copies.updates_for(cx, request);
+        if wants_versions {
+            for (_, update) in &mut updates {
+                *update = Update { from: update.to.number, to: update.to, changes: Vec::new() };
+            }
+        }
         // Live members first.
         updates.sort_by_key(|(owner, _)| !cx.is_live(*owner));
         self.open.push(Response { request: id, updates: updates.into(), sent: 0, unsent: None });

@@ -155,6 +155,8 @@ pub enum StoreError {
         /// Owner of the values.
         member: MemberId,
     },
+    /// No seed has responded, so the values of other members are unknown.
+    NotJoined,
 }
 
 impl fmt::Display for StoreError {
@@ -168,6 +170,9 @@ impl fmt::Display for StoreError {
             }
             Self::Refused { .. } => f.write_str(
                 "the key-values of a member exceed a limit and are not copied: raise `max_bytes` or `max_total_bytes`",
+            ),
+            Self::NotJoined => f.write_str(
+                "no seed has responded, so the key-values of other members are unknown: `joined` says why",
             ),
             Self::Register(error) => write!(f, "cannot publish the state of the store: {error}"),
         }

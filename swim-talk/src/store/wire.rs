@@ -20,6 +20,25 @@ pub(super) struct Request {
     pub(super) wants_others: bool,
 }
 
+/// Follows a request whose caller needs no values. Releases before 0.6 ignore it.
+const VERSIONS_ONLY: u8 = 1;
+
+impl Request {
+    pub(super) fn encode(&self) -> Bytes {
+        postcard::to_allocvec(self).unwrap_or_default().into()
+    }
+
+    pub(super) fn encode_for_versions(&self) -> Bytes {
+        postcard::to_allocvec(&(self, VERSIONS_ONLY)).unwrap_or_default().into()
+    }
+
+    /// Returns the request, and whether its caller needs only versions.
+    pub(super) fn decode(body: &[u8]) -> Option<(Self, bool)> {
+        let (request, rest) = postcard::take_from_bytes(body).ok()?;
+        Some((request, rest.first() == Some(&VERSIONS_ONLY)))
+    }
+}
+
 /// An update of a store, or a part of one.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Part {

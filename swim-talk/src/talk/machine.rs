@@ -1,19 +1,20 @@
 //! The interface to the driver, and the dispatch of received messages.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_core::{
     AcceptedLink, Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership,
-    MetricKind, Metrics, Node, RegisterError, SetRegisters, State, StreamId, StreamInput, Transmit,
+    MetricKind, Metrics, Node, RegisterError, SeedList, SetRegisters, State, StreamId, StreamInput, Transmit,
 };
 
 use super::Talk;
 use crate::call_error::CallErrorKind;
-use crate::context::Lifecycle;
-use crate::header::{HOPS_MAX, Header, Id, Received, SeqNo};
+use crate::header::{Cargo, HOPS_MAX, Header, Id, Received, SeqNo};
 use crate::inbox::{Audience, Series};
-use crate::links::LinkEvent;
+use crate::links::{FIRST_BARRIER, LinkEvent};
 use crate::stats::count;
 use crate::store::Services;
 
@@ -45,6 +46,18 @@ impl Talk {
             links.replace_all(&mut cx);
         }
         self.responder.send_unsent(&mut self.cx);
+        self.follow_join();
+        self.dispatch();
+        if !self.cx.links.lost.is_empty() {
+            self.flushes.collect_losses(&mut self.cx);
+        }
+        if self.cx.links.is_flushing() {
+            self.process_flushes(now);
+        }
+    }
+
+    /// Handles all events of links and all received messages.
+    fn dispatch(&mut self) {
         loop {
             // Events first: the end of a member's earlier epoch precedes messages of its current one.
             if let Some(event) = self.cx.links.events.pop_front() {
@@ -62,20 +75,27 @@ impl Talk {
                 break;
             }
         }
-        if let Lifecycle::Draining(until) = self.cx.lifecycle {
-            let is_done = self.responder.is_idle()
-                && self.cx.links.is_idle()
-                && self.store.as_ref().is_none_or(|store| store.is_handed_off(&self.cx));
-            if is_done || until <= self.cx.now {
-                if let Some(store) = &mut self.store {
-                    store.on_left(&self.cx);
-                }
-                self.cx.lifecycle = Lifecycle::Leaving;
-                self.cx.node.leave(self.cx.now);
-                // The first gossip round is due now, and the node may already have handled this timeout.
-                self.cx.node.handle_timeout(self.cx.now);
-                self.process(now);
-            }
+    }
+
+    /// Advances the flushes and the leave.
+    #[cold]
+    fn process_flushes(&mut self, now: Instant) {
+        self.await_copies();
+        self.advance_flushes();
+        if self.flushes.is_idle() && self.leave.is_none() {
+            self.cx.links.stop_flushing();
+        }
+        self.await_copies();
+        if self.advance_leave() {
+            self.process(now);
+        }
+    }
+
+    /// Tells the store which change the flushes and the leave wait for.
+    fn await_copies(&mut self) {
+        let write = self.flushed_write().into_iter().chain(self.leave_write()).min();
+        if self.store.as_mut().is_some_and(|store| store.await_copies(&self.cx, write)) {
+            self.dispatch();
         }
     }
 
@@ -108,10 +128,16 @@ impl Talk {
         links.check_addresses(&mut cx);
         self.calls.retry_waiting(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
+        self.flushes.on_members_changed(&self.cx);
         self.broadcasts.start_sync(&mut self.cx);
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
+        match &event {
+            LinkEvent::Undelivered(_, payload) if payload.cargo != Cargo::Control => self.on_rerouted(),
+            LinkEvent::Broken(member) => self.on_farewell_link_broken(*member),
+            _ => {}
+        }
         let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
         match event {
             LinkEvent::Undelivered(member, payload) => match payload.request() {
@@ -179,11 +205,12 @@ impl Talk {
             Header::End { call, part, load } => {
                 calls.on_response(cx, &received, call, Some(part), Some(load));
             }
+            Header::Error { call: call @ FIRST_BARRIER.. } => cx.links.on_barrier_rejected(peer, call),
             Header::Error { call } => calls.on_error(cx, &received, call),
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.
-            Header::Frontier { .. } | Header::Offers { .. } | Header::Restarts => {}
+            Header::Frontier { .. } | Header::Offers { .. } | Header::Restarts | Header::Farewell => {}
             Header::WantSchema { schema } => cx.on_want_schema(from, schema),
             Header::Schema { schema } => cx.on_schema(schema, &received.body),
             Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),
@@ -240,7 +267,9 @@ impl Machine for Talk {
             {
                 continue;
             }
-            self.broadcasts.on_payload(&mut self.cx, from, &payload);
+            if !self.on_farewell(from, &payload) {
+                self.broadcasts.on_payload(&mut self.cx, from, &payload);
+            }
         }
         self.process(now);
     }
@@ -281,6 +310,7 @@ impl Machine for Talk {
         self.cx.repeat_late_reads();
         self.cx.repeat_schema_requests();
         self.broadcasts.handle_timeout(&mut self.cx);
+        self.apply_due_farewells();
         self.process(now);
     }
 
@@ -316,7 +346,6 @@ impl Machine for Talk {
         if self.cx.links.has_output() || self.publisher.has_output() {
             return Some(self.cx.now);
         }
-        let draining = if let Lifecycle::Draining(until) = self.cx.lifecycle { Some(until) } else { None };
         let messages = [
             self.cx.links.next_deadline(),
             self.cx.next_late_read(),
@@ -326,7 +355,10 @@ impl Machine for Talk {
             self.responder.next_deadline(),
             self.broadcasts.next_deadline(),
             self.store.as_ref().and_then(|store| store.next_deadline(&self.cx)),
-            draining,
+            self.next_join_deadline(),
+            self.flushes.next_deadline(),
+            self.next_leave_deadline(),
+            self.farewells.next_deadline(),
         ];
         Some(messages.into_iter().flatten().fold(node, Instant::min))
     }
@@ -341,13 +373,26 @@ impl Membership for Talk {
         Self::join(self, now, seeds);
     }
 
-    /// See [`Talk::leave`]. Takes longer than that of a node, because open requests are answered first.
+    /// See [`Talk::leave`]. Takes longer than that of a node, because requests and messages come first.
     fn leave(&mut self, now: Instant) {
         Self::leave(self, now);
     }
 
     fn leave_within(&mut self, now: Instant, time: Duration) {
         Self::leave_within(self, now, time);
+    }
+
+    fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        Self::describe_seeds(self, now, seeds);
+    }
+
+    fn is_delivering(&self) -> bool {
+        Self::is_delivering(self)
+    }
+
+    fn leave_warning(&self) -> Option<String> {
+        self.leave.as_ref()?;
+        Some(format!("left before all had arrived: {}", self.undelivered()?))
     }
 
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {

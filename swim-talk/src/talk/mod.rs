@@ -4,19 +4,19 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::{
-    Addr, Ban, BanOutcome, Config, ConfigError, Instant, Keyring, MemberId, Name, Node, RegisterError,
-    StreamId, is_reserved,
+    Addr, Ban, BanOutcome, Config, ConfigError, Instant, JoinStatus, Keyring, MemberId, Name, Node,
+    RegisterError, SeedList, StreamId, is_reserved,
 };
 
 use crate::broadcast::Broadcasts;
 use crate::calls::{CallEvent, CallOptions, Calls};
 use crate::config::{TalkConfig, TalkConfigError};
-use crate::context::{Context, Lifecycle, MAX_MESSAGE};
+use crate::context::{Context, MAX_MESSAGE};
 use crate::dest::{Dest, SendError};
+use crate::header::{Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
@@ -24,13 +24,22 @@ use crate::publish::Publisher;
 use crate::responder::{RawResponse, Responder, ResponseError};
 use crate::stats::TalkStats;
 use crate::store::{
-    self, Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite,
+    Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
 use crate::subscriptions::Subscriptions;
 use crate::topic::{CodecError, TopicId};
 
+mod farewell;
+mod flush;
+mod joining;
+mod leave;
 mod long;
 mod machine;
+
+use self::farewell::Farewells;
+use self::flush::Flushes;
+use self::joining::Early;
+use self::leave::Leave;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -46,6 +55,11 @@ pub struct Talk {
     responder: Responder,
     broadcasts: Broadcasts,
     store: Option<Box<Store>>,
+    early: Early,
+    flushes: Flushes,
+    /// Set from the command to leave on.
+    leave: Option<Leave>,
+    farewells: Farewells,
     /// [`Node::version`] when the members were last processed.
     members_version: u64,
     /// [`Node::heard_deaths`] when the links were last replaced.
@@ -78,10 +92,14 @@ impl Talk {
     pub fn without_messages(node: Node) -> Self {
         Self {
             publisher: Publisher::default(),
-            calls: Calls::default(),
+            calls: Calls::new(node.local().epoch()),
             responder: Responder::default(),
             broadcasts: Broadcasts::new(node.now()),
             store: None,
+            early: Early::default(),
+            flushes: Flushes::default(),
+            leave: None,
+            farewells: Farewells::default(),
             members_version: 0,
             heard_deaths: 0,
             cx: Context::new(node, TalkConfig::default()),
@@ -173,23 +191,16 @@ impl Talk {
         advertised
     }
 
-    /// Leaves the cluster without losing a call.
-    ///
-    /// Removes all topics, and rejects new requests as `Busy`, so that callers ask other members. Leaves like
-    /// [`Node::leave`] when all open requests are answered and another member has the last change of the key-values,
-    /// or after [`TalkConfig::leave_time`].
-    pub fn leave(&mut self, now: Instant) {
-        self.leave_within(now, self.cx.config.leave_time);
+    /// See [`Node::describe_seeds`].
+    pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        self.cx.node.describe_seeds(now, seeds);
+        self.process(now);
     }
 
-    /// Leaves like [`leave`](Self::leave), with another limit for open requests.
-    pub fn leave_within(&mut self, now: Instant, time: Duration) {
-        self.process(now);
-        if self.cx.is_running() {
-            self.cx.lifecycle = Lifecycle::Draining(self.cx.now + time);
-            self.cx.subscriptions.clear(&mut self.cx.node, self.cx.now);
-            self.process(now);
-        }
+    /// Returns whether messages, calls and broadcasts wait for the [join](Node::join_status).
+    #[must_use]
+    pub fn is_joining(&self) -> bool {
+        self.cx.is_joining()
     }
 }
 
@@ -198,7 +209,8 @@ impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
     /// most once, and in order.
     ///
-    /// Members learn of a new subscription after about a second.
+    /// Members learn of a new subscription after about a second. While this member [is joining](Self::is_joining), the
+    /// message waits, and counts as one receiver.
     ///
     /// # Errors
     ///
@@ -229,37 +241,59 @@ impl Talk {
     ) -> Result<usize, SendError> {
         self.cx.advance(now);
         self.cx.check_length(&body)?;
+        if !self.cx.accepts_messages() {
+            return Err(SendError::Leaving);
+        }
+        if !self.is_past_join() {
+            self.begin(now);
+            if self.hold(to, topic, name, &body)? {
+                return Ok(1);
+            }
+        }
         if let Dest::All = to
             && let Some(receivers) = self.publisher.extend_burst(&mut self.cx, &topic, &body)
         {
             return Ok(receivers);
         }
         self.begin(now);
+        let (receivers, published) = self.send_message(to, &topic, name, body)?;
+        if receivers > 0 {
+            self.process(now);
+        }
+        if let Some(payload) = published {
+            self.publisher.start_burst(topic, payload);
+        }
+        Ok(receivers)
+    }
+
+    /// Queues a message. Returns the number of its receivers, and the message if it is for all subscribers.
+    fn send_message(
+        &mut self,
+        to: Dest<'_>,
+        topic: &TopicId,
+        name: &str,
+        body: Bytes,
+    ) -> Result<(usize, Option<Payload>), SendError> {
         let Self { cx, publisher, calls, .. } = self;
-        cx.schemas.add_local(&topic);
-        let member = match to {
+        cx.schemas.add_local(topic);
+        let member = match to.borrowed() {
             Dest::All => {
-                let (receivers, payload) = publisher.publish(cx, &topic, name, body)?;
-                self.process(now);
-                self.publisher.start_burst(topic, payload);
-                return Ok(receivers);
+                let (receivers, payload) = publisher.publish(cx, topic, name, body)?;
+                return Ok((receivers, Some(payload)));
             }
-            Dest::Where(_) | Dest::Nearest(_) => {
-                let receivers = cx.receivers_among(to, &topic).unwrap_or_default();
-                let receivers = publisher.send_to_many(cx, receivers, &topic, name, &body);
-                self.process(now);
-                return Ok(receivers);
+            Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) => {
+                let receivers = cx.receivers_among(to, topic).unwrap_or_default();
+                return Ok((publisher.send_to_many(cx, receivers, topic, name, &body), None));
             }
             Dest::One(member) if cx.can_talk(member) => Some(member),
             Dest::One(_) => return Err(SendError::UnknownMember),
-            Dest::Any | Dest::AnyWhere(_) => calls.choose_receiver(cx, to, &topic),
-            Dest::Owner(key) => cx.owner(&topic, ShardKey::new(key.as_ref())),
-            Dest::OwnerOf(key) => cx.owner(&topic, key),
+            Dest::Any | Dest::AnyWhere(_) => calls.choose_receiver(cx, to, topic),
+            Dest::Owner(key) => cx.owner(topic, ShardKey::new(key.as_ref())),
+            Dest::OwnerOf(key) => cx.owner(topic, key),
         };
-        let Some(member) = member else { return Ok(0) };
-        publisher.send_to(cx, member, &topic, name, body)?;
-        self.process(now);
-        Ok(1)
+        let Some(member) = member else { return Ok((0, None)) };
+        publisher.send_to(cx, member, topic, name, body)?;
+        Ok((1, None))
     }
 
     /// Returns the number that [`poll_ready`](swim_core::Machine::poll_ready) returns when a message to this topic,
@@ -297,6 +331,9 @@ impl Talk {
         self.begin(now);
         self.cx.schemas.add_local(&topic);
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
+        if matches!(self.cx.join, JoinStatus::Failed(_)) {
+            self.flushes.on_sent_alone(self.cx.now, 1);
+        }
         self.process(now);
         Ok(stamp)
     }
@@ -517,7 +554,7 @@ impl Talk {
         Ok(())
     }
 
-    /// Changes the limits of the open store. Copies that were refused are requested again within a minute.
+    /// Changes the limits of the open store. Copies that were refused are requested again.
     ///
     /// # Errors
     ///
@@ -569,17 +606,28 @@ impl Talk {
     }
 
     /// Returns `None` once the copies have all changes that the live members have announced. Otherwise returns the
-    /// number that [`poll_ready`](swim_core::Machine::poll_ready) returns when that may be so.
+    /// number that [`poll_ready`](swim_core::Machine::poll_ready) returns when that may be so. Beside members that write
+    /// all the time, that may never happen; [`poll_stores`](Self::poll_stores) ignores later changes.
     ///
     /// # Errors
     ///
-    /// [`StoreError::NotOpen`], and [`StoreError::Refused`] if all copies are current except for some that exceed a limit.
+    /// See [`poll_stores`](Self::poll_stores).
     pub fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
-        let store = self.store.as_mut().ok_or(StoreError::NotOpen)?;
-        match store.caught_up(&self.cx) {
-            Some(result) => result.map(|()| None),
-            None => Ok(Some(store.wait(&mut self.cx))),
-        }
+        self.poll_stores(&mut StoresWait::default())
+    }
+
+    /// Returns `None` once this member has joined, and the copies have all changes that the live members had announced
+    /// at the first call with this `wait`. Otherwise returns the number that
+    /// [`poll_ready`](swim_core::Machine::poll_ready) returns when it is time to ask again.
+    ///
+    /// A new member also waits for the values of departed members, but for no more than a second.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`], [`StoreError::NotJoined`] if no seed has responded, and [`StoreError::Refused`] if all
+    /// copies are there except for some that exceed a limit.
+    pub fn poll_stores(&mut self, wait: &mut StoresWait) -> Result<Option<u64>, StoreError> {
+        self.store.as_mut().ok_or(StoreError::NotOpen)?.poll_ready(&mut self.cx, wait)
     }
 
     /// Ends the key-values of a member that has left or failed, on all members. This one needs no open store.
@@ -589,7 +637,7 @@ impl Talk {
     ///
     /// [`SendError::Leaving`].
     pub fn prune_store(&mut self, now: Instant, member: MemberId) -> Result<(), SendError> {
-        self.broadcast(now, store::TOPIC, Bytes::copy_from_slice(member.as_bytes())).map(drop)
+        self.broadcast(now, STORE_TOPIC, Bytes::copy_from_slice(member.as_bytes())).map(drop)
     }
 
     /// Returns the next line for the log: key-values that are not copied, or that may be lost with this member.
@@ -633,6 +681,8 @@ impl fmt::Debug for Talk {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use swim_core::{ClusterId, Epoch, Local, Machine as _, Name};
 
     use super::*;
@@ -696,6 +746,7 @@ mod tests {
                 talk.on_received(received);
             }
             talk.broadcasts.on_payload(&mut talk.cx, from, &bytes);
+            talk.on_farewell(from, &[&[23, u8::try_from(bytes.len()).unwrap()], &bytes[..]].concat());
             talk.handle_timeout(Instant::from_nanos(round * 10_000_000));
             for inbox in inboxes {
                 let _delivery = talk.next_delivery(Instant::ZERO, inbox);

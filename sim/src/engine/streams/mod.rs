@@ -44,6 +44,7 @@ pub(crate) fn has_port(stream: StreamId) -> bool {
 /// | | `Kind` | `Linux` |
 /// |---|---|---|
 /// | a process is killed | its streams fail at once at the peers | they *finish*; the next write of a peer succeeds and is lost, the one after it fails |
+/// | data meets a closed socket | | a reset, which discards what that socket has not sent on a path with limited bandwidth |
 /// | a process drops a stream | the peer fails | the peer fails, during a partition only once it has written |
 /// | `Written` | the peer has received the bytes | the send buffer has room |
 /// | after a partition | all streams resume within half a second | each resumes at its own time, after at most as long as the partition lasted |
@@ -364,6 +365,12 @@ impl Streams {
                 Some((node, stream, Arrival::Accepted { from }))
             }
             Segment::Accept | Segment::Data { .. } | Segment::Finish if is_closed => {
+                // The reset discards what the socket has not sent. Without a limit, all of that is on the wire already.
+                if network.stream_bandwidth().is_some()
+                    && self.end_mut(here).is_some_and(|end| end.buffered() > 0)
+                {
+                    self.clear(here);
+                }
                 self.send(now, here, Segment::Reset, network);
                 None
             }

@@ -64,9 +64,10 @@ impl Ledger {
     }
 
     /// Records a crash. The last messages of the member may be lost; messages to it may still reach its next run.
-    pub(super) fn crash(&mut self, member: u32) {
+    /// `has_said_farewell` is set if it has left in order, and its readers must know what they have missed.
+    pub(super) fn crash(&mut self, member: u32, has_said_farewell: bool) {
         for ((reader, from, _), series) in &mut self.series {
-            if [*reader, *from].contains(&member) {
+            if *reader == member || *from == member && !has_said_farewell {
                 series.expected.iter_mut().for_each(|message| message.is_certain = false);
             }
             if *reader == member {

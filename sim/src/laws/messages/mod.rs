@@ -5,6 +5,7 @@
 
 mod calls;
 mod delivery;
+mod lifetime;
 mod links;
 mod stores;
 
@@ -103,6 +104,32 @@ pub enum Note {
     Refused { of: u32, is_refused: bool },
     /// A slow reader got a change of a member's values, and now has this `version`, as in [`Note::Copied`].
     Watched { of: u32, version: Option<(u32, u64)> },
+    /// The member has joined, or is the first one.
+    Joined,
+    /// A message, a broadcast or a write for other members was accepted before the join.
+    Early { number: u64 },
+    /// An inbox has dropped a message for the first time.
+    Overflows,
+    /// A flush ended.
+    Flushed(Done),
+    /// A leave ended.
+    Left(Done),
+    /// The program waits until its copies of key-values have caught up.
+    AwaitsStores,
+    /// That wait ended.
+    StoresReady { error: Option<String> },
+}
+
+/// Result of a flush or a leave.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Done {
+    /// Number of the last message, broadcast or write before it.
+    pub last: u64,
+    /// What has not arrived.
+    pub error: Option<String>,
+    /// Number of messages that were sent to no member.
+    pub unsent: u64,
 }
 
 /// A call, as its caller starts it.
@@ -184,6 +211,16 @@ impl fmt::Display for Note {
                 write!(f, "reads the values of n{of} after write {number}")
             }
             Self::Watched { of, version: None } => write!(f, "reads that n{of} has no values"),
+            Self::Joined => f.write_str("has joined"),
+            Self::Early { number } => write!(f, "has not joined, and number {number} waits"),
+            Self::Overflows => f.write_str("has a full inbox"),
+            Self::Flushed(Done { error: None, .. }) => f.write_str("has flushed"),
+            Self::Flushed(Done { error: Some(error), .. }) => write!(f, "fails to flush: {error}"),
+            Self::Left(Done { error: None, .. }) => f.write_str("has left, and all has arrived"),
+            Self::Left(Done { error: Some(error), .. }) => write!(f, "has left: {error}"),
+            Self::AwaitsStores => f.write_str("waits for the copies of key-values"),
+            Self::StoresReady { error: None } => f.write_str("has the copies of key-values"),
+            Self::StoresReady { error: Some(error) } => write!(f, "lacks copies of key-values: {error}"),
             Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
@@ -298,6 +335,9 @@ fn laws() -> Vec<MessageLaw> {
         ("room", with_memory(stores::room)),
         ("departed", with_memory(stores::departed)),
         ("turns", with_memory(stores::turns)),
+        ("done", with_memory(lifetime::done)),
+        ("early", with_memory(lifetime::early)),
+        ("ready", with_memory(lifetime::ready)),
         ("reach", with_memory(links::reach)),
         ("slow", Box::new(links::slow)),
         ("rest", Box::new(delivery::rest)),
@@ -315,6 +355,8 @@ fn with_memory<T: Default + 'static>(
 pub(crate) struct MessageJudge {
     trouble: Trouble,
     running: BTreeSet<MemberRun>,
+    /// Members that have left, after all of their messages were queued.
+    left: BTreeSet<u32>,
     notes: NoteReader,
     ledger: Ledger,
     has_relays: bool,
@@ -326,7 +368,16 @@ impl MessageJudge {
     /// `has_relays` says whether members relay messages that go to many receivers.
     pub(crate) fn new(trouble: Trouble, has_relays: bool, store_limits: StoreConfig) -> Self {
         let (running, notes) = (BTreeSet::new(), NoteReader::default());
-        Self { trouble, running, notes, ledger: Ledger::default(), has_relays, store_limits, laws: laws() }
+        Self {
+            trouble,
+            running,
+            left: BTreeSet::new(),
+            notes,
+            ledger: Ledger::default(),
+            has_relays,
+            store_limits,
+            laws: laws(),
+        }
     }
 
     fn start(&mut self, run: MemberRun) {
@@ -335,6 +386,9 @@ impl MessageJudge {
     }
 
     fn check_note(&mut self, now: Instant, by: MemberRun, note: &Note) -> Result<(), Broken> {
+        if let Note::Left(Done { unsent: 0, .. }) = note {
+            self.left.insert(by.member);
+        }
         let gaps = self.ledger.record(now, by, note, &self.running);
         let step = MessageStep {
             now,
@@ -370,7 +424,10 @@ impl Checker<Program> for MessageJudge {
     fn notice(&mut self, _now: Instant, notice: &Notice<'_>) {
         if let Notice::Crashed(NodeId(member)) = *notice {
             self.running.retain(|run| run.member != member);
-            self.ledger.crash(member);
+            // A farewell is a datagram, which other faults than slow links may drop.
+            let has_said_farewell =
+                self.left.remove(&member) && self.trouble.streams.get() == StreamHealth::Progress;
+            self.ledger.crash(member, has_said_farewell);
         }
     }
 }
@@ -600,6 +657,45 @@ mod tests {
         assert_eq!(then(read(1, 1)), None);
         assert_eq!(then(read(0, 2)), Some("turns"));
         assert_eq!(violated([copied(0, 1), copied(0, 2), read(0, 1)]), Some("turns"));
+    }
+
+    fn left(error: Option<&str>) -> (u64, MemberRun, Note) {
+        (21_000, A, Note::Left(Done { last: 2, error: error.map(Into::into), unsent: 0 }))
+    }
+
+    #[test]
+    fn a_leave_succeeds_only_after_all_has_arrived() {
+        assert_eq!(violated([sent(1), sent(2), read(1), read(2), left(None)]), None);
+        assert_eq!(violated([sent(1), sent(2), read(1), left(None)]), Some("done"));
+        assert_eq!(violated([sent(1), sent(2), read(1), left(Some("1 message"))]), None);
+        for (sent, arrived) in [
+            (Note::Broadcast { number: 1 }, Note::Heard { from: A, number: 1 }),
+            (Note::Stored { number: 1 }, Note::Copied { of: 0, version: Some((0, 1)), is_whole: true }),
+        ] {
+            let sent = [(0, B, Note::Joined), (20_000, A, sent)];
+            assert_eq!(violated(sent.clone().into_iter().chain([left(None)])), Some("done"));
+            assert_eq!(violated(sent.into_iter().chain([(20_001, B, arrived), left(None)])), None);
+        }
+    }
+
+    #[test]
+    fn a_leave_fails_for_what_was_sent_without_a_join() {
+        let early = (20_000, A, Note::Early { number: 1 });
+        assert_eq!(violated([early.clone(), left(None)]), Some("early"));
+        assert_eq!(violated([early.clone(), left(Some("no seed"))]), None);
+        assert_eq!(violated([early, (20_001, A, Note::Joined), left(None)]), None);
+    }
+
+    #[test]
+    fn copies_are_ready_only_with_what_was_written_before() {
+        let start =
+            [(0, A, Note::Joined), (1_000, A, Note::Stored { number: 1 }), (20_000, B, Note::AwaitsStores)];
+        let then = |notes: &[(u64, MemberRun, Note)]| violated(start.iter().chain(notes).cloned());
+        let copied = (20_001, B, Note::Copied { of: 0, version: Some((0, 1)), is_whole: true });
+        let ready = (20_002, B, Note::StoresReady { error: None });
+        assert_eq!(then(&[copied.clone(), ready.clone()]), None);
+        assert_eq!(then(&[ready]), Some("ready"));
+        assert_eq!(then(&[copied, SETTLED]), Some("ready"));
     }
 
     #[test]

@@ -79,6 +79,16 @@ pub(super) enum Act {
         job: Duration,
         down: Option<Duration>,
     },
+    /// Starts nodes that are down or have left. They may be cut off at first.
+    Launch {
+        nodes: NodeSet,
+        cut_off: Option<Duration>,
+    },
+    /// The programs leave when they have nothing more to do: within this time, or as by default.
+    Finish {
+        nodes: NodeSet,
+        within: Option<Duration>,
+    },
     /// A hostile member, which is not a node of the cluster, sends false updates.
     Lie {
         by: AttackerKind,
@@ -105,7 +115,8 @@ impl Act {
                 });
                 Some(*time + stall.max().unwrap_or_default())
             }
-            Self::Perform { .. } | Self::LeaveWithJob { .. } | Self::Add { .. } => None,
+            Self::Launch { cut_off, .. } => *cut_off,
+            Self::Perform { .. } | Self::LeaveWithJob { .. } | Self::Finish { .. } | Self::Add { .. } => None,
             Self::Foreigners(_) | Self::TakeOver(_) | Self::Flap { .. } | Self::Lie { .. } => Some(FOR_EVER),
         }
     }
@@ -119,6 +130,8 @@ impl Act {
             }
             Self::Passing { time, .. } => *time,
             Self::LeaveWithJob { job, down, .. } => TIME_TO_LEAVE.max(*job) + down.unwrap_or_default(),
+            Self::Launch { cut_off, .. } => cut_off.unwrap_or_default(),
+            Self::Finish { within, .. } => within.unwrap_or_default(),
             Self::Perform { commands, repetition, .. } => {
                 let slow = commands.iter().map(|command| match command {
                     ProgramCommand::ReadSlowly { time, .. } | ProgramCommand::WatchSlowly { time, .. } => {
@@ -179,7 +192,7 @@ impl Command {
 
     /// Whether it needs members that exchange messages.
     pub(super) fn is_about_messages(&self) -> bool {
-        matches!(self.act(), Some(Act::Perform { .. } | Act::LeaveWithJob { .. }))
+        matches!(self.act(), Some(Act::Perform { .. } | Act::LeaveWithJob { .. } | Act::Finish { .. }))
             || matches!(
                 self,
                 Self::Expect { condition: Condition::AllRead | Condition::Answered(_), .. }

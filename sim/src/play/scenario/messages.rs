@@ -13,7 +13,7 @@ use super::verbs::{Fault, MemberFault};
 use crate::NodeId;
 use crate::laws::messages::{Ended, MemberRun, Note};
 use crate::world::program::{CallSpec, To};
-use crate::world::{LARGE_CLUSTER, Participant, ProgramCommand, TIME_TO_LEAVE};
+use crate::world::{LARGE_CLUSTER, Participant, ProgramCommand, Startup, TIME_TO_LEAVE};
 
 /// How long a caller waits for the response to a job after its duration.
 const RESPONSE_MAX: Duration = Duration::from_secs(30);
@@ -70,6 +70,25 @@ pub(super) fn leave_with_a_job<M: Participant>(
             let back = stage.now() + TIME_TO_LEAVE.max(job) + down;
             stage.world.population_of(node).restart_at(&mut stage.world.cluster, node, back);
         }
+    }
+    Ok(())
+}
+
+/// Starts these nodes, whose programs can act in the same instant.
+pub(super) fn launch<M: Participant>(
+    stage: &mut Stage<M>,
+    nodes: &NodeSet,
+    cut_off: Option<Duration>,
+) -> Result<(), String> {
+    for node in nodes.iter() {
+        if stage.world.cluster.machines().get(node).is_some_and(|machine| !machine.node().has_left()) {
+            return Err(format!("{node} runs"));
+        }
+        if let Some(time) = cut_off {
+            stage.world.cluster.network.isolate(node);
+            stage.world.cluster.at(stage.now() + time, move |cluster| cluster.network.rejoin(node));
+        }
+        stage.world.start(node, Startup::New, None)?;
     }
     Ok(())
 }

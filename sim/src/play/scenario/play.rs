@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use swim_core::{Config, Event, Instant, Name, Node, State};
 
-use super::command::{Act, Command, START, Wait};
+use super::command::{Act, Command, Repetition, START, Wait};
 use super::format::NodeSet;
 use super::parse::{Line, Scenario};
 use super::settings::{Settings, Setup};
@@ -18,7 +18,7 @@ use crate::laws::theft::{Guard, Theft};
 use crate::world::attack::Attack;
 use crate::world::population::Population;
 use crate::world::program::{Program, ProgramConfig};
-use crate::world::{NewAddress, Participant, ProgramCommand, Startup, World};
+use crate::world::{NewAddress, Participant, ProgramCommand, Startup, World, exit};
 use crate::{Checker, Happened, Kernel, Link, NodeId, Rng, Seed, TraceHash, Traffic, Violation};
 
 /// Events of larger clusters need too much memory.
@@ -292,6 +292,11 @@ fn change<M: Participant>(stage: &mut Stage<M>, act: &Act) -> Result<(), String>
             messages::perform(stage, nodes, commands, *repetition);
         }
         Act::LeaveWithJob { nodes, job, down } => messages::leave_with_a_job(stage, nodes, *job, *down)?,
+        Act::Launch { nodes, cut_off } => messages::launch(stage, nodes, *cut_off)?,
+        Act::Finish { nodes, within } => {
+            messages::perform(stage, nodes, &[ProgramCommand::Finish(*within)], Repetition::ONCE);
+            nodes.iter().for_each(|node| exit(&mut stage.world.cluster, node));
+        }
         Act::Lie { by, during } => {
             // If nothing else is wrong and all nodes know each other's address, no lie may do lasting harm.
             let network = &stage.world.cluster.network;

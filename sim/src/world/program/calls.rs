@@ -42,6 +42,10 @@ pub(crate) struct CallSpec {
 }
 
 impl Calls {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn wake(&mut self, number: u64) {
         if let Some(call) = self.0.get_mut(&number) {
             call.is_awaited = false;

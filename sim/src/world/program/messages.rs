@@ -1,11 +1,12 @@
 //! Messages of a program: it sends them at intervals, and reads its inboxes at once or slowly.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swim_core::{Instant, Member};
+use swim_core::{Instant, JoinStatus, Member, State};
 use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
 use super::{ANY, EVENTS, PUBLISHED, Program, TOLD, TOPICS, UNCOUNTED, body, origin, run_of};
@@ -119,6 +120,7 @@ impl Program {
                 if self.talk.broadcast(now, TOPICS[usize::from(EVENTS)], body).is_ok() {
                     self.last = number;
                     self.note(Note::Broadcast { number });
+                    self.note_if_alone(number);
                 }
             }
         }
@@ -136,18 +138,47 @@ impl Program {
         let (id, number) = (TOPICS[usize::from(topic)], self.last + 1);
         let filter = self.filter(to);
         let receivers = match to {
-            To::One(member) => {
-                let node = self.talk.node();
-                let run = |known: Member<'_>| MemberRun { member, run: run_of(known.epoch().get()) };
-                node.member_by_id(self.id_of(member)).map(run).into_iter().collect()
-            }
+            To::One(member) => self.run_of_member(member).into_iter().collect(),
             _ => known.get_or_insert_with(|| self.receivers(now, topic, &filter)).clone(),
         };
         let reached = self.talk.tell(now, self.dest(to, &filter), id, body)?;
         self.last = number;
+        let is_for_others = to != To::Any && to != To::One(self.run.member);
+        if is_for_others {
+            self.note_if_alone(number);
+        }
+        if is_for_others && self.talk.is_joining() {
+            self.hold(topic, number, to);
+            return Ok(());
+        }
         let is_certain = to != To::Any && topic != UNCOUNTED && reached == receivers.len();
         self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all: to == To::All });
         Ok(())
+    }
+
+    /// Notes a message from before the join as one that is sent now: it must have the same effect.
+    pub(super) fn note_early(&mut self, now: Instant, topic: u8, number: u64, to: To) {
+        let (receivers, is_certain) = match to {
+            To::One(member) => {
+                let known = self.talk.node().member_by_id(self.id_of(member));
+                let is_live = known.is_some_and(|known| known.state() <= State::Suspect);
+                (self.run_of_member(member).into_iter().collect(), is_live)
+            }
+            _ => (self.receivers(now, topic, &|_| true), true),
+        };
+        self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all: to == To::All });
+    }
+
+    /// Notes that a message, a broadcast or a write was accepted before the join.
+    pub(super) fn note_if_alone(&mut self, number: u64) {
+        if matches!(self.talk.node().join_status(), JoinStatus::Joining { .. } | JoinStatus::Failed(_)) {
+            self.note(Note::Early { number });
+        }
+    }
+
+    fn run_of_member(&self, member: u32) -> Option<MemberRun> {
+        let known = self.talk.node().member_by_id(self.id_of(member))?;
+        Some(MemberRun { member, run: run_of(known.epoch().get()) })
     }
 
     /// Returns the members that a message on this topic would reach now.
@@ -164,7 +195,11 @@ impl Program {
             false
         };
         let _none = self.talk.tell(now, Dest::AnyWhere(&observe), TOPICS[usize::from(topic)], Bytes::new());
-        receivers.into_inner()
+        let mut receivers = receivers.into_inner();
+        // Before the join, the condition may be applied twice.
+        let mut seen = BTreeSet::new();
+        receivers.retain(|receiver| seen.insert(*receiver));
+        receivers
     }
 
     /// Returns the condition of [`To::AllBut`], which every member meets for other receivers.

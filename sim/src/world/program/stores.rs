@@ -75,6 +75,7 @@ impl Program {
             if let Some(usage) = self.talk.store_usage().filter(|_| *has_limits) {
                 self.note(Note::StoreSize { bytes: usage.own_bytes });
             }
+            self.note_if_alone(number);
         }
         self.step(now);
     }

@@ -11,6 +11,8 @@ use swim_core::{Addr, BrokenLink, ClusterId, Epoch, Instant, Keyring, MemberId, 
 
 use crate::config::TalkConfig;
 use crate::header::Payload;
+use crate::links::in_flight::{Tally, Ticket, Unreceipted};
+use crate::links::receipts::LastInput;
 use crate::links::transport::{Transport, Wire};
 use crate::links::{LinkContext, Links};
 use crate::message::Run;
@@ -259,6 +261,8 @@ impl Links<ModelNode> {
             received: _,
             buffers: _,
             events: _,
+            lost: _,
+            is_flushing: _,
         } = self;
         (links, lanes, incomplete, writable, commands, deadlines, addr)
     }
@@ -291,6 +295,17 @@ impl Hash for Payload {
         self.body.first().hash(state);
     }
 }
+
+// No step of a link depends on these while no flush waits.
+macro_rules! not_hashed {
+    ($($name:ty),+) => {$(
+        impl Hash for $name {
+            fn hash<H: Hasher>(&self, _: &mut H) {}
+        }
+    )+};
+}
+
+not_hashed!(LastInput, Tally, Ticket, Unreceipted);
 
 impl Hash for Run {
     fn hash<H: Hasher>(&self, state: &mut H) {

@@ -98,6 +98,40 @@ pub(super) const VERBS: &[Verb] = &[
             Ok(perform(nodes, [ProgramCommand::WatchSlowly { every, time }], Repetition::ONCE))
         },
     ),
+    Verb::new(
+        "launch NODES [cut off for TIME]",
+        "starts latecomers, or nodes that have left, and the next commands reach them before their join; while they are cut \
+         off, no seed responds",
+        |words| {
+            let nodes = words.nodes()?;
+            let cut_off = words.after("cut", |words| {
+                words.need("off")?;
+                words.duration_after("for")
+            })?;
+            Ok(Command::Act(Act::Launch { nodes, cut_off }))
+        },
+    ),
+    Verb::new(
+        "flush NODES [within TIME]",
+        "they wait until what they have sent and written so far has arrived, by default for 10 s",
+        |words| {
+            let nodes = words.nodes()?;
+            let within = words.after("within", Words::duration)?.unwrap_or(Duration::from_secs(10));
+            Ok(perform(nodes, [ProgramCommand::Flush(within)], Repetition::ONCE))
+        },
+    ),
+    Verb::new("await stores NODES", "they wait until their copies of key-values have caught up", |words| {
+        words.need("stores")?;
+        Ok(perform(words.nodes()?, [ProgramCommand::AwaitStores], Repetition::ONCE))
+    }),
+    Verb::new(
+        "finish NODES [within TIME]",
+        "they leave as soon as they have sent their messages and their waits have ended, like scripts",
+        |words| {
+            let nodes = words.nodes()?;
+            Ok(Command::Act(Act::Finish { nodes, within: words.after("within", Words::duration)? }))
+        },
+    ),
     Verb::new("messages", "prints the fate of all messages and calls of the members that run", |_| {
         Ok(Command::Ask(Query::Messages))
     }),

@@ -1,0 +1,93 @@
+//! The error of a flush or a leave: what has not arrived, and where.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use swim_core::{JoinError, MemberId, Name};
+
+/// Maximum number of members that the text names.
+const NAMED_MAX: usize = 5;
+
+/// Messages or key-values of this member are not known to have arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FlushError {
+    /// The members that have not confirmed something, sorted by id.
+    pub members: Vec<Unconfirmed>,
+    /// Number of messages that were sent to no other member: before the join, or behind backpressure since then.
+    pub unsent: u64,
+    /// Set if this member has not joined.
+    pub join: Option<JoinError>,
+}
+
+/// What one member has not confirmed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unconfirmed {
+    /// The member.
+    pub member: MemberId,
+    /// Its name, unless it is unknown.
+    pub name: Option<Name>,
+    /// Number of messages, requests, responses and broadcasts.
+    pub messages: u64,
+    /// Whether it lacks the last change of the key-values.
+    pub lacks_store: bool,
+}
+
+impl FlushError {
+    /// Returns the number of messages that may not have arrived. One to several members counts for each of them.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.unsent + self.members.iter().map(|member| member.messages).sum::<u64>()
+    }
+}
+
+/// Formats a number of messages.
+struct Messages(u64);
+
+impl fmt::Display for Messages {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.0, if self.0 == 1 { "message" } else { "messages" })
+    }
+}
+
+impl fmt::Display for Unconfirmed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.name {
+            Some(name) => write!(f, "{:?}", name.as_str())?,
+            None => write!(f, "the unknown member {:?}", self.member)?,
+        }
+        match (self.messages, self.lacks_store) {
+            (0, _) => f.write_str(" has not confirmed the key-values"),
+            (count, false) => write!(f, " has not confirmed {}", Messages(count)),
+            (count, true) => write!(f, " has not confirmed {} and the key-values", Messages(count)),
+        }
+    }
+}
+
+impl fmt::Display for FlushError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for member in self.members.iter().take(NAMED_MAX) {
+            write!(f, "{member}; ")?;
+        }
+        if self.members.len() > NAMED_MAX {
+            write!(
+                f,
+                "nor have {} more members, {} in all; ",
+                self.members.len() - NAMED_MAX,
+                Messages(self.count())
+            )?;
+        }
+        if self.unsent > 0 {
+            write!(f, "{} reached no other member; ", Messages(self.unsent))?;
+        } else if self.members.is_empty() {
+            f.write_str("the key-values reached no other member; ")?;
+        }
+        match &self.join {
+            Some(error) => error.fmt(f),
+            None => f.write_str("check the receivers, allow more time, or send more slowly"),
+        }
+    }
+}
+
+impl core::error::Error for FlushError {}

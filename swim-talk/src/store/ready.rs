@@ -1,0 +1,118 @@
+//! The wait of a program until the copies have what existed when it asked.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::mem;
+use core::time::Duration;
+
+use swim_core::{Instant, JoinStatus, MemberId};
+
+use crate::context::Context;
+use crate::store::replica::Version;
+use crate::store::{Store, StoreError, StoreStatus, carriers, is_due};
+
+/// Maximum number of programs that wait for the copies. Some may have given up.
+const WAITING_MAX: usize = 65_536;
+/// Maximum wait for the values of departed members, once those of the live ones are there. They may have 64 MiB.
+const DEPARTED_WAIT: Duration = Duration::from_secs(1);
+
+/// State of one wait for the copies of key-values; see [`Talk::poll_stores`](crate::Talk::poll_stores).
+#[derive(Clone, Debug, Default)]
+pub struct StoresWait {
+    /// Versions that live members had announced at its start, or at the join, as far as they are missing.
+    missing: Option<BTreeMap<MemberId, Version>>,
+}
+
+#[derive(Default)]
+pub(super) struct Waiting {
+    /// Numbers for `poll_ready`.
+    numbers: Vec<u64>,
+    departed_until: Option<Instant>,
+    /// What the waits depend on, when they were last polled.
+    seen: Progress,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Progress {
+    updates: u64,
+    members: u64,
+    is_joining: bool,
+    awaits_departed: bool,
+}
+
+impl Store {
+    /// Returns `None` if the copies are ready, and otherwise the number for `poll_ready`.
+    pub(crate) fn poll_ready(
+        &mut self,
+        cx: &mut Context,
+        wait: &mut StoresWait,
+    ) -> Result<Option<u64>, StoreError> {
+        match cx.join {
+            JoinStatus::Joining { .. } => return Ok(Some(self.wait(cx))),
+            JoinStatus::Failed(_) => return Err(StoreError::NotJoined),
+            _ => {}
+        }
+        let missing = wait.missing.get_or_insert_with(|| {
+            let announced =
+                |member| Some((swim_core::Member::name(&member).id(), carriers::announced(&member)?));
+            cx.node.members().filter_map(announced).collect()
+        });
+        let mut refused = None;
+        let mut is_behind = false;
+        missing.retain(|&member, version| {
+            let copy = self.copies.version(member);
+            if copy.is_some_and(|copy| copy.run == version.run && copy.number >= version.number) {
+                return false;
+            }
+            match self.status(cx, member) {
+                StoreStatus::Behind => is_behind = true,
+                StoreStatus::Refused if cx.is_live(member) => refused = Some(member),
+                // The owner has restarted or departed.
+                _ => return false,
+            }
+            true
+        });
+        if is_behind {
+            return Ok(Some(self.wait(cx)));
+        }
+        if self.fetcher.is_joining() {
+            self.waiting.departed_until.get_or_insert(cx.now + DEPARTED_WAIT);
+        }
+        if self.progress(cx).awaits_departed {
+            return Ok(Some(self.wait(cx)));
+        }
+        refused.map_or(Ok(None), |member| Err(StoreError::Refused { member }))
+    }
+
+    fn wait(&mut self, cx: &mut Context) -> u64 {
+        if self.waiting.numbers.len() >= WAITING_MAX {
+            // Those that still wait ask again.
+            cx.ready.extend(self.waiting.numbers.drain(..));
+        }
+        self.waiting.seen = self.progress(cx);
+        let number = cx.next_id();
+        self.waiting.numbers.push(number);
+        number
+    }
+
+    /// Lets the programs that wait ask again, if anything has changed for them.
+    pub(super) fn wake_waiting(&mut self, cx: &mut Context) {
+        if !self.waiting.numbers.is_empty() && self.waiting.seen != self.progress(cx) {
+            cx.ready.extend(mem::take(&mut self.waiting.numbers));
+        }
+    }
+
+    pub(super) fn next_wait_deadline(&self) -> Option<Instant> {
+        let is_awaited = !self.waiting.numbers.is_empty() && self.waiting.seen.awaits_departed;
+        self.waiting.departed_until.filter(|_| is_awaited)
+    }
+
+    fn progress(&self, cx: &Context) -> Progress {
+        Progress {
+            updates: cx.stats.store_updates_received + cx.stats.store_updates_rejected,
+            members: cx.node.internal_version(),
+            is_joining: cx.is_joining(),
+            awaits_departed: self.fetcher.is_joining() && !is_due(self.waiting.departed_until, cx.now),
+        }
+    }
+}
