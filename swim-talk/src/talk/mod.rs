@@ -351,6 +351,12 @@ impl Talk {
         serving
     }
 
+    /// Returns the live members that a message on a topic would reach now, including this one.
+    pub fn subscribers(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
+        self.begin(now);
+        self.cx.receivers_where(&topic, &|_| true)
+    }
+
     /// Returns the [owner](Dest::Owner) of a key, and the members that would own it next, at most `count` in all. The
     /// result is the same on all members that know the same members.
     pub fn owners(&mut self, now: Instant, topic: TopicId, key: &[u8], count: usize) -> Vec<MemberId> {

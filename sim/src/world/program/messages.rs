@@ -1,7 +1,5 @@
 //! Messages of a program: it sends them at intervals, and reads its inboxes at once or slowly.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -183,23 +181,15 @@ impl Program {
 
     /// Returns the members that a message on this topic would reach now.
     fn receivers(&mut self, now: Instant, topic: u8, filter: &dyn Fn(&Member<'_>) -> bool) -> Vec<MemberRun> {
-        let (receivers, members) = (RefCell::new(Vec::new()), self.members.clone());
-        // Sees each member with the topic, and matches none, so that nothing is sent.
-        let observe = |member: &Member<'_>| {
-            if filter(member)
-                && let Some(&number) = members.get(&member.name().id())
-            {
-                let run = run_of(member.epoch().get());
-                receivers.borrow_mut().push(MemberRun { member: number, run });
-            }
-            false
+        let subscribers = self.talk.subscribers(now, TOPICS[usize::from(topic)]);
+        let known = subscribers.into_iter().filter_map(|id| self.talk.node().member_by_id(id)).filter(filter);
+        let run = |known: Member<'_>| {
+            Some(MemberRun {
+                member: *self.members.get(&known.name().id())?,
+                run: run_of(known.epoch().get()),
+            })
         };
-        let _none = self.talk.tell(now, Dest::AnyWhere(&observe), TOPICS[usize::from(topic)], Bytes::new());
-        let mut receivers = receivers.into_inner();
-        // Before the join, the condition may be applied twice.
-        let mut seen = BTreeSet::new();
-        receivers.retain(|receiver| seen.insert(*receiver));
-        receivers
+        known.filter_map(run).collect()
     }
 
     /// Returns the condition of [`To::AllBut`], which every member meets for other receivers.
