@@ -19,7 +19,7 @@ pub struct TalkConfig {
     /// it to the others.
     pub max_direct: usize,
     /// Maximum time for open requests when this member leaves: up to 1 h (1 s).
-    /// [`Talk::leave_within`](crate::Talk::leave_within) overrides it.
+    /// Messages get 8 s, or this time if it is longer. [`Talk::leave_within`](crate::Talk::leave_within) overrides both.
     pub leave_time: Duration,
     /// Gives messages of more than 1 MiB their own queue of 128 MiB to each member, for which
     /// [publishers wait](crate::SendError::Full) up to 10 s. Also publishes `max_message` in a register (off).

@@ -2,10 +2,12 @@
 
 use swim_codec::{Key, Message, Status};
 use swim_core::{
-    Addr, Config, Fact, JoinFailure, Keyring, Machine as _, Record, Snapshot, State, StreamId, StreamInput,
+    Addr, Config, Fact, JoinFailure, JoinStatus, Keyring, Machine as _, Record, Snapshot, State, StreamId,
+    StreamInput,
 };
 
 use crate::lab::{Lab, MS, Puppet, SECOND, addr, claims};
+use crate::world::World;
 
 /// A node with a register that joins through the seed.
 fn joiner(seed: Puppet) -> (Lab, StreamId) {
@@ -262,5 +264,52 @@ fn a_live_member_is_found_among_a_thousand_addresses_of_dead_ones() {
         lab.join(&(2..1_002).map(addr).collect::<Vec<_>>());
         lab.pass_with(SECOND * 60, &[live]);
         assert!(!lab.digests(live).is_empty(), "place {place}: the two compare their tables");
+    }
+}
+
+#[test]
+fn the_status_tells_the_first_member_from_one_whose_seed_does_not_respond() {
+    let mut world = World::new(Config::lan());
+    world.start(1, 1, 10);
+    assert_eq!(world.node(1).join_status(), JoinStatus::First);
+    world.enter(2, 2, 10, 3);
+    world.pass(3 * SECOND);
+    assert!(matches!(world.node(2).join_status(), JoinStatus::Joining { .. }));
+    world.pass(5 * SECOND);
+    let JoinStatus::Failed(error) = world.node(2).join_status() else { panic!("it has not failed") };
+    assert_eq!(error.seed.map(|(seed, _)| seed), Some(addr(3)));
+
+    // It goes on trying.
+    world.enter(3, 3, 10, 1);
+    world.pass(30 * SECOND);
+    assert_eq!([1, 2, 3].map(|port| world.node(port).join_status()), [const { JoinStatus::Joined }; 3]);
+}
+
+#[test]
+fn a_seed_that_is_responding_is_awaited_beyond_the_time_for_a_join() {
+    let seed = Puppet::new("seed", 2);
+    let (mut lab, stream) = joiner(seed);
+    lab.finish(stream);
+    lab.pass(6 * SECOND);
+    assert!(matches!(lab.node.join_status(), JoinStatus::Joining { .. }));
+    lab.answer(stream, seed, &[seed.alive(0)]);
+    assert_eq!(lab.node.join_status(), JoinStatus::Joined);
+}
+
+#[test]
+fn a_restored_node_joins_its_former_members_or_is_the_first_one() {
+    for others_run in [true, false] {
+        let mut world = World::joined(3);
+        let snapshot = world.stop(3).snapshot();
+        if !others_run {
+            drop([world.stop(1), world.stop(2)]);
+        }
+        world.restore(3, 3, 11, &snapshot);
+        assert!(matches!(world.node(3).join_status(), JoinStatus::Joining { .. }));
+        world.pass(if others_run { SECOND } else { 20 * SECOND });
+        assert_eq!(
+            world.node(3).join_status(),
+            if others_run { JoinStatus::Joined } else { JoinStatus::First }
+        );
     }
 }

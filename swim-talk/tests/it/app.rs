@@ -85,7 +85,7 @@ impl App {
         body: impl Into<Bytes>,
         ask: CallOptions,
     ) -> CallId {
-        let is_many = matches!(to, Dest::All | Dest::Where(_) | Dest::Nearest(_));
+        let is_many = to.is_many();
         let call = self.talk.ask(now, to, topic, body.into(), ask).expect("a call");
         self.replies.insert(call, Vec::new());
         self.open.insert(call, is_many);
@@ -219,6 +219,11 @@ impl Machine for App {
 
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
         self.talk.handle_stream(now, stream, input);
+        self.step(now);
+    }
+
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        self.talk.handle_refusal(now, stream);
         self.step(now);
     }
 

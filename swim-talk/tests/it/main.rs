@@ -8,6 +8,7 @@ mod calls;
 mod departed;
 mod flow;
 mod idle;
+mod lifetime;
 mod links;
 mod long;
 mod many;

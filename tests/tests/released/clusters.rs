@@ -1,7 +1,10 @@
 //! Nodes of two releases in one cluster.
 
 use std::fs;
+use std::time::Duration;
 
+use adapter_std::Keyring;
+use adapter_std::talk::{Bytes, Dest, Raw, Topic, member};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -45,6 +48,22 @@ fn versions(socket: &str) -> Vec<Option<String>> {
     let members = listed["members"].as_array().expect("a list");
     assert!(members.iter().all(|member| member["identity"].is_null()), "{listed}");
     members.iter().map(|member| member["version"].as_str().map(Into::into)).collect()
+}
+
+/// Releases before 0.5 send no receipts, and confirm messages by rejecting a request that follows them.
+pub(crate) fn flush(release: &Release) {
+    const TOPIC: Topic<Bytes, (), Raw> = Topic::new("unread");
+    let scratch = Scratch::new();
+    let mut old = release.node("old", &format!("--plain --rpc {}", scratch.path("old.sock")));
+    let builder = member("swim", "new", Keyring::plain()).bind("127.0.0.1:0").join(old.addr());
+    let (new, _events) = builder.spawn().expect("a member");
+    old.wait_for_member("joined", "new");
+    assert!(eventually(|| new.joined().is_ok()));
+    for len in [10, 200_000] {
+        assert!(eventually(|| new.tell(Dest::named("old"), &TOPIC, &vec![7; len].into()).is_ok()));
+        new.broadcast(&TOPIC, &Bytes::new()).expect("it is sent");
+        assert_eq!(new.flush(Duration::from_secs(120)), Ok(()));
+    }
 }
 
 /// An event that one release sends runs the handler of the other.

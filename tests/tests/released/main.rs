@@ -41,6 +41,7 @@ const TESTS: &[Test] = &[
 /// Tests for releases with commands and messages.
 const OF_COMMANDS: &[Test] = &[
     ("events_and_commands_pass_between_old_and_new_nodes", clusters::events),
+    ("a_flush_is_confirmed_with_and_without_receipts", clusters::flush),
     ("any_252_topics_are_seen_and_more_since_0_4", topics::are_seen),
 ];
 

@@ -4,6 +4,7 @@
 
 mod nodes;
 mod programs;
+mod scripts;
 mod tokio;
 
 use std::env;

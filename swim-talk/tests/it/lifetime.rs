@@ -1,0 +1,456 @@
+//! The first and the last second of a member: what it does before its join, flushes, and leaves with messages in flight.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sim::{Cluster, Kernel, NodeId};
+use swim_core::{Instant, Machine as _, Member, Membership as _};
+use swim_talk::{
+    Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, FlushError, OwnedDest, SendError,
+    StoreConfig, StoreError, StoreStatus, StoreWrite, StoresWait, SubscribeOptions, Talk, TalkConfig,
+    WhenFull,
+};
+
+use crate::app::{
+    App, Apps as _, ECHO, Members, NEWS, Runs, addr, cluster, id, member, ms, node, run, sealed,
+};
+use crate::stores::{open, values, with_stores, write};
+
+/// Bytes a second of a link of 10 Mbit/s.
+const TEN_MBIT: u64 = 1_250_000;
+
+/// Starts three members on Linux. The first one subscribes to nothing.
+fn slow_cluster(seed: u64, rate: u64) -> Members {
+    let (mut cluster, nodes, runs) = cluster(seed, 3);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.network.set_stream_bandwidth(Some(rate));
+    (cluster, nodes, runs)
+}
+
+/// Starts a member that has not joined when this returns.
+fn script(cluster: &mut Cluster<App>, runs: &Runs) -> NodeId {
+    let script = cluster.add(addr(9), |seed, now| member(9, 1, false, runs, seed, now));
+    assert!(cluster.app(script).talk.is_joining());
+    script
+}
+
+fn body(len: usize) -> Bytes {
+    vec![7; len].into()
+}
+
+/// Lets a member leave. Returns how long that took, and what has not arrived.
+fn leave(
+    cluster: &mut Cluster<App>,
+    node: NodeId,
+    within: Option<Duration>,
+) -> (Duration, Option<FlushError>) {
+    let start = cluster.now();
+    cluster.with(node, |app, now| match within {
+        Some(time) => app.talk.leave_within(now, time),
+        None => app.talk.leave(now),
+    });
+    let end =
+        cluster.run_until(start + ms(60_000), |cluster| cluster.app(node).talk.poll_timeout().is_none());
+    (end.expect("it ends").since(start), cluster.app(node).talk.undelivered())
+}
+
+/// Returns how long a flush took, and its result.
+fn flush(cluster: &mut Cluster<App>, node: NodeId, timeout: Duration) -> (Duration, Result<(), FlushError>) {
+    let start = cluster.now();
+    let flush = cluster.with(node, |app, now| app.talk.flush(now, timeout)).unwrap();
+    while cluster.now() <= start + timeout {
+        if let Some(result) = cluster.with(node, |app, _| app.talk.poll_flush(flush)).unwrap() {
+            return (cluster.now().since(start), result);
+        }
+        run(cluster, ms(1));
+    }
+    panic!("the flush outlasts its timeout");
+}
+
+fn missed(app: &App) -> u64 {
+    let count = |(_, delivery): &(_, Delivery)| {
+        if let Delivery::Missed { count, .. } = delivery { *count } else { 0 }
+    };
+    app.delivered.iter().map(count).sum()
+}
+
+#[test]
+fn a_long_message_on_a_slow_link_arrives_before_its_sender_has_left() {
+    let (mut cluster, nodes, _) = slow_cluster(1, TEN_MBIT);
+    cluster.tell(nodes[0], Dest::All, NEWS, body(5_000_000)).unwrap();
+    let (time, missing) = leave(&mut cluster, nodes[0], None);
+    assert_eq!(missing, None);
+    assert!((ms(4_000)..ms(5_500)).contains(&time), "{time:?}");
+    for &reader in &nodes[1..] {
+        assert_eq!(cluster.app(reader).bodies(), [body(5_000_000)]);
+    }
+}
+
+#[test]
+fn a_leave_gives_up_after_eight_seconds_and_tells_both_sides() {
+    let (mut cluster, nodes, _) = slow_cluster(2, 100_000);
+    for _ in 0..20 {
+        cluster.tell(nodes[0], Dest::One(id(1)), NEWS, body(100_000)).unwrap();
+    }
+    let (time, missing) = leave(&mut cluster, nodes[0], None);
+    assert!((ms(8_000)..ms(10_000)).contains(&time), "{time:?}");
+    run(&mut cluster, ms(10_000));
+    let reader = cluster.app(nodes[1]);
+    let read = reader.bodies().len() as u64;
+    assert_eq!((read, missed(reader), reader.talk.stats().messages_cut), (8, 12, 1));
+    let warning = cluster.app(nodes[0]).talk.leave_warning().unwrap();
+    assert!(warning.contains("\"m1\" has not confirmed 12 messages"), "{warning}");
+    assert_eq!(missing.unwrap().count(), 12);
+}
+
+#[test]
+fn the_time_of_leave_within_is_a_bound_and_all_of_it_is_used() {
+    for (within, is_enough) in [(2_000, false), (30_000, true)] {
+        let (mut cluster, nodes, _) = slow_cluster(3, 100_000);
+        cluster.tell(nodes[0], Dest::One(id(1)), NEWS, body(2_000_000)).unwrap();
+        let (time, missing) = leave(&mut cluster, nodes[0], Some(ms(within)));
+        assert!(time < ms(within + 1_000), "{time:?}");
+        assert_eq!(missing.is_none(), is_enough);
+    }
+}
+
+#[test]
+fn a_member_with_nothing_in_flight_leaves_at_once() {
+    let (mut cluster, nodes, _) = slow_cluster(4, TEN_MBIT);
+    cluster.tell(nodes[0], Dest::All, NEWS, body(10)).unwrap();
+    run(&mut cluster, ms(1_000));
+    // Not even a member that hangs delays it.
+    cluster.pause(nodes[2]);
+    cluster.with(nodes[0], |app, now| app.talk.leave(now));
+    assert_eq!(cluster.app(nodes[0]).talk.node().local().state(), swim_core::State::Left);
+}
+
+#[test]
+fn a_paused_receiver_is_named_after_a_bounded_wait_and_the_others_get_theirs() {
+    let (mut cluster, nodes, _) = slow_cluster(5, TEN_MBIT);
+    cluster.pause(nodes[2]);
+    cluster.tell(nodes[0], Dest::All, NEWS, body(1_000)).unwrap();
+    let (time, missing) = leave(&mut cluster, nodes[0], None);
+    assert!((ms(4_000)..ms(6_500)).contains(&time), "{time:?}");
+    let missing = missing.unwrap();
+    assert_eq!(missing.members.iter().map(|member| member.member).collect::<Vec<_>>(), [id(2)]);
+    assert_eq!(cluster.app(nodes[1]).bodies().len(), 1);
+}
+
+#[test]
+fn a_flush_takes_a_round_trip_and_ignores_later_messages() {
+    let (mut cluster, nodes, _) = slow_cluster(6, TEN_MBIT);
+    cluster.tell(nodes[0], Dest::All, NEWS, body(10)).unwrap();
+    run(&mut cluster, ms(1_000));
+    cluster.tell(nodes[0], Dest::All, NEWS, body(10)).unwrap();
+    let first = cluster.with(nodes[0], |app, now| app.talk.flush(now, ms(10_000))).unwrap();
+    cluster.tell(nodes[0], Dest::All, NEWS, body(2_000_000)).unwrap();
+    run(&mut cluster, ms(100));
+    assert_eq!(cluster.with(nodes[0], |app, _| app.talk.poll_flush(first)).unwrap(), Some(Ok(())));
+    assert_eq!(cluster.app(nodes[1]).bodies().len(), 2);
+
+    let (_, result) = flush(&mut cluster, nodes[0], ms(500));
+    assert_eq!(result.unwrap_err().count(), 2);
+    assert_eq!(flush(&mut cluster, nodes[0], ms(5_000)).1, Ok(()));
+    assert_eq!(cluster.app(nodes[1]).bodies().len(), 3);
+}
+
+#[test]
+fn a_message_that_a_full_queue_has_dropped_fails_one_flush_however_late() {
+    let (mut cluster, nodes, _) = slow_cluster(7, TEN_MBIT);
+    for _ in 0..6 {
+        cluster.tell(nodes[0], Dest::All, NEWS, body(1_000_000)).unwrap();
+    }
+    run(&mut cluster, ms(600_000));
+    let error = flush(&mut cluster, nodes[0], ms(1_000)).1.unwrap_err();
+    assert_eq!(error.count(), missed(cluster.app(nodes[1])) + missed(cluster.app(nodes[2])));
+    assert_eq!(flush(&mut cluster, nodes[0], ms(1_000)).1, Ok(()));
+}
+
+#[test]
+fn a_receiver_that_crashes_is_named_and_one_that_leaves_is_not() {
+    let (mut cluster, nodes, _) = slow_cluster(8, 100_000);
+    cluster.tell(nodes[0], Dest::All, NEWS, body(1_000_000)).unwrap();
+    run(&mut cluster, ms(500));
+    cluster.crash(nodes[1]);
+    cluster.with(nodes[2], |app, now| app.talk.leave(now));
+    let error = flush(&mut cluster, nodes[0], ms(20_000)).1.unwrap_err();
+    assert_eq!(error.members.iter().map(|member| member.member).collect::<Vec<_>>(), [id(1)]);
+}
+
+#[test]
+fn a_flush_waits_until_all_members_have_the_key_values() {
+    let (mut cluster, nodes, _) = with_stores(9, 6);
+    cluster.network.set_stream_bandwidth(Some(TEN_MBIT));
+    // Too much for one message, so the others fetch it.
+    let large = (0..3).fold(StoreWrite::new(), |write, key| write.set(key.to_string(), body(1_000_000)));
+    write(&mut cluster, nodes[0], large);
+    let before = cluster.app(nodes[1]).bytes_sent;
+    assert_eq!(flush(&mut cluster, nodes[0], ms(30_000)).1, Ok(()));
+    for &node in &nodes {
+        assert_eq!(values(&cluster, node, id(0)).len(), 3);
+    }
+    let others: usize = nodes[1..].iter().map(|&node| cluster.app(node).bytes_sent).sum();
+    assert!(others - before < 4 * 3_100_000, "no member sends the values back: {others}");
+}
+
+#[test]
+fn what_a_member_does_before_its_join_has_its_effect_after_it() {
+    for late in [0, 1_200] {
+        let (mut cluster, nodes, runs) = with_stores(10, 3);
+        let script = script(&mut cluster, &runs);
+        cluster.network.isolate(script);
+        cluster.at(cluster.now() + ms(late), move |cluster| cluster.network.rejoin(script));
+        let is_second = OwnedDest::Where(Arc::new(|member: &Member<'_>| member.name().id() == id(2)));
+        cluster.tell(script, Dest::All, NEWS, "all".into()).unwrap();
+        cluster.tell(script, Dest::One(id(1)), NEWS, "one".into()).unwrap();
+        cluster.tell(script, is_second.dest(), NEWS, "where".into()).unwrap();
+        cluster.with(script, |app, now| app.talk.broadcast(now, NEWS, "event".into())).unwrap().unwrap();
+        let calls = [Dest::Any, Dest::One(id(1)), Dest::owner("key"), Dest::All]
+            .map(|to| cluster.ask(script, to, ECHO, "call", CallOptions::new()));
+        open(&mut cluster, &[script], &StoreWrite::new().set("key", "value"));
+
+        assert_eq!(leave(&mut cluster, script, None).1, None);
+        for (reader, own) in [(nodes[1], "one"), (nodes[2], "where")] {
+            let mut bodies = cluster.app(reader).bodies();
+            bodies.sort();
+            assert_eq!(bodies, ["all", "event", own]);
+            assert_eq!(values(&cluster, reader, id(9)).len(), 1);
+        }
+        for call in calls {
+            let first = &cluster.app(script).replies[&call][0].1;
+            assert!(matches!(first, CallEvent::Answer { .. }), "{first:?}");
+        }
+    }
+}
+
+#[test]
+fn messages_from_before_the_join_obey_backpressure_and_keep_their_order() {
+    let (mut cluster, nodes, runs) = cluster(11, 2);
+    cluster.open(nodes[0], &[NEWS], SubscribeOptions::new().when_full(WhenFull::Wait));
+    cluster.with(nodes[0], |app, _| app.reads = false);
+    run(&mut cluster, ms(2_000));
+    let script = script(&mut cluster, &runs);
+    let bodies: Vec<Bytes> = (0..35).map(|number| vec![number; 100_000].into()).collect();
+    for body in &bodies {
+        cluster.tell(script, Dest::All, NEWS, body.clone()).unwrap();
+    }
+    run(&mut cluster, ms(2_000));
+    assert_eq!(cluster.tell(script, Dest::All, NEWS, body(1)), Err(SendError::Full));
+    cluster.read(nodes[0]);
+    assert_eq!(leave(&mut cluster, script, None).1, None);
+    assert!(cluster.app(nodes[0]).bodies() == bodies);
+}
+
+#[test]
+fn a_borrowed_condition_before_the_join_is_an_error_that_says_why() {
+    let (mut cluster, _, runs) = cluster(12, 2);
+    let script = script(&mut cluster, &runs);
+    assert_eq!(cluster.tell(script, Dest::Where(&|_| true), NEWS, body(1)), Err(SendError::NotJoined));
+    let ask =
+        |app: &mut App, now| app.talk.ask(now, Dest::AnyWhere(&|_| true), ECHO, body(1), CallOptions::new());
+    assert_eq!(cluster.with(script, ask).unwrap(), Err(SendError::NotJoined));
+}
+
+#[test]
+fn without_a_seed_each_operation_ends_with_an_error_that_names_it() {
+    let (mut cluster, _, runs) = cluster(13, 2);
+    let script = script(&mut cluster, &runs);
+    cluster.network.isolate(script);
+    open(&mut cluster, &[script], &StoreWrite::new());
+    cluster.tell(script, Dest::All, NEWS, body(1)).unwrap();
+    let call = cluster.ask(script, Dest::Any, ECHO, "call", CallOptions::new().timeout(ms(10_000)));
+    run(&mut cluster, ms(6_000));
+    let Some(CallEvent::Fault(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
+    assert!(error.to_string().contains("cannot join through 10.0.0."), "{error}");
+    assert_eq!(
+        cluster.with(script, |app, _| app.talk.wait_for_stores()).unwrap(),
+        Err(StoreError::NotJoined)
+    );
+    let missing = leave(&mut cluster, script, None).1.unwrap().to_string();
+    assert!(
+        missing.starts_with("1 message reached no other member; cannot join through 10.0.0."),
+        "{missing}"
+    );
+}
+
+#[test]
+fn a_member_calls_itself_while_its_seeds_are_down() {
+    let (mut cluster, runs) = (Cluster::new(14), Runs::default());
+    let first = cluster.add(addr(0), |seed, now| member(0, 1, true, &runs, seed, now));
+    let call = cluster.ask(first, Dest::Any, ECHO, "call", CallOptions::new());
+    assert!(matches!(cluster.app(first).reply(call), Some(CallEvent::Answer { .. })));
+    // It is one of its seeds, so it is the first member, and has lost nothing.
+    cluster.tell(first, Dest::All, NEWS, body(1)).unwrap();
+    assert_eq!(leave(&mut cluster, first, None).1, None);
+    assert_eq!(cluster.app(first).bodies().len(), 1);
+}
+
+/// Returns the time until the copies of a member are ready.
+fn stores_ready(
+    cluster: &mut Cluster<App>,
+    node: NodeId,
+    mut meanwhile: impl FnMut(&mut Cluster<App>),
+) -> Duration {
+    let (start, mut wait) = (cluster.now(), StoresWait::default());
+    while cluster.with(node, |app, _| app.talk.poll_stores(&mut wait)).unwrap().unwrap().is_some() {
+        assert!(cluster.now() < start + ms(30_000), "the copies are never ready");
+        meanwhile(cluster);
+        run(cluster, ms(50));
+    }
+    cluster.now().since(start)
+}
+
+#[test]
+fn copies_are_ready_only_after_the_join() {
+    let (mut cluster, nodes, runs) = with_stores(15, 3);
+    write(&mut cluster, nodes[2], StoreWrite::new().set("key", "value"));
+    run(&mut cluster, ms(2_000));
+    let script = script(&mut cluster, &runs);
+    open(&mut cluster, &[script], &StoreWrite::new());
+    stores_ready(&mut cluster, script, |_| {});
+    assert_eq!(values(&cluster, script, id(2)).len(), 1);
+}
+
+#[test]
+fn copies_are_ready_beside_writers_that_never_pause() {
+    let (mut cluster, nodes, runs) = with_stores(16, 4);
+    // The links lag ever further behind the registers.
+    cluster.network.set_stream_bandwidth(Some(200_000));
+    let write_all = |cluster: &mut Cluster<App>| {
+        for &node in &nodes {
+            write(cluster, node, StoreWrite::new().set("key", body(12_000)));
+        }
+    };
+    write_all(&mut cluster);
+    run(&mut cluster, ms(1_000));
+    let script = script(&mut cluster, &runs);
+    open(&mut cluster, &[script], &StoreWrite::new());
+    let time = stores_ready(&mut cluster, script, write_all);
+    assert!(time < ms(2_000), "{time:?}");
+}
+
+#[test]
+fn the_values_of_departed_members_delay_a_new_one_by_a_second_at_most() {
+    let (mut cluster, nodes, runs) = with_stores(17, 3);
+    let large = (0..10).fold(StoreWrite::new(), |write, key| write.set(key.to_string(), body(1_000_000)));
+    write(&mut cluster, nodes[2], large);
+    assert_eq!(leave(&mut cluster, nodes[2], None).1, None);
+    run(&mut cluster, ms(2_000));
+    cluster.network.set_stream_bandwidth(Some(TEN_MBIT));
+    let script = script(&mut cluster, &runs);
+    open(&mut cluster, &[script], &StoreWrite::new());
+    let time = stores_ready(&mut cluster, script, |_| {});
+    assert!((ms(1_000)..ms(1_500)).contains(&time), "{time:?}");
+    run(&mut cluster, ms(15_000));
+    assert_eq!(values(&cluster, script, id(2)).len(), 10);
+}
+
+#[test]
+fn a_refused_copy_is_requested_as_soon_as_there_is_room() {
+    let (mut cluster, nodes, _) = with_stores(18, 3);
+    let limit = |config: StoreConfig| config.max_total_bytes(15_000);
+    cluster.with(nodes[0], |app, now| app.talk.configure_store(now, limit)).unwrap().unwrap();
+    for &node in &nodes[1..] {
+        write(&mut cluster, node, StoreWrite::new().set("key", body(10_000)));
+        run(&mut cluster, ms(1_000));
+    }
+    assert_eq!(cluster.app(nodes[0]).talk.store_status(id(2)), StoreStatus::Refused);
+    write(&mut cluster, nodes[1], StoreWrite::new().remove("key"));
+    run(&mut cluster, ms(1_000));
+    assert_eq!(cluster.app(nodes[0]).talk.store_status(id(2)), StoreStatus::Current);
+}
+
+/// Creates a member that watches for exits, as those of the adapters do.
+fn watching(number: usize, epoch: u64, runs: &Runs, seed: [u8; 32], now: Instant) -> App {
+    let mut node = node(number, epoch, sealed(), seed, now);
+    node.watch_exits();
+    let mut app = App::new(Talk::new(node, TalkConfig::default()).unwrap(), runs.clone());
+    if number > 0 {
+        app.open(now, &[ECHO], SubscribeOptions::new());
+    }
+    app
+}
+
+#[test]
+fn each_destination_waits_for_a_server_that_has_just_left_or_exited() {
+    let is_server = |member: &Member<'_>| member.name().id() != id(0);
+    let (any_where, all_where) =
+        (OwnedDest::AnyWhere(Arc::new(is_server)), OwnedDest::Where(Arc::new(is_server)));
+    let for_any_name =
+        [Dest::Any, Dest::All, Dest::owner("key"), Dest::Nearest(1), any_where.dest(), all_where.dest()];
+    let for_its_name = [Dest::One(id(1)), Dest::AnyWhere(&is_server), Dest::Where(&is_server)];
+    for (exits, successor) in [(true, 1), (true, 2), (false, 1), (false, 2)] {
+        let (mut cluster, runs) = (Cluster::new(19), Runs::default());
+        cluster.network.set_kernel(Kernel::Linux);
+        let [caller, server] =
+            [0, 1].map(|number| cluster.add(addr(number), |seed, now| watching(number, 1, &runs, seed, now)));
+        run(&mut cluster, ms(10_000));
+        if !exits {
+            leave(&mut cluster, server, None);
+        }
+        cluster.crash(server);
+        run(&mut cluster, ms(500));
+        let gone = cluster.app(caller).talk.node().member_by_id(id(1)).unwrap();
+        assert_eq!(gone.has_exited(), exits);
+
+        let dests = for_any_name.iter().chain(if successor == 1 { &for_its_name[..] } else { &[] });
+        let options = CallOptions::new().timeout(ms(10_000));
+        let calls: Vec<_> = dests.map(|&to| (to, cluster.ask(caller, to, ECHO, "call", options))).collect();
+        run(&mut cluster, ms(2_000));
+        match successor {
+            1 => cluster.restart(server, |seed, now| watching(1, 2, &runs, seed, now)),
+            _ => drop(cluster.add(addr(2), |seed, now| watching(2, 1, &runs, seed, now))),
+        }
+        run(&mut cluster, ms(7_000));
+        for (to, call) in calls {
+            let first = cluster.app(caller).replies[&call].first();
+            assert!(
+                matches!(first, Some((_, CallEvent::Answer { .. }))),
+                "{to:?}, {exits}, {successor}: {first:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_exit_of_a_member_without_the_topic_delays_no_call() {
+    let (mut cluster, runs) = (Cluster::new(20), Runs::default());
+    cluster.network.set_kernel(Kernel::Linux);
+    let [caller, other] =
+        [0, 1].map(|number| cluster.add(addr(number), |seed, now| watching(number, 1, &runs, seed, now)));
+    run(&mut cluster, ms(10_000));
+    cluster.crash(other);
+    run(&mut cluster, ms(500));
+    let call = cluster.ask(caller, Dest::Any, NEWS, "call", CallOptions::new());
+    run(&mut cluster, ms(1_100));
+    let Some(CallEvent::Fault(_, error)) = cluster.app(caller).reply(call) else { panic!("no error") };
+    assert_eq!(error.kind(), CallErrorKind::NoHandler);
+}
+
+#[test]
+fn no_response_to_one_run_of_a_caller_reaches_the_next() {
+    let (mut cluster, nodes, runs) = slow_cluster(21, 200_000);
+    for number in 0..10 {
+        cluster.ask(
+            nodes[0],
+            Dest::One(id(1)),
+            ECHO,
+            vec![number; 8],
+            CallOptions::new().timeout(ms(60_000)),
+        );
+    }
+    cluster.with(nodes[1], |app, _| app.response = Some(body(300_000)));
+    run(&mut cluster, ms(1_000));
+    cluster.with(nodes[1], |app, _| (app.response, app.handling) = (None, ms(3_000)));
+    cluster.restart(nodes[0], |seed, now| member(0, 2, false, &runs, seed, now));
+    let calls: Vec<_> = (0..10)
+        .map(|_| cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "new", CallOptions::new().timeout(ms(20_000))))
+        .collect();
+    run(&mut cluster, ms(20_000));
+    let caller = cluster.app(nodes[0]);
+    for call in calls {
+        assert!(matches!(caller.reply(call), Some(CallEvent::Answer { body, .. }) if body == "new"));
+    }
+    assert_eq!(caller.talk.stats().answers_unexpected, 0, "the server has dropped its queued responses");
+}
