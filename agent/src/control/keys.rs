@@ -106,7 +106,7 @@ impl Agent {
             self.handle.with_node(|node| node.members().map(|member| member.name().clone()).collect());
         let mut received = BTreeMap::new();
         let name = format!("{INTERNAL}{command}");
-        let answers = self.messages.ask(&name, payload.as_bytes(), TIMEOUT, &|_| true)?;
+        let answers = self.messages.ask(&name, payload.as_bytes(), TIMEOUT, |_| true)?;
         while let Some((from, said)) = answers.next().await {
             let QueryReply::Answer(response) = said else { continue };
             let Some((&status, text)) = response.split_first() else { continue };

@@ -213,10 +213,10 @@ impl Agent {
         }
         let tags = members::compile_all(&query.filter_tags, members::unanchored)?;
         // As in Serf, an expression may match a part of the value, unlike in filters for lists.
-        let is_recipient = |member: &Member<'_>| {
+        let names = query.filter_nodes.clone();
+        let is_recipient = move |member: &Member<'_>| {
             let value = |tag: &str| members::value(tag, |tag| member.register(tag)).unwrap_or_default();
-            (query.filter_nodes.is_empty()
-                || query.filter_nodes.iter().any(|name| name == member.name().as_str()))
+            (names.is_empty() || names.iter().any(|name| name == member.name().as_str()))
                 && tags.iter().all(|(tag, regex)| regex.is_match(&String::from_utf8_lossy(value(tag))))
         };
         let timeout = match u64::try_from(query.timeout_nanos) {
@@ -229,7 +229,7 @@ impl Agent {
             Ok(nanos) => Duration::from_nanos(nanos),
         };
         let timeout = timeout.min(QUERY_TIMEOUT_MAX);
-        let answers = self.messages.ask(&query.name, &query.payload, timeout, &is_recipient)?;
+        let answers = self.messages.ask(&query.name, &query.payload, timeout, is_recipient)?;
         Ok(OpenQuery { answers, acks: query.request_ack, timeout, until_answered: query.until_answered })
     }
 

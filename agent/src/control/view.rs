@@ -152,6 +152,11 @@ fn hash_of_members(node: &Node) -> u64 {
     ids.fold(0, |hash, id| hash ^ id)
 }
 
+fn is_one_of(names: &[Name]) -> impl Fn(&Member<'_>) -> bool + use<> {
+    let names = names.to_vec();
+    move |member| names.contains(member.name())
+}
+
 /// Asks a few members which others have failed before this node started, until one of them responds.
 pub(super) async fn inherit_failures(agent: Arc<Agent>) {
     let (mut has_response, mut pause) = (false, INHERIT_INTERVAL);
@@ -162,8 +167,7 @@ pub(super) async fn inherit_failures(agent: Arc<Agent>) {
             continue;
         }
         pause = COMPARE_INTERVAL.min(pause * 2);
-        let is_recipient = |member: &Member<'_>| queried.contains(member.name());
-        let answers = agent.messages.ask(VIEW, FAILURES.as_bytes(), COMPARE_TIMEOUT, &is_recipient);
+        let answers = agent.messages.ask(VIEW, FAILURES.as_bytes(), COMPARE_TIMEOUT, is_one_of(&queried));
         let Ok(answers) = answers else { continue };
         while let Some((_, reply)) = answers.next().await {
             let QueryReply::Answer(response) = reply else { continue };
@@ -185,8 +189,7 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
     loop {
         Timer::after(COMPARE_INTERVAL).await;
         let queried = agent.handle.with_node(members_to_compare);
-        let is_recipient = |member: &Member<'_>| queried.contains(member.name());
-        let answers = agent.messages.ask(VIEW, b"", COMPARE_TIMEOUT, &is_recipient);
+        let answers = agent.messages.ask(VIEW, b"", COMPARE_TIMEOUT, is_one_of(&queried));
         let Some(answers) = answers.ok().filter(|_| !queried.is_empty()) else {
             missed.clear();
             agent.troubles.set_comparison(Vec::new());
@@ -238,8 +241,7 @@ async fn check_own_presence(agent: &Agent, members: &[Name]) -> Option<Trouble> 
     if members.len() < WITNESSES_MIN {
         return None;
     }
-    let is_recipient = |member: &Member<'_>| members.contains(member.name());
-    let answers = agent.messages.ask(VIEW, NAMES.as_bytes(), COMPARE_TIMEOUT, &is_recipient).ok()?;
+    let answers = agent.messages.ask(VIEW, NAMES.as_bytes(), COMPARE_TIMEOUT, is_one_of(members)).ok()?;
     let own = own_name(&agent.handle);
     let mut witnesses = 0;
     while let Some((_, reply)) = answers.next().await {

@@ -17,8 +17,8 @@ use serf_rpc::LogLevel;
 use smol::future::yield_now;
 use swim_core::{Instant, MemberId, Name};
 use swim_talk::{
-    CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, FormatName, InboxId, Message,
-    Raw, RawResponse, RequestId, ResponseError, Stamp, SubscribeOptions, Talk, TopicId,
+    CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, FormatName, InboxId, Message,
+    OwnedDest, Raw, RawResponse, RequestId, ResponseError, Stamp, SubscribeOptions, Talk, TopicId,
 };
 
 use crate::adapter::Handle;
@@ -138,13 +138,14 @@ impl Messages {
         name: &str,
         payload: &[u8],
         timeout: Duration,
-        is_asked: &dyn Fn(&swim_core::Member<'_>) -> bool,
+        is_asked: impl Fn(&swim_core::Member<'_>) -> bool + Send + Sync + 'static,
     ) -> Result<Answers, String> {
         let body = self.body(name, payload, 0)?;
         let topic = TopicId::new(&format!("{QUERIES}{name}"), Raw::NAME);
         let ask = CallOptions::new().timeout(timeout).acks();
-        let call =
-            self.handle.with(|talk, now| talk.ask(now, Dest::Where(is_asked), topic, body.into(), ask));
+        // Owned, so that a query before the join waits for it.
+        let to = OwnedDest::Where(Arc::new(is_asked));
+        let call = self.handle.with(|talk, now| talk.ask(now, to.dest(), topic, body.into(), ask));
         Ok(Answers { handle: self.handle.clone(), call: call.map_err(|error| error.to_string())? })
     }
 
