@@ -1,6 +1,6 @@
 //! Ports for clients, and more clients than a node has room for.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
@@ -8,7 +8,7 @@ use serf_rpc::{Client, Record};
 
 use crate::control::node_in;
 use crate::http::{get, site};
-use crate::process::{Swim, eventually, free_addr};
+use crate::process::{Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
 
 /// Starts the program with few descriptors, as many systems give a process.
@@ -46,6 +46,16 @@ fn idle_contexts_leave_descriptors_to_the_node() {
     };
     let idle: Vec<_> = (1..=CLIENTS).map(greet).collect();
     bridge.output("members");
+
+    // The bridge announces itself to all contexts, which must not include the evicted ones.
+    let last = greet(CLIENTS + 1).expect("there is room");
+    last.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let (mut last, mut received) = (BufReader::new(last), Vec::new());
+    while !received.ends_with(b"here") {
+        assert_ne!(last.read_until(b'e', &mut received).expect("an announcement"), 0);
+    }
+    let stderr = bridge.leave().stderr;
+    assert_eq!(stderr.lines().find(|line| line.contains("dropped a package")), None);
     drop(idle);
 }
 

@@ -124,15 +124,14 @@ impl Network {
             state.connections.insert(number, sender);
             number
         };
+        let _registration = Registration { network: self, number };
         if slot.is_none() {
             self.send(CONTEXT_SLOT, 0, 0, NEW_CONNECTION);
             // The peer is new to this context, too, which therefore sends its states.
             let package = Package { slot: CONTEXT_SLOT, ..Package::default() };
             let _ended = self.received.send((package, NEW_CONNECTION.to_vec())).await;
         }
-        let ended = write(connection, queue).or(self.read(connection, number, slot)).await;
-        self.state.lock().connections.remove(&number);
-        ended
+        write(connection, queue).or(self.read(connection, number, slot)).await
     }
 
     async fn read(
@@ -175,6 +174,18 @@ impl Network {
                 return Ok(());
             }
         }
+    }
+}
+
+/// Removes a connection on drop, because the task of an evicted context is cancelled.
+struct Registration<'a> {
+    network: &'a Network,
+    number: u64,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.network.state.lock().connections.remove(&self.number);
     }
 }
 
