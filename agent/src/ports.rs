@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use smol::channel::{self, Receiver, Sender};
-use smol::future::FutureExt;
+use smol::future::{FutureExt, yield_now};
 use smol::net::{TcpListener, TcpStream};
 use smol::{Timer, unblock};
 
@@ -93,6 +93,9 @@ pub(crate) async fn serve<L: Listener, C>(
             }
         })
         .detach();
+        // All tasks share a thread. During a flood of clients, evicted ones would keep their descriptors, and no command
+        // would be served.
+        yield_now().await;
     }
 }
 
@@ -310,6 +313,27 @@ mod tests {
         let _third = limit.admit();
         assert!(!is_evicted(&first), "another slot was free");
         drop(idle);
+    }
+
+    /// A listener that always has a client, up to a total number.
+    struct Backlog(Mutex<usize>);
+
+    impl Listener for Backlog {
+        type Stream = ();
+
+        async fn accept_client(&self) -> io::Result<()> {
+            let left = self.0.lock().checked_sub(1).ok_or(io::ErrorKind::WouldBlock)?;
+            *self.0.lock() = left;
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn other_tasks_run_between_two_clients_of_a_backlog() {
+        let listeners = [Backlog(Mutex::new(100))];
+        let limit = ClientLimit::new(1);
+        block_on(poll_once(serve("a test", &listeners, &limit, |(), _slot| async { Ok(()) })));
+        assert_eq!(*listeners[0].0.lock(), 99);
     }
 
     #[test]
