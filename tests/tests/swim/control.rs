@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serf_rpc::{Client, Error, Query, Record};
 use swim_core::{Key, REGISTERS_MAX};
 
-use crate::handlers::{lines, pipe};
+use crate::handlers::pipe;
 use crate::http::{site, troubles};
 use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
@@ -539,7 +539,7 @@ fn a_failed_member_can_be_marked_as_left_or_removed() {
 #[test]
 fn a_member_that_is_marked_as_left_before_its_failure_is_detected_does_not_fail() {
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     let on = ["--on", &format!("member-failed,member-leave=echo $SERF_EVENT > {pipe}")];
     // Only watches detect a failure, so the test decides when that happens.
     let mut alice = Swim::node_with("alice", &format!("--plain {PATIENT} --http 0"), &on);
@@ -560,7 +560,7 @@ fn a_member_that_is_marked_as_left_before_its_failure_is_detected_does_not_fail(
         assert!(eventually(|| node.output("members --name bob").contains("\tleft\t")));
     }
     assert_eq!(troubles(addr), [""; 0]);
-    assert_eq!(lines(&pipe).recv().expect("a run"), "member-leave");
+    assert_eq!(lines.recv_timeout(TIMEOUT).expect("a run"), "member-leave");
 
     // The declaration applies to that epoch only.
     let mut bob = start("bob");

@@ -17,28 +17,28 @@ fn command(pipe: &str) -> String {
     format!("{{ env | grep ^SERF_ | sort; cat; }} > {pipe}")
 }
 
-pub(crate) fn pipe(scratch: &Scratch) -> String {
-    let path = scratch.path("pipe");
-    let made = std::process::Command::new("mkfifo").arg(&path).status();
-    assert!(made.is_ok_and(|status| status.success()));
-    path
-}
-
-/// The lines that commands write to the pipe.
-pub(crate) fn lines(pipe: &str) -> mpsc::Receiver<String> {
+/// Creates a named pipe. Returns its path, and the lines that commands write to it.
+///
+/// Its reading end is never closed. Otherwise a command would block while it opens the pipe, and outlive its node.
+pub(crate) fn pipe(scratch: &Scratch) -> (String, mpsc::Receiver<String>) {
+    let (path, file) = open_pipe(scratch, "pipe");
     let (sender, receiver) = mpsc::channel();
-    let pipe = pipe.to_owned();
     thread::spawn(move || {
-        // Each command opens the pipe again. This end keeps it open in between.
-        while let Ok(file) = File::open(&pipe) {
-            for line in BufReader::new(file).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
+        for line in BufReader::new(file).lines().map_while(Result::ok) {
+            // Fails when the test has ended.
+            let _ = sender.send(line);
         }
     });
-    receiver
+    (path, receiver)
+}
+
+/// Creates a named pipe, and opens both ends, so that opening it blocks neither the test nor a command.
+fn open_pipe(scratch: &Scratch, name: &str) -> (String, File) {
+    let path = scratch.path(name);
+    let made = std::process::Command::new("mkfifo").arg(&path).status();
+    assert!(made.is_ok_and(|status| status.success()));
+    let file = File::options().read(true).write(true).open(&path).expect("a pipe");
+    (path, file)
 }
 
 /// Reads lines up to and including this one.
@@ -62,12 +62,12 @@ fn node(on: &str) -> Swim {
 #[test]
 fn a_handler_gets_the_same_input_as_under_serf() {
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     let mut bob = Swim::node("bob", "--plain --set role=db --set k=$(id),`id`");
     let on = format!("member-join={}", command(&pipe));
     let options = format!("--plain --set role=web --join {}", bob.addr());
     let _alice = Swim::node_with("alice", &options, &["--set", "zone-x=a b", "--on", &on]);
-    let reported = lines_until(&lines(&pipe), "bob\t127.0.0.1\tdb\tk=$(id),`id`,role=db");
+    let reported = lines_until(&lines, "bob\t127.0.0.1\tdb\tk=$(id),`id`,role=db");
     let (own, members): (Vec<_>, Vec<_>) = reported.iter().partition(|line| line.starts_with("SERF_"));
     let expected = "SERF_EVENT=member-join SERF_SELF_NAME=alice SERF_SELF_ROLE=web SERF_TAG_ROLE=web SERF_TAG_ZONE_X=a b";
     // On a busy machine bob joins later than alice, and the command runs again.
@@ -83,9 +83,8 @@ fn a_handler_gets_the_same_input_as_under_serf() {
 #[test]
 fn the_last_of_many_quick_events_is_never_lost() {
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     let alice = node(&format!("user:deploy={{ sleep 0.1; cat; }} > {pipe}"));
-    let lines = lines(&pipe);
     let mut client = Client::connect_unix(alice.socket(), None).expect("it takes commands");
     for version in 0..300 {
         client.event("deploy", format!("v{version}").as_bytes(), true).expect("it is sent");
@@ -111,12 +110,9 @@ fn a_response_is_the_whole_output_of_a_handler() {
 #[test]
 fn a_handler_may_run_longer_than_the_timeout_of_its_query() {
     let scratch = Scratch::new();
-    let (pipe, gate) = (pipe(&scratch), scratch.path("gate"));
-    assert!(std::process::Command::new("mkfifo").arg(&gate).status().is_ok_and(|status| status.success()));
-    // With both ends open, the test does not block on the command.
-    let mut opened = File::options().read(true).write(true).open(&gate).expect("a pipe");
+    let (pipe, lines) = pipe(&scratch);
+    let (gate, mut opened) = open_pipe(&scratch, "gate");
     let alice = node(&format!("query:slow=read word < {gate}; echo $word > {pipe}"));
-    let lines = lines(&pipe);
     let ended = alice.command("query slow --timeout 500ms");
     assert_eq!(ended.lines, [""; 0]);
     opened.write_all(b"done\n").expect("there is room");
@@ -127,13 +123,13 @@ fn a_handler_may_run_longer_than_the_timeout_of_its_query() {
 #[test]
 fn orphaned_processes_of_a_handler_are_reaped() {
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     // With PR_SET_CHILD_SUBREAPER any process adopts orphans.
     let adopt = "import ctypes, os, sys; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0); os.execv(sys.argv[1], sys.argv[1:])";
     let on = format!("member-join=sh -c 'echo $$ > {pipe}' &");
     let run = ["run", "--json", "--name", "alice", "--plain", "--bind", "127.0.0.1:0", "--on", &on];
     let _alice = Swim::start_wrapped(&["python3", "-c", adopt], run);
-    let orphan = lines(&pipe).recv_timeout(TIMEOUT).expect("its number");
+    let orphan = lines.recv_timeout(TIMEOUT).expect("its number");
     assert!(eventually(|| !Path::new("/proc").join(&orphan).exists()));
 }
 
@@ -150,7 +146,7 @@ fn the_exit_of_each_handler_is_logged_and_counted() {
 #[test]
 fn a_settings_file_has_a_table_for_each_handler_and_a_reload_changes_them() {
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     let base = "name = 'alice'\nbind = '127.0.0.1:0'\nplain = true\n";
     let mut alice = scratch.start(base);
     let addr = alice.addr();
@@ -164,7 +160,7 @@ fn a_settings_file_has_a_table_for_each_handler_and_a_reload_changes_them() {
     alice.wait_for_member("joined", "bob");
     bob.wait_for_member("joined", "alice");
     bob.leave();
-    lines_until(&lines(&pipe), "bob\t127.0.0.1\t\t");
+    lines_until(&lines, "bob\t127.0.0.1\t\t");
     let refused = scratch.reload(&mut alice, &format!("{base}[[on]]\nrun = 'x'\nprobe_interval = '1s'\n"));
     assert!(
         refused["reason"].as_str().is_some_and(|reason| reason.ends_with(

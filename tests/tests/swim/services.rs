@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use crate::handlers::{lines, pipe};
+use crate::handlers::pipe;
 use crate::http::{site, troubles};
 use crate::process::{Swim, TIMEOUT};
 use crate::scratch::Scratch;
@@ -113,9 +113,9 @@ fn the_register_of_an_unhealthy_service_has_a_short_reason() {
 #[test]
 fn a_check_ends_with_its_node() {
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     let alice = node("", &[&format!("web:80=echo $$ > {pipe}; exec sleep 600")]);
-    let check = lines(&pipe).recv_timeout(TIMEOUT).expect("its number");
+    let check = lines.recv_timeout(TIMEOUT).expect("its number");
     assert_eq!(alice.leave().code(), Some(0));
     assert!(!Path::new("/proc").join(check).exists());
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::handlers::{lines, lines_until, pipe};
+use crate::handlers::{lines_until, pipe};
 use crate::http::{object, site, troubles};
 use crate::process::Swim;
 use crate::scratch::Scratch;
@@ -56,7 +56,7 @@ fn zones_that_differ_in_case_alone_are_reported_once() {
 fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
     const LOST: [&str; 3] = ["u1", "u2", "u3"];
     let scratch = Scratch::new();
-    let pipe = pipe(&scratch);
+    let (pipe, lines) = pipe(&scratch);
     let on = format!("member-failed=cat > {pipe}");
     let here = "--plain --preset lan --zone eu-1";
     let mut alice = Swim::node_with("alice", &format!("{here} --http 0"), &["--on", &on]);
@@ -76,7 +76,7 @@ fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
 
     assert_eq!(alice.wait_for("zone_unreachable", |_| true)["zone"], "us-1");
     bob.wait_for_text("zone lost");
-    let reported = lines_until(&lines(&pipe), "u3\t127.0.0.1\t\tswim/zone=us-1");
+    let reported = lines_until(&lines, "u3\t127.0.0.1\t\tswim/zone=us-1");
     assert_eq!(reported.len(), LOST.len(), "{reported:?}");
     let addr = site(&mut alice);
     assert_eq!(troubles(addr), ["zone us-1"]);
