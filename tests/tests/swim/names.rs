@@ -184,14 +184,16 @@ fn a_link_local_address_has_the_name_of_its_interface() {
     assert!(listening["addr"].as_str().expect("an address").starts_with("[fe80::1%"), "{listening}");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn without_a_name_server_in_its_file_the_system_asks_this_machine() {
-    let dns = Dns::start_at("127.0.0.1:53", ServerOptions::default())
-        .unwrap_or_else(|error| tests::cannot_run(format!("cannot bind port 53: {error}")));
-    let (_alice, port) = member();
+    let machine = Machine::new("options timeout:30\n", "").offline();
+    let mut alice = machine.node("alice", "");
+    let port = alice.addr().port();
+    let dns = name_server_inside(&alice);
     dns.hosts("db-1.example.org", &["127.0.0.1"]);
     dns.srv("_swim._udp.example.org", &[("db-1.example.org", port)]);
-    let machine = Machine::new("options timeout:1\n", "");
+    let machine = machine.in_network_of(&alice);
     for peers in [format!("--join db-1.example.org:{port}"), "--discover _swim._udp.example.org".into()] {
         machine.node("bob", &peers).wait_for("has_joined", |_| true);
     }
@@ -242,7 +244,15 @@ fn the_command_join_names_a_missing_route_of_the_host_of_its_node() {
 pub(crate) struct Machine {
     scratch: Scratch,
     host_name: &'static str,
-    has_own_network: bool,
+    network: Network,
+}
+
+/// The network namespace of a program.
+enum Network {
+    Shared,
+    Own,
+    /// That of another program, by its path.
+    Joined(String),
 }
 
 impl Machine {
@@ -250,7 +260,7 @@ impl Machine {
         let scratch = Scratch::new();
         scratch.file("resolv.conf", resolv_conf);
         scratch.file("hosts", &format!("127.0.0.1 localhost\n{hosts}"));
-        let machine = Self { scratch, host_name: "node1", has_own_network: false };
+        let machine = Self { scratch, host_name: "node1", network: Network::Shared };
         let works = |output: Output| output.status.success();
         if !Command::new("unshare").args(&machine.wrap()[1..]).arg("true").output().is_ok_and(works) {
             tests::cannot_run("only root may mount files over those of the system");
@@ -268,7 +278,14 @@ impl Machine {
         if Command::new("ip").arg("-V").output().is_err() {
             tests::cannot_run("ip is not installed");
         }
-        self.has_own_network = true;
+        self.network = Network::Own;
+        self
+    }
+
+    /// Shares the network of a node that is offline.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux has namespaces"))]
+    fn in_network_of(mut self, node: &Swim) -> Self {
+        self.network = Network::Joined(network_of(node));
         self
     }
 
@@ -282,19 +299,41 @@ impl Machine {
 
     fn wrap(&self) -> Vec<String> {
         let mounts = "mount --bind \"$1\" /etc/resolv.conf && mount --bind \"$2\" /etc/hosts && hostname \"$3\" && \
-                      shift 3 && exec \"$@\"";
+                      shift 3 && exec";
         let [resolv_conf, hosts] = ["resolv.conf", "hosts"].map(|name| self.scratch.path(name));
-        let (own, up) = if self.has_own_network { ("--net", "ip link set lo up && ") } else { ("--", "") };
-        let script = format!("{up}{mounts}");
+        let (own, script) = match &self.network {
+            Network::Shared => ("--", format!("{mounts} \"$@\"")),
+            Network::Own => ("--net", format!("ip link set lo up && {mounts} \"$@\"")),
+            Network::Joined(path) => ("--", format!("{mounts} nsenter --net={path} \"$@\"")),
+        };
         let words = ["unshare", "--mount", "--uts", own, "sh", "-c", &script, "sh"];
         words.map(ToOwned::to_owned).into_iter().chain([resolv_conf, hosts, self.host_name.into()]).collect()
     }
 }
 
+/// Path of the network namespace of a node.
+fn network_of(node: &Swim) -> String {
+    format!("/proc/{}/ns/net", node.id())
+}
+
+/// Starts a name server at 127.0.0.1:53, in the network of a node that is offline.
+#[cfg(target_os = "linux")]
+fn name_server_inside(node: &Swim) -> Dns {
+    use std::os::fd::AsFd;
+
+    let network = network_of(node);
+    // Only this thread enters the network, and those that it starts.
+    let started = std::thread::spawn(move || {
+        rustix::thread::move_into_link_name_space(std::fs::File::open(network)?.as_fd(), None)?;
+        Dns::start_at("127.0.0.1:53", ServerOptions::default())
+    });
+    started.join().expect("no panic").expect("the port is free in that network")
+}
+
 /// Runs a command in the network of a node that is offline.
 pub(crate) fn inside(node: &Swim, command: &str) {
     let output = Command::new("nsenter")
-        .arg(format!("--net=/proc/{}/ns/net", node.id()))
+        .arg(format!("--net={}", network_of(node)))
         .args(command.split(' '))
         .output()
         .expect("nsenter");
