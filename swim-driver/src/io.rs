@@ -488,36 +488,3 @@ fn connect(to: &Addr, datagram_limit: u16) -> io::Result<Socket> {
         Ok(()) | Err(_) => Ok(socket),
     }
 }
-
-#[cfg(unix)]
-#[cfg(test)]
-mod tests {
-    use fork::{Fork, fork, waitpid};
-    use swim_core::{ClusterId, Config, Epoch, Keyring, Local, Name, Node};
-
-    use super::*;
-
-    #[test]
-    fn a_forked_process_transmits_nothing() {
-        let sockets = Sockets::bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("sockets");
-        let seed: Addr = SocketAddr::from(([127, 0, 0, 1], 9)).into();
-        let local = Local {
-            cluster: ClusterId::from_name("fork"),
-            name: Name::new("a").expect("a name"),
-            addr: sockets.local_addr().clone(),
-            epoch: Epoch::default(),
-        };
-        let mut node =
-            Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).expect("a node");
-        let addr = sockets.local_addr().clone();
-        let mut io = Io::new(Binding::Bound(sockets), &addr, Limits::default());
-        node.join(Instant::ZERO, &[seed]);
-        let forked = fork().expect("a process");
-        io.flush(&mut node, Instant::ZERO);
-        let has_transmitted = io.stats.datagrams_sent + io.streams.changes() > 0;
-        match forked {
-            Fork::Child => std::process::exit(has_transmitted.into()),
-            Fork::Parent(child) => assert_eq!((has_transmitted, waitpid(child).ok()), (true, Some(0))),
-        }
-    }
-}

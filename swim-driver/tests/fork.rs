@@ -11,7 +11,7 @@ use std::task::{Context, Waker};
 
 use fork::{Fork, fork, waitpid};
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node};
-use swim_driver::{Driving, Events, Handle, Sockets, start, talk};
+use swim_driver::{Driving, Events, Handle, Options, Sockets, Source, start, talk};
 use swim_talk::{Bytes, CallOptions, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic};
 
 const TOPIC: Topic<Bytes, Bytes, Raw> = Topic::new("fork");
@@ -21,13 +21,34 @@ type Command = fn(&Handle<Talk>);
 /// Held by the test that runs.
 static ALONE: Mutex<()> = Mutex::new(());
 
-fn member(addr: impl Into<Addr>) -> (Handle<Talk>, Events<Talk>, Driving<Talk>) {
-    let sockets = Sockets::bind(addr).unwrap();
+fn node(sockets: &Sockets) -> Node {
     let (cluster, name) = (ClusterId::from_name("fork"), Name::new("a").unwrap());
     let local = Local { cluster, name, addr: sockets.local_addr().clone(), epoch: Epoch::default() };
-    let node = Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).unwrap();
-    let machine = Talk::new(node, TalkConfig::default()).unwrap();
+    Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).unwrap()
+}
+
+fn member(addr: impl Into<Addr>) -> (Handle<Talk>, Events<Talk>, Driving<Talk>) {
+    let sockets = Sockets::bind(addr).unwrap();
+    let machine = Talk::new(node(&sockets), TalkConfig::default()).unwrap();
     start(machine, sockets, talk::options())
+}
+
+#[test]
+fn a_forked_process_transmits_nothing() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let localhost = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let (seed, sockets) = (Sockets::bind(localhost).unwrap(), Sockets::bind(localhost).unwrap());
+    let mut node = node(&sockets);
+    node.join(Instant::ZERO, &[seed.local_addr().clone()]);
+    let (_handle, _events, driving) = start(node, sockets, Options::default());
+    let mut turn = driving.turn(Waker::noop()).unwrap();
+    let forked = fork().unwrap();
+    turn.settle();
+    let has_connected = turn.sources().any(|(source, _)| matches!(source, Source::Stream(_)));
+    match forked {
+        Fork::Child => exit(has_connected.into()),
+        Fork::Parent(child) => assert_eq!((has_connected, waitpid(child).unwrap()), (true, 0)),
+    }
 }
 
 #[test]
@@ -91,8 +112,6 @@ fn an_aborted_stream_ends_for_the_peer_while_a_copy_of_its_socket_is_open() {
     use std::io::{ErrorKind, Read};
     use std::net::TcpListener;
     use std::time::Duration;
-
-    use swim_driver::Source;
 
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
