@@ -18,38 +18,33 @@
 #![forbid(unsafe_code)]
 
 #[cfg(target_os = "linux")]
-#[path = "../../support/adapter.rs"]
-mod adapter;
+#[path = "."]
+mod linux {
+    #[path = "../../support/adapter.rs"]
+    pub(crate) mod adapter;
+    pub(crate) mod addresses;
+    pub(crate) mod churn;
+    pub(crate) mod cluster;
+    pub(crate) mod link;
+    pub(crate) mod messages;
+    pub(crate) mod moving;
+    pub(crate) mod node;
+    pub(crate) mod operators;
+    pub(crate) mod process;
+    pub(crate) mod results;
+    pub(crate) mod rig;
+    pub(crate) mod rig_checks;
+    pub(crate) mod scenarios;
+    pub(crate) mod talker;
+    pub(crate) mod trials;
+}
+
 #[cfg(target_os = "linux")]
-mod addresses;
-#[cfg(target_os = "linux")]
-mod churn;
-#[cfg(target_os = "linux")]
-mod cluster;
-#[cfg(target_os = "linux")]
-mod link;
-#[cfg(target_os = "linux")]
-mod messages;
-#[cfg(target_os = "linux")]
-mod moving;
-#[cfg(target_os = "linux")]
-mod node;
-#[cfg(target_os = "linux")]
-mod operators;
-#[cfg(target_os = "linux")]
-mod process;
-#[cfg(target_os = "linux")]
-mod results;
-#[cfg(target_os = "linux")]
-mod rig;
-#[cfg(target_os = "linux")]
-mod rig_checks;
-#[cfg(target_os = "linux")]
-mod scenarios;
-#[cfg(target_os = "linux")]
-mod talker;
-#[cfg(target_os = "linux")]
-mod trials;
+#[allow(
+    clippy::wildcard_imports,
+    reason = "the modules belong to the root, and share only their condition"
+)]
+use linux::*;
 
 #[cfg(target_os = "linux")]
 fn main() -> std::process::ExitCode {
