@@ -22,6 +22,8 @@ const ARGUMENT: &str = "--as-swim";
 const HOSTS: usize = 6;
 /// Address for commands. Each host has its own loopback interface.
 const RPC: &str = "--rpc 127.0.0.1:7373";
+/// A member may wait for a processor for a minute, also while it leaves.
+const PATIENT: &str = "--suspicion-multiplier 100 --leave-timeout 60s";
 
 /// Executes `swim` if this process was started for that.
 pub(crate) fn exec_swim() {
@@ -55,7 +57,8 @@ impl Hosts {
         let state = self.folder.join(format!("state-{host}"));
         let join: String = (0..HOSTS).map(|host| format!(" --join {}:7946", address(host))).collect();
         let arguments = format!(
-            "{ARGUMENT} run --name n{host} --plain --json --bind 0.0.0.0:7946 --advertise {addr}:7946 {RPC} --state {}{join}",
+            "{ARGUMENT} run --name n{host} --plain --json --bind 0.0.0.0:7946 --advertise {addr}:7946 {RPC} {PATIENT} \
+             --state {}{join}",
             state.display()
         );
         let child = self.rig.host(host).run(move || {

@@ -5,6 +5,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::thread;
+use std::time::Duration;
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 use swim_core::{Addr, ClusterId, Config, Event, Fact, Instant, Key, Keyring, Local, Name, Node};
@@ -35,6 +36,8 @@ pub(crate) struct Role {
 pub(crate) enum Program {
     /// A node that prints its events.
     Node,
+    /// A node that lets members wait for a processor for a minute, for scenarios that do not test failure detection.
+    PatientNode,
     /// A node that is started with the adapter's builder, on all addresses of its host.
     Member,
     /// A member that exchanges messages with the others; see [`crate::talker`].
@@ -46,6 +49,7 @@ impl Program {
     const fn argument(self) -> &'static str {
         match self {
             Self::Node => "--as-a-node",
+            Self::PatientNode => "--as-a-patient-node",
             Self::Member => "--as-a-member",
             Self::Talker => "--as-a-talker",
         }
@@ -68,7 +72,7 @@ impl Role {
     pub(crate) fn from_args() -> Option<Self> {
         let mut arguments = std::env::args().skip(1);
         let first = arguments.next()?;
-        let program = [Program::Node, Program::Member, Program::Talker]
+        let program = [Program::Node, Program::PatientNode, Program::Member, Program::Talker]
             .into_iter()
             .find(|program| program.argument() == first)?;
         let adapter = Adapter::named(&arguments.next()?)?;
@@ -81,13 +85,17 @@ impl Role {
     pub(crate) fn run(&self) {
         set_parent_process_death_signal(Some(Signal::KILL)).expect("Linux can do that");
         match self.program {
-            Program::Node => self.run_node(),
+            Program::Node => self.run_node(Config::lan()),
+            Program::PatientNode => self.run_node(Config::lan().with(|config| {
+                config.suspicion_multiplier = 100;
+                config.stream_timeout = Duration::from_secs(60);
+            })),
             Program::Member => self.run_member(),
             Program::Talker => talker::run(self),
         }
     }
 
-    fn run_node(&self) {
+    fn run_node(&self, config: Config) {
         let sockets = Sockets::bind(endpoint(self.host)).expect("the host's address");
         let local = Local {
             cluster: ClusterId::from_name("kernel"),
@@ -96,7 +104,7 @@ impl Role {
             epoch: epoch_now(),
         };
         let keyring = Keyring::sealed(Key::from_bytes([7; 32]));
-        let node = Node::new(Config::lan(), local, keyring, seed().expect("entropy"), Instant::ZERO);
+        let node = Node::new(config, local, keyring, seed().expect("entropy"), Instant::ZERO);
         let (handle, events) = self.adapter.start(node.expect("a node"), sockets);
         let seeds: Vec<Addr> = self.seeds.iter().map(|&host| endpoint(host).into()).collect();
         handle.with(|node, now| node.join(now, &seeds));

@@ -17,7 +17,7 @@ const AFTERMATH: Duration = Duration::from_secs(8);
 pub(crate) struct Scenario {
     /// The fault.
     pub(crate) name: &'static str,
-    /// Part of every `cargo test`, not only of `SWIM_KERNEL=all`.
+    /// Part of every `cargo test`, not only of `SWIM_KERNEL=all`. Its nodes must be patient.
     pub(crate) is_quick: bool,
     /// Bounds for the medians.
     pub(crate) usual: Usual,
@@ -64,9 +64,9 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     slow("duplication and reordering", Usual::POOR, disorder),
     slow("corruption", Usual::POOR, corruption),
     slow("two killed", Usual::CLEAR, killed),
-    quick("host with a new address", Usual::CLEAR, readdressed),
+    slow("host with a new address", Usual::CLEAR, readdressed),
     quick("packets over 1400 bytes and ICMP lost", Usual::CLEAR, short_packets),
-    quick("baseline", Usual::CLEAR, baseline),
+    slow("baseline", Usual::CLEAR, baseline),
 ];
 
 const fn slow(name: &'static str, usual: Usual, play: fn(&mut Cluster) -> Times) -> Scenario {
@@ -203,7 +203,8 @@ fn readdressed(cluster: &mut Cluster) -> Times {
 fn short_packets(cluster: &mut Cluster) -> Times {
     let newcomer = HOSTS - 1;
     cluster.rig.lose_longer_than(1_400);
-    let formed = cluster.form(0..newcomer, FORMED);
+    (0..newcomer).for_each(|host| cluster.start_as(Program::PatientNode, host, &[0, 1]));
+    let formed = cluster.wait("all know all", FORMED, Cluster::all_know_all);
     let value = "v".repeat(500);
     for (host, key) in (0..newcomer).flat_map(|host| ["a", "b", "c", "d"].map(|key| (host, key))) {
         cluster.set(host, key, &value);
@@ -212,7 +213,7 @@ fn short_packets(cluster: &mut Cluster) -> Times {
         (0..newcomer).all(|host| cluster.all_see(host, "d", &value))
     });
     let mark = cluster.mark();
-    cluster.start(newcomer, &[0]);
+    cluster.start_as(Program::PatientNode, newcomer, &[0]);
     cluster.wait("an attempt to join", RETURNED, |cluster| cluster.enters(newcomer, mark).is_some());
     assert_eq!(cluster.enters(newcomer, mark), Some(true), "{}", cluster.diagnostics());
     let healed = cluster.wait("the newcomer is in", RETURNED, |cluster| {

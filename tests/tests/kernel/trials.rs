@@ -71,7 +71,7 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
     }));
     let slow = move || {
         if !all {
-            tests::cannot_run("it is slow, and runs with SWIM_KERNEL=all");
+            tests::cannot_run("it is slow or measures real timers, and runs with SWIM_KERNEL=all");
         }
     };
     trials.push(trial("messages_under_kills_pauses_and_cuts".into(), all, move || {
