@@ -5,6 +5,7 @@
 mod changes;
 mod discovery;
 mod former_names;
+mod identities;
 mod security;
 mod state;
 mod stores;

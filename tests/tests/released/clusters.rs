@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::Release;
-use crate::process::{Swim, eventually};
+use crate::process::{PATIENT, Swim, eventually};
 use crate::scratch::Scratch;
 
 /// Each joins through the other, with and without a key. Registers, a failure and a leave reach both.
@@ -16,7 +16,10 @@ pub(crate) fn form(release: &Release) {
     for security in ["--plain".into(), scratch.key("cluster.key")] {
         let mut old = release.node("old", &format!("{security} --set role=db --set swim/identity=me"));
         let join = format!("--join {}", old.addr());
-        let mut new = Swim::node("new", &format!("{security} --rpc {socket} --set role=web {join}"));
+        let mut new = Swim::node(
+            "new",
+            &format!("{security} --rpc {socket} --set role=web --leave-timeout 60s {join}"),
+        );
         let mut last = release.node("last", &format!("{security} --join {}", new.addr()));
         for (node, other, role) in [(&mut old, "new", "web"), (&mut new, "old", "db")] {
             node.wait_for_member("joined", other);
@@ -51,8 +54,8 @@ fn versions(socket: &str) -> Vec<Option<String>> {
 pub(crate) fn events(release: &Release) {
     let scratch = Scratch::new();
     let [old_socket, new_socket] = ["old.sock", "new.sock"].map(|name| scratch.path(name));
-    let mut old = release.node("old", &format!("--plain --rpc {old_socket}"));
-    let mut new = Swim::node("new", &format!("--plain --rpc {new_socket} --join {}", old.addr()));
+    let mut old = release.node("old", &format!("--plain {PATIENT} --rpc {old_socket}"));
+    let mut new = Swim::node("new", &format!("--plain {PATIENT} --rpc {new_socket} --join {}", old.addr()));
     old.wait_for_member("joined", "new");
     new.wait_for_member("joined", "old");
     for (is_old, from, to) in [(true, &old_socket, &new_socket), (false, &new_socket, &old_socket)] {
@@ -125,12 +128,14 @@ pub(crate) fn mix(first: &Release, second: &Release) {
         node.signal(Signal::HUP);
         node.wait_for("reloaded", |_| true);
     }
-    for (node, twin) in with_identities.iter_mut().zip(["db-2", "db-1"]) {
+    for (node, (own, twin)) in with_identities.iter_mut().zip([("db-1", "db-2"), ("db-2", "db-1")]) {
         for name in ["first", "second"] {
             node.wait_for_member("failed", name);
         }
-        let failed = |event: &serde_json::Value| event["event"] == "failed" && event["name"] == twin;
-        assert!(!node.events().iter().any(failed), "both have an identity");
+        // That the twin never fails is asserted on a simulated clock, in `it/identities.rs`.
+        let rpc = socket(own);
+        let alive = || Swim::run(["members", "--status", "alive", "--name", twin, "--rpc", &rpc]).lines;
+        assert!(eventually(|| alive().len() == 1), "both have an identity: {:?}", alive());
     }
 }
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use crate::Release;
-use crate::process::{Ended, Swim};
+use crate::process::{Ended, PATIENT, Swim};
 use crate::scratch::Scratch;
 
 /// Each release finds the cluster through a state file of the other, as after an upgrade and a downgrade.
 pub(crate) fn state(release: &Release) {
     let scratch = Scratch::new();
-    let state = format!("--plain --state {}", scratch.path("state"));
-    let mut alice = Swim::node("alice", "--plain");
+    let state = format!("--plain {PATIENT} --state {}", scratch.path("state"));
+    let mut alice = Swim::node("alice", &format!("--plain {PATIENT}"));
     let mut bob = release.node("bob", &format!("{state} --join {}", alice.addr()));
     bob.wait_for_member("joined", "alice");
     assert_eq!(bob.leave().code(), Some(0));

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use serf_rpc::{Client, Query, Record};
 
 use crate::Release;
-use crate::process::eventually;
+use crate::process::{PATIENT, eventually};
 use crate::scratch::Scratch;
 
 /// Number of topics that every release sees.
@@ -29,7 +29,7 @@ pub(crate) fn are_seen(release: &Release) {
 
     let scratch = Scratch::new();
     let socket = scratch.path("old.sock");
-    let mut old = release.node("old", &format!("--plain --rpc {socket}"));
+    let mut old = release.node("old", &format!("--plain {PATIENT} --rpc {socket}"));
     let builder = member("swim", "new", Keyring::plain()).bind("127.0.0.1:0").join(old.addr());
     let (new, _events) = builder.spawn().expect("a member");
     old.wait_for_member("joined", "new");

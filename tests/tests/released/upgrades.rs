@@ -17,7 +17,7 @@ use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use tests::udp;
 
 use crate::Release;
-use crate::process::{PROGRAM, Swim, TIMEOUT, eventually, free_addr};
+use crate::process::{PATIENT, PROGRAM, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
 
 const HOSTS: usize = 6;
@@ -61,6 +61,10 @@ fn name(number: usize) -> String {
     format!("web-{number}")
 }
 
+fn arguments() -> impl Iterator<Item = &'static str> {
+    ["run", "--json"].into_iter().chain(PATIENT.split(' '))
+}
+
 impl<'a> Host<'a> {
     /// Starts the program of the release. Later starts find the cluster through the state.
     fn start(release: &'a Release, scratch: &Scratch, number: usize, join: &str) -> Self {
@@ -86,7 +90,7 @@ impl<'a> Host<'a> {
         ];
         let environment =
             settings.iter().map(|(name, value)| (*name, value.as_str())).chain([("SWIM_PEERS", join)]);
-        let node = Swim::start_other(&release.program, &environment.collect::<Vec<_>>(), ["run", "--json"]);
+        let node = Swim::start_other(&release.program, &environment.collect::<Vec<_>>(), arguments());
         Self { release, name: name(number), settings, rpc, dns, list, node, runs_release: true }
     }
 
@@ -100,7 +104,7 @@ impl<'a> Host<'a> {
         self.runs_release = !self.runs_release;
         let program = if self.runs_release { &self.release.program } else { PROGRAM };
         let environment: Vec<_> = self.settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        self.node = Swim::start_other(program, &environment, ["run", "--json"]);
+        self.node = Swim::start_other(program, &environment, arguments());
         self.wait_for_others();
         lock().servers.extend(self.name_server());
     }
