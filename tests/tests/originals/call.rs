@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use crate::process::{Swim, TIMEOUT, eventually, free_addr};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::python::Python;
 use crate::scratch::Scratch;
 
@@ -21,7 +21,8 @@ pub(crate) fn calls() {
     theirs.wait_for(|value| value["status"] == "READY");
     let bridge = |name: &str, more: &str| {
         Swim::start(
-            format!("bridge cbor --name {name} --bind 127.0.0.1:0 --json {key} {more}").split_whitespace(),
+            format!("bridge cbor --name {name} --bind 127.0.0.1:0 --json {key} {PATIENT} {more}")
+                .split_whitespace(),
         )
     };
     let methods = ["add", "fail", "note"].map(|method| format!("--service {method}={service}")).join(" ");
@@ -50,6 +51,8 @@ pub(crate) fn calls() {
     drop(theirs);
     let _theirs = Python::start("cbor_service", &[&service]);
     repeat(&client, CALLS[0]);
+    // Patient nodes detect a crash only through their watches.
+    second.wait_for_watches(2);
     first.crash();
     second.wait_for_member("failed", "first");
     let _first = bridge("first", &format!("--listen {back} {methods} --join {}", second.addr()));
@@ -74,7 +77,7 @@ pub(crate) fn silence() {
     let [listen, service] = [(); 2].map(|()| free_addr().to_string());
     let mut theirs = Python::start("cbor_service", &[&service]);
     theirs.wait_for(|value| value["status"] == "READY");
-    let args = format!("bridge cbor --name bridge --bind 127.0.0.1:0 --json {key}");
+    let args = format!("bridge cbor --name bridge --bind 127.0.0.1:0 --json {key} {PATIENT}");
     let bridge = Swim::start(format!("{args} --listen {listen} --service add={service}").split_whitespace());
     let client = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     client.connect(&listen).expect("an address");

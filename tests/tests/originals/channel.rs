@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::process::{Swim, free_addr};
+use crate::process::{PATIENT, Swim, free_addr};
 use crate::python::Python;
 use crate::scratch::Scratch;
 
@@ -11,7 +11,7 @@ pub(crate) fn channels() {
     let key = scratch.key("cluster.key");
     let [near, far] = [(); 2].map(|()| free_addr().to_string());
     let bridge = |name: &str, more: &str| {
-        let fixed = format!("bridge yoton --name {name} --bind 127.0.0.1:0 --json {key}");
+        let fixed = format!("bridge yoton --name {name} --bind 127.0.0.1:0 --json {key} {PATIENT}");
         Swim::start(format!("{fixed} --channel chat.txt --state-channel mode.txt {more}").split_whitespace())
     };
     let mut replier = Python::start("yoton_context", &["bind", &far]);

@@ -4,14 +4,15 @@ use std::net::UdpSocket;
 
 use serde_json::Value;
 
-use crate::process::{Swim, free_addr};
+use crate::process::{PATIENT, Swim, free_addr};
 use crate::python::Python;
 use crate::scratch::Scratch;
 
 /// Three Python members, one node of swim, and the bridge between them.
 pub(crate) struct Clusters {
     pub(crate) scratch: Scratch,
-    pub(crate) key: String,
+    /// Options for the key and the timers.
+    pub(crate) options: String,
     pub(crate) theirs: [(String, Option<Python>); 3],
     pub(crate) alice: Swim,
     pub(crate) alice_addr: String,
@@ -20,23 +21,24 @@ pub(crate) struct Clusters {
 }
 
 impl Clusters {
-    pub(crate) fn start() -> Self {
+    /// Starts all members. `timers` has options for the nodes of swim.
+    pub(crate) fn start(timers: &str) -> Self {
         let scratch = Scratch::new();
-        let key = scratch.key("cluster.key");
+        let options = format!("{} {timers}", scratch.key("cluster.key"));
         // Editors add a line break at the end.
         scratch.file("secret", "open sesame\n");
         let addrs = [(); 3].map(|()| free_addr().to_string());
         let theirs = addrs.clone().map(|addr| (addr.clone(), Some(member(&addr, &addrs[0]))));
-        let mut alice = Swim::node("alice", &format!("{key} --set role=web"));
+        let mut alice = Swim::node("alice", &format!("{options} --set role=web"));
         let alice_addr = alice.addr().to_string();
-        let (bridge, bridge_addr) = bridge(&scratch, &key, "bridge", &addrs[0], &alice_addr);
-        Self { scratch, key, theirs, alice, alice_addr, bridge, bridge_addr }
+        let (bridge, bridge_addr) = bridge(&scratch, &options, "bridge", &addrs[0], &alice_addr);
+        Self { scratch, options, theirs, alice, alice_addr, bridge, bridge_addr }
     }
 
     /// Starts another bridge between the same members.
     pub(crate) fn bridge(&self, name: &str, more: &str) -> (Swim, String) {
-        let key = format!("{} {more}", self.key);
-        bridge(&self.scratch, &key, name, &self.theirs[0].0, &self.alice_addr)
+        let options = format!("{} {more}", self.options);
+        bridge(&self.scratch, &options, name, &self.theirs[0].0, &self.alice_addr)
     }
 
     pub(crate) fn python(&mut self, at: usize) -> &mut Python {
@@ -64,7 +66,7 @@ fn member(name: &str, peer: &str) -> Python {
 }
 
 pub(crate) fn see_each_other() {
-    let mut clusters = Clusters::start();
+    let mut clusters = Clusters::start(PATIENT);
     for at in 0..3 {
         let name = clusters.theirs[at].0.clone();
         clusters.alice.wait_for_member("joined", &name);
@@ -82,7 +84,7 @@ pub(crate) fn see_each_other() {
 }
 
 pub(crate) fn crash_and_return() {
-    let mut clusters = Clusters::start();
+    let mut clusters = Clusters::start("");
     let (name, first) = (clusters.theirs[2].0.clone(), clusters.theirs[0].0.clone());
     clusters.alice.wait_for_member("joined", &name);
     clusters.wait_there(0, "alice", "ONLINE");
@@ -94,17 +96,18 @@ pub(crate) fn crash_and_return() {
     clusters.wait_there(2, "alice", "ONLINE");
 
     clusters.python(0).forget();
-    let Clusters { alice, scratch: _scratch, key, alice_addr, mut theirs, bridge: _bridge, .. } = clusters;
+    let Clusters { alice, scratch: _scratch, options, alice_addr, mut theirs, bridge: _bridge, .. } =
+        clusters;
     alice.crash();
     let there = theirs[0].1.as_mut().expect("it runs");
     let is_alice = |value: &Value| value["metadata"]["swim/name"] == "alice";
     there.wait_for(|value| is_alice(value) && value["status"] == "OFFLINE");
-    let _alice = Swim::node("alice", &format!("{key} --bind {alice_addr}"));
+    let _alice = Swim::node("alice", &format!("{options} --bind {alice_addr}"));
     there.wait_for(|value| is_alice(value) && value["status"] == "ONLINE");
 }
 
 pub(crate) fn unknown_members() {
-    let mut clusters = Clusters::start();
+    let mut clusters = Clusters::start(PATIENT);
     clusters.wait_there(0, "bridge", "ONLINE");
     let [wrong_secret, other_version] = [(); 2].map(|()| free_addr().to_string());
     let bridge = clusters.bridge_addr.clone();
@@ -123,7 +126,7 @@ pub(crate) fn unknown_members() {
 }
 
 pub(crate) fn long_values() {
-    let mut clusters = Clusters::start();
+    let mut clusters = Clusters::start(PATIENT);
     let name = clusters.theirs[1].0.clone();
     clusters.alice.wait_for_member("joined", &name);
     clusters.python(1).send(&format!("long {}", "x".repeat(600)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::member::Clusters;
-use crate::process::{Swim, eventually, free_addr, has};
+use crate::process::{PATIENT, Swim, eventually, free_addr, has};
 use crate::python::Python;
 use crate::scratch::Scratch;
 
@@ -25,7 +25,7 @@ pub(crate) fn channels() {
     let key = scratch.key("cluster.key");
     let [far, between, near, apart] = [(); 4].map(|()| free_addr().to_string());
     let bridge = |name: &str, more: &str| {
-        let fixed = format!("bridge yoton --name {name} --bind 127.0.0.1:0 --json {key}");
+        let fixed = format!("bridge yoton --name {name} --bind 127.0.0.1:0 --json {key} {PATIENT}");
         Swim::start(format!("{fixed} --channel chat.txt --state-channel mode.txt {more}").split_whitespace())
     };
     let mut one = Python::start("yoton_context", &["bind", &far]);
@@ -72,7 +72,7 @@ pub(crate) fn channels() {
 }
 
 pub(crate) fn members() {
-    let mut clusters = Clusters::start();
+    let mut clusters = Clusters::start("");
     let theirs = clusters.theirs.each_ref().map(|(name, _)| name.clone());
     for name in &theirs {
         clusters.alice.wait_for_member("joined", name);
@@ -82,7 +82,7 @@ pub(crate) fn members() {
     let (mut second, second_addr) = clusters.bridge("second", &format!("--rpc {socket}"));
     clusters.wait_there(0, "second", "ONLINE");
 
-    let carol = format!("{} --join {}", clusters.key, clusters.alice_addr);
+    let carol = format!("{} --join {}", clusters.options, clusters.alice_addr);
     let _carol = Swim::node("carol", &carol);
     clusters.wait_there(0, "carol", "ONLINE");
     second.wait_for_member("joined", "carol");
@@ -118,7 +118,7 @@ pub(crate) fn members() {
 
 /// Two bridges are upgraded one after the other.
 pub(crate) fn handover() {
-    let mut clusters = Clusters::start();
+    let mut clusters = Clusters::start(PATIENT);
     for (name, _) in &clusters.theirs {
         clusters.alice.wait_for_member("joined", name);
     }
@@ -147,7 +147,7 @@ pub(crate) fn notifications() {
     let mut theirs = Python::start("cbor_service", &[&service]);
     theirs.wait_for(|value| value["status"] == "READY");
     let bridge = |name: &str, more: &str| {
-        let fixed = format!("bridge cbor --name {name} --bind 127.0.0.1:0 --json {key}");
+        let fixed = format!("bridge cbor --name {name} --bind 127.0.0.1:0 --json {key} {PATIENT}");
         Swim::start(format!("{fixed} --service note={service} {more}").split_whitespace())
     };
     let mut first = bridge("first", &format!("--listen {back}"));
