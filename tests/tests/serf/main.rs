@@ -16,10 +16,10 @@ mod scratch;
 mod scripts;
 
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::io::{BufRead, BufReader, Lines};
+use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 
-use crate::process::{Swim, TIMEOUT, eventually, free_addr};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
 
 const PROGRAM: &str = "serf";
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
 /// A node that takes commands over TCP.
 fn node(name: &str, more: &str) -> (Swim, String) {
     let rpc = free_addr().to_string();
-    (Swim::node(name, &format!("--plain --rpc {rpc} {more}")), rpc)
+    (Swim::node(name, &format!("--plain {PATIENT} --rpc {rpc} {more}")), rpc)
 }
 
 /// Runs `serf` with these arguments, and returns what it prints.
@@ -77,12 +77,43 @@ fn serf(rpc: &str, args: &str) -> (i32, String) {
     (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into())
 }
 
+/// A running `serf query` with a far timeout. It prints its totals when the node ends.
+struct OpenQuery {
+    program: Agent,
+    output: Lines<BufReader<ChildStdout>>,
+}
+
+impl OpenQuery {
+    /// Sends a query, and waits until exactly these members have acknowledged it.
+    fn start(rpc: &str, args: &str, members: &[&str]) -> Self {
+        let mut command = Command::new(PROGRAM);
+        command.args(["query", &format!("-rpc-addr={rpc}"), &format!("-timeout={}s", TIMEOUT.as_secs())]);
+        let mut program =
+            Agent(command.args(args.split(' ')).stdout(Stdio::piped()).spawn().expect("it starts"));
+        let mut output = BufReader::new(program.0.stdout.take().expect("a pipe")).lines();
+        let acks = output.by_ref().map_while(Result::ok).filter(|line| line.contains("Ack from"));
+        let mut acks: Vec<_> = acks.take(members.len()).collect();
+        acks.sort();
+        let expected: Vec<_> = members.iter().map(|name| format!("Ack from '{name}'")).collect();
+        assert_eq!(acks, expected, "serf query {args}");
+        Self { program, output }
+    }
+
+    /// Asserts the total number of acknowledgements, after the node has ended.
+    fn expect_total(mut self, acks: usize) {
+        let rest: Vec<_> = self.output.map_while(Result::ok).collect();
+        assert!(rest.contains(&format!("Total Acks: {acks}")), "{rest:?}");
+        assert!(self.program.0.wait().expect("it ends").success(), "{rest:?}");
+    }
+}
+
 fn every_command_of_serf_works_on_a_node() {
     let rpc = free_addr().to_string();
-    let own = format!("--plain --set role=web --rpc {rpc}");
-    let [alice, mut bob] = Swim::cluster([("alice", &own), ("bob", "--plain")]);
+    // A late response to a probe would raise the health score.
+    let own = format!("--plain {PATIENT} --health-max 0 --set role=web --rpc {rpc}");
+    let [alice, mut bob] = Swim::cluster([("alice", &own), ("bob", &format!("--plain {PATIENT}"))]);
     let bob_at = bob.addr().to_string();
-    let commands: [(&str, &[&str]); 15] = [
+    let commands: [(&str, &[&str]); 14] = [
         ("members", &["alice", "bob", "alive", "role=web"]),
         ("members -name=b.b -status=alive -format=json", &[r#""name": "bob""#]),
         ("info", &["members = 2", "health_score = 0", "intent_queue = ", "event_queue = ", "query_queue = "]),
@@ -90,8 +121,7 @@ fn every_command_of_serf_works_on_a_node() {
         ("event deploy v1", &["dispatched"]),
         ("tags -set zone=a -delete role", &["Successfully"]),
         ("members -tag zone=a", &["zone=a"]),
-        ("query -timeout=1s uptime", &["Ack from 'alice'", "Ack from 'bob'", "Total Acks: 2"]),
-        ("query -timeout=1s -node=bob uptime", &["Ack from 'bob'", "Total Acks: 1"]),
+        ("query -timeout=100ms uptime", &["Total Responses: 0"]),
         ("reachability", &["Successfully contacted all live nodes"]),
         ("force-leave carol", &[]),
         (&format!("join {bob_at}"), &["Successfully joined"]),
@@ -105,6 +135,8 @@ fn every_command_of_serf_works_on_a_node() {
     let mut monitor = Agent(monitor.stdout(Stdio::piped()).spawn().expect("it starts"));
     let mut reported = BufReader::new(monitor.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
     assert!(reported.any(|line| line.contains("[INFO] joined bob")), "serf monitor prints the log");
+    let to_all = OpenQuery::start(&rpc, "uptime", &["alice", "bob"]);
+    let to_bob = OpenQuery::start(&rpc, "-node=bob uptime", &["bob"]);
     for (command, expected) in commands {
         let (code, text) = serf(&rpc, command);
         assert_eq!(code, 0, "serf {command}: {text}");
@@ -114,6 +146,8 @@ fn every_command_of_serf_works_on_a_node() {
     }
     assert!(reported.any(|line| line.contains(r#"Name: "deploy""#)), "serf monitor prints events");
     assert_eq!(alice.end().code(), Some(0));
+    to_all.expect_total(2);
+    to_bob.expect_total(1);
     bob.wait_for_member("left", "alice");
 }
 
@@ -122,6 +156,7 @@ fn each_token_has_its_permissions() {
     let file = scratch.file("tokens", "watch read t1\nci send t2\nops all t3\n");
     let (mut alice, rpc) = node("alice", &format!("--rpc-auth-file {file}"));
     alice.addr();
+    let query = OpenQuery::start(&rpc, "-rpc-auth=t2 up", &["alice"]);
     let refused = "may not ";
     for (token, command, output) in [
         ("t1", "members", "alice"),
@@ -131,7 +166,6 @@ fn each_token_has_its_permissions() {
         ("t1", "query -timeout=1s up", "watch may not send queries"),
         ("t2", "members", "alice"),
         ("t2", "event deploy", "dispatched"),
-        ("t2", "query -timeout=1s up", "Total Acks: 1"),
         ("t2", "tags -set role=db", "ci may not change values"),
         ("t2", "keys -install=MDEyMzQ1Njc4OWFiY2RlZg==", "ci may not change keys"),
         ("t2", "join 127.0.0.1:9", "ci may not join members"),
@@ -145,13 +179,14 @@ fn each_token_has_its_permissions() {
         assert!(text.contains(output), "serf {command} says {output}: {text}");
     }
     assert_eq!(alice.end().code(), Some(0));
+    query.expect_total(1);
 }
 
 fn serf_changes_the_key_of_a_cluster() {
     let (scratch, rpc) = (Scratch::new(), free_addr());
     let file = scratch.path("key");
     Swim::run(["keygen", "--suite", "aes-256-gcm", &file]).success();
-    let (key, rpc) = (format!("--key-file {file}"), rpc.to_string());
+    let (key, rpc) = (format!("--key-file {file} {PATIENT}"), rpc.to_string());
     let [alice, mut bob] =
         Swim::cluster([("alice", &format!("{key} --rpc {rpc}")), ("bob", &format!("{key} --rpc off"))]);
     let (code, text) = serf(&rpc, "keys -install=MDEyMzQ1Njc4OWFiY2RlZg==");
@@ -210,6 +245,11 @@ impl Drop for Agent {
 fn swim(rpc: &str, args: &str) -> (Option<i32>, String) {
     let ended = Swim::run(args.split_whitespace().chain(["--rpc", rpc]));
     (ended.code(), format!("{}\n{}", ended.lines.join("\n"), ended.stderr))
+}
+
+/// Waits until the node has all watches of a cluster of at least three. Patient nodes detect its crash only through them.
+fn wait_for_watches(rpc: &str) {
+    assert!(eventually(|| swim(rpc, "info").1.contains("watches = 4")), "{}", swim(rpc, "info").1);
 }
 
 fn commands_of_swim_work_on_an_agent_of_serf() {

@@ -10,9 +10,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::process::{Swim, eventually, free_addr};
+use crate::process::{PATIENT, Swim, eventually, free_addr};
 use crate::scratch::Scratch;
-use crate::{Agent, PROGRAM, serf};
+use crate::{Agent, PROGRAM, serf, wait_for_watches};
 
 /// Maintains a list of the members with the role `web` that are in service.
 const LIST_SCRIPT: &str = r#"
@@ -153,7 +153,8 @@ impl<'a> Host<'a> {
         let settings = settings.replace("/var/lib/swim/", &self.file(""));
         self.settings = format!("rpc = '{}'\n{settings}", self.file("rpc.sock"));
         fs::write(self.file("swim.toml"), &self.settings).expect("a file");
-        let mut node = Swim::start(["run", "--json", "--config", &self.file("swim.toml")]);
+        let args = ["run", "--json", "--config", &self.file("swim.toml")];
+        let mut node = Swim::start(args.into_iter().chain(PATIENT.split(' ')));
         node.addr();
         self.node = Some(node);
     }
@@ -234,6 +235,7 @@ pub(crate) fn lists_of_backends_are_complete_while_five_hosts_move() {
                 let mut guest = Host::start(&stage, HOSTS + 1);
                 guest.start_node();
                 stage.wait_for(&[&backends[..], &[ip(HOSTS + 1)]].concat());
+                wait_for_watches(&guest.file("rpc.sock"));
                 // Ends without a leave.
                 drop(guest);
                 stage.wait_for(&backends);

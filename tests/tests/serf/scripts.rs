@@ -5,9 +5,9 @@ use std::fs;
 
 use serf_rpc::{Client, Status};
 
-use crate::Agent;
-use crate::process::{Swim, TIMEOUT, eventually, free_addr};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
+use crate::{Agent, wait_for_watches};
 
 /// Writes its environment and input in one piece, and responds to queries.
 const SCRIPT: &str = r#"
@@ -37,9 +37,18 @@ pub(crate) fn start(is_serf: bool, name: &str, [bind, join]: [&str; 2], on: &[&s
         return (Member::Serf(Agent::start(args)), rpc);
     }
     let mut args = vec!["run", "--plain", "--set", "role=db", "--name", name, "--bind", bind, "--rpc", &rpc];
+    args.extend(PATIENT.split(' '));
     args.extend(["--join", join].into_iter().filter(|_| !join.is_empty()));
     args.extend(on.iter().flat_map(|on| ["--on", on]));
     (Member::Swim(Swim::start(args)), rpc)
+}
+
+/// Ends a member without a leave.
+fn crash((member, rpc): (Member, String)) {
+    if matches!(member, Member::Swim(_)) {
+        wait_for_watches(&rpc);
+    }
+    drop(member);
 }
 
 pub(crate) fn client(rpc: &str) -> Client {
@@ -97,8 +106,7 @@ fn written(is_serf: bool) -> BTreeMap<String, Vec<String>> {
 
     let left = others[0].as_ref().map(|(_, rpc)| client(rpc).leave());
     assert!(left.is_some_and(|left| left.is_ok()) && reported("SERF_EVENT=member-leave", OTHERS[0]));
-    // Ends without a leave.
-    others[1] = None;
+    crash(others[1].take().expect("it runs"));
     assert!(reported("SERF_EVENT=member-failed", OTHERS[1]), "{:?}", runs(file));
     let members = alice.members().expect("a list");
     assert_eq!(members.iter().filter(|member| member.status == Status::Alive).count(), OTHERS.len() - 1);
@@ -159,16 +167,16 @@ fn kept(is_serf: bool) -> Vec<String> {
     let mut alice = client(&rpc);
     let [bob_at, carol_at] = [(); 2].map(|()| free_addr().to_string());
     let (bob, bob_rpc) = start(is_serf, "bob", [&bob_at, &place], &[]);
-    let (carol, _) = start(is_serf, "carol", [&carol_at, &place], &[]);
+    let carol = start(is_serf, "carol", [&carol_at, &place], &[]);
     expect("all join", &["alice 127.0.0.1", "bob 127.0.0.1", "carol 127.0.0.1"]);
 
     client(&bob_rpc).leave().expect("it leaves");
     drop(bob);
-    let (bob, _) = start(is_serf, "bob", [&bob_at, &place], &[]);
+    let bob = start(is_serf, "bob", [&bob_at, &place], &[]);
     expect("bob restarts", &["alice 127.0.0.1", "bob 127.0.0.1", "carol 127.0.0.1"]);
     assert!(eventually(|| lines(&format!("{list}.events")).iter().any(|event| event == "member-leave")));
 
-    drop(carol);
+    crash(carol);
     if is_serf {
         // An agent of Serf does not join if its name is in use.
         assert!(eventually(|| !lines(list).iter().any(|line| line.starts_with("carol"))));
@@ -177,7 +185,7 @@ fn kept(is_serf: bool) -> Vec<String> {
     let (_carol, _) = start(is_serf, "carol", [&moved, &place], &[]);
     expect("carol returns at another address", &["alice 127.0.0.1", "bob 127.0.0.1", "carol 127.0.0.2"]);
 
-    drop(bob);
+    crash(bob);
     expect("bob fails", &["alice 127.0.0.1", "carol 127.0.0.2"]);
     let before = lines(&format!("{list}.events")).len();
     for (prune, event) in [(false, "member-leave"), (true, "member-reap")] {
