@@ -95,6 +95,8 @@ fn a_handle_refuses_to_work_in_a_forked_process() {
     for (name, command) in commands {
         match fork().unwrap() {
             Fork::Child => {
+                // A backtrace of the intended panic takes seconds.
+                std::panic::set_hook(Box::new(|_| ()));
                 let panic = catch_unwind(|| command(&handle)).err();
                 let text = panic.as_ref().and_then(|panic| panic.downcast_ref::<&str>());
                 exit(i32::from(!text.is_some_and(|text| text.contains("start another member"))));
