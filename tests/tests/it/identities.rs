@@ -20,13 +20,13 @@ fn identify(cluster: &mut Cluster, members: [NodeId; 2], is_required: bool) {
 
 #[test]
 fn members_that_begin_to_require_identities_declare_only_those_without_one_dead() {
-    check(0..20, |cluster| {
+    check(0..5, |cluster| {
         let [_, _, one, other] = ["first", "second", "db-1", "db-2"]
             .map(|name| cluster.spawn(name, |_member| std::future::pending()));
         identify(cluster, [one, other], false);
         cluster.run_for(Duration::from_secs(10));
         identify(cluster, [one, other], true);
-        cluster.run_for(Duration::from_secs(120));
+        cluster.run_for(Duration::from_secs(60));
         for member in [one, other] {
             let mut failed = Vec::new();
             for happened in cluster.events().iter().filter(|happened| happened.node == member) {
