@@ -130,13 +130,14 @@ fn every_command_of_serf_works_on_a_node() {
         ("leave", &["Graceful leave complete"]),
     ];
     assert!(eventually(|| serf(&rpc, "rtt bob").0 == 0), "serf rtt tells how far bob is");
+    // Before the monitor, which could respond to them: the leave would wait for that.
+    let to_all = OpenQuery::start(&rpc, "uptime", &["alice", "bob"]);
+    let to_bob = OpenQuery::start(&rpc, "-node=bob uptime", &["bob"]);
     let mut monitor = Command::new("timeout");
     monitor.args([&TIMEOUT.as_secs().to_string(), PROGRAM, "monitor", &format!("-rpc-addr={rpc}")]);
     let mut monitor = Agent(monitor.stdout(Stdio::piped()).spawn().expect("it starts"));
     let mut reported = BufReader::new(monitor.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
     assert!(reported.any(|line| line.contains("[INFO] joined bob")), "serf monitor prints the log");
-    let to_all = OpenQuery::start(&rpc, "uptime", &["alice", "bob"]);
-    let to_bob = OpenQuery::start(&rpc, "-node=bob uptime", &["bob"]);
     for (command, expected) in commands {
         let (code, text) = serf(&rpc, command);
         assert_eq!(code, 0, "serf {command}: {text}");
