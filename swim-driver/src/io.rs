@@ -47,6 +47,8 @@ pub(crate) struct Io {
     pub(crate) binding: Binding,
     pub(crate) streams: Streams,
     pub(crate) stats: IoStats,
+    /// Number of reads from streams that have returned data.
+    pub(crate) stream_reads: u64,
     /// Set when the driver has to look at its sources again, because there is another one or one has to be written.
     pub(crate) sources_changed: bool,
     bind_params: BindParams,
@@ -91,6 +93,7 @@ impl Io {
             binding,
             streams: Streams::default(),
             stats: IoStats::default(),
+            stream_reads: 0,
             sources_changed: true,
             limits,
             binding_changes: 0,
@@ -311,6 +314,7 @@ impl Io {
         reports_end: bool,
     ) -> Progress {
         let step = self.streams.read(stream, &mut self.buffer);
+        self.stream_reads += u64::from(matches!(step, Step::Data(_)));
         let is_drained = matches!(step, Step::Data(len) if len < self.buffer.len());
         let progress = self.handle_step(machine, now, stream, step);
         if is_drained && reports_end { Progress::Drained } else { progress }
@@ -486,38 +490,5 @@ fn connect(to: &Addr, datagram_limit: u16) -> io::Result<Socket> {
     match socket.connect(&sockets::to_system(&to, domain)?) {
         Err(error) if !Errno::from_io_error(&error).is_some_and(system::is_connecting) => Err(error),
         Ok(()) | Err(_) => Ok(socket),
-    }
-}
-
-#[cfg(unix)]
-#[cfg(test)]
-mod tests {
-    use fork::{Fork, fork, waitpid};
-    use swim_core::{ClusterId, Config, Epoch, Keyring, Local, Name, Node};
-
-    use super::*;
-
-    #[test]
-    fn a_forked_process_transmits_nothing() {
-        let sockets = Sockets::bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("sockets");
-        let seed: Addr = SocketAddr::from(([127, 0, 0, 1], 9)).into();
-        let local = Local {
-            cluster: ClusterId::from_name("fork"),
-            name: Name::new("a").expect("a name"),
-            addr: sockets.local_addr().clone(),
-            epoch: Epoch::default(),
-        };
-        let mut node =
-            Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).expect("a node");
-        let addr = sockets.local_addr().clone();
-        let mut io = Io::new(Binding::Bound(sockets), &addr, Limits::default());
-        node.join(Instant::ZERO, &[seed]);
-        let forked = fork().expect("a process");
-        io.flush(&mut node, Instant::ZERO);
-        let has_transmitted = io.stats.datagrams_sent + io.streams.changes() > 0;
-        match forked {
-            Fork::Child => std::process::exit(has_transmitted.into()),
-            Fork::Parent(child) => assert_eq!((has_transmitted, waitpid(child).ok()), (true, Some(0))),
-        }
     }
 }

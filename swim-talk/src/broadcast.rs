@@ -44,6 +44,8 @@ pub(crate) struct Broadcasts {
     last: (u64, u64),
     topics: TopicCounters,
     sync: SyncState,
+    /// Number of broadcasts of this member since it began to join. They are stored, and sent after the join.
+    before_join: u64,
 }
 
 /// Numbers of the broadcasts of this member on each topic.
@@ -70,7 +72,7 @@ impl TopicCounters {
 impl Broadcasts {
     pub(crate) fn new(now: Instant) -> Self {
         let (store, topics, sync) = (Store::default(), TopicCounters::default(), SyncState::default());
-        Self { store, started: now, clock: 0, last: (0, 0), topics, sync }
+        Self { store, started: now, clock: 0, last: (0, 0), topics, sync, before_join: 0 }
     }
 
     pub(crate) fn broadcast(
@@ -88,6 +90,10 @@ impl Broadcasts {
             return Err(SendError::Leaving);
         }
         let epoch = cx.node.local().epoch().get();
+        // It would evict one that no other member has.
+        if cx.is_joining() && !self.store.has_room(Origin::new(cx.id, epoch), body.len()) {
+            return Err(SendError::Full);
+        }
         // A running node can change its epoch, and the numbers then start again.
         self.last = if self.last.0 == epoch { (epoch, self.last.1 + 1) } else { (epoch, 1) };
         self.clock = self.clock.saturating_add(1);
@@ -105,14 +111,27 @@ impl Broadcasts {
         };
         let stored = Stored::new(cx.now, header, ids, body);
         self.store.add(cx.now, stored.clone());
-        let payload = self.store.payload(cx.now, &stored);
-        let members = cx.node.members().map(|member| member.name().id());
-        let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
-        // Members that it does not reach fetch it.
-        let _unsent = cx.fan_out((cx.id, 0), 0, others, &payload);
+        if cx.is_joining() {
+            self.before_join += 1;
+        } else {
+            send_to_all(cx, &self.store.payload(cx.now, &stored));
+        }
         self.deliver(cx, origin);
         self.start_sync(cx);
         Ok(Stamp(header.stamp))
+    }
+
+    pub(crate) fn count_before_join(&self) -> u64 {
+        self.before_join
+    }
+
+    /// Sends the broadcasts that have waited for the join.
+    pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
+        let (epoch, last) = self.last;
+        let first = (last + 1).saturating_sub(core::mem::take(&mut self.before_join));
+        for payload in self.store.payloads(cx.now, Origin::new(cx.id, epoch), first, last) {
+            send_to_all(cx, &payload);
+        }
     }
 
     pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: &Received, header: BroadcastHeader) {
@@ -170,6 +189,15 @@ impl Broadcasts {
             self.deliver(cx, origin);
         }
         self.continue_sync(cx);
+    }
+}
+
+fn send_to_all(cx: &mut Context, payload: &Payload) {
+    let members = cx.node.members().map(|member| member.name().id());
+    let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
+    for member in cx.fan_out((cx.id, 0), 0, others, payload) {
+        // It fetches the broadcast, if a member that has it stays.
+        cx.lose(member, payload.cargo);
     }
 }
 
@@ -244,9 +272,9 @@ impl Broadcasts {
     /// Handles a message that was received by datagram.
     pub(crate) fn on_payload(&mut self, cx: &mut Context, from: MemberId, payload: &[u8]) {
         let received = Received::decode(from, payload, |from, to| Bytes::copy_from_slice(&payload[from..to]));
-        if let Some(Received { header: Header::Frontier { is_answer, is_whole }, body, .. }) = received {
+        if let Some(Received { header: Header::Frontier { is_response, is_whole }, body, .. }) = received {
             if cx.is_live(from) {
-                self.on_frontier(cx, from, &body, is_answer, is_whole);
+                self.on_frontier(cx, from, &body, is_response, is_whole);
             } else {
                 self.sync.has_ignored_frontier = true;
             }
@@ -258,7 +286,7 @@ impl Broadcasts {
         cx: &mut Context,
         from: MemberId,
         mut entries: &[u8],
-        is_answer: bool,
+        is_response: bool,
         is_whole: bool,
     ) {
         let mut remote = BTreeMap::new();
@@ -273,7 +301,7 @@ impl Broadcasts {
                 self.fetch(cx, from, origin, first, last);
             }
         }
-        if is_answer {
+        if is_response {
             return;
         }
         // An origin that is not listed is unknown to the peer only if the list is complete.
@@ -337,9 +365,9 @@ fn origins_per_datagram(cx: &Context) -> usize {
 }
 
 /// Sends as much of a frontier as fits a datagram.
-fn send_frontier(cx: &mut Context, to: MemberId, frontier: &[(Origin, u64)], is_answer: bool) {
+fn send_frontier(cx: &mut Context, to: MemberId, frontier: &[(Origin, u64)], is_response: bool) {
     let listed = frontier.get(..origins_per_datagram(cx)).unwrap_or(frontier);
-    let header = Header::Frontier { is_answer, is_whole: listed.len() == frontier.len() };
+    let header = Header::Frontier { is_response, is_whole: listed.len() == frontier.len() };
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     for origin in listed {
         payload.extend(postcard::to_allocvec(origin).unwrap_or_default());
@@ -444,6 +472,17 @@ impl Store {
         self.all.insert((origin, number), stored);
         self.evict(origin);
         true
+    }
+
+    /// Returns whether another broadcast with a body of this length fits the share of an origin.
+    fn has_room(&self, origin: Origin, len: usize) -> bool {
+        // Its parent topics and its name take less than this, in bytes.
+        const IDS_MAX: usize = 1_024;
+        let size = size_of::<Stored>() + IDS_MAX + len;
+        let fits = |progress: &Progress| {
+            progress.count < COUNT_MAX / SHARES && progress.bytes + size <= BYTES_MAX / SHARES
+        };
+        self.origins.get(&origin).is_none_or(fits)
     }
 
     /// Removes the oldest broadcasts, first of this origin, then of all, until the limits are met.

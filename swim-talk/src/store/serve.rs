@@ -7,9 +7,9 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::answers::{RawResponse, ResponseError};
 use crate::context::Context;
 use crate::message::RequestId;
+use crate::responder::{RawResponse, ResponseError};
 use crate::store::Services;
 use crate::store::copies::Copies;
 use crate::store::replica::Update;
@@ -46,8 +46,20 @@ enum Progress {
 }
 
 impl Server {
-    pub(super) fn accept(&mut self, cx: &Context, id: RequestId, request: &Request, copies: &Copies) {
+    pub(super) fn accept(
+        &mut self,
+        cx: &Context,
+        id: RequestId,
+        request: &Request,
+        wants_versions: bool,
+        copies: &Copies,
+    ) {
         let mut updates = copies.updates_for(cx, request);
+        if wants_versions {
+            for (_, update) in &mut updates {
+                *update = Update { from: update.to.number, to: update.to, changes: Vec::new() };
+            }
+        }
         // Live members first.
         updates.sort_by_key(|(owner, _)| !cx.is_live(*owner));
         self.open.push(Response { request: id, updates: updates.into(), sent: 0, unsent: None });
@@ -73,14 +85,14 @@ impl Server {
 
 impl Response {
     fn send(&mut self, services: &mut Services<'_>, copies: &Copies) -> Progress {
-        let Services { cx, answers, .. } = services;
-        while answers.has_room(self.request) {
+        let Services { cx, responder, .. } = services;
+        while responder.has_room(self.request) {
             let body = self.unsent.take().or_else(|| self.next_part(cx, copies));
             let response = match &body {
                 Some(body) => RawResponse::Part(body.clone()),
                 None => RawResponse::End,
             };
-            match answers.answer(cx, self.request, response) {
+            match responder.answer(cx, self.request, response) {
                 Ok(()) if body.is_some() => {}
                 Err(ResponseError::Full) => {
                     self.unsent = body;

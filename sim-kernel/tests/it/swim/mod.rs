@@ -4,6 +4,7 @@
 
 mod nodes;
 mod programs;
+mod scripts;
 mod state;
 mod tokio;
 

@@ -11,6 +11,8 @@ use swim_core::{Addr, BrokenLink, ClusterId, Epoch, Instant, Keyring, MemberId, 
 
 use crate::config::TalkConfig;
 use crate::header::Payload;
+use crate::links::in_flight::{Tally, Ticket, Unreceipted};
+use crate::links::receipts::LastInput;
 use crate::links::transport::{Transport, Wire};
 use crate::links::{LinkContext, Links};
 use crate::message::Run;
@@ -243,10 +245,11 @@ impl Wire for ModelWire {
     }
 }
 
-// The patterns name each field, so that a new one is not left out of the state. Received messages and events are taken
-// after each step, and buffers only hold memory.
-impl Clone for Links<ModelNode> {
-    fn clone(&self) -> Self {
+impl Links<ModelNode> {
+    /// Returns the fields that make up a state of the model.
+    fn state(&self) -> impl Hash {
+        // The pattern names each field, so that a new one is not left out. Received messages and events are taken after
+        // each step, and buffers only hold memory.
         let Self {
             links,
             lanes,
@@ -258,15 +261,23 @@ impl Clone for Links<ModelNode> {
             received: _,
             buffers: _,
             events: _,
+            lost: _,
+            is_flushing: _,
         } = self;
+        (links, lanes, incomplete, writable, commands, deadlines, addr)
+    }
+}
+
+impl Clone for Links<ModelNode> {
+    fn clone(&self) -> Self {
         Self {
-            links: links.clone(),
-            lanes: lanes.clone(),
-            incomplete: *incomplete,
-            writable: writable.clone(),
-            commands: commands.clone(),
-            deadlines: deadlines.clone(),
-            addr: addr.clone(),
+            links: self.links.clone(),
+            lanes: self.lanes.clone(),
+            incomplete: self.incomplete,
+            writable: self.writable.clone(),
+            commands: self.commands.clone(),
+            deadlines: self.deadlines.clone(),
+            addr: self.addr.clone(),
             ..Self::default()
         }
     }
@@ -274,19 +285,7 @@ impl Clone for Links<ModelNode> {
 
 impl Hash for Links<ModelNode> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self {
-            links,
-            lanes,
-            incomplete,
-            writable,
-            commands,
-            deadlines,
-            addr,
-            received: _,
-            buffers: _,
-            events: _,
-        } = self;
-        (links, lanes, incomplete, writable, commands, deadlines, addr).hash(state);
+        self.state().hash(state);
     }
 }
 
@@ -296,6 +295,17 @@ impl Hash for Payload {
         self.body.first().hash(state);
     }
 }
+
+// No step of a link depends on these while no flush waits.
+macro_rules! not_hashed {
+    ($($name:ty),+) => {$(
+        impl Hash for $name {
+            fn hash<H: Hasher>(&self, _: &mut H) {}
+        }
+    )+};
+}
+
+not_hashed!(LastInput, Tally, Ticket, Unreceipted);
 
 impl Hash for Run {
     fn hash<H: Hasher>(&self, state: &mut H) {
