@@ -5,7 +5,7 @@ use std::process::Termination;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use adapter_std::talk::{StoreConfig, Talk, Topic, member};
+use adapter_std::talk::{StoreConfig, SubscribeOptions, Subscription, Talk, Topic, member};
 use adapter_std::{Event, Events, Fact, Handle, Key};
 use sim_kernel::{Host, Sim};
 use tokio::signal::unix::{SignalKind, signal};
@@ -14,6 +14,7 @@ pub(crate) const SEED: &str = "10.0.0.2:7946";
 /// Bob responds with 25, after a tenth of a second.
 pub(crate) const PRICE: Topic<(), u32> = Topic::new("shop/price");
 
+const REPORTS: Topic<String> = Topic::new("reports");
 const KEY: &str = "aes-256-gcm:5d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f";
 const MS: Duration = Duration::from_millis(1);
 /// Time after which the cluster is quiet: before the example starts, and after it has ended.
@@ -25,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Cluster {
     pub(crate) example: Host,
     pub(crate) observer: Handle<Talk>,
+    /// The observer's subscription to `reports`.
+    pub(crate) reports: Subscription<String>,
     events: Events<Talk>,
     /// Prints a line of [`describe`] for each event.
     bob: Host,
@@ -83,9 +86,10 @@ impl Cluster {
         let (observer, events) =
             member(name, "indexer-3", key).join(format!("10.0.0.2:{port}")).spawn().expect("it starts");
         observer.store(StoreConfig::new()).expect("a store").set("task:3", "queued").expect("a value");
+        let reports = observer.subscribe(&[&REPORTS], SubscribeOptions::new()).expect("a subscription");
         sleep(SETTLE_TIME);
         assert_eq!(observer.members().len(), 2);
-        Self { example, observer, events, bob }
+        Self { example, observer, reports, events, bob }
     }
 
     /// Returns within a millisecond after the example has printed this text.

@@ -56,10 +56,11 @@ mod readme_member {
 mod readme_call {
     example!("README.md/a-program/2");
 
+    /// It serves its own call, so it ends before its join.
     #[test]
-    fn it_prints_the_sum_and_the_others_see_it_leave() {
+    fn it_prints_the_sum_and_the_others_see_no_failure() {
         crate::cluster::run("orders", main, |cluster| {
-            assert_eq!(cluster.history("alice"), ["joined", "left"]);
+            assert!(!cluster.history("alice").contains(&"failed".into()));
             assert_eq!(cluster.example.output(), "3\n");
         });
     }
@@ -140,6 +141,21 @@ mod messaging_call_and_publish {
         crate::cluster::run("shop", main, |cluster| {
             assert_eq!(cluster.history("alice"), [""; 0]);
             assert_eq!(cluster.example.output(), "alice reads 3\n");
+        });
+    }
+}
+
+mod messaging_short_program {
+    use adapter_std::talk::TypedDelivery;
+
+    example!("docs/messaging.md/the-first-and-the-last-second/1");
+
+    #[test]
+    fn a_subscriber_receives_its_report() {
+        crate::cluster::run("shop", main, |cluster| {
+            assert_eq!(cluster.history("nightly"), ["joined", "left"]);
+            let report = cluster.reports.try_next();
+            assert!(matches!(report, Some(TypedDelivery::Message { value, .. }) if value == "all done"));
         });
     }
 }
