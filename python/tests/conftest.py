@@ -82,10 +82,9 @@ def run_python():
 def run_program():
     """Run a file with a program, and return its output."""
 
-    def run(file):
-        ended = subprocess.run(
-            [sys.executable, file], capture_output=True, text=True, timeout=FAR_AWAY, check=False, cwd=file.parent
-        )
+    def run(file, *arguments):
+        command = [sys.executable, file, *arguments]
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=FAR_AWAY, check=False, cwd=file.parent)
         assert ended.returncode == 0, ended.stderr
         return ended.stdout
 

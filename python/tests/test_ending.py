@@ -1,8 +1,10 @@
 """How members end: with a block, a notebook, a signal, or a fork."""
 
 import asyncio
+import json
 import signal
 from contextlib import suppress
+from pathlib import Path
 
 import anyio
 import pytest
@@ -284,104 +286,10 @@ async def test_a_member_in_a_forked_worker_leaves(run_python, program):
                 break
 
 
-ENDINGS = {
-    "while it computes": """
-    async with start("a"):
-        terminate()
-""",
-    "in a task that has ended": """
-    await asyncio.create_task(start("a").__aenter__())
-    terminate()
-    await asyncio.sleep(100)
-""",
-    "in a loop that starts it again": """
-    for _ in range(1000):
-        try:
-            async with start("a"):
-                if not swim.signals._is_terminated:
-                    terminate()
-                await asyncio.sleep(100)
-        except asyncio.CancelledError:
-            pass
-""",
-    "in a task group": """
-    async def run(name):
-        async with start(name):
-            await asyncio.sleep(100)
-    async with start("a"), asyncio.TaskGroup() as group:
-        group.create_task(run("b"))
-        group.create_task(run("c"))
-        await asyncio.sleep(0.01)
-        terminate()
-""",
-    "in a task beside the main one": """
-    async def run():
-        async with start("a"):
-            terminate()
-            await asyncio.sleep(100)
-    task = asyncio.create_task(run())
-    await asyncio.sleep(100)
-""",
-}
-
-
-@pytest.mark.parametrize("body", ENDINGS.values(), ids=ENDINGS)
-def test_at_sigterm_a_program_exits_silently_wherever_its_member_is(run_python, body):
-    program = f"""
-import asyncio, signal, swim
-def start(name):
-    return swim.member("tests", name, key=bytes(32), bind="127.0.0.1:0", preset="local")
-def terminate():
-    signal.raise_signal(signal.SIGTERM)
-async def main():{body}
-asyncio.run(main())
-"""
-    assert run_python(program, status=143) == ""
-
-
-@pytest.mark.parametrize("call", ["run()", "asyncio.create_task(run())", "asyncio.gather(run())"])
-def test_at_sigterm_a_program_completes_its_cleanup(run_python, call):
-    program = f"""
-import asyncio, signal, swim
-async def run():
-    try:
-        async with swim.member("tests", "a", key=bytes(32), bind="127.0.0.1:0", preset="local"):
-            signal.raise_signal(signal.SIGTERM)
-            await asyncio.sleep(100)
-    except SystemExit as ending:
-        print(ending.code)
-        raise
-async def main():
-    try:
-        await {call}
-    finally:
-        await asyncio.sleep(0.01)
-        print("closed")
-asyncio.run(main())
-"""
-    assert run_python(program, status=143) == "143\nclosed\n"
-
-
-def test_at_sigterm_the_other_tasks_of_a_group_complete_their_cleanup(run_python):
-    program = """
-import asyncio, signal, swim
-async def run():
-    async with swim.member("tests", "a", key=bytes(32), bind="127.0.0.1:0", preset="local"):
-        signal.raise_signal(signal.SIGTERM)
-        await asyncio.sleep(100)
-async def other():
-    try:
-        await asyncio.sleep(100)
-    finally:
-        await asyncio.sleep(0.01)
-        print("closed")
-async def main():
-    async with asyncio.TaskGroup() as group:
-        for work in (run, *[other] * 100):  # they are cancelled in any order
-            group.create_task(work())
-asyncio.run(main())
-"""
-    assert run_python(program, status=143) == "closed\n" * 100
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_at_sigterm_each_shape_of_program_completes_its_cleanup_and_exits_silently(run_program, loop):
+    shapes = json.loads(run_program(Path(__file__).with_name("shapes.py"), loop))
+    assert {name: ended for name, (ended, _) in shapes.items()} == {name: due for name, (_, due) in shapes.items()}
 
 
 async def test_closing_a_stream_ends_it_for_its_reader(member):

@@ -23,9 +23,10 @@ from weakref import WeakSet
 
 import swim
 from swim import _swim, signals, streams
-from swim.cluster import Start, running_loop
+from swim.cluster import Start
 from swim.running import Names, Running
 from swim.serving import Handler
+from swim.unwinding import running_loop
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -11,7 +11,7 @@ from contextlib import nullcontext, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
-from swim import _swim, signals, streams
+from swim import _swim, signals, streams, unwinding
 from swim.bulk import KEPT, READS_ALL, Bulk
 from swim.faults import Fault, Refused, Unanswered
 from swim.running import Key, Names, Running, key_of, keys_of, names_of, some_of
@@ -19,6 +19,7 @@ from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Stream
 from swim.topics import Topic, topic_of
+from swim.unwinding import running_loop
 from swim.values import REFERENCE, decode_register
 
 _Delivery = tuple[str | None, bool, bool, bytes | None, int | str, int]
@@ -174,9 +175,7 @@ class Start:
                 await _finish(self._running._leave_block())
             finally:
                 if self._running._is_terminated:
-                    if task := asyncio.current_task():
-                        signals.call_at_end(task, self._running._exit)
-                    raise signals.Terminated(signals.STATUS)
+                    await unwinding.end_block(main_follows=self._running._main_follows())
 
 
 class Cluster(Running):
@@ -313,21 +312,30 @@ class Cluster(Running):
         if self._block is None or self._block.done():
             self._exit()
         else:
-            signals.call_at_end(self._block, self._exit)  # it may have passed the member on
+            self._block.add_done_callback(self._exit_after_block)  # it may have passed the member on
             self._block.cancel()
 
     async def _leave_block(self) -> None:
         await self.leave()
-        if self._is_terminated:
+        if self._is_terminated and not self._main_follows():
             # The event loop may end with this block. Members of enclosing blocks leave at the end of those.
             await asyncio.gather(*(other.leave() for other in self._siblings() if other._block is not self._block))
 
-    def _exit(self, _: object = None) -> None:
+    def _main_follows(self) -> bool:
+        """Return whether the main task is in the block of another member, at whose end it exits."""
+        main = unwinding.main_task()
+        return main not in (None, self._block) and any(other._block is main for other in self._siblings())
+
+    def _exit_after_block(self, _: object) -> None:
+        if not self._main_follows():
+            self._exit()
+
+    def _exit(self) -> None:
         """Exit when all members of this event loop have left."""
         if staying := self._siblings():
-            asyncio.gather(*(other.leave() for other in staying)).add_done_callback(signals.exit_once)
+            asyncio.gather(*(other.leave() for other in staying)).add_done_callback(unwinding.exit_once)
         else:
-            signals.exit_once()
+            unwinding.exit_once()
 
     def _siblings(self) -> list["Cluster"]:
         return [other for other in signals.running() if isinstance(other, Cluster) and other._loop is self._loop]
@@ -600,14 +608,6 @@ async def _finish(work: Coroutine[Any, Any, None]) -> None:
         task.result()
     if is_cancelled:
         raise asyncio.CancelledError
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    """Return the event loop of this thread."""
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
 
 
 # Weak references: the event loop owns its notifier, and both can be collected.

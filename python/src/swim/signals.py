@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import Any, Protocol
+from typing import NoReturn, Protocol
 from weakref import WeakSet
 
 STATUS = 128 + signal.SIGTERM
@@ -20,7 +20,7 @@ STATUS = 128 + signal.SIGTERM
 
 
 class Terminated(asyncio.CancelledError, SystemExit):
-    """Ends the block of a member. For asyncio it is a cancellation, which no task group reports as an error."""
+    """Ends a block outside the main task. For asyncio it is a cancellation, which no task group reports as an error."""
 
 
 class Running(Protocol):
@@ -63,40 +63,16 @@ def running() -> list[Running]:
     return list(_running)
 
 
-def exit_program() -> None:
+def exit_program() -> NoReturn:
     """Exit with the status for the signal."""
     global _is_exiting
     _is_exiting = True
     raise SystemExit(STATUS)
 
 
-def exit_once(_: object = None) -> None:
-    """Exit from an event loop, unless that has begun: a second exception would interrupt the cleanup of its tasks."""
-    if not _is_exiting:
-        # `asyncio.run` cancels all tasks now. A task group would then cancel its tasks again, during their cleanup.
-        for task in asyncio.all_tasks():
-            for group, *_ in _waiting_for(task):
-                if isinstance(group, asyncio.TaskGroup) and hasattr(group, "_abort"):
-                    group._abort()
-        exit_program()
-
-
-def call_at_end(task: asyncio.Task[Any], callback: Callable[[object], None]) -> None:
-    """Call a function when a task ends, before the tasks that await it resume.
-
-    They would otherwise begin their cleanup, which `asyncio.run` then interrupts when it cancels all tasks.
-    """
-    task.add_done_callback(callback)
-    for owner, resume, context in _waiting_for(task):
-        if isinstance(owner, asyncio.Task):
-            task.remove_done_callback(resume)
-            task.add_done_callback(resume, context=context)
-
-
-def _waiting_for(task: asyncio.Task[Any]) -> list[tuple[object, Any, Any]]:
-    """Return the callbacks of a task, each with its owner and its context. asyncio has no public function for that."""
-    callbacks = getattr(task, "_callbacks", None) or ()
-    return [(getattr(callback, "__self__", None), callback, context) for callback, context in callbacks]
+def is_exiting() -> bool:
+    """Return whether `exit_program` was called."""
+    return _is_exiting
 
 
 _is_terminated = False
