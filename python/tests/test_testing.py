@@ -41,3 +41,17 @@ async def test_members_start_after_others_have_left_or_crashed():
             await asyncio.sleep(0.05)
         with pytest.raises(ValueError, match="no member 'erin'"):
             network.split("erin")
+
+
+async def test_a_member_that_starts_during_a_split_is_on_its_side():
+    async with swim.testing.Network() as network:
+        alice, bob, _ = await network.start("alice", "bob", "carol")
+        network.split("bob", "carol")
+        await network.crash("carol")
+        carol, dave = await network.start("carol", "dave")
+        for member in (alice, bob):
+            member.serve("who", lambda _, name=member.name: name)
+        for member, near, far in ((carol, "bob", "alice"), (dave, "alice", "bob")):
+            assert await member.ask("who", to=near, timeout=100, keep_trying=True) == near
+            with pytest.raises(swim.Fault):
+                await member.ask("who", to=far, timeout=0.3)

@@ -25,6 +25,7 @@ class Network:
     def __init__(self) -> None:
         """Create a cluster without members."""
         self._members = dict[str, swim.Cluster]()
+        self._separated = set[str]()
         self._key = secrets.token_bytes(32)
         self._running = AsyncExitStack()
 
@@ -39,15 +40,20 @@ class Network:
         await self._running.aclose()
 
     async def start(self, *names: str) -> list[swim.Cluster]:
-        """Start members, and wait until all have joined. One that has left or crashed can start again."""
+        """Start members, and wait until all have joined. One that has left or crashed can start again.
+
+        During a partition, a member joins only its side: the separated one if `split` has named it.
+        """
         for name in names:
             if name in self._live():
                 raise ValueError(f"{name!r} already runs: use another name")
-            join = [member.address for member in self._live().values()]
-            start = swim.member("test", name, key=self._key, bind="127.0.0.1:0", join=join, preset="local")
+            seeds = self._side_of(name)
+            start = swim.member("test", name, key=self._key, bind="127.0.0.1:0", preset="local")
             self._members[name] = await self._running.enter_async_context(start)
-        addresses = {member.address for member in self._live().values()}
-        for member in self._live().values():
+            self._cut_off()  # before the join, from which it learns the addresses of the other side
+            self._members[name].join(seeds)
+        for name, member in self._live().items():
+            addresses = self._side_of(name)
             async for known in member.watch():
                 if addresses <= {each.address for each in known}:
                     break
@@ -63,13 +69,25 @@ class Network:
     def split(self, *names: str) -> None:
         """Separate these members from all others. After about five seconds, each side declares the other dead."""
         self._check(names)
-        for name, member in self._members.items():
-            others = [other.address for there, other in self._members.items() if (there in names) != (name in names)]
-            member._member.cut_off(others)
+        self._separated = set(names)
+        self._cut_off()
 
     def heal(self) -> None:
         """End the partition. The cluster is complete again after up to half a minute."""
         self.split()
+
+    def _cut_off(self) -> None:
+        for name, member in self._members.items():
+            others = [each.address for each in self._members.values() if self._is_between(name, each.name)]
+            member._member.cut_off(others)
+
+    def _is_between(self, one: str, other: str) -> bool:
+        """Return whether the partition is between two members."""
+        return (one in self._separated) != (other in self._separated)
+
+    def _side_of(self, name: str) -> set[str]:
+        """Return the addresses of the live members that a member can reach."""
+        return {each.address for each in self._live().values() if not self._is_between(name, each.name)}
 
     def _live(self) -> dict[str, swim.Cluster]:
         return {name: member for name, member in self._members.items() if member._leaving is None}
