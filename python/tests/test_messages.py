@@ -408,7 +408,7 @@ async def test_at_once_counts_the_requests_of_both_formats(member):
         assert await asyncio.gather(alice.ask("work", 1), alice.ask("work", b"1")) == [[1, 1]] * 2
 
 
-async def test_only_the_methods_for_callers_are_served(member):
+async def test_all_public_methods_are_served_unless_some_are_named(member):
     class Shop:
         @property
         def stock(self):
@@ -419,8 +419,9 @@ async def test_only_the_methods_for_callers_are_served(member):
         def close(self): ...
 
     async with member("alice") as alice:
-        assert len(alice.serve_methods("shop", Shop())) == 1
-        assert len(alice.serve_methods("all", Shop(), names=["price", "close"])) == 2
+        assert len(alice.serve_methods("shop", Shop())) == 2
+        assert await alice.ask("shop/close") is None
+        assert len(alice.serve_methods("some", Shop(), names=["price"])) == 1
 
 
 async def test_a_timeout_names_member_topic_and_time(member):

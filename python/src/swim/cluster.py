@@ -567,7 +567,7 @@ class Cluster(Running):
     ) -> list[asyncio.Task[None]]:
         """Serve each public method of an object on the topic `prefix/method`. See `serve`.
 
-        `names` selects the methods. By default, a `close()` or `aclose()` without parameters is not served.
+        `names` selects the methods, for example to keep callers from a `close()`.
 
         A list is passed as positional arguments, and a `dict` as keyword arguments.
 

@@ -75,11 +75,7 @@ def methods_of(handlers: object) -> list[str]:
     for name in dir(handlers):
         if name.startswith("_") or isinstance(inspect.getattr_static(handlers, name, None), property | cached_property):
             continue
-        method = getattr(handlers, name)
-        with suppress(TypeError, ValueError):  # it has no signature
-            if name in ("close", "aclose") and not inspect.signature(method).parameters:
-                continue
-        if callable(method):
+        if callable(getattr(handlers, name)):
             names.append(name)
     return names
 
