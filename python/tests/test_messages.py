@@ -429,3 +429,14 @@ async def test_a_timeout_names_member_topic_and_time(member):
         alice.serve("rest", asyncio.sleep)
         with pytest.raises(swim.TimedOut, match=r"""no response of "alice" on "rest" within 0.05 s"""):
             await alice.ask("rest", 100, timeout=0.05)
+
+
+async def test_an_idle_service_does_not_keep_its_last_request(member):
+    async with member("alice") as alice:
+        kept = []
+        alice.serve("keep", kept.append)
+        await alice.ask("keep", bytes(1000))
+        kept.append(bytes(1000))
+        async with asyncio.timeout(20):
+            while sys.getrefcount(kept[0]) > sys.getrefcount(kept[1]):
+                await asyncio.sleep(0.01)

@@ -65,6 +65,7 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
             working.add(task)
             task.add_done_callback(working.discard)
             request.cancels(task)
+            del asked, body, request, task  # the next request may not come for a long time
     finally:
         requests.close()
 
