@@ -37,7 +37,7 @@ def test_what_is_awaited_elsewhere_blocks_here(start):
 
         news = bob.subscribe("news")
         assert alice.reading("news", timeout=100) == ["bob"]
-        with pytest.raises(TimeoutError):
+        with pytest.raises(TimeoutError, match=r"no item has arrived within 0\.01 s"):
             news.next(timeout=0.01)
         assert alice.publish("news", 1) == 1
         assert alice.tell("news", 2, to="bob") == 1

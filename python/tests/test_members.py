@@ -111,3 +111,9 @@ async def test_the_key_changes_without_a_stop():
         assert "swim_messaging_total" in carol.metrics()
         with pytest.raises(ValueError, match="at least one"):
             alice.set_keys([])
+
+
+@pytest.mark.parametrize("join", ["", [""], [None]])
+async def test_the_first_member_may_have_an_empty_setting_for_its_seeds(member, join):
+    async with member("alice", join=join) as alice:
+        assert [each.name for each in alice.members()] == ["alice"]

@@ -440,3 +440,21 @@ async def test_an_idle_service_does_not_keep_its_last_request(member):
         async with asyncio.timeout(20):
             while sys.getrefcount(kept[0]) > sys.getrefcount(kept[1]):
                 await asyncio.sleep(0.01)
+
+
+async def test_a_wrong_argument_is_named_with_its_cure(member):
+    async with member("alice") as alice:
+        [record] = alice.members()
+        with pytest.raises(ValueError, match="at_once is 0: use"):
+            alice.serve("work", print, at_once=0)
+        with pytest.raises(TypeError, match="timeout is None: use a number of seconds"):
+            await alice.ask("work", timeout=None)
+        with pytest.raises(TypeError, match="timeout is None: use a number of seconds"):
+            alice.ask_many("work", timeout=None)
+        with pytest.raises(TypeError, match="the key 7 is not a string or bytes: use"):
+            await alice.ask("work", owner=7)
+        for to in (alice, record, [alice], [record], 7):
+            with pytest.raises(TypeError, match=r"is not a string: use .*`member\.name`"):
+                await alice.ask("work", to=to)
+            with pytest.raises(TypeError, match=r"is not a string: use .*`member\.name`"):
+                alice.tell("work", to=to)

@@ -12,7 +12,7 @@ DOCUMENTED = {
     "_exit",  # os
     "_fields",  # named tuples
     *("__aenter__", "__anext__", "__await__", "__call__", "__doc__", "__init__", "__name__", "__new__", "__next__"),
-    "__setattr__",
+    *("__float__", "__setattr__"),
     *("__annotations__", "__code__", "__future__", "__main__", "__members__", "__module__", "__qualname__"),
     *("__orig_bases__", "__parameters__", "__required_keys__", "__supertype__", "__value__"),  # typing
     "__dataclass_fields__",

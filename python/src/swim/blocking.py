@@ -207,7 +207,7 @@ class Stream(Generic[T]):
             # A value or a name is requested from its sender. A short timeout must not restart that each time.
             if self._fetching is None and stream._next is not None:
                 self._fetching = asyncio.run_coroutine_threadsafe(stream.__anext__(), self._cluster._cluster._loop)
-            raise
+            raise TimeoutError(f"no item has arrived within {timeout} s") from None
 
     @property
     def missed(self) -> int:

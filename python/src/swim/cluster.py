@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary, ref
 from swim import _swim, signals, streams, unwinding
 from swim.bulk import KEPT, READS_ALL, Bulk
 from swim.faults import Fault, Refused, Unanswered
-from swim.running import Key, Names, Running, key_of, keys_of, names_of, some_of
+from swim.running import Key, Names, Running, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Stream
@@ -115,6 +115,8 @@ def member(
             raise ValueError(f"max_value is {max_value}: use a number of bytes from 1 MiB to 2 000 MiB")
         if leave_within is not None and not 0 <= leave_within < float("inf"):
             raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
+        # A setting may be empty or missing for the first member.
+        seeds = names_of(filter(None, [join] if isinstance(join, str | Running | Member) else join))
         try:
             started = _swim.Member(
                 _notifier(),
@@ -125,7 +127,7 @@ def member(
                 require_identities=require_identities,
                 bind=None if bind is None else str(bind),
                 advertise=advertise,
-                join=[place for place in names_of(join) if place],  # a setting may be empty for the first member
+                join=seeds,
                 zone=zone,
                 preset=preset,
                 watch_exits=watch_exits,
@@ -399,6 +401,7 @@ class Cluster(Running):
         """
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
+        check_timeout(timeout)
         topic, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(topic, value, names, is_shared=may_repeat or keep_trying)
         if is_json:
@@ -431,6 +434,7 @@ class Cluster(Running):
         self, topic: str | Topic[Any, Any], value: Any = None, *, to: Names | None = None, timeout: float = 5
     ) -> Stream[Answer]:
         """Call all members that serve a topic, or those in `to`. Returns a stream of their responses."""
+        check_timeout(timeout)
         typed, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(typed, value, names)
         if is_json:
@@ -554,6 +558,8 @@ class Cluster(Running):
         """
         if not callable(handler):
             raise TypeError(f"{handler!r} is not a function")
+        if at_once < 1:
+            raise ValueError(f"at_once is {at_once}: use at least 1, or no request would be served")
         topic = topic_of(topic)
         service = serve(topic, self._messages.requests(topic.name, at_once), handler, at_once, self)
         if running_loop() is self._loop:

@@ -178,8 +178,14 @@ class Running:
 
 
 def names_of(names: Names) -> list[str]:
-    """Return a list of names."""
-    return [names] if isinstance(names, str) else list(names)
+    """Return a list of names or addresses."""
+    # A member can be iterated, too, and would yield its fields or its registers.
+    is_one = isinstance(names, str | Member | Running) or not isinstance(names, Iterable)
+    found: list[Any] = [names] if is_one else list(names)
+    for name in found:
+        if not isinstance(name, str):
+            raise TypeError(f"{name!r:.80} is not a string: use `member.name`, or `member.address` to join it")
+    return found
 
 
 def keys_of(keys: Key | Sequence[Key]) -> list[Key]:
@@ -197,4 +203,12 @@ def some_of(names: Names | None) -> list[str] | None:
 
 def key_of(key: str | bytes) -> bytes:
     """Encode a key that a member owns."""
+    if not isinstance(key, str | bytes):
+        raise TypeError(f"the key {key!r:.80} is not a string or bytes: use `str(key)`")
     return key.encode() if isinstance(key, str) else key
+
+
+def check_timeout(timeout: float) -> None:
+    """Raise `TypeError` unless the timeout of a call is a number."""
+    if not hasattr(timeout, "__float__"):
+        raise TypeError(f"timeout is {timeout!r}: use a number of seconds, because each call has a deadline")
