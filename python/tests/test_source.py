@@ -13,10 +13,9 @@ DOCUMENTED = {
     "_fields",  # named tuples
     *("__aenter__", "__anext__", "__await__", "__call__", "__doc__", "__init__", "__name__", "__new__", "__next__"),
     *("__float__", "__setattr__"),
-    *("__annotations__", "__code__", "__future__", "__main__", "__members__", "__module__", "__qualname__"),
+    *("__annotations__", "__code__", "__qualname__", "__future__", "__main__", "__members__"),
     *("__orig_bases__", "__parameters__", "__required_keys__", "__supertype__", "__value__"),  # typing
-    "__dataclass_fields__",
-    "__pydantic_validator__",
+    *("__bases__", "__eq__", "__getstate__", "__post_init__", "__set__"),
     "_typeshed",  # only for type checkers
 }
 

@@ -3,24 +3,27 @@
 import dataclasses
 import enum
 import json
+import os
+import re
 import subprocess
 import sys
-from collections import OrderedDict, deque
-from collections.abc import Mapping, Sequence
+from collections import Counter, OrderedDict, deque
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from ipaddress import IPv4Address
 from pathlib import Path, PurePosixPath
 from types import ModuleType
-from typing import Annotated, Generic, Literal, NamedTuple, TypedDict, TypeVar, Union
+from typing import Annotated, Any, Generic, Literal, NamedTuple, TypedDict, TypeVar, Union
 from unittest import mock
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import msgspec
+import numpy as np
 import pydantic
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, given, reject, settings
 from hypothesis import strategies as st
 
 import swim
@@ -28,7 +31,13 @@ from swim import libraries
 
 RELEASES = {"0.3.0": "e95c3cb8", "0.4.0": "9a035194"}
 LIBRARIES = [(), ("msgspec",), ("pydantic",), ("msgspec", "pydantic")]
-drawn = settings(derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck))
+drawn = settings(
+    derandomize=True,
+    database=None,
+    deadline=None,
+    suppress_health_check=list(HealthCheck),
+    max_examples=int(os.environ.get("SWIM_EXAMPLES", "100")),
+)
 T = TypeVar("T")
 
 
@@ -201,7 +210,7 @@ def typed_values(leaves):
 
 @pytest.mark.parametrize("names", LIBRARIES, ids=str)
 def test_a_value_arrives_equal_or_is_refused_by_its_sender(names):
-    arrived = []
+    equal = []
 
     @drawn
     @given(typed_values(PLAIN + OTHERS))
@@ -213,14 +222,14 @@ def test_a_value_arrives_equal_or_is_refused_by_its_sender(names):
         except TypeError as error:
             assert "cannot be sent" in str(error) or "cannot be distinguished" in str(error)  # noqa: PT017
         except ValueError as error:
-            assert "would be decoded as another type" in str(error)  # noqa: PT017
+            assert "another type" in str(error) or "secret" in str(error)  # noqa: PT017
         else:
             assert topic.decode_question(*message) == value
-            arrived.append(value)
+            equal.append(value)
 
     with installed(names):
         check()
-    assert len(arrived) > 30
+    assert len(equal) > 30
 
 
 @pytest.mark.parametrize("names", [(), ("msgspec", "pydantic")], ids=str)
@@ -285,10 +294,317 @@ class Crossed(pydantic.BaseModel):
     user: int = pydantic.Field(alias="id")
 
 
-@pytest.mark.parametrize("kind", [Login, list[pydantic.SecretBytes], dict[tuple[int, int], str], Seeded, Crossed])
-def test_a_type_whose_values_would_change_is_refused_with_the_reason(kind):
-    with pytest.raises(TypeError, match=r"cannot be sent: .*(secret|keys|__init__|alias)"):
+@pytest.mark.parametrize("kind", [dict[tuple[int, int], str], Seeded])
+def test_a_type_that_has_no_value_that_arrives_is_refused_with_the_reason(kind):
+    with pytest.raises(TypeError, match=r"cannot be sent: .*(keys|__init__)"):
         swim.Topic("t", kind)
+
+
+def model_of(kind, value, **config):
+    model = pydantic.create_model("Model", __config__=config, field=kind)
+    return model, model(field=value)
+
+
+class Early(pydantic.BaseModel):
+    login: "Late"
+
+
+class Late(Login, Job):
+    pass
+
+
+@dataclasses.dataclass
+class Doubled:
+    count: int
+
+    def __post_init__(self):
+        self.count *= 2
+
+
+@dataclasses.dataclass
+class Halved:
+    count: int
+
+    def __init__(self, count):
+        self.count = count // 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "reason"),
+    [
+        (Login, Login(password="a"), "value.password .* secret"),
+        (Early, Early(login={"password": "a"}), "value.login.password .* secret"),
+        (list[pydantic.SecretBytes], [pydantic.SecretBytes(b"a")], r"value\[0\] .* secret"),
+        (dict[str, Any], {"a": pydantic.SecretStr("a")}, r"value\['a'\] would arrive as '\*+'"),
+        (*model_of(pydantic.SecretStr, "a", defer_build=True), "secret"),
+        (Crossed, Crossed(_id=1, id=2), "value.user would arrive as 1"),
+        (*model_of(Any, float("inf")), "value.field would arrive as None"),
+        (*model_of(re.Pattern, re.compile("a", re.IGNORECASE)), "value.field would arrive as"),
+        (*model_of(list[bytes], [b"a"], ser_json_bytes="base64"), "would arrive as"),
+        (*model_of(bytes, b"z", val_json_bytes="hex"), "the receiver would refuse it"),
+        (*model_of(timedelta, timedelta(1), ser_json_temporal="milliseconds"), "would arrive as"),
+        (*model_of(dict[tuple[int, int], int], {(1, 2): 3}), "the receiver would refuse it"),
+        (Doubled, Doubled(1), "value.count would arrive as 4"),
+        (list[Halved | Order | None], [Halved(4)], "count would arrive as 1"),
+        (Any, {1: "a", "1": "b"}, "would arrive as"),
+        (float, 2**53 + 1, "would arrive as"),
+        (datetime, datetime(1900, 1, 1, tzinfo=timezone(timedelta(seconds=20))), "would arrive as"),
+        (int, True, "the receiver would refuse it"),
+        (list[Order], [Order(True, 1.0)], "the receiver would refuse it"),
+        (date, datetime(2026, 1, 7, 12), "the receiver would refuse it"),
+        (int, b"1", "the receiver would refuse it"),
+        (Iterable[Job], iter([1]), "the receiver would refuse it"),
+    ],
+)
+def test_a_value_that_would_not_arrive_equal_is_refused_with_the_place(kind, value, reason):
+    with pytest.raises(ValueError, match=f"cannot be sent as .*{reason}"):
+        swim.Topic("t", kind).encode(value)
+
+
+def arrived(kind, value):
+    topic = swim.Topic("t", kind)
+    return topic.decode_question(*sent(topic, value))
+
+
+class Deferred(Job, defer_build=True):
+    pass
+
+
+class Filled(pydantic.BaseModel):
+    name: str
+    upper: str = pydantic.Field(exclude=True)
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def fill(cls, fields):
+        return fields | {"upper": fields["name"].upper()}
+
+
+@dataclasses.dataclass
+class Derived:
+    name: str
+    key: object = dataclasses.field(init=False)
+    length: int = dataclasses.field(init=False, default=None)
+
+    def __post_init__(self):
+        self.key = (self.name, date(2026, 1, 7))
+
+
+@dataclasses.dataclass
+class Titled(Page[date], Generic[T]):
+    title: T | None = None
+
+
+@dataclasses.dataclass
+class Nested(Titled[list[T]]):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Deferred, Deferred(dryRun=True)),
+        (Filled, Filled(name="a")),
+        (Derived, Derived("a")),
+        (Titled[UUID], Titled([date(2026, 1, 7)], None, UUID(int=1))),
+        (Nested[UUID], Nested([date(2026, 1, 7)], None, [UUID(int=1)])),
+        model_of(pydantic.Json[Any], '"1"'),
+    ],
+)
+def test_a_value_that_its_class_restores_arrives(kind, value):
+    assert arrived(kind, value) == value
+
+
+class Hidden(pydantic.BaseModel):
+    name: str
+    password: pydantic.SecretStr | None = pydantic.Field(None, exclude=True)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "converted"),
+    [
+        (Hidden, Hidden(name="a", password="b"), Hidden(name="a")),
+        (Any, {1: (date(2026, 1, 7), Colour.RED, {2})}, {"1": ["2026-01-07", "red", [2]]}),
+        (dict[str, Any], {"a": Order(1, 2.0)}, {"a": {"id": 1, "price": 2.0}}),
+        (list[Any], [Job(dryRun=True)], [{"dry_run": True}]),
+        (Order, {"id": 1, "price": 2.0}, Order(1, 2.0)),
+        (Sequence[UUID], (str(UUID(int=1)),), [UUID(int=1)]),
+        (Iterable[int], iter([1]), [1]),
+        (TypedDict("Fields", {"a": int}), {"a": 1, "b": 2}, {"a": 1}),
+    ],
+)
+def test_the_conversions_of_the_manual_are_not_refused(kind, value, converted):
+    assert arrived(kind, value) == converted
+
+
+class Point:
+    def __init__(self, x):
+        self.x = x
+
+
+@pytest.mark.parametrize(
+    ("made", "build", "dump", "value"),
+    [(np.ndarray, np.array, np.ndarray.tolist, [1, 2]), (Point, Point, lambda point: point.x, 1)],
+)
+def test_a_field_without_a_usable_equality_is_compared_by_its_content(made, build, dump, value):
+    validator = pydantic.BeforeValidator(lambda each: each if isinstance(each, made) else build(each))
+    kind = Annotated[made, validator, pydantic.PlainSerializer(lambda each: dump(each))]
+    assert dump(arrived(*model_of(kind, value, arbitrary_types_allowed=True)).field) == value
+
+
+def test_plain_values_are_not_decoded_by_their_sender():
+    record = dataclasses.make_dataclass("Record", [("a", dict[str, Any]), ("b", set[date] | None), ("c", Size)])
+    topic = swim.Topic("t", tuple[list[record], Order, Page[datetime]])
+    value = [record({"a": [1, {"b": None}]}, {date(2026, 1, 7)}, Size.SMALL)], Order("a", 1), Page([datetime.now(UTC)])
+    with mock.patch("swim.values.decode", side_effect=AssertionError):
+        assert topic.encode(value)[0]
+
+
+class Patch(pydantic.BaseModel):
+    name: str = ""
+    id: UUID = pydantic.Field(default_factory=uuid4)
+    jobs: dict[int, list[Job]] = {}
+
+
+async def test_unset_fields_arrive_unset_and_readers_without_types_get_all_fields(member):
+    patch = Patch(jobs={1: [Job(), Job(dryRun=False)]})
+    kind = tuple[bytes, Patch]
+    async with member("alice") as alice:
+        alice.serve(swim.Topic("echo", kind, kind), lambda asked: asked)
+        _, echoed = await alice.ask(swim.Topic("echo", kind, kind), (b"\n", patch))
+    assert echoed == patch
+    assert echoed.model_dump(exclude_unset=True) == {"jobs": {1: [{}, {"dry_run": False}]}}
+    message = sent(swim.Topic("t", Patch), patch)
+    assert json.loads(message[1]) == patch.model_dump(mode="json")
+    assert (
+        topic_of_release(RELEASES["0.4.0"], ["pydantic"])("t", Job, int).decode_question(
+            *sent(swim.Topic("t", Job), Job())
+        )
+        == Job()
+    )
+
+
+def test_a_damaged_list_of_unset_fields_is_an_error():
+    topic = swim.Topic("t", Job)
+    is_json, body = sent(topic, Job())
+    with pytest.raises(ValueError, match="invalid list of unset fields"):
+        topic.decode_question(is_json, body[:-41] + b"\n")
+
+
+CONFIGS = {
+    "alias_generator": [str.upper],
+    "defer_build": [True],
+    "extra": ["allow", "forbid"],
+    "frozen": [True],
+    "populate_by_name": [True],
+    "revalidate_instances": ["always"],
+    "ser_json_bytes": ["base64", "hex"],
+    "ser_json_inf_nan": ["constants", "strings"],
+    "ser_json_temporal": ["seconds", "milliseconds"],
+    "ser_json_timedelta": ["float"],
+    "serialize_by_alias": [True],
+    "str_strip_whitespace": [True],
+    "str_to_upper": [True],
+    "strict": [True],
+    "use_enum_values": [True],
+    "val_json_bytes": ["base64", "hex"],
+    "val_temporal_unit": ["seconds", "milliseconds"],
+    "validate_default": [True],
+    "coerce_numbers_to_str": [True],
+}
+FIELD_OPTIONS = [
+    pydantic.Field(),
+    *(pydantic.Field(**{option: name}) for option in ("alias", "validation_alias") for name in ("b", "other")),
+    pydantic.Field(serialization_alias="b"),
+    pydantic.Field(validation_alias=pydantic.AliasPath("b", 0)),
+    pydantic.Field(validation_alias=pydantic.AliasChoices("other", "b")),
+    pydantic.Field(exclude_if=lambda each: not each),
+    pydantic.PlainSerializer(str),
+    pydantic.AfterValidator(lambda each: each + each if type(each) is str else each),
+]
+STRUCT_OPTIONS = {
+    **{name: [True] for name in ("array_like", "forbid_unknown_fields", "frozen", "kw_only", "omit_defaults", "tag")},
+    "rename": ["upper", {"a": "b", "b": "a"}],
+}
+floats = st.floats(allow_nan=False)
+FIELDS = [
+    *KEYS,
+    (float, floats),
+    (bytes, st.binary(max_size=3)),
+    (timedelta, spans),
+    (Any, floats | texts | st.lists(floats | st.none(), max_size=2)),
+    (list[int | str], st.lists(st.integers() | texts, max_size=2)),
+    (dict[int, float], st.dictionaries(st.integers(), floats, max_size=2)),
+]
+MODEL_FIELDS = [
+    *FIELDS,
+    (date | str, st.dates() | texts),
+    (re.Pattern, st.builds(re.compile, st.just("a"), st.sampled_from([0, re.IGNORECASE]))),
+    (pydantic.SecretStr, st.builds(pydantic.SecretStr, texts)),
+    (list[Job], st.lists(st.builds(Job) | st.builds(Job, dryRun=st.booleans()), max_size=2)),
+]
+
+
+def options(choices):
+    pairs = [(name, each) for name, values in choices.items() for each in values]
+    return st.lists(st.sampled_from(pairs), max_size=3).map(dict)
+
+
+@st.composite
+def models(draw):
+    (one, ones), (other, others) = draw(st.sampled_from(MODEL_FIELDS)), draw(st.sampled_from(MODEL_FIELDS))
+    fields = {"a": (Annotated[one, draw(st.sampled_from(FIELD_OPTIONS))], draw(ones)), "b": (other, draw(others))}
+    model = pydantic.create_model("Model", __config__=draw(options(CONFIGS)), **fields)
+    given = draw(st.fixed_dictionaries({}, optional={"a": ones, "b": others}))
+    try:
+        return model, model.model_validate(given, by_alias=False, by_name=True)
+    except pydantic.ValidationError:
+        reject()
+
+
+@st.composite
+def structs(draw):
+    (one, ones), (other, others) = draw(st.sampled_from(FIELDS)), draw(st.sampled_from(FIELDS))
+    struct = msgspec.defstruct("Struct", [("a", one), ("b", other | None, None)], **draw(options(STRUCT_OPTIONS)))
+    return struct, struct(a=draw(ones), b=draw(others | st.none()))
+
+
+def is_restored_by_its_library(value):
+    try:
+        if isinstance(value, msgspec.Struct):
+            return msgspec.json.decode(msgspec.json.encode(value), type=type(value)) == value
+        text = json.dumps(value.model_dump(mode="json"), allow_nan=False)
+        return value.model_validate(json.loads(text), by_name=True) == value
+    except ValueError:
+        return False
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+@pytest.mark.parametrize("pairs", [models(), structs()], ids=["pydantic", "msgspec"])
+def test_with_any_options_of_its_library_a_value_arrives_equal_or_is_refused(pairs):
+    outcomes = Counter()
+
+    @drawn
+    @given(pairs)
+    def check(pair):
+        kind, value = pair
+        topic = swim.Topic("t", kind)
+        try:
+            message = sent(topic, value)
+        except ValueError:
+            assert not is_restored_by_its_library(value)
+            outcomes["refused"] += 1
+            return
+        received = topic.decode_question(*message)
+        assert received == value
+        if isinstance(value, pydantic.BaseModel):
+            assert received.model_fields_set <= value.model_fields_set
+            assert received.model_dump(exclude_unset=True) == value.model_dump(exclude_unset=True)
+        outcomes["equal"] += 1
+
+    check()
+    print(outcomes)
+    assert outcomes["equal"] > outcomes.total() / 3
 
 
 class Revealed(Login):
@@ -308,20 +624,6 @@ def test_a_model_keeps_the_names_of_its_fields_in_json():
 
 def test_no_library_is_imported_before_a_type_needs_it(run_python):
     assert run_python("import swim, sys; print({'msgspec', 'pydantic'} & set(sys.modules))") == "set()\n"
-
-
-@pytest.mark.parametrize(
-    ("kind", "config"),
-    [
-        (list[bytes], {"ser_json_bytes": "base64"}),
-        (bytes, {"val_json_bytes": "hex"}),
-        (timedelta, {"ser_json_temporal": "milliseconds"}),
-        (dict[tuple[int, int], int], {}),
-    ],
-)
-def test_a_model_that_cannot_read_what_it_writes_is_refused(kind, config):
-    with pytest.raises(TypeError, match="cannot be sent"):
-        swim.Topic("t", pydantic.create_model("Model", __config__=config, field=kind))
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary, ref
 from swim import _swim, signals, streams, unwinding
 from swim.bulk import KEPT, READS_ALL, Bulk
 from swim.faults import Fault, Refused, Unanswered
-from swim.running import Key, Names, Running, check_timeout, key_of, keys_of, names_of, some_of
+from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Stream
@@ -116,7 +116,7 @@ def member(
         if leave_within is not None and not 0 <= leave_within < float("inf"):
             raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
         # A setting may be empty or missing for the first member.
-        seeds = names_of(filter(None, [join] if isinstance(join, str | Running | Member) else join))
+        seeds = names_of([place for place in as_list(join) if place])
         try:
             started = _swim.Member(
                 _notifier(),

@@ -1,9 +1,10 @@
 """Converts values with pydantic and msgspec. Both are optional, and imported only for a type that needs them."""
 
 import importlib
+import inspect
 import json
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, lru_cache
 from typing import Any, NamedTuple, get_origin
@@ -12,31 +13,30 @@ _MSGSPEC: dict[str, Any] = {"builtin_types": (bytes, bytearray, memoryview), "st
 
 
 class _Codec(NamedTuple):
-    write: Callable[[Any], Any]
+    write: Callable[[Any, bool], Any]
     read: Callable[[Any], Any]
-    has_union: bool = False
 
 
-def check(kind: Any, name: str) -> bool:
-    """Raise `TypeError` unless a library restores the values of a type. Returns whether it contains a union."""
+def check(kind: Any, name: str) -> None:
+    """Raise `TypeError` unless a library supports a type."""
     try:
-        return _codec(kind).has_union
+        _codec(kind)
     except TypeError as error:
         raise TypeError(f"values of type {name} cannot be sent: {error}; or pass `write` and `read`") from error
 
 
-def write(value: Any) -> Any:
+def write(value: Any, round_trip: bool) -> Any:
     """Convert a value to JSON types. Returns it unchanged if no library supports its class."""
+    if hasattr(value, "model_dump"):  # which a model may override, with fewer parameters
+        return value.model_dump(mode="json", round_trip=True) if round_trip else value.model_dump(mode="json")
     kind: Any = type(value)
     try:
         codec = _codec(kind)
     except TypeError:
-        if hasattr(value, "model_dump"):
-            return value.model_dump(mode="json")
         with suppress(ValueError, AttributeError):  # pydantic cannot write it either, or is not installed
             return _installed("pydantic").TypeAdapter(Any).dump_python(value, mode="json")
         return value
-    return codec.write(value)
+    return codec.write(value, round_trip)
 
 
 def read(value: Any, kind: Any) -> Any:
@@ -70,6 +70,31 @@ def is_struct(kind: Any) -> bool:
     return msgspec is not None and isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
+def is_model(kind: Any) -> bool:
+    """Return whether a class is a `pydantic.BaseModel`."""
+    # `pydantic.BaseModel` would import this module, which takes long.
+    main = sys.modules.get("pydantic.main")
+    return main is not None and isinstance(kind, type) and issubclass(kind, main.BaseModel)
+
+
+def is_pydantic_dataclass(kind: Any) -> bool:
+    """Return whether a class is a dataclass of pydantic, or inherits from one."""
+    module = sys.modules.get("pydantic.dataclasses")
+    return (
+        module is not None and isinstance(kind, type) and any(map(module.is_pydantic_dataclass, inspect.getmro(kind)))
+    )
+
+
+@lru_cache(maxsize=1024)
+def fields_of(kind: Any) -> dict[str, Any] | None:
+    """Return the types of the fields of a model or a struct, without the excluded ones."""
+    if is_model(kind):
+        return {name: field.annotation for name, field in kind.model_fields.items() if not field.exclude}
+    if is_struct(kind):
+        return {field.name: field.type for field in sys.modules["msgspec"].structs.fields(kind)}
+    return None
+
+
 @cache
 def _installed(name: str) -> Any:
     with suppress(ImportError):
@@ -79,8 +104,8 @@ def _installed(name: str) -> Any:
 
 @lru_cache(maxsize=1024)
 def _codec(kind: Any) -> _Codec:
-    if hasattr(kind, "model_validate") and not hasattr(kind, "__pydantic_validator__"):
-        return _Codec(lambda value: value.model_dump(mode="json"), kind.model_validate)
+    if hasattr(kind, "model_validate") and not is_model(kind):
+        return _Codec(write, kind.model_validate)
     if not is_struct(get_origin(kind) or kind) and _installed("pydantic"):
         return _pydantic(kind)
     msgspec = _installed("msgspec")
@@ -97,92 +122,31 @@ def _codec(kind: Any) -> _Codec:
         except msgspec.ValidationError as error:
             raise ValueError(str(error)) from error
 
-    return _Codec(lambda value: msgspec.to_builtins(value, **_MSGSPEC), read)
+    return _Codec(lambda value, _: msgspec.to_builtins(value, **_MSGSPEC), read)
 
 
 def _pydantic(kind: Any) -> _Codec:
     pydantic = _installed("pydantic")
     try:
         adapter = pydantic.TypeAdapter(kind)
-        schemas = list(_schemas(adapter.core_schema))
     except pydantic.PydanticUserError as error:
         if error.code == "class-not-fully-defined":
             raise NameError(error.message) from error
         raise TypeError("pydantic does not support it. Use a dataclass or JSON types") from error
-    kinds = {schema["type"] for schema in schemas}
-    # Fields are written by name, as in every release, so they must be read by name.
-    reading = {"by_name": True} if "by_name" in adapter.validate_python.__code__.co_varnames else {}
-    # A serializer of the program decides how the types inside are written.
-    for schema in _schemas(adapter.core_schema, stop=_has_serializer):
-        if loss := _loss(schema, has_names=bool(reading)):
-            raise TypeError(loss)
-    # It omits computed fields, so it is set only where the value could not be read otherwise.
-    round_trip = "json" in kinds or any(each.get("config", {}).get("extra_fields_behavior") for each in schemas)
-
-    def write(value: Any) -> Any:
-        if hasattr(value, "model_dump"):  # which a model may override
-            return value.model_dump(mode="json", **({"round_trip": True} if round_trip else {}))
-        return adapter.dump_python(value, mode="json", round_trip=round_trip)
+    validate = getattr(kind, "model_validate", adapter.validate_python)  # which a model may override
+    # Fields are written by name, as in every release, so they must be read by name. pydantic 2.11 has added that.
+    by_name = {"by_name": True} if _accepts(adapter.validate_json, "by_name") else {}
+    options = by_name if _accepts(validate, "by_name") else {}
 
     def read(value: Any) -> Any:
         try:
-            return getattr(kind, "model_validate", adapter.validate_python)(value, **reading if has_alias else {})
+            return validate(value, **options)
         except pydantic.ValidationError:
-            return adapter.validate_json(json.dumps(value), **reading)  # strict types accept text only from JSON
+            return adapter.validate_json(json.dumps(value), **by_name)  # strict types accept text only from JSON
 
-    has_alias = any("validation_alias" in schema for schema in schemas)
-    return _Codec(write, read, "union" in kinds)
-
-
-def _schemas(part: Any, stop: Callable[[Any], bool] = lambda _: False) -> Iterator[dict[str, Any]]:
-    """Yield the parts of a core schema of pydantic."""
-    if isinstance(part, dict):
-        if isinstance(part.get("type"), str):
-            if stop(part):
-                return
-            yield part
-            part = {key: each for key, each in part.items() if key not in ("metadata", "default", "serialization")}
-        part = list(part.values())
-    for each in part if isinstance(part, list | tuple) else ():
-        yield from _schemas(each, stop)
+    return _Codec(lambda value, round_trip: adapter.dump_python(value, mode="json", round_trip=round_trip), read)
 
 
-def _has_serializer(schema: dict[str, Any]) -> bool:
-    serializer = schema.get("serialization", {})
-    return serializer.get("type") == "function-plain" and not _is_secret(schema)
-
-
-def _has_own_rules(schema: dict[str, Any]) -> bool:
-    """Return whether a part of a model has another configuration, or a validator or a serializer."""
-    return schema["type"] == "model" or schema["type"].startswith("function") or "serialization" in schema
-
-
-def _is_secret(schema: dict[str, Any]) -> bool:
-    function = schema.get("serialization", {}).get("function")
-    return getattr(function, "__module__", "") == "pydantic.types" and "secret" in function.__qualname__.lower()
-
-
-def _loss(schema: dict[str, Any], *, has_names: bool) -> str | None:
-    """Return what pydantic would lose of the values of a core schema, and the remedy."""
-    if _is_secret(schema):
-        return "pydantic replaces a secret by asterisks. Use str or bytes"
-    if schema["type"] != "model":
-        return None
-    config, fields = schema["cls"].model_config, schema["cls"].model_fields
-    for part in _schemas(schema["schema"], stop=_has_own_rules):
-        if part["type"] == "bytes" and config.get("ser_json_bytes", "utf8") != config.get("val_json_bytes", "utf8"):
-            return "bytes are written and read in different encodings. Set val_json_bytes like ser_json_bytes"
-        if part["type"] == "timedelta" and config.get("ser_json_temporal") == "milliseconds":
-            return "a timedelta is written in milliseconds, and read in seconds. Change ser_json_temporal"
-        if part.get("keys_schema", {}).get("type") == "tuple":
-            return "pydantic cannot read the keys of a dict. Use text or numbers"
-    for name, field in fields.items():
-        alias = field.validation_alias or name
-        written = field.serialization_alias or name if config.get("serialize_by_alias") else name
-        if field.exclude and field.is_required():
-            return f"the field {name} is excluded, and has no default. Include it"
-        if written not in (name, alias) or (written != alias and isinstance(alias, str) and alias in fields):
-            return f"the field {name} is written and read under different names. Change its alias"
-        if written != alias and not has_names and not config.get("populate_by_name"):
-            return f"the field {name} has an alias. Install pydantic 2.11 or later"
-    return None
+def _accepts(function: Callable[..., Any], name: str) -> bool:
+    parameters = inspect.signature(function).parameters.values()
+    return any(each.name == name or each.kind is each.VAR_KEYWORD for each in parameters)

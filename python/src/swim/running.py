@@ -177,11 +177,16 @@ class Running:
             )
 
 
-def names_of(names: Names) -> list[str]:
-    """Return a list of names or addresses."""
+def as_list(names: Any) -> list[Any]:
+    """Return one name or several as a list."""
     # A member can be iterated, too, and would yield its fields or its registers.
     is_one = isinstance(names, str | Member | Running) or not isinstance(names, Iterable)
-    found: list[Any] = [names] if is_one else list(names)
+    return [names] if is_one else list(names)
+
+
+def names_of(names: Names) -> list[str]:
+    """Return a list of names or addresses."""
+    found = as_list(names)
     for name in found:
         if not isinstance(name, str):
             raise TypeError(f"{name!r:.80} is not a string: use `member.name`, or `member.address` to join it")

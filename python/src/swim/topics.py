@@ -3,12 +3,12 @@
 from types import UnionType
 from typing import Any, Generic, TypeVar, overload
 
-from swim.typed import Read, Write, codec, name_of, read, write
+from swim.codec import Codec
+from swim.hints import name_of
+from swim.typed import Read, Write, read, write
 from swim.values import decode, encode
 
 __all__ = ["Topic", "read", "topic_of", "write"]
-
-_write, _read = write, read
 
 Question = TypeVar("Question")
 Answer = TypeVar("Answer")
@@ -103,9 +103,8 @@ class Topic(Generic[Question, Answer]):
         """
         self.name = name
         self._types = question, answer
-        usual = [(_write, _read) if write or read else codec(kind) for kind in self._types]
-        self._writes = [write or each for each, _ in usual]
-        self._reads = [read or each for _, each in usual]
+        self._question = Codec(question, write, read)
+        self._answer = Codec(answer, write, read)
 
     def __repr__(self) -> str:
         """Return the name and the types."""
@@ -113,24 +112,21 @@ class Topic(Generic[Question, Answer]):
         return f"swim.Topic({self.name!r}, {question}, {answer})"
 
     def encode(self, value: Any) -> tuple[bool, bytes]:
-        """Encode a message or a request."""
-        return self._encode(value, 0)
+        """Encode a message or a request. Raises `ValueError` if it would not arrive equal."""
+        return self._question.encode(value)
 
     def encode_answer(self, value: Any) -> tuple[bool, bytes]:
-        """Encode a response."""
-        return self._encode(value, 1)
-
-    def _encode(self, value: Any, which: int) -> tuple[bool, bytes]:
-        return encode(value if isinstance(value, bytes | bytearray | memoryview) else self._writes[which](value))
+        """Encode a response. Raises `ValueError` if it would not arrive equal."""
+        return self._answer.encode(value)
 
     def decode_question(self, is_json: bool, body: bytes) -> Question:
         """Decode a message or a request."""
-        question: Question = self._reads[0](decode(is_json, body), self._types[0])
+        question: Question = self._question.decode(is_json, body)
         return question
 
     def decode_answer(self, is_json: bool, body: bytes) -> Answer:
         """Decode a response."""
-        answer: Answer = self._reads[1](decode(is_json, body), self._types[1])
+        answer: Answer = self._answer.decode(is_json, body)
         return answer
 
 

@@ -1,7 +1,7 @@
 """Converts values between Python's types and JSON.
 
-Records, containers and the scalars of `_SCALARS` are converted here, so that they need no library and have the same
-JSON in every release. That list is closed: pydantic or msgspec converts every other type, or its topic is refused.
+Records, containers and `hints.SCALARS` are converted here, so that they need no library and have the same JSON in every
+release. That list is closed: pydantic or msgspec converts every other type, or its topic is refused.
 """
 
 from __future__ import annotations
@@ -10,69 +10,49 @@ import dataclasses
 import enum
 import inspect
 import json
-import types
 import typing
-from collections import Counter, abc
-from collections.abc import Callable, Iterator
+from collections import abc
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Literal, NewType, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, get_origin
 from uuid import UUID
 
 from swim import libraries
+from swim.hints import CONTAINERS, JSON, NONE, SCALARS, UNIONS, field_names, fields_of, is_own, name_of, split, walk
 
 Write = Callable[[Any], Any]
 Read = Callable[[Any, Any], Any]
-
-_NONE = type(None)
-_JSON = str, int, float, bool, _NONE, bytes
-_SCALARS = *_JSON, UUID, Decimal, date, datetime, time
-_UNIONS = Union, types.UnionType
-_CONTAINERS: dict[Any, type] = {
-    **{kind: kind for kind in (list, tuple, set, frozenset, dict)},
-    **dict.fromkeys((abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable, abc.Reversible), list),
-    **dict.fromkeys((abc.Mapping, abc.MutableMapping), dict),
-    abc.Set: frozenset,
-    abc.MutableSet: set,
-}
 
 
 def codec(kind: Any) -> tuple[Write, Read]:
     """Return the functions that write and read values of this type. Raises `TypeError`."""
     try:
-        inside = list(_walk(kind, []))
+        inside = list(walk(kind, []))
         is_ambiguous = any([_check(each) for each in inside])  # noqa: C419 - all types are checked
     except NameError:  # a class that is defined later
         return write, read
-
-    def checked(value: Any) -> Any:
-        written = write(value)
-        try:
-            arrived = read(written, kind)
-        except ValueError:
-            return written  # not of this type, which the receiver reports
-        if Counter(_variants(value, kind)) - Counter(_variants(arrived, kind)) and arrived != value:
-            raise ValueError(f"{value!r:.80} would be decoded as another type of {name_of(kind)}")
-        return written
-
-    is_fast = not is_ambiguous and kind not in (object, _NONE, None) and all(map(_is_fast, inside))
+    is_fast = not is_ambiguous and kind not in (object, NONE, None) and all(map(_is_fast, inside))
     if is_fast and (fast := libraries.accelerated(kind, write, read)):
         return fast
     if any(bytes in _keys(each) for each in inside):  # which only msgspec writes
         raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
-    return checked if is_ambiguous else write, read
+    return write, read
 
 
-def write(value: Any) -> Any:
-    """Convert a value to JSON types. Supports dataclasses, pydantic models, dates, enums, UUIDs and decimal numbers."""
-    if type(value) in _JSON:
+def write(value: Any, round_trip: bool = False) -> Any:
+    """Convert a value to JSON types. Supports dataclasses, pydantic models, dates, enums, UUIDs and decimal numbers.
+
+    `round_trip` is the option of pydantic.
+    """
+    if type(value) in JSON:
         return value
     if hasattr(value, "model_dump"):
-        return libraries.write(value)
+        return libraries.write(value, round_trip)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: write(getattr(value, field.name)) for field in dataclasses.fields(value)}
+        return {field.name: write(getattr(value, field.name), round_trip) for field in dataclasses.fields(value)}
     match value:
         case enum.Enum():
             return write(value.value)
@@ -81,10 +61,10 @@ def write(value: Any) -> Any:
         case UUID() | Decimal():
             return str(value)
         case abc.Mapping():
-            return {_write_key(key): write(each) for key, each in value.items()}
+            return {_write_key(key): write(each, round_trip) for key, each in value.items()}
         case list() | tuple() | set() | frozenset():
-            return [write(each) for each in value]
-    return value if isinstance(value, (*_JSON, bytearray, memoryview)) else libraries.write(value)
+            return [write(each, round_trip) for each in value]
+    return value if isinstance(value, (*JSON, bytearray, memoryview)) else libraries.write(value, round_trip)
 
 
 def _write_key(key: Any) -> Any:
@@ -94,10 +74,10 @@ def _write_key(key: Any) -> Any:
 
 def read(value: Any, kind: Any) -> Any:
     """Convert the result of `write` back to a value of this type. Raises `ValueError`."""
-    kind, made, of = _split(kind)
+    kind, made, of = split(kind)
     if made is object:
         return value
-    if made in _UNIONS:
+    if made in UNIONS:
         return _read_union(value, kind, of)
     is_enum = isinstance(made, enum.EnumType)
     if is_enum or get_origin(kind) is Literal:
@@ -105,17 +85,17 @@ def read(value: Any, kind: Any) -> Any:
             if type(written := write(each)) is type(value) and written == value:
                 return each
         return _make(made, value) if is_enum else _expect(value, (), kind)
-    if not _is_own(made):
+    if not is_own(made):
         return libraries.read(value, kind)
-    if (fields := _fields(kind)) is not None:
+    if (fields := fields_of(kind)) is not None:
         return _read_record(value, made, fields)
-    if _CONTAINERS.get(made) is dict:
+    if CONTAINERS.get(made) is dict:
         key, each = of or (Any, Any)
         return {_read_key(name, key): read(item, each) for name, item in _expect(value, dict, kind).items()}
     if made is tuple and of and of[-1] is not Ellipsis:
         return tuple(read(*each) for each in zip(_expect(value, list, kind), of, strict=True))
-    if made in _CONTAINERS and (made is _CONTAINERS[made] or not isinstance(value, str | bytes | dict)):
-        return _CONTAINERS[made](read(each, of[0] if of else Any) for each in _expect(value, list, kind))
+    if made in CONTAINERS and (made is CONTAINERS[made] or not isinstance(value, str | bytes | dict)):
+        return CONTAINERS[made](read(each, of[0] if of else Any) for each in _expect(value, list, kind))
     if made in (datetime, date, time):
         return made.fromisoformat(_expect(value, str, kind))
     if made in (UUID, Decimal) or (made is float and type(value) is int):
@@ -125,7 +105,7 @@ def read(value: Any, kind: Any) -> Any:
 
 def _read_union(value: Any, kind: Any, of: tuple[Any, ...]) -> Any:
     """Read a value of a union: of the type that would be written in this form."""
-    of = tuple(_split(each)[0] for each in of)
+    of = tuple(split(each)[0] for each in of)
     if type(value) in of and type(value) is not str:
         return value
     found: list[Any] = []
@@ -142,21 +122,36 @@ def _read_record(value: Any, made: Any, fields: dict[str, Any]) -> Any:
     if issubclass(made, tuple):
         given = _expect(value, list, made)
         return _make(made, *map(read, given, fields.values()), *given[len(fields) :])
-    values = {name: read(each, fields[name]) for name, each in _expect(value, dict, made).items() if name in fields}
+    given = _expect(value, dict, made)
+    derived = _derived_fields(made)
+    values = {name: read(each, fields[name]) for name, each in given.items() if name in fields and name not in derived}
     if typing.is_typeddict(made):
         if missing := made.__required_keys__ - values.keys():
             raise ValueError(f"{made.__name__}: missing {', '.join(sorted(missing))}")
         return values
-    later = {name: values.pop(name) for name in list(values) if not made.__dataclass_fields__[name].init}
     record = _make(made, **values)
-    for name, each in later.items():
-        object.__setattr__(record, name, each)  # also if it is frozen
+    for name, field in derived.items():
+        # The value that the class has computed is kept if it is the same: JSON may not restore its type.
+        if name not in given or (hasattr(record, name) and write(getattr(record, name)) == given[name]):
+            continue
+        try:
+            object.__setattr__(record, name, read(given[name], fields[name]))  # also if it is frozen
+        except ValueError:
+            if field.compare:
+                raise
     return record
+
+
+@lru_cache(maxsize=4096)
+def _derived_fields(made: Any) -> dict[str, dataclasses.Field[Any]]:
+    """Return the fields of a dataclass that are not arguments of `__init__`."""
+    fields = dataclasses.fields(made) if dataclasses.is_dataclass(made) else ()
+    return {field.name: field for field in fields if not field.init}
 
 
 def _read_key(key: Any, kind: Any) -> Any:
     """Read the key of a `dict`. JSON has turned numbers, booleans and `None` into text."""
-    if _split(kind)[1] not in (str, object):
+    if split(kind)[1] not in (str, object):
         with suppress(ValueError, TypeError):
             found = read(float(key) if key in ("inf", "-inf") else json.loads(key), kind)
             if not isinstance(write(found), str):
@@ -177,151 +172,36 @@ def _expect(value: Any, form: Any, kind: Any) -> Any:
     return value
 
 
-def name_of(kind: Any) -> str:
-    """Return a type as written in a program."""
-    return kind.__name__ if isinstance(kind, type) and not get_args(kind) else str(kind)
-
-
-def _split(kind: Any) -> tuple[Any, Any, tuple[Any, ...]]:
-    """Return the type inside `Annotated`, `NewType`, aliases and qualifiers, with its class and its arguments."""
-    if type(kind) is type:
-        return kind, kind, ()
-    if kind is None or kind is Any or isinstance(kind, TypeVar):
-        return _split(_NONE if kind is None else object)
-    if isinstance(kind, NewType):
-        return _split(kind.__supertype__)
-    if get_origin(kind) in (typing.Annotated, typing.Required, typing.NotRequired, typing.Final):
-        return _split(get_args(kind)[0])
-    if type(kind).__name__ == "TypeAliasType":
-        return _split(kind.__value__)
-    return kind, get_origin(kind) or kind, get_args(kind)
-
-
-@lru_cache(maxsize=4096)
-def _is_own(made: Any) -> bool:
-    """Return whether this module converts the values of a class."""
-    if hasattr(made, "model_validate") or hasattr(made, "__pydantic_validator__"):
-        return False
-    if made in (*_SCALARS, *_CONTAINERS, *_UNIONS, Literal, bytearray, memoryview) or isinstance(made, enum.EnumType):
-        return True
-    # Classes such as `numbers.Real`, of which JSON values are instances.
-    return _names(made) is not None or (isinstance(made, type) and any(issubclass(each, made) for each in _JSON))
-
-
-def _names(made: Any) -> list[str] | None:
-    """Return the names of the fields of a dataclass, a typed dict or a named tuple."""
-    if isinstance(made, type) and dataclasses.is_dataclass(made):
-        return [field.name for field in dataclasses.fields(made)]
-    if typing.is_typeddict(made):
-        return list(made.__annotations__)
-    return getattr(made, "_fields", None) if isinstance(made, type) and issubclass(made, tuple) else None
-
-
-@lru_cache(maxsize=4096)
-def _hints(made: Any) -> dict[str, Any] | None:
-    names = _names(made)
-    hints = {} if names is None else get_type_hints(made)
-    return None if names is None else {name: hints.get(name, Any) for name in names}
-
-
-def _fields(kind: Any) -> dict[str, Any] | None:
-    """Return the types of the fields of a record, with its arguments in place of type variables."""
-    kind, made, _ = _split(kind)
-    fields = _hints(made)
-    if fields and hasattr(made, "__parameters__"):
-        for generic in (*getattr(made, "__orig_bases__", ()), kind):
-            given = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
-            fields = {name: _substitute(each, given) for name, each in fields.items()}
-    return fields
-
-
-def _substitute(kind: Any, given: dict[Any, Any]) -> Any:
-    if isinstance(kind, TypeVar):
-        return given.get(kind, kind)
-    variables = getattr(kind, "__parameters__", ()) if get_origin(kind) else ()
-    return kind[tuple(given.get(each, each) for each in variables)] if variables else kind
-
-
-def _walk(kind: Any, seen: list[Any]) -> Iterator[Any]:
-    """Yield a type and those inside it, except inside the types of libraries."""
-    kind, made, of = _split(kind)
-    if kind is not Ellipsis and kind not in seen:
-        seen.append(kind)
-        yield kind
-        if made is not Literal and _is_own(made):
-            fields = _fields(kind)
-            for each in fields.values() if fields else of:
-                yield from _walk(each, seen)
-
-
 def _check(kind: Any) -> bool:
     """Raise `TypeError` if values of a type cannot arrive. Returns whether one may arrive as another variant."""
-    kind, made, of = _split(kind)
-    if not _is_own(made):
-        return libraries.check(kind, name_of(kind))
-    if hasattr(made, "__dataclass_fields__"):
+    kind, made, of = split(kind)
+    if not is_own(made):
+        libraries.check(kind, name_of(kind))
+        return False
+    if field_names(made) is not None and not issubclass(made, tuple | dict):  # a dataclass
         needed = [each for each in inspect.signature(made).parameters.values() if each.default is each.empty]
-        if any(each.name not in (_hints(made) or ()) and not str(each).startswith("*") for each in needed):
+        if any(each.name not in (field_names(made) or ()) and not str(each).startswith("*") for each in needed):
             raise TypeError(f"values of type {name_of(kind)} cannot be sent: an argument of __init__ is not a field")
     if keys := _keys(kind):
-        if any(key in _CONTAINERS or _names(key) or hasattr(key, "model_dump") for key in keys):
+        if any(key in CONTAINERS or field_names(key) or hasattr(key, "model_dump") for key in keys):
             raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
-        return keys[0] in _UNIONS
-    records = [fields for each in of if made in _UNIONS and (fields := _fields(each)) is not None]
+        return keys[0] in UNIONS
+    records = [fields for each in of if made in UNIONS and (fields := fields_of(each)) is not None]
     if any(records.count(each) > 1 for each in records):
         raise TypeError(f"{name_of(kind)}: two types have the same fields, so they cannot be distinguished")
-    return made in _UNIONS and len(of) - (_NONE in of) > 1
+    return made in UNIONS and len(of) - (NONE in of) > 1
 
 
 def _keys(kind: Any) -> list[Any]:
     """Return the classes inside the keys of a mapping."""
-    _, made, of = _split(kind)
-    return [_split(each)[1] for each in _walk(of[0], [])] if of and _CONTAINERS.get(made) is dict else []
+    _, made, of = split(kind)
+    return [split(each)[1] for each in walk(of[0], [])] if of and CONTAINERS.get(made) is dict else []
 
 
 def _is_fast(kind: Any) -> bool:
     """Return whether msgspec converts a type in the same way."""
-    kind, made, _ = _split(kind)
-    if _is_own(made) and dataclasses.is_dataclass(made):
+    kind, made, _ = split(kind)
+    if is_own(made) and dataclasses.is_dataclass(made):
         is_usual = all(field.init and not field.name.startswith("_") for field in dataclasses.fields(made))
         return is_usual and kind is made
-    return made in (*_SCALARS, *_UNIONS, object) or _CONTAINERS.get(made) is made or libraries.is_struct(made)
-
-
-def _items(value: Any, kind: Any) -> list[tuple[Any, Any]]:
-    """Return the values inside a value, each with its declared type."""
-    kind, made, of = _split(kind)
-    fields = _fields(kind) or {name: each.annotation for name, each in getattr(made, "model_fields", {}).items()}
-    if fields:
-        is_dict = isinstance(value, dict)
-        return [(value.get(name) if is_dict else getattr(value, name, None), each) for name, each in fields.items()]
-    if isinstance(value, abc.Mapping) and len(of) == 2:
-        return [item for pair in value.items() for item in zip(pair, of, strict=True)]
-    if not of or not isinstance(value, abc.Collection) or isinstance(value, str | bytes):
-        return []
-    is_fixed = made is tuple and of[-1] is not Ellipsis
-    return list(zip(value, of if is_fixed else of[:1] * len(value), strict=False))
-
-
-def _is_instance(value: Any, kind: Any) -> bool:
-    kind, made, of = _split(kind)
-    if made in _UNIONS:
-        return any(_is_instance(value, each) for each in of)
-    if made is Literal:
-        return value in of
-    if typing.is_typeddict(made):
-        made = dict
-    elif made not in _CONTAINERS:
-        return not isinstance(made, type) or isinstance(value, made)
-    return isinstance(value, made) and all(_is_instance(*item) for item in _items(value, kind))
-
-
-def _variants(value: Any, kind: Any) -> Iterator[str]:
-    """Yield the variants that a value, and the values inside it, have in their unions."""
-    kind, made, of = _split(kind)
-    for each in of if made in _UNIONS else ():
-        if _is_instance(value, each):
-            yield repr(each)
-            yield from _variants(value, each)
-    for item in () if made in _UNIONS else _items(value, kind):
-        yield from _variants(*item)
+    return made in (*SCALARS, *UNIONS, object) or CONTAINERS.get(made) is made or libraries.is_struct(made)
