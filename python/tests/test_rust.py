@@ -2,13 +2,26 @@
 
 import asyncio
 
+import pydantic
 import pytest
+
+import swim
 
 
 async def test_python_calls_rust_with_json_and_with_bytes(member, rust_member):
     async with member("alice") as alice, rust_member("rust", alice):
         assert await asked(alice, "rust/add", [1, 2, 3]) == 6
         assert await asked(alice, "rust/reverse", b"abc") == b"cba"
+
+
+async def test_rust_reads_a_model_with_unset_fields(member, rust_member):
+    class Numbers(pydantic.RootModel[list[int]]):
+        root: list[int] = [1, 2]
+
+    add = swim.Topic("rust/add", Numbers, int)
+    assert add.encode(Numbers())[1].startswith(b"[1,2]\r")
+    async with member("alice") as alice, rust_member("rust", alice):
+        assert await asked(alice, add, Numbers()) == 3
 
 
 async def test_a_topic_in_another_format_is_named_with_the_cure(member, rust_member):
