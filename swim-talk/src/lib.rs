@@ -18,6 +18,8 @@
 //! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
 //! * A request starts at most once, unless the call is [idempotent](CallOptions::idempotent). `calls/mod.rs` has the argument.
 //! * A slow receiver loses only its own messages.
+//! * What a program does before the join waits for it. A [flush](Talk::flush) and a [leave](Talk::leave) wait until all has
+//!   arrived, or say what has not.
 //!
 //! # Features
 //!
@@ -36,7 +38,6 @@ macro_rules! violated {
     };
 }
 
-mod answers;
 mod broadcast;
 mod call_error;
 mod calls;
@@ -44,6 +45,7 @@ mod config;
 mod context;
 mod deprecated;
 mod dest;
+mod flush_error;
 mod header;
 mod inbox;
 mod links;
@@ -53,7 +55,10 @@ mod owners;
 mod parts;
 mod publish;
 mod requests;
+mod responder;
 mod schema;
+#[cfg(test)]
+mod seeded;
 mod sha256;
 mod stats;
 mod store;
@@ -61,7 +66,6 @@ mod subscriptions;
 mod talk;
 mod topic;
 
-pub use answers::{RawResponse, ResponseError};
 pub use bytes::Bytes;
 pub use call_error::{CallError, CallErrorKind};
 pub use calls::{CallEvent, CallOptions};
@@ -69,15 +73,19 @@ pub use config::{TalkConfig, TalkConfigError};
 #[allow(deprecated, reason = "former names stay available")]
 pub use deprecated::OwnedKey;
 pub use dest::{Dest, OwnedDest, SendError};
+pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
 pub use message::{
-    CallId, Deliveries, Delivery, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext,
-    WatchId,
+    CallId, Deliveries, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp,
+    TraceContext, WatchId,
 };
 pub use owners::ShardKey;
+pub use responder::{RawResponse, ResponseError};
 pub use schema::Schema;
 pub use stats::TalkStats;
-pub use store::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite};
+pub use store::{
+    StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
+};
 pub use swim_core::is_reserved;
 pub use talk::Talk;
 #[cfg(feature = "json")]
@@ -87,12 +95,6 @@ pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};
 
 // Names of earlier releases. Unlike type aliases, these let programs import variants.
-#[doc(hidden)]
-#[deprecated(note = "use `RawResponse`")]
-pub use answers::RawResponse as Answer;
-#[doc(hidden)]
-#[deprecated(note = "use `ResponseError`")]
-pub use answers::ResponseError as AnswerError;
 #[doc(hidden)]
 #[deprecated(note = "use `CallError`")]
 pub use call_error::CallError as Fault;
@@ -111,6 +113,12 @@ pub use dest::OwnedDest as To;
 #[doc(hidden)]
 #[deprecated(note = "use `SubscribeOptions`")]
 pub use inbox::SubscribeOptions as Inbox;
+#[doc(hidden)]
+#[deprecated(note = "use `RawResponse`")]
+pub use responder::RawResponse as Answer;
+#[doc(hidden)]
+#[deprecated(note = "use `ResponseError`")]
+pub use responder::ResponseError as AnswerError;
 #[doc(hidden)]
 #[deprecated(note = "use `Schema`")]
 pub use schema::Schema as Form;
