@@ -27,6 +27,7 @@ pub(crate) fn error(error: Error) -> PyErr {
         Error::Register(cause) => register(&cause),
         Error::Tell(cause) => send_error(&cause),
         Error::Call(cause) => fault(&cause),
+        Error::Join(_) => unanswered(&text),
         _ => PyValueError::new_err(text),
     }
 }
@@ -56,6 +57,7 @@ pub(crate) fn register(error: &RegisterError) -> PyErr {
 pub(crate) fn store_error(error: &StoreError) -> PyErr {
     let remedy = match error {
         StoreError::Register(RegisterError::Leaving) => return register(&RegisterError::Leaving),
+        StoreError::NotJoined => return unanswered(&error.to_string()),
         StoreError::Full { max } => {
             return PyValueError::new_err(format!(
                 "the key-values of this member would exceed {max} bytes: remove others first"

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use adapter_std::talk::{Bytes, Talk, TalkConfig, is_reserved, member_for_tasks};
 use adapter_std::{
-    Addr, Ban, BanOutcome, Config, Event, Fact, Identity, Key, Keyring, RegisterError, Roster, State,
-    epoch_now,
+    Addr, Ban, BanOutcome, Config, Event, Fact, Identity, JoinStatus, Key, Keyring, RegisterError, Roster,
+    State, epoch_now,
 };
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -207,7 +207,22 @@ impl Member {
         ban(self.handle.get()?, &file)
     }
 
-    /// Leaves the cluster. Requests in progress may take `seconds`.
+    /// Waits until this member has joined, or is the first one.
+    fn joined(&self, py: Python<'_>) -> PyResult<Awaitable> {
+        let handle = self.handle.get()?.clone();
+        self.event_loop.wait(py, async move { handle.joined().await.map_err(error) })
+    }
+
+    /// Returns why this member has not joined, or `None` if it has or is the first one.
+    fn join_problem(&self) -> PyResult<Option<String>> {
+        Ok(match self.handle.get()?.with_node(|node| node.join_status()) {
+            JoinStatus::Joining { .. } => Some("no seed has responded yet".into()),
+            JoinStatus::Failed(why) => Some(why.to_string()),
+            _ => None,
+        })
+    }
+
+    /// Leaves the cluster, in at most `seconds` if given. Returns whether all has arrived.
     fn leave(&self, py: Python<'_>, seconds: Option<f64>) -> PyResult<Awaitable> {
         let (handle, time) = (self.handle.get()?.clone(), seconds.map(duration).transpose()?);
         self.event_loop.wait(py, async move {

@@ -1,15 +1,14 @@
 //! Messages between members. A body is JSON or bytes, and the id of its topic depends on that. Python encodes and
 //! decodes it.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use adapter_std::talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, Postcard, Raw, Received,
-    SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, OwnedDest, Postcard,
+    Raw, Received, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
 };
 use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
@@ -115,7 +114,9 @@ impl Messages {
             (Some(key), _) => handle.ask_with(Dest::owner(key), &topic, &body, ask),
             (None, None) => handle.ask_with(Dest::Any, &topic, &body, ask),
             (None, Some([one])) => handle.ask_with(Dest::One(id(one)?), &topic, &body, ask),
-            (None, Some(names)) => handle.ask_with(Dest::AnyWhere(&among(names)), &topic, &body, ask),
+            (None, Some(names)) => {
+                handle.ask_with(OwnedDest::AnyWhere(among(names)).dest(), &topic, &body, ask)
+            }
         };
         let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to, timeout });
         self.event_loop.wait(py, async move {
@@ -133,7 +134,7 @@ impl Messages {
     /// Returns the names of the members that subscribe to a topic, in either format.
     fn reading(&self, name: &str) -> PyResult<Vec<String>> {
         let handle = self.handle.get()?;
-        let reading = [receivers(handle, &topic(name, true))?, receivers(handle, &topic(name, false))?];
+        let reading = [receivers(handle, &topic(name, true)), receivers(handle, &topic(name, false))];
         Ok(names_of(handle, reading.concat()))
     }
 
@@ -142,7 +143,7 @@ impl Messages {
         let handle = self.handle.get()?;
         // Only Python receives both formats, and since version 0.5 it publishes its limit.
         let (mut earlier, raw) =
-            (receivers(handle, &topic(name, true))?, receivers(handle, &topic(name, false))?);
+            (receivers(handle, &topic(name, true)), receivers(handle, &topic(name, false)));
         earlier.retain(|&member| {
             raw.contains(&member) && handle.with(|talk, _| talk.max_message_of(member)).is_none()
         });
@@ -172,7 +173,7 @@ impl Messages {
         let handle = self.handle.get()?;
         let replies = match &to {
             None => handle.ask_many(Dest::All, &topic, &body, ask),
-            Some(names) => handle.ask_many(Dest::Where(&among(names)), &topic, &body, ask),
+            Some(names) => handle.ask_many(OwnedDest::Where(among(names)).dest(), &topic, &body, ask),
         };
         let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to, timeout });
         Ok(Source::new(&self.event_loop, replies, move |reply| reply_of(&handle, &info, reply)))
@@ -182,8 +183,17 @@ impl Messages {
     fn tell(&self, name: &str, is_json: bool, body: PyBackedBytes, to: Vec<String>) -> PyResult<usize> {
         let (topic, body) = (named(name, is_json), shared(body));
         let handle = self.handle.get()?;
-        let count =
-            handle.tell(Dest::Where(&among(&to)), &topic, &body).map_err(|error| send_error(&error))?;
+        if let [one] = to.as_slice()
+            && handle.with(|talk, _| talk.is_joining())
+        {
+            // A flush then reports it if no member has that name.
+            return handle
+                .tell(Dest::One(id(one)?), &topic, &body)
+                .map_err(|error| send_error_to(&error, one));
+        }
+        let count = handle
+            .tell(OwnedDest::Where(among(&to)).dest(), &topic, &body)
+            .map_err(|error| send_error(&error))?;
         if let ([one], 0) = (to.as_slice(), count) {
             // It may have just subscribed, for example to receive a response.
             handle.tell(Dest::One(id(one)?), &topic, &body).map_err(|error| send_error_to(&error, one))?;
@@ -199,6 +209,15 @@ impl Messages {
     fn broadcast(&self, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<()> {
         let sent = self.handle.get()?.broadcast(&named(name, is_json), &shared(body));
         sent.map(drop).map_err(|error| send_error(&error))
+    }
+
+    /// Waits until all that this member has sent or written has arrived.
+    fn flush(&self, py: Python<'_>, timeout: f64) -> PyResult<Awaitable> {
+        let (handle, timeout) = (self.handle.get()?.clone(), duration(timeout)?);
+        self.event_loop.wait(py, async move {
+            let flushed = handle.flush(timeout).await;
+            flushed.map_err(|why| exception("Unanswered", &why.to_string(), true, Vec::new()))
+        })
     }
 
     /// Subscribes to a topic and those below it, in both formats with a common order.
@@ -329,23 +348,18 @@ pub(crate) fn shared(body: PyBackedBytes) -> Bytes {
 }
 
 /// Returns the members that subscribe to a topic, or serve it.
-fn receivers(handle: &Handle<Talk>, topic: &Body) -> PyResult<Vec<MemberId>> {
-    let found = RefCell::new(Vec::new());
-    // The machine calls this for each receiver. Because it always returns `false`, nothing is sent.
-    let note = |member: &Member<'_>| {
-        found.borrow_mut().push(member.name().id());
-        false
-    };
-    handle.tell(Dest::Where(&note), topic, &Bytes::new()).map_err(|error| send_error(&error))?;
-    Ok(found.into_inner())
+fn receivers(handle: &Handle<Talk>, topic: &Body) -> Vec<MemberId> {
+    handle.with(|talk, now| talk.subscribers(now, topic.id()))
 }
 
 fn id(name: &str) -> PyResult<MemberId> {
     Ok(Name::new(name).map_err(|why| error(why.into()))?.id())
 }
 
-fn among(names: &[String]) -> impl Fn(&Member<'_>) -> bool {
-    |member| names.iter().any(|name| name == member.name().as_str())
+/// The member keeps the condition, so that it also applies to a message that waits for the join.
+fn among(names: &[String]) -> Arc<dyn Fn(&Member<'_>) -> bool + Send + Sync> {
+    let names = names.to_vec();
+    Arc::new(move |member| names.iter().any(|name| name == member.name().as_str()))
 }
 
 fn options(timeout: f64, may_repeat: bool) -> PyResult<CallOptions> {

@@ -96,6 +96,7 @@ class Cluster(Running):
 
     ask = _calls(swim.Cluster.ask)
     publish = _calls(swim.Cluster.publish)
+    flush = _calls(swim.Cluster.flush)
     submit = _starts(swim.Cluster.ask)
     submit.__doc__ = """Like `ask`, but returns a `concurrent.futures.Future` immediately.
 
@@ -125,13 +126,13 @@ class Cluster(Running):
         """Serve each public method of an object; see `swim.Cluster.serve_methods`."""
         self._cluster.serve_methods(prefix, handlers, at_once=at_once, names=names)
 
-    def leave(self, within: float | None = None) -> None:
-        """Leave the cluster, so that other members do not report a failure. Called at the end of `with` and at exit.
+    def leave(self, within: float | None = None) -> bool:
+        """Leave the cluster, and return whether all has arrived; see `swim.Cluster.leave`.
 
-        Requests in progress are completed for most of `within` seconds, by default `leave_within` of `member`.
+        Called at the end of `with` and at exit.
         """
         self._cluster._is_ending = True  # for a SIGTERM in the meantime
-        self._wait(self._cluster.leave(within))
+        return self._wait(self._cluster.leave(within))
 
     def __enter__(self) -> Self:
         """Use it for a block."""

@@ -30,8 +30,11 @@ JOIN_ADVICE = (
     "open for UDP and TCP"
 )
 
-LEAVING_MAX = 5
-"""Seconds that a member may take to leave when the program exits."""
+SENDING_MAX = 8
+"""Seconds for which a member waits by default until its messages have arrived."""
+
+LEAVING_MAX = SENDING_MAX + 4
+"""Seconds that a member may take to leave when the program exits. It also has to notify the other members."""
 
 _log = logging.getLogger("swim")
 
@@ -88,7 +91,7 @@ def member(
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
 
-    `leave_within`: the seconds for requests in progress when the member leaves, also at SIGTERM. The default is 1.
+    `leave_within`: the maximum seconds for a leave, also at SIGTERM. See `Cluster.leave` for the default.
 
     `identity`: the file with the identity of this member, so that no other member can use its name. Create it with
     `swim keygen --member NAME --signed-by OPERATOR-KEY FILE`. Once all members have one, set `require_identities` to
@@ -199,14 +202,26 @@ class Cluster(Running):
         self._block: asyncio.Task[Any] | None = None
         self._has_left = False
         self._is_terminated = False
-        self._leaving: asyncio.Task[None] | None = None
+        self._leaving: asyncio.Task[bool] | None = None
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
         self._bulk = Bulk(self)
         self._tasks = set[asyncio.Task[None]]()
         events = streams.Events(started.events)
-        self._begin(events.follow())
+        self._begin(self._follow(events))
         self._events = Stream(events, lambda record: [streams.event(record)])
+
+    async def _follow(self, events: streams.Events) -> None:
+        try:
+            await events.follow()
+        except asyncio.CancelledError:
+            # `asyncio.run` ends, and probably the process. No block makes this member leave first.
+            if self._block is None and self._leaving is None and self._process == os.getpid():
+                try:
+                    await self.flush(timeout=SENDING_MAX if self._leave_within is None else self._leave_within)
+                except Unanswered as error:
+                    _log.warning("The event loop has ended before all had arrived: %s", error)
+            raise
 
     def watch(self) -> Stream[list[Member]]:
         """Return a stream of the members: first the current ones, then again after each change."""
@@ -224,20 +239,44 @@ class Cluster(Running):
         return Stream(self._member.watch_state(channel), lambda value: [decode_register(value)])
 
     async def stores_ready(self, *, timeout: float | None = None) -> None:
-        """Wait until the copies of key-values have all changes that the live members have announced.
+        """Wait for the join, and until the copies of key-values have all that the live members had announced by then.
 
-        Call it after `joined`. Raises `TimeoutError`, and `ValueError` if the values of a member exceed a limit.
+        Raises `TimeoutError`, `swim.Unanswered` if no seed responds, and `ValueError` if the values of a member exceed
+        a limit.
         """
         try:
             async with asyncio.timeout(timeout):
                 await self._member.store().ready()
         except TimeoutError:
+            if problem := self._member.join_problem():
+                raise TimeoutError(f"no key-values have arrived after {timeout} s: {problem}") from None
             behind = [member.name for member in self.members() if self.store_status(member.name) == "behind"]
             raise TimeoutError(f"the key-values of {behind} have not arrived after {timeout} s") from None
 
-    async def joined(self, count: int = 2, *, timeout: float | None = None) -> list[Member]:
-        """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`."""
-        return await self._until(self.members, count, timeout, "members are in the cluster", JOIN_ADVICE)
+    async def joined(self, count: int | None = 2, *, timeout: float | None = None) -> list[Member]:
+        """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`.
+
+        `joined(None)` waits only for the join. It returns at once for the first member of a cluster, which has no
+        `join`, and raises `swim.Unanswered` if no seed responds within 4 s. The member continues to try.
+        """
+        try:
+            async with asyncio.timeout(timeout):
+                if count is None:
+                    await self._member.joined()
+                return await self._wait_until(self.members, count or 0)
+        except TimeoutError:
+            state = "not joined" if count is None else f"{len(self.members())} of {count} members are in the cluster"
+            cause = f" ({problem})" if (problem := self._member.join_problem()) else ""
+            raise TimeoutError(f"{state} after {timeout} s: {JOIN_ADVICE}{cause}") from None
+
+    async def flush(self, *, timeout: float = SENDING_MAX) -> None:
+        """Wait until all messages, responses, broadcasts and key-values that this member has sent so far have arrived.
+
+        Raises `swim.Unanswered`, which names the members that have not confirmed them in time, or for which a message
+        was lost since the last flush.
+        """
+        check_timeout(timeout)
+        await self._messages.flush(timeout)
 
     async def serving(self, topic: str | Topic[Any, Any], count: int = 1, *, timeout: float | None = None) -> list[str]:
         """Wait until `count` members serve a topic. Returns their names."""
@@ -279,21 +318,28 @@ class Cluster(Running):
         """Return the stream of all events since the start of the member. There is only one, for one reader."""
         return self._events
 
-    async def leave(self, within: float | None = None) -> None:
+    async def leave(self, within: float | None = None) -> bool:
         """Leave the cluster, so that the other members do not report a failure. Called at the end of `async with`.
 
-        Requests in progress are completed for most of `within` seconds, by default `leave_within` of `member`.
-        """
-        if self._process == os.getpid():  # a forked process has no member
-            if self._leaving is None:
-                self._leaving = self._loop.create_task(self._leave(within))
-            await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
+        Requests in progress get 1 s. Then it waits like `flush`, as long as bytes make progress and for up to 8 s.
+        `within`, or else `leave_within` of `member`, replaces both by one limit for the whole leave.
 
-    async def _leave(self, within: float | None) -> None:
-        await self._member.leave(self._leave_within if within is None else within)
+        Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
+        the same, also after the block.
+        """
+        if self._process != os.getpid():  # a forked process has no member
+            return False
+        if self._leaving is None:
+            self._leaving = self._loop.create_task(self._leave(within))
+        return await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
+
+    async def _leave(self, within: float | None) -> bool:
+        has_arrived = await self._member.leave(self._leave_within if within is None else within)
         self._has_left = True
+        _notifier().dispatch()  # logs the warning, before the event loop may end
         await asyncio.gather(*self._tasks, return_exceptions=True)
         signals.forget(self)
+        return has_arrived
 
     def _gone(self) -> Unanswered:
         return Unanswered.received("this member has left the cluster", False, ())
@@ -466,7 +512,7 @@ class Cluster(Running):
             return name, None, lost
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
-        """Send a message to all subscribers, and return their number. Waits for slow ones that use `wait`."""
+        """Send a message to all subscribers, and return their number. Waits for the join, and for those with `wait`."""
         topic = topic_of(topic)
         self._bulk.remember(topic.name)
         return await self._messages.publish(topic.name, *self._encode(topic, value, None))

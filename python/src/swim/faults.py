@@ -39,4 +39,4 @@ class TimedOut(Fault, TimeoutError):
 
 
 class Unanswered(Fault, ConnectionError):
-    """No member accepted the request, or it failed before it responded. Also a `ConnectionError`."""
+    """No member accepted the request, or it failed before it responded or confirmed. Also a `ConnectionError`."""

@@ -147,7 +147,10 @@ class Running:
         self._member.ban(file)
 
     def tell(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
-        """Send a message to members by name. Returns how many of them are known to subscribe to its topic."""
+        """Send a message to members by name. Returns how many of them are known to subscribe to its topic.
+
+        Before the join, the message waits for it, and the result is 1.
+        """
         topic, names = topic_of(topic), names_of(to)
         self._bulk.remember(topic.name)
         return self._messages.tell(topic.name, *self._encode(topic, value, names), names)
@@ -216,4 +219,4 @@ def key_of(key: str | bytes) -> bytes:
 def check_timeout(timeout: float) -> None:
     """Raise `TypeError` unless the timeout of a call is a number."""
     if not hasattr(timeout, "__float__"):
-        raise TypeError(f"timeout is {timeout!r}: use a number of seconds, because each call has a deadline")
+        raise TypeError(f"timeout is {timeout!r}: use a number of seconds, because this wait always has a limit")

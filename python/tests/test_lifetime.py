@@ -1,0 +1,113 @@
+"""A member that acts at once after its start, and ends at once, loses nothing or says so."""
+
+import asyncio
+import os
+import signal
+import socket
+from contextlib import contextmanager
+
+import pytest
+
+import swim
+
+
+@contextmanager
+def silent_seed():
+    """Return the address of a port that accepts connections, and never responds."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+async def test_what_a_member_does_before_its_join_waits_for_it(member):
+    async with member("alice") as alice:
+        inbox = alice.subscribe("news/")
+        alice.serve("echo", lambda value: value)
+        alice.store()["a"] = b"1"
+        async with member("bob", alice) as bob:
+            bob.tell("news/one", 1, to="alice")
+            bob.tell("news/many", 2, to=["alice", "carol"])
+            bob.broadcast("news/all", 3)
+            bob.store()["b"] = b"2"
+            answers = bob.ask_many("echo", 4, to=["alice", "carol"], timeout=100)
+            results = await asyncio.gather(
+                bob.publish("news/published", 5),
+                bob.ask("echo", 6, to=["alice", "carol"], timeout=100),
+                bob.ask("echo", 7, owner="key", timeout=100),
+                bob.reading("news/one", timeout=100),
+                bob.stores_ready(timeout=100),
+            )
+            assert results == [1, 6, 7, ["alice"], None]
+            assert bob.store_of("alice") == {"a": b"1"}
+            assert [answer.value async for answer in answers] == [4]
+        assert await bob.leave() is True
+        assert alice.store_of("bob") == {"b": b"2"}
+        assert {(await anext(inbox)).value for _ in range(4)} == {1, 2, 3, 5}
+
+
+async def test_the_first_member_and_one_with_a_seed_have_joined(member):
+    async with member("alice") as alice:
+        assert len(await alice.joined(None)) == 1
+        async with member("bob", alice) as bob:
+            assert len(await bob.joined(None)) == 2
+
+
+async def test_a_seed_that_never_responds_is_named(member, caplog):
+    with silent_seed() as seed:
+        async with member("bob", join=seed) as bob, member("carol", join=seed) as carol:
+            bob.tell("news", 1, to="alice")
+            with pytest.raises(TimeoutError, match="no seed has responded"):
+                await bob.stores_ready(timeout=0)
+            with pytest.raises(swim.Unanswered, match=f"cannot join through {seed}"):
+                await bob.joined(None)
+            with pytest.raises(TimeoutError, match=f"1 of 2 members .*cannot join through {seed}"):
+                await bob.joined(timeout=0)
+            with pytest.raises(swim.Unanswered, match="no seed has responded"):
+                await carol.stores_ready()
+            own = carol.subscribe("news")
+            assert await carol.reading("news", timeout=100) == ["carol"]
+            own.close()
+        assert [await bob.leave(), await carol.leave()] == [False, True]
+    assert "1 message reached no other member" in caplog.text
+
+
+async def test_a_paused_receiver_is_named_and_the_others_get_theirs(member, python_member, caplog):
+    body = '        news = cluster.subscribe("news")\n        await asyncio.Event().wait()'
+    async with member("alice") as alice, python_member("paused", body, alice) as paused:
+        inbox = alice.subscribe("news")
+        async with member("bob", alice, leave_within=1) as bob:
+            await bob.reading("news", 2, timeout=100)
+            await bob.publish("news", 0)
+            await bob.flush(timeout=100)
+            paused.process.send_signal(signal.SIGSTOP)
+            await asyncio.to_thread(os.waitid, os.P_PID, paused.process.pid, os.WSTOPPED | os.WNOWAIT)
+            await bob.publish("news", bytes(100_000))
+            assert [(await anext(inbox)).value for _ in range(2)] == [0, bytes(100_000)]
+            with pytest.raises(swim.Unanswered, match='"paused" has not confirmed 1 message'):
+                await bob.flush(timeout=0.1)
+        assert '"paused" has not confirmed 1 message' in caplog.text
+        assert await bob.leave() is False
+        paused.process.kill()
+
+
+START = 'member("tests", "bob", key=sys.argv[1], bind="127.0.0.1:0", join=sys.argv[2], preset="local")'
+SEND = 'for number in range(20): bob.tell("data", bytes([number]) * 100_000, to="alice")'
+ENDINGS = {
+    "block": f"async def main():\n async with swim.{START} as bob:\n  {SEND}\nasyncio.run(main())",
+    "no block": f"async def main():\n bob = await swim.{START}\n {SEND}\nasyncio.run(main())",
+    "SIGTERM": f"async def main():\n async with swim.{START} as bob:\n  {SEND}\n  signal.raise_signal(15)\n"
+    "  await asyncio.Event().wait()\nasyncio.run(main())",
+    "blocking": f"with swim.blocking.{START} as bob:\n {SEND}",
+    "blocking, no block": f"bob = swim.blocking.{START}\n{SEND}",
+    "blocking, SIGTERM": f"bob = swim.blocking.{START}\n{SEND}\nsignal.raise_signal(15)",
+    "blocking, flush": f"bob = swim.blocking.{START}\n{SEND}\nbob.flush(timeout=100)\nos._exit(0)",
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+async def test_a_program_that_sends_and_ends_at_once_delivers_all(member, key, run_python, ending):
+    program = f"import asyncio, os, signal, swim.blocking, sys\n{ENDINGS[ending]}"
+    async with member("alice") as alice:
+        inbox = alice.subscribe("data")
+        status = 143 if "SIGTERM" in ending else 0
+        assert await asyncio.to_thread(run_python, program, key, alice.address, status=status) == ""
+        assert [(await anext(inbox)).value for _ in range(20)] == [bytes([number]) * 100_000 for number in range(20)]
