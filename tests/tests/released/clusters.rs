@@ -1,12 +1,15 @@
 //! Nodes of two releases in one cluster.
 
 use std::fs;
+use std::time::Duration;
 
+use adapter_std::Keyring;
+use adapter_std::talk::{Bytes, Dest, Raw, Topic, member};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::Release;
-use crate::process::{Swim, eventually};
+use crate::process::{PATIENT, Swim, eventually};
 use crate::scratch::Scratch;
 
 /// Each joins through the other, with and without a key. Registers, a failure and a leave reach both.
@@ -16,7 +19,10 @@ pub(crate) fn form(release: &Release) {
     for security in ["--plain".into(), scratch.key("cluster.key")] {
         let mut old = release.node("old", &format!("{security} --set role=db --set swim/identity=me"));
         let join = format!("--join {}", old.addr());
-        let mut new = Swim::node("new", &format!("{security} --rpc {socket} --set role=web {join}"));
+        let mut new = Swim::node(
+            "new",
+            &format!("{security} --rpc {socket} --set role=web --leave-timeout 60s {join}"),
+        );
         let mut last = release.node("last", &format!("{security} --join {}", new.addr()));
         for (node, other, role) in [(&mut old, "new", "web"), (&mut new, "old", "db")] {
             node.wait_for_member("joined", other);
@@ -47,12 +53,28 @@ fn versions(socket: &str) -> Vec<Option<String>> {
     members.iter().map(|member| member["version"].as_str().map(Into::into)).collect()
 }
 
+/// Releases before 0.5 send no receipts, and confirm messages by rejecting a request that follows them.
+pub(crate) fn flush(release: &Release) {
+    const TOPIC: Topic<Bytes, (), Raw> = Topic::new("unread");
+    let scratch = Scratch::new();
+    let mut old = release.node("old", &format!("--plain --rpc {}", scratch.path("old.sock")));
+    let builder = member("swim", "new", Keyring::plain()).bind("127.0.0.1:0").join(old.addr());
+    let (new, _events) = builder.spawn().expect("a member");
+    old.wait_for_member("joined", "new");
+    assert!(eventually(|| new.joined().is_ok()));
+    for len in [10, 200_000] {
+        assert!(eventually(|| new.tell(Dest::named("old"), &TOPIC, &vec![7; len].into()).is_ok()));
+        new.broadcast(&TOPIC, &Bytes::new()).expect("it is sent");
+        assert_eq!(new.flush(Duration::from_secs(120)), Ok(()));
+    }
+}
+
 /// An event that one release sends runs the handler of the other.
 pub(crate) fn events(release: &Release) {
     let scratch = Scratch::new();
     let [old_socket, new_socket] = ["old.sock", "new.sock"].map(|name| scratch.path(name));
-    let mut old = release.node("old", &format!("--plain --rpc {old_socket}"));
-    let mut new = Swim::node("new", &format!("--plain --rpc {new_socket} --join {}", old.addr()));
+    let mut old = release.node("old", &format!("--plain {PATIENT} --rpc {old_socket}"));
+    let mut new = Swim::node("new", &format!("--plain {PATIENT} --rpc {new_socket} --join {}", old.addr()));
     old.wait_for_member("joined", "new");
     new.wait_for_member("joined", "old");
     for (is_old, from, to) in [(true, &old_socket, &new_socket), (false, &new_socket, &old_socket)] {
@@ -125,12 +147,14 @@ pub(crate) fn mix(first: &Release, second: &Release) {
         node.signal(Signal::HUP);
         node.wait_for("reloaded", |_| true);
     }
-    for (node, twin) in with_identities.iter_mut().zip(["db-2", "db-1"]) {
+    for (node, (own, twin)) in with_identities.iter_mut().zip([("db-1", "db-2"), ("db-2", "db-1")]) {
         for name in ["first", "second"] {
             node.wait_for_member("failed", name);
         }
-        let failed = |event: &serde_json::Value| event["event"] == "failed" && event["name"] == twin;
-        assert!(!node.events().iter().any(failed), "both have an identity");
+        // That the twin never fails is asserted on a simulated clock, in `it/identities.rs`.
+        let rpc = socket(own);
+        let alive = || Swim::run(["members", "--status", "alive", "--name", twin, "--rpc", &rpc]).lines;
+        assert!(eventually(|| alive().len() == 1), "both have an identity: {:?}", alive());
     }
 }
 
