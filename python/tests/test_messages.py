@@ -408,7 +408,7 @@ async def test_at_once_counts_the_requests_of_both_formats(member):
         assert await asyncio.gather(alice.ask("work", 1), alice.ask("work", b"1")) == [[1, 1]] * 2
 
 
-async def test_only_the_methods_for_callers_are_served(member):
+async def test_all_public_methods_are_served_unless_some_are_named(member):
     class Shop:
         @property
         def stock(self):
@@ -419,8 +419,9 @@ async def test_only_the_methods_for_callers_are_served(member):
         def close(self): ...
 
     async with member("alice") as alice:
-        assert len(alice.serve_methods("shop", Shop())) == 1
-        assert len(alice.serve_methods("all", Shop(), names=["price", "close"])) == 2
+        assert len(alice.serve_methods("shop", Shop())) == 2
+        assert await alice.ask("shop/close") is None
+        assert len(alice.serve_methods("some", Shop(), names=["price"])) == 1
 
 
 async def test_a_timeout_names_member_topic_and_time(member):
@@ -428,3 +429,32 @@ async def test_a_timeout_names_member_topic_and_time(member):
         alice.serve("rest", asyncio.sleep)
         with pytest.raises(swim.TimedOut, match=r"""no response of "alice" on "rest" within 0.05 s"""):
             await alice.ask("rest", 100, timeout=0.05)
+
+
+async def test_an_idle_service_does_not_keep_its_last_request(member):
+    async with member("alice") as alice:
+        kept = []
+        alice.serve("keep", kept.append)
+        await alice.ask("keep", bytes(1000))
+        kept.append(bytes(1000))
+        async with asyncio.timeout(20):
+            while sys.getrefcount(kept[0]) > sys.getrefcount(kept[1]):
+                await asyncio.sleep(0.01)
+
+
+async def test_a_wrong_argument_is_named_with_its_cure(member):
+    async with member("alice") as alice:
+        [record] = alice.members()
+        with pytest.raises(ValueError, match="at_once is 0: use"):
+            alice.serve("work", print, at_once=0)
+        with pytest.raises(TypeError, match="timeout is None: use a number of seconds"):
+            await alice.ask("work", timeout=None)
+        with pytest.raises(TypeError, match="timeout is None: use a number of seconds"):
+            alice.ask_many("work", timeout=None)
+        with pytest.raises(TypeError, match="the key 7 is not a string or bytes: use"):
+            await alice.ask("work", owner=7)
+        for to in (alice, record, [alice], [record], 7):
+            with pytest.raises(TypeError, match=r"is not a string: use .*`member\.name`"):
+                await alice.ask("work", to=to)
+            with pytest.raises(TypeError, match=r"is not a string: use .*`member\.name`"):
+                alice.tell("work", to=to)

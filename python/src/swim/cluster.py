@@ -11,14 +11,15 @@ from contextlib import nullcontext, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
-from swim import _swim, signals, streams
+from swim import _swim, signals, streams, unwinding
 from swim.bulk import KEPT, READS_ALL, Bulk
 from swim.faults import Fault, Refused, Unanswered
-from swim.running import Key, Names, Running, key_of, keys_of, names_of, some_of
+from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Stream
 from swim.topics import Topic, topic_of
+from swim.unwinding import running_loop
 from swim.values import REFERENCE, decode_register
 
 _Delivery = tuple[str | None, bool, bool, bytes | None, int | str, int]
@@ -29,8 +30,11 @@ JOIN_ADVICE = (
     "open for UDP and TCP"
 )
 
-LEAVING_MAX = 5
-"""Seconds that a member may take to leave when the program exits."""
+SENDING_MAX = 8
+"""Seconds for which a member waits by default until its messages have arrived."""
+
+LEAVING_MAX = SENDING_MAX + 4
+"""Seconds that a member may take to leave when the program exits. It also has to notify the other members."""
 
 _log = logging.getLogger("swim")
 
@@ -87,7 +91,7 @@ def member(
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
 
-    `leave_within`: the seconds for requests in progress when the member leaves, also at SIGTERM. The default is 1.
+    `leave_within`: the maximum seconds for a leave, also at SIGTERM. See `Cluster.leave` for the default.
 
     `identity`: the file with the identity of this member, so that no other member can use its name. Create it with
     `swim keygen --member NAME --signed-by OPERATOR-KEY FILE`. Once all members have one, set `require_identities` to
@@ -114,6 +118,8 @@ def member(
             raise ValueError(f"max_value is {max_value}: use a number of bytes from 1 MiB to 2 000 MiB")
         if leave_within is not None and not 0 <= leave_within < float("inf"):
             raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
+        # A setting may be empty or missing for the first member.
+        seeds = names_of([place for place in as_list(join) if place])
         try:
             started = _swim.Member(
                 _notifier(),
@@ -124,7 +130,7 @@ def member(
                 require_identities=require_identities,
                 bind=None if bind is None else str(bind),
                 advertise=advertise,
-                join=[place for place in names_of(join) if place],  # a setting may be empty for the first member
+                join=seeds,
                 zone=zone,
                 preset=preset,
                 watch_exits=watch_exits,
@@ -174,9 +180,7 @@ class Start:
                 await _finish(self._running._leave_block())
             finally:
                 if self._running._is_terminated:
-                    if task := asyncio.current_task():
-                        signals.call_at_end(task, self._running._exit)
-                    raise signals.Terminated(signals.STATUS)
+                    await unwinding.end_block(main_follows=self._running._main_follows())
 
 
 class Cluster(Running):
@@ -198,14 +202,26 @@ class Cluster(Running):
         self._block: asyncio.Task[Any] | None = None
         self._has_left = False
         self._is_terminated = False
-        self._leaving: asyncio.Task[None] | None = None
+        self._leaving: asyncio.Task[bool] | None = None
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
         self._bulk = Bulk(self)
         self._tasks = set[asyncio.Task[None]]()
         events = streams.Events(started.events)
-        self._begin(events.follow())
+        self._begin(self._follow(events))
         self._events = Stream(events, lambda record: [streams.event(record)])
+
+    async def _follow(self, events: streams.Events) -> None:
+        try:
+            await events.follow()
+        except asyncio.CancelledError:
+            # `asyncio.run` ends, and probably the process. No block makes this member leave first.
+            if self._block is None and self._leaving is None and self._process == os.getpid():
+                try:
+                    await self.flush(timeout=SENDING_MAX if self._leave_within is None else self._leave_within)
+                except Unanswered as error:
+                    _log.warning("The event loop has ended before all had arrived: %s", error)
+            raise
 
     def watch(self) -> Stream[list[Member]]:
         """Return a stream of the members: first the current ones, then again after each change."""
@@ -223,20 +239,44 @@ class Cluster(Running):
         return Stream(self._member.watch_state(channel), lambda value: [decode_register(value)])
 
     async def stores_ready(self, *, timeout: float | None = None) -> None:
-        """Wait until the copies of key-values have all changes that the live members have announced.
+        """Wait for the join, and until the copies of key-values have all that the live members had announced by then.
 
-        Call it after `joined`. Raises `TimeoutError`, and `ValueError` if the values of a member exceed a limit.
+        Raises `TimeoutError`, `swim.Unanswered` if no seed responds, and `ValueError` if the values of a member exceed
+        a limit.
         """
         try:
             async with asyncio.timeout(timeout):
                 await self._member.store().ready()
         except TimeoutError:
+            if problem := self._member.join_problem():
+                raise TimeoutError(f"no key-values have arrived after {timeout} s: {problem}") from None
             behind = [member.name for member in self.members() if self.store_status(member.name) == "behind"]
             raise TimeoutError(f"the key-values of {behind} have not arrived after {timeout} s") from None
 
-    async def joined(self, count: int = 2, *, timeout: float | None = None) -> list[Member]:
-        """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`."""
-        return await self._until(self.members, count, timeout, "members are in the cluster", JOIN_ADVICE)
+    async def joined(self, count: int | None = 2, *, timeout: float | None = None) -> list[Member]:
+        """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`.
+
+        `joined(None)` waits only for the join. It returns at once for the first member of a cluster, which has no
+        `join`, and raises `swim.Unanswered` if no seed responds within 4 s. The member continues to try.
+        """
+        try:
+            async with asyncio.timeout(timeout):
+                if count is None:
+                    await self._member.joined()
+                return await self._wait_until(self.members, count or 0)
+        except TimeoutError:
+            state = "not joined" if count is None else f"{len(self.members())} of {count} members are in the cluster"
+            cause = f" ({problem})" if (problem := self._member.join_problem()) else ""
+            raise TimeoutError(f"{state} after {timeout} s: {JOIN_ADVICE}{cause}") from None
+
+    async def flush(self, *, timeout: float = SENDING_MAX) -> None:
+        """Wait until all messages, responses, broadcasts and key-values that this member has sent so far have arrived.
+
+        Raises `swim.Unanswered`, which names the members that have not confirmed them in time, or for which a message
+        was lost since the last flush.
+        """
+        check_timeout(timeout)
+        await self._messages.flush(timeout)
 
     async def serving(self, topic: str | Topic[Any, Any], count: int = 1, *, timeout: float | None = None) -> list[str]:
         """Wait until `count` members serve a topic. Returns their names."""
@@ -278,21 +318,28 @@ class Cluster(Running):
         """Return the stream of all events since the start of the member. There is only one, for one reader."""
         return self._events
 
-    async def leave(self, within: float | None = None) -> None:
+    async def leave(self, within: float | None = None) -> bool:
         """Leave the cluster, so that the other members do not report a failure. Called at the end of `async with`.
 
-        Requests in progress are completed for most of `within` seconds, by default `leave_within` of `member`.
-        """
-        if self._process == os.getpid():  # a forked process has no member
-            if self._leaving is None:
-                self._leaving = self._loop.create_task(self._leave(within))
-            await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
+        Requests in progress get 1 s. Then it waits like `flush`, as long as bytes make progress and for up to 8 s.
+        `within`, or else `leave_within` of `member`, replaces both by one limit for the whole leave.
 
-    async def _leave(self, within: float | None) -> None:
-        await self._member.leave(self._leave_within if within is None else within)
+        Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
+        the same, also after the block.
+        """
+        if self._process != os.getpid():  # a forked process has no member
+            return False
+        if self._leaving is None:
+            self._leaving = self._loop.create_task(self._leave(within))
+        return await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
+
+    async def _leave(self, within: float | None) -> bool:
+        has_arrived = await self._member.leave(self._leave_within if within is None else within)
         self._has_left = True
+        _notifier().dispatch()  # logs the warning, before the event loop may end
         await asyncio.gather(*self._tasks, return_exceptions=True)
         signals.forget(self)
+        return has_arrived
 
     def _gone(self) -> Unanswered:
         return Unanswered.received("this member has left the cluster", False, ())
@@ -313,21 +360,30 @@ class Cluster(Running):
         if self._block is None or self._block.done():
             self._exit()
         else:
-            signals.call_at_end(self._block, self._exit)  # it may have passed the member on
+            self._block.add_done_callback(self._exit_after_block)  # it may have passed the member on
             self._block.cancel()
 
     async def _leave_block(self) -> None:
         await self.leave()
-        if self._is_terminated:
+        if self._is_terminated and not self._main_follows():
             # The event loop may end with this block. Members of enclosing blocks leave at the end of those.
             await asyncio.gather(*(other.leave() for other in self._siblings() if other._block is not self._block))
 
-    def _exit(self, _: object = None) -> None:
+    def _main_follows(self) -> bool:
+        """Return whether the main task is in the block of another member, at whose end it exits."""
+        main = unwinding.main_task()
+        return main not in (None, self._block) and any(other._block is main for other in self._siblings())
+
+    def _exit_after_block(self, _: object) -> None:
+        if not self._main_follows():
+            self._exit()
+
+    def _exit(self) -> None:
         """Exit when all members of this event loop have left."""
         if staying := self._siblings():
-            asyncio.gather(*(other.leave() for other in staying)).add_done_callback(signals.exit_once)
+            asyncio.gather(*(other.leave() for other in staying)).add_done_callback(unwinding.exit_once)
         else:
-            signals.exit_once()
+            unwinding.exit_once()
 
     def _siblings(self) -> list["Cluster"]:
         return [other for other in signals.running() if isinstance(other, Cluster) and other._loop is self._loop]
@@ -391,6 +447,7 @@ class Cluster(Running):
         """
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
+        check_timeout(timeout)
         topic, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(topic, value, names, is_shared=may_repeat or keep_trying)
         if is_json:
@@ -423,6 +480,7 @@ class Cluster(Running):
         self, topic: str | Topic[Any, Any], value: Any = None, *, to: Names | None = None, timeout: float = 5
     ) -> Stream[Answer]:
         """Call all members that serve a topic, or those in `to`. Returns a stream of their responses."""
+        check_timeout(timeout)
         typed, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(typed, value, names)
         if is_json:
@@ -454,7 +512,7 @@ class Cluster(Running):
             return name, None, lost
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
-        """Send a message to all subscribers, and return their number. Waits for slow ones that use `wait`."""
+        """Send a message to all subscribers, and return their number. Waits for the join, and for those with `wait`."""
         topic = topic_of(topic)
         self._bulk.remember(topic.name)
         return await self._messages.publish(topic.name, *self._encode(topic, value, None))
@@ -546,6 +604,8 @@ class Cluster(Running):
         """
         if not callable(handler):
             raise TypeError(f"{handler!r} is not a function")
+        if at_once < 1:
+            raise ValueError(f"at_once is {at_once}: use at least 1, or no request would be served")
         topic = topic_of(topic)
         service = serve(topic, self._messages.requests(topic.name, at_once), handler, at_once, self)
         if running_loop() is self._loop:
@@ -559,7 +619,7 @@ class Cluster(Running):
     ) -> list[asyncio.Task[None]]:
         """Serve each public method of an object on the topic `prefix/method`. See `serve`.
 
-        `names` selects the methods. By default, a `close()` or `aclose()` without parameters is not served.
+        `names` selects the methods, for example to keep callers from a `close()`.
 
         A list is passed as positional arguments, and a `dict` as keyword arguments.
 
@@ -600,14 +660,6 @@ async def _finish(work: Coroutine[Any, Any, None]) -> None:
         task.result()
     if is_cancelled:
         raise asyncio.CancelledError
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    """Return the event loop of this thread."""
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
 
 
 # Weak references: the event loop owns its notifier, and both can be collected.

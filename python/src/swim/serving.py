@@ -65,6 +65,7 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
             working.add(task)
             task.add_done_callback(working.discard)
             request.cancels(task)
+            del asked, body, request, task  # the next request may not come for a long time
     finally:
         requests.close()
 
@@ -75,11 +76,7 @@ def methods_of(handlers: object) -> list[str]:
     for name in dir(handlers):
         if name.startswith("_") or isinstance(inspect.getattr_static(handlers, name, None), property | cached_property):
             continue
-        method = getattr(handlers, name)
-        with suppress(TypeError, ValueError):  # it has no signature
-            if name in ("close", "aclose") and not inspect.signature(method).parameters:
-                continue
-        if callable(method):
+        if callable(getattr(handlers, name)):
             names.append(name)
     return names
 
