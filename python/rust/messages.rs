@@ -187,9 +187,8 @@ impl Messages {
             && handle.with(|talk, _| talk.is_joining())
         {
             // A flush then reports it if no member has that name.
-            return handle
-                .tell(Dest::One(id(one)?), &topic, &body)
-                .map_err(|error| send_error_to(&error, one));
+            handle.tell(Dest::One(id(one)?), &topic, &body).map_err(|error| send_error_to(&error, one))?;
+            return Ok(0);
         }
         let count = handle
             .tell(OwnedDest::Where(among(&to)).dest(), &topic, &body)

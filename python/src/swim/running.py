@@ -149,7 +149,7 @@ class Running:
     def tell(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
         """Send a message to members by name. Returns how many of them are known to subscribe to its topic.
 
-        Before the join, the message waits for it, and the result is 1.
+        Before the join none is known, and the message waits for it.
         """
         topic, names = topic_of(topic), names_of(to)
         self._bulk.remember(topic.name)

@@ -67,7 +67,7 @@ pub fn options() -> Options<Talk> {
 /// Messages.
 impl Handle<Talk> {
     /// Sends a message without a response. Returns the number of receivers, which can be 0. Before the
-    /// [join](Self::joined) the message waits, and the result is 1.
+    /// [join](Self::joined) the message waits, and one for many members returns 0, because none is known yet.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};

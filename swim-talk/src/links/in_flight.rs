@@ -17,6 +17,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId, StreamId};
 
 use super::queue::{Lane, Queued};
+use super::receipts::Outbound;
 use super::state::{DELIVERED_AFTER, LinkState};
 use super::transport::{Transport, Wire};
 use super::{Link, Links};
@@ -139,8 +140,8 @@ impl<W: Wire> Link<W> {
             _ => self.receipts.as_ref().map(|receipts| &receipts.outbound),
         };
         let mut counted = self.unreceipted.tally();
-        counted.merge(outbound.map(|outbound| outbound.dropped()).unwrap_or_default());
-        (counted, outbound.into_iter().flat_map(|outbound| outbound.messages()))
+        counted.merge(outbound.map(Outbound::dropped).unwrap_or_default());
+        (counted, outbound.into_iter().flat_map(Outbound::messages))
     }
 
     fn has_unconfirmed(&self, last: Ticket) -> bool {
@@ -189,8 +190,8 @@ impl<T: Transport> Links<T> {
         let progress = links.filter_map(|link| match &link.receipts {
             Some(receipts) => Some(receipts.outbound.last_input()),
             // Without receipts, a slow link cannot be told from a dead one.
-            None if link.has_unconfirmed(Ticket::MAX) => Some(now),
-            None => link.times.received,
+            None if link.state.is_established() => Some(now),
+            None => None,
         });
         progress.max()
     }

@@ -135,7 +135,7 @@ impl Holder {
             }
             State::PausedUntil(until) if cx.now < until => {}
             State::Idle | State::PausedUntil(_) if self.confirmed >= wanted.number => {
-                self.state = State::Idle
+                self.state = State::Idle;
             }
             State::Idle | State::PausedUntil(_) => {
                 let before = Version { number: wanted.number - 1, ..wanted };

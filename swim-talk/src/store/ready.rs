@@ -89,6 +89,7 @@ impl Store {
             // Those that still wait ask again.
             cx.ready.extend(self.waiting.numbers.drain(..));
         }
+        self.wake_waiting(cx);
         self.waiting.seen = self.progress(cx);
         let number = cx.next_id();
         self.waiting.numbers.push(number);

@@ -210,7 +210,7 @@ impl Talk {
     /// most once, and in order.
     ///
     /// Members learn of a new subscription after about a second. While this member [is joining](Self::is_joining), the
-    /// message waits, and counts as one receiver.
+    /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet.
     ///
     /// # Errors
     ///
@@ -247,7 +247,8 @@ impl Talk {
         if !self.is_past_join() {
             self.begin(now);
             if self.hold(to, topic, name, &body)? {
-                return Ok(1);
+                // Programs repeat a message until it has a receiver, to wait for a subscriber. None is known yet.
+                return Ok(usize::from(!to.is_many()));
             }
         }
         if let Dest::All = to

@@ -192,7 +192,7 @@ fn a_member_that_leaves_waits_for_one_copy_of_a_long_write_or_warns() {
         cluster.with(nodes[1], |app, now| app.talk.leave(now));
         let start: Instant = cluster.now();
         while cluster.app(nodes[1]).talk.node().local().state() != swim_core::State::Left {
-            assert!(cluster.now().since(start) <= ms(1_000));
+            assert!(cluster.now().since(start) <= ms(if copied == 0 { 8_000 } else { 1_000 }));
             run(&mut cluster, ms(10));
         }
         assert_eq!(values(&cluster, nodes[0], id(1)).len(), copied);

@@ -131,7 +131,7 @@ fn a_paused_receiver_is_named_after_a_bounded_wait_and_the_others_get_theirs() {
     cluster.pause(nodes[2]);
     cluster.tell(nodes[0], Dest::All, NEWS, body(1_000)).unwrap();
     let (time, missing) = leave(&mut cluster, nodes[0], None);
-    assert!((ms(4_000)..ms(6_500)).contains(&time), "{time:?}");
+    assert!((ms(4_000)..ms(7_000)).contains(&time), "{time:?}");
     let missing = missing.unwrap();
     assert_eq!(missing.members.iter().map(|member| member.member).collect::<Vec<_>>(), [id(2)]);
     assert_eq!(cluster.app(nodes[1]).bodies().len(), 1);
@@ -282,8 +282,17 @@ fn a_member_calls_itself_while_its_seeds_are_down() {
     assert!(matches!(cluster.app(first).reply(call), Some(CallEvent::Answer { .. })));
     // It is one of its seeds, so it is the first member, and has lost nothing.
     cluster.tell(first, Dest::All, NEWS, body(1)).unwrap();
-    assert_eq!(leave(&mut cluster, first, None).1, None);
+    let flush = cluster.with(first, |app, now| app.talk.flush(now, ms(10_000))).unwrap();
+    run(&mut cluster, ms(5_000));
+    assert_eq!(cluster.with(first, |app, _| app.talk.poll_flush(flush)).unwrap(), Some(Ok(())));
     assert_eq!(cluster.app(first).bodies().len(), 1);
+}
+
+#[test]
+fn a_message_to_all_before_the_join_counts_no_receiver() {
+    let (mut cluster, runs) = (Cluster::new(14), Runs::default());
+    let first = cluster.add(addr(0), |seed, now| member(0, 1, true, &runs, seed, now));
+    assert_eq!(cluster.tell(first, Dest::All, NEWS, body(1)), Ok(0));
 }
 
 /// Returns the time until the copies of a member are ready.

@@ -11,9 +11,9 @@ use super::program::{MEMBER_IDS, TOPICS, TYPED};
 const LAYOUTS: [&str; 21] = [
     "tnnp*",
     "ntnbp*",
-    "nby*",
-    "n*",
-    "n",
+    "cby*",
+    "c*",
+    "c",
     "n",
     "tn",
     "tnn",
@@ -22,8 +22,8 @@ const LAYOUTS: [&str; 21] = [
     "bbmnnmnn",
     "myr>",
     "nn",
-    "nnby*",
-    "nny",
+    "cnby*",
+    "cny",
     "tnn",
     "n*",
     "n",
@@ -100,6 +100,8 @@ fn write_field(field: u8, input: &mut Input<'_>, depth: usize, out: &mut Vec<u8>
         b'b' => out.push(input.byte() & 1),
         b'y' => out.push(input.byte()),
         b'n' => write_varint(number(input), out),
+        // The number of a call of the receiver's first run.
+        b'c' => write_varint((mix(identity(0).epoch.get()) >> 37).wrapping_add(number(input)), out),
         b'm' => out.extend(input.pick(&*MEMBER_IDS).as_bytes()),
         b't' => out.extend(TOPICS.get(usize::from(input.byte() % 5)).unwrap_or(&STORE).raw().to_be_bytes()),
         // A list of parent topics, or of receivers.
@@ -164,7 +166,7 @@ fn typed(schema: &[u8]) -> [Vec<u8>; 2] {
     [[&[0][..], &topic.to_be_bytes(), &[0, 0, 1], &id.to_be_bytes()].concat(), description]
 }
 
-/// The finalizer of `SplitMix64`, with which a hash is tied to its topic.
+/// The finalizer of `SplitMix64`, with which a hash is tied to its topic, and call numbers to an epoch.
 fn mix(mut value: u64) -> u64 {
     value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -150,7 +150,9 @@ impl Program {
             return Ok(());
         }
         let is_certain = to != To::Any && topic != UNCOUNTED && reached == receivers.len();
-        self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all: to == To::All });
+        // Behind others that wait for the join, it may go to a member that is not known yet.
+        let is_for_all = to == To::All || to == To::Any && self.talk.is_joining();
+        self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all });
         Ok(())
     }
 

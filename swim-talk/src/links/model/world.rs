@@ -401,7 +401,7 @@ impl World {
         let number = u8::try_from(self.messages.len()).expect("a few messages");
         let is_first = self.messages.iter().all(|message| message.from != side);
         let len = if scenario.has_long_message && is_first && side == 0 { LONG } else { 1 };
-        let payload = Payload::new(Header::Ack { call: number.into() }, alloc::vec![number; len].into());
+        let payload = Payload::new(Header::Cancel { call: number.into() }, alloc::vec![number; len].into());
         let now = self.now;
         let queued = self.end(side).with(now, &TalkConfig::default(), |links, cx| {
             links.push(cx, member(1 - side), Lane::Bulk, payload)
@@ -607,7 +607,7 @@ impl World {
         }
         while !self.ends[side].links.received.is_empty() {
             let received = self.end(side).links.received.pop_front().expect("a message");
-            let Header::Ack { call } = received.header else {
+            let Header::Cancel { call } = received.header else {
                 panic!("whole messages: {:?}", received.header)
             };
             let number = call as usize;
