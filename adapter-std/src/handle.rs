@@ -232,7 +232,7 @@ impl<M: Membership> Handle<M> {
     /// The last second of `timeout`, or the second half of a shorter one, is reserved to notify the other members.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub fn leave(&self, timeout: Duration) -> bool {
-        let left = block_on_timeout(timeout, self.owner.inner.leave_within(timeout)).unwrap_or(false);
+        let left = block_on_timeout(timeout, self.owner.inner.leave_by_deadline(timeout)).unwrap_or(false);
         self.shutdown();
         left
     }

@@ -98,6 +98,7 @@ ENDINGS = {
     "  await asyncio.Event().wait()\nasyncio.run(main())",
     "blocking": f"with swim.blocking.{START} as bob:\n {SEND}",
     "blocking, no block": f"bob = swim.blocking.{START}\n{SEND}",
+    "blocking, in a function": f"def main():\n bob = swim.blocking.{START}\n {SEND}\nmain()",
     "blocking, SIGTERM": f"bob = swim.blocking.{START}\n{SEND}\nsignal.raise_signal(15)",
     "blocking, flush": f"bob = swim.blocking.{START}\n{SEND}\nbob.flush(timeout=100)\nos._exit(0)",
 }

@@ -18,6 +18,11 @@ use crate::limits::IoStats;
 use crate::state::{Phase, Shared, State, Version};
 use crate::{Error, sockets};
 
+/// Shortest time for a leave, in which the driver sends the announcement.
+const NOTICE_TIME: Duration = Duration::from_millis(200);
+/// Longest one. The timers of runtimes overflow with `Duration::MAX`.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+
 /// A running machine. It can be cloned, and used by any number of threads and tasks.
 ///
 /// When the last clone is dropped, the machine ends as [`Options::farewell`](crate::Options::farewell) specifies.
@@ -377,9 +382,26 @@ impl<M: Membership> Handle<M> {
 
     /// Like [`leave`](Self::leave), for a program that waits for at most `time`. Requests and messages get all of it,
     /// with or without progress, except for the last second, or the second half of a shorter time. That is reserved to
-    /// notify the other members.
+    /// notify the other members. After `time`, but no earlier than after 0.2 s, the member ends without their confirmation.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub async fn leave_within(&self, time: Duration) -> bool {
+        let leave = self.leave_by_deadline(time);
+        if self.owner.shared.runtime.get().is_none() || self.owner.shared.lock().has_ended() {
+            return leave.await;
+        }
+        if let Ok(left) = self.timeout(time.clamp(NOTICE_TIME, LEAVE_TIME_MAX), leave).await {
+            return left;
+        }
+        self.shutdown().await;
+        self.with(|member, _| {
+            member.node().local().state() == swim_core::State::Left && member.leave_warning().is_none()
+        })
+    }
+
+    /// Like [`leave_within`](Self::leave_within), but waits for the confirmations of other members beyond `time`. For
+    /// callers with their own timer.
+    #[doc(hidden)]
+    pub async fn leave_by_deadline(&self, time: Duration) -> bool {
         let reserved = Duration::from_secs(1).min(time / 2);
         self.leave_by(|member, now| member.leave_within(now, time - reserved)).await
     }

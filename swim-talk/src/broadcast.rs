@@ -129,7 +129,12 @@ impl Broadcasts {
     pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
         let (epoch, last) = self.last;
         let first = (last + 1).saturating_sub(core::mem::take(&mut self.before_join));
-        for payload in self.store.payloads(cx.now, Origin::new(cx.id, epoch), first, last) {
+        let origin = Origin::new(cx.id, epoch);
+        // Members skip what is older than their start, and the seed may have started just now.
+        for number in first..=last {
+            self.store.reset_age(cx.now, origin, number);
+        }
+        for payload in self.store.payloads(cx.now, origin, first, last) {
             send_to_all(cx, &payload);
         }
     }
@@ -472,6 +477,14 @@ impl Store {
         self.all.insert((origin, number), stored);
         self.evict(origin);
         true
+    }
+
+    /// Treats a stored broadcast as sent now.
+    fn reset_age(&mut self, now: Instant, origin: Origin, number: u64) {
+        let Some(stored) = self.all.get_mut(&(origin, number)) else { return };
+        self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
+        stored.expires = now + RETENTION;
+        self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
     }
 
     /// Returns whether another broadcast with a body of this length fits the share of an origin.

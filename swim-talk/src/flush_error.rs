@@ -85,6 +85,9 @@ impl fmt::Display for FlushError {
         }
         match &self.join {
             Some(error) => error.fmt(f),
+            None if self.members.is_empty() => {
+                f.write_str("the join was late or found no receiver, or a subscriber reads too slowly")
+            }
             None => f.write_str("check the receivers, allow more time, or send more slowly"),
         }
     }

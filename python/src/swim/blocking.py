@@ -230,7 +230,7 @@ def _blocking(start: Callable[P, Start]) -> Callable[P, Cluster]:
         running = asyncio.run_coroutine_threadsafe(run(), _event_loop()).result()
         signals.listen(running)
         cluster = Cluster(running)
-        _running.add(cluster)
+        _running.add(running)
         if parent_process() is not None:
             # A worker of `multiprocessing` does not run `atexit`, and often gets a signal while it exits.
             running._is_ending = True
@@ -245,7 +245,8 @@ def _blocking(start: Callable[P, Start]) -> Callable[P, Cluster]:
 member = _blocking(swim.member)
 
 _ends_with = dict[int, Finalize]()
-_running = WeakSet[Cluster]()
+_running = WeakSet[swim.Cluster]()
+"""Not their blocking handles: a member runs on after the program has dropped those."""
 _loops = dict[int, asyncio.AbstractEventLoop]()
 _starting = Lock()
 
@@ -269,5 +270,5 @@ def _leave_in_worker() -> None:
 @atexit.register
 def _leave() -> None:
     for cluster in tuple(_running):
-        if cluster._cluster._process == os.getpid():
-            cluster.leave()
+        if cluster._process == os.getpid():
+            Cluster(cluster).leave()

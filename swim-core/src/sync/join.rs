@@ -270,7 +270,12 @@ impl Sync {
         let longest = cx.config.heal_interval;
         let pause = doubled.min(longest);
         let pause = pause / 2 + cx.rng.duration_up_to(pause / 2);
-        self.join.failed_rounds = self.join.failed_rounds.saturating_add(1);
+        let (pause, failed_rounds) = match self.first_join.time_to_last_attempt(cx) {
+            // A seed that starts in time must not be reported as down. This extra round does not double the pause.
+            Some(time) if time < pause => (time, self.join.failed_rounds.max(1)),
+            _ => (pause, self.join.failed_rounds.saturating_add(1)),
+        };
+        self.join.failed_rounds = failed_rounds;
         self.end_join_round(cx);
         cx.timers.set(Timer::Join, cx.now + pause);
         pause

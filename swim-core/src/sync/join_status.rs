@@ -1,6 +1,6 @@
 //! Whether a node has joined: tells the first member of a cluster from one whose seeds do not respond.
 //!
-//! The status is derived from what the node knows. It has no timer, and changes nothing that the node sends.
+//! The status is derived from what the node knows. It has no timer.
 
 use core::fmt;
 use core::time::Duration;
@@ -13,9 +13,10 @@ use crate::machine::Instant;
 use crate::sync::Sync;
 use crate::transport::exchange::{Phase, Purpose};
 
-/// Time in which a seed must respond. It covers three rounds of attempts in a LAN, and leaves a second to a call with
-/// the default timeout that waits for the join.
+/// Time in which a seed must respond. It leaves a second to a call with the default timeout that waits for the join.
 const JOIN_TIME: Duration = Duration::from_secs(4);
+/// Time before its end at which the seeds are tried once more.
+const LAST_ATTEMPT: Duration = Duration::from_millis(400);
 
 /// Progress of a node's first join.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +74,12 @@ enum Wait {
 impl FirstJoin {
     pub(super) fn on_joined(&mut self) {
         self.wait = Wait::Joined;
+    }
+
+    /// Returns the time until the last attempt before the wait ends, unless that has passed.
+    pub(super) fn time_to_last_attempt(&self, cx: &Context) -> Option<Duration> {
+        let Wait::Until(until) = self.wait else { return None };
+        until.since(cx.now).checked_sub(LAST_ATTEMPT).filter(|time| !time.is_zero())
     }
 }
 

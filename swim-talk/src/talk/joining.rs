@@ -145,6 +145,8 @@ impl Talk {
                 // It is too late to return the error, so a flush reports it.
                 (Err(_), OwnedDest::One(member)) => self.cx.lose(*member, Cargo::Message),
                 (Err(_), _) => self.flushes.on_sent_alone(self.cx.now, 1),
+                // The program was told of one receiver.
+                (Ok((0, _)), _) if !to.dest().is_many() => self.flushes.on_sent_alone(self.cx.now, 1),
                 (Ok(_), _) => {}
             }
             self.early.bytes -= message.size();

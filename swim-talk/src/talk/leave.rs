@@ -17,7 +17,7 @@ use super::Talk;
 use super::flush::Goal;
 use crate::context::Lifecycle;
 
-/// Maximum time for messages. With the 2 s of the node's own leave, that is the grace period of Docker.
+/// Maximum time for messages. That leaves 2 s of Docker's grace period for the node's own leave.
 const SEND_TIME: Duration = Duration::from_secs(8);
 /// Time without a byte from any receiver after which they are given up. A link that hangs is replaced within it.
 const STALL_TIME: Duration = Duration::from_secs(4);

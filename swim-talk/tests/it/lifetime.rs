@@ -8,7 +8,7 @@ use swim_core::{Instant, Machine as _, Member, Membership as _};
 use swim_talk::{
     Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, FlushError, OwnedDest, SendError,
     StoreConfig, StoreError, StoreStatus, StoreWrite, StoresWait, SubscribeOptions, Talk, TalkConfig,
-    WhenFull,
+    TopicId, WhenFull,
 };
 
 use crate::app::{
@@ -286,6 +286,28 @@ fn a_member_calls_itself_while_its_seeds_are_down() {
     run(&mut cluster, ms(5_000));
     assert_eq!(cluster.with(first, |app, _| app.talk.poll_flush(flush)).unwrap(), Some(Ok(())));
     assert_eq!(cluster.app(first).bodies().len(), 1);
+}
+
+#[test]
+fn a_seed_that_starts_within_the_time_for_a_join_gets_an_earlier_broadcast() {
+    for late in (100..3_500).step_by(300) {
+        let (mut cluster, runs) = (Cluster::new(late), Runs::default());
+        cluster.network.set_kernel(Kernel::Linux);
+        let script = script(&mut cluster, &runs);
+        cluster.with(script, |app, now| app.talk.broadcast(now, NEWS, "event".into())).unwrap().unwrap();
+        run(&mut cluster, ms(late));
+        let seed = cluster.add(addr(0), |seed, now| member(0, 1, true, &runs, seed, now));
+        assert_eq!(leave(&mut cluster, script, None).1, None, "seed {late}");
+        assert_eq!(cluster.app(seed).bodies(), ["event"], "seed {late}");
+    }
+}
+
+#[test]
+fn a_message_from_before_the_join_that_finds_no_owner_is_reported() {
+    let (mut cluster, _, runs) = cluster(16, 2);
+    let script = script(&mut cluster, &runs);
+    assert_eq!(cluster.tell(script, Dest::owner("key"), TopicId::new("unknown", "1"), body(1)), Ok(1));
+    assert_eq!(leave(&mut cluster, script, None).1.map(|error| error.unsent), Some(1));
 }
 
 #[test]

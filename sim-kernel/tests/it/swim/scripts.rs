@@ -128,3 +128,31 @@ fn a_member_that_is_its_own_seed_is_the_first_one() {
         sim.host("script", main).join();
     });
 }
+
+#[test]
+fn a_leave_ends_in_its_time_although_no_member_confirms_it() {
+    fn main() -> Result<(), Error> {
+        let (cluster, _) =
+            adapter_smol::talk::member("scripts", "script", Keyring::plain()).join("reader").spawn()?;
+        smol::block_on(async {
+            cluster.joined().await?;
+            cluster.sleep(2 * SECOND).await;
+            let start = Instant::now();
+            assert!(cluster.leave_within(SECOND).await);
+            assert_eq!(start.elapsed().as_millis() / 100, 10);
+            Ok(())
+        })
+    }
+    search(0..1, |sim| {
+        let reader = sim.host("reader", || -> Result<(), Error> {
+            let (_cluster, _) = adapter_std::talk::member("scripts", "reader", Keyring::plain()).spawn()?;
+            sleep(100 * SECOND);
+            Ok(())
+        });
+        sleep(SECOND);
+        let script = sim.host("script", main);
+        sleep(SECOND);
+        reader.power_off();
+        script.join();
+    });
+}
