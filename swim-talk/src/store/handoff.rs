@@ -5,7 +5,7 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use swim_core::{Instant, MemberId};
+use swim_core::{Instant, Member, MemberId};
 
 use crate::calls::CallEvent;
 use crate::context::Context;
@@ -14,6 +14,7 @@ use crate::store::fetch::send;
 use crate::store::replica::Version;
 use crate::store::wire::{Part, Request};
 use crate::store::{Services, StoreView};
+use crate::subscriptions::is_leaving;
 
 /// Pause after the first request to a member, doubled after each further one. Requests share a slow link with the values.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -101,7 +102,7 @@ impl Handoff {
             is_kept
         });
         let local = services.cx.id;
-        for member in services.cx.node.members().filter(StoreView::is_published_by) {
+        for member in services.cx.node.members().filter(keeps_copies) {
             if self.holders.len() >= limit {
                 break;
             }
@@ -112,9 +113,13 @@ impl Handoff {
     }
 }
 
+/// A member that leaves is owed nothing. Otherwise many scripts that end at once would all wait for each other.
+fn keeps_copies(member: &Member<'_>) -> bool {
+    StoreView::is_published_by(member) && !is_leaving(member)
+}
+
 fn is_holder(cx: &Context, member: MemberId) -> bool {
-    cx.is_live(member)
-        && cx.node.member_by_id(member).is_some_and(|member| StoreView::is_published_by(&member))
+    cx.is_live(member) && cx.node.member_by_id(member).is_some_and(|member| keeps_copies(&member))
 }
 
 impl Holder {

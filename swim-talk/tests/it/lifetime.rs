@@ -195,6 +195,22 @@ fn a_flush_waits_until_all_members_have_the_key_values() {
 }
 
 #[test]
+fn a_flush_does_not_wait_for_the_copy_of_a_member_that_leaves() {
+    let (mut cluster, nodes, _) = with_stores(17, 4);
+    // Its leave lasts, because a receiver is paused.
+    cluster.pause(nodes[3]);
+    cluster.tell(nodes[2], Dest::One(id(3)), NEWS, body(1)).unwrap();
+    cluster.with(nodes[2], |app, now| app.talk.leave_within(now, ms(30_000)));
+    run(&mut cluster, ms(1_000));
+    cluster.resume(nodes[3]);
+    cluster.pause(nodes[2]);
+    write(&mut cluster, nodes[0], StoreWrite::new().set("key", "value"));
+    let (time, result) = flush(&mut cluster, nodes[0], ms(3_000));
+    assert_eq!(result, Ok(()));
+    assert!(time < ms(3_000), "{time:?}");
+}
+
+#[test]
 fn what_a_member_does_before_its_join_has_its_effect_after_it() {
     for late in [0, 1_200] {
         let (mut cluster, nodes, runs) = with_stores(10, 3);
