@@ -12,7 +12,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::{Epoch, Instant, MemberId};
+use swim_core::{Epoch, Instant, MemberId, State};
 
 use crate::context::Context;
 use crate::dest::SendError;
@@ -44,7 +44,9 @@ impl Context {
         let can_relay = is_relayed(&payload);
         if can_relay && let Some(relay) = self.relay_to(to, lane) {
             let wrapped = Payload::forward(self.id, 1, &[to], payload.encode());
-            return self.push(relay, lane, wrapped);
+            self.push(relay, lane, wrapped)?;
+            self.on_relayed(to, payload.cargo);
+            return Ok(());
         }
         match self.queue(to, lane, payload) {
             Ok(()) => Ok(()),
@@ -103,7 +105,16 @@ impl Context {
             Some(relay) if relay.until == self.now + RELAY_TIME => relay.member,
             _ => self.choose_relay(to).ok_or(SendError::Unreachable)?,
         };
-        self.push(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))
+        self.push(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))?;
+        self.on_relayed(to, payload.cargo);
+        Ok(())
+    }
+
+    /// The receipt of a relay proves little if indirect probes do not reach the member either. A flush then reports it.
+    fn on_relayed(&mut self, to: MemberId, cargo: Cargo) {
+        if self.node.member_by_id(to).is_some_and(|member| member.state() == State::Suspect) {
+            self.lose(to, cargo);
+        }
     }
 
     /// Returns the relay to a member, unless there is a link to the member itself.
