@@ -128,8 +128,8 @@ impl Talk {
                 store.on_left(&self.cx);
             }
         }
-        if self.cx.lifecycle == Lifecycle::Leaving && leave.next_deadline.is_some_and(|at| at <= self.cx.now)
-        {
+        let is_announcing = self.cx.lifecycle == Lifecycle::Leaving && !self.cx.node.has_left();
+        if is_announcing && leave.next_deadline.is_some_and(|at| at <= self.cx.now) {
             let has_sent = self.send_farewells();
             leave.farewells += 1;
             let repeats = has_sent && leave.farewells < FAREWELLS;
