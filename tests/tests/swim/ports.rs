@@ -30,6 +30,8 @@ fn idle_clients_block_no_command_and_end_no_stream() {
     let mut reader = Client::connect_unix(&socket, None).expect("a node");
     reader.stream("user:deploy").expect("a filter");
     let idle: Vec<_> = (0..CLIENTS).map(|_| UnixStream::connect(&socket)).collect();
+    // A command waits only a few seconds for its greeting. This client has no limit, and is accepted after all others.
+    let _last = Client::connect_unix(&socket, None).expect("a node");
     alice.output("event deploy");
     assert!(matches!(reader.next_record().expect("it is served").1, Record::User { .. }));
     drop(idle);
