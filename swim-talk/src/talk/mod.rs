@@ -66,6 +66,10 @@ pub struct Talk {
     heard_deaths: u64,
 }
 
+// As in earlier releases. Only the conditions of the program lack these traits, and it merely calls those.
+impl core::panic::UnwindSafe for Talk {}
+impl core::panic::RefUnwindSafe for Talk {}
+
 /// Membership.
 impl Talk {
     /// Creates a member that exchanges messages.
