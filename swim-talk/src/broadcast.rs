@@ -1,7 +1,7 @@
 //! Messages to all members, including those that are cut off for up to ten minutes.
 //!
 //! Each member stores the broadcasts of that time, and delivers those of each origin in the order of their numbers. One
-//! that arrives early waits for those before it, for up to twelve seconds.
+//! that arrives early waits for those before it, for up to twelve seconds, and no longer than the store has room for it.
 //!
 //! Anti-entropy: finds broadcasts that a crashed member did not forward, or that were sent beyond a partition.
 //!
@@ -111,6 +111,7 @@ impl Broadcasts {
         };
         let stored = Stored::new(cx.now, header, ids, body);
         self.store.add(cx.now, stored.clone());
+        self.evict(cx, origin);
         if cx.is_joining() {
             self.before_join += 1;
         } else {
@@ -149,6 +150,7 @@ impl Broadcasts {
         let stored = Stored::new(cx.now, header, received.ids.clone(), received.body.clone());
         if self.store.add(cx.now, stored) {
             self.clock = self.clock.max(header.stamp);
+            self.evict(cx, header.origin);
             self.deliver(cx, header.origin);
             self.start_sync(cx);
             let previous = header.number.saturating_sub(1);
@@ -158,9 +160,24 @@ impl Broadcasts {
         }
     }
 
+    /// Removes the oldest broadcasts until the limits are met again, after one of this origin was added.
+    fn evict(&mut self, cx: &mut Context, added: Origin) {
+        while let Some((origin, number)) = self.store.next_to_evict(added) {
+            // Otherwise it would leave a gap that no other store can fill, and those behind it would wait until they
+            // are evicted, too.
+            self.deliver_through(cx, origin, number);
+            self.store.remove(origin, number);
+        }
+    }
+
     /// Delivers the broadcasts of an origin that are next in order.
     fn deliver(&mut self, cx: &mut Context, origin: Origin) {
-        while let Some((stored, missed)) = self.store.next(cx.now, origin) {
+        self.deliver_through(cx, origin, 0);
+    }
+
+    /// Like [`deliver`](Self::deliver), but those up to the number `due` do not wait for missing ones.
+    fn deliver_through(&mut self, cx: &mut Context, origin: Origin, due: u64) {
+        while let Some((stored, missed)) = self.store.next(cx.now, origin, due) {
             let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
             if stored.expires < self.started + RETENTION {
                 inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
@@ -451,7 +468,7 @@ impl Stored {
 
 /// Storage.
 impl Store {
-    /// Stores a broadcast. Returns `false` if it is a duplicate or has expired.
+    /// Stores a broadcast, also beyond the limits. Returns `false` if it is a duplicate or has expired.
     fn add(&mut self, now: Instant, stored: Stored) -> bool {
         let BroadcastHeader { origin, number, before, .. } = stored.header;
         if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
@@ -475,7 +492,6 @@ impl Store {
         self.bytes += stored.size();
         self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
         self.all.insert((origin, number), stored);
-        self.evict(origin);
         true
     }
 
@@ -498,23 +514,21 @@ impl Store {
         self.origins.get(&origin).is_none_or(fits)
     }
 
-    /// Removes the oldest broadcasts, first of this origin, then of all, until the limits are met.
-    fn evict(&mut self, origin: Origin) {
-        let exceeds_share = |progress: &Progress| {
-            progress.count > 1 && (progress.count > COUNT_MAX / SHARES || progress.bytes > BYTES_MAX / SHARES)
-        };
-        while self.origins.get(&origin).is_some_and(exceeds_share) {
-            let Some(oldest) = self.oldest(origin) else { return violated!("counted broadcasts are stored") };
-            self.remove(origin, oldest);
+    /// Returns the oldest broadcast of this origin if that exceeds its share, or the oldest of all if they exceed the
+    /// limits.
+    fn next_to_evict(&self, origin: Origin) -> Option<(Origin, u64)> {
+        let progress = self.origins.get(&origin)?;
+        if progress.count > 1 && (progress.count > COUNT_MAX / SHARES || progress.bytes > BYTES_MAX / SHARES)
+        {
+            return Some((origin, self.oldest(origin)?));
         }
-        while self.all.len() > COUNT_MAX || self.bytes > BYTES_MAX {
-            let oldest = self.deadlines.iter().find_map(|&(_, deadline)| match deadline {
-                StoreDeadline::Expired(origin, number) => Some((origin, number)),
-                StoreDeadline::Missing(_) => None,
-            });
-            let Some((origin, number)) = oldest else { return violated!("each stored broadcast expires") };
-            self.remove(origin, number);
+        if self.all.len() <= COUNT_MAX && self.bytes <= BYTES_MAX {
+            return None;
         }
+        self.deadlines.iter().find_map(|&(_, deadline)| match deadline {
+            StoreDeadline::Expired(origin, number) => Some((origin, number)),
+            StoreDeadline::Missing(_) => None,
+        })
     }
 
     fn remove(&mut self, origin: Origin, number: u64) {
@@ -599,11 +613,12 @@ impl Store {
 
 /// Delivery.
 impl Store {
-    /// Returns the next broadcast of an origin to deliver, and the number of lost ones before it.
-    fn next(&mut self, now: Instant, origin: Origin) -> Option<(Stored, u64)> {
+    /// Returns the next broadcast of an origin to deliver, and the number of lost ones before it. Those up to
+    /// the number `due` do not wait.
+    fn next(&mut self, now: Instant, origin: Origin, due: u64) -> Option<(Stored, u64)> {
         let progress = self.origins.get_mut(&origin)?;
         let (&(_, number), stored) = self.all.range((origin, progress.next)..=(origin, u64::MAX)).next()?;
-        if number > progress.next {
+        if number > progress.next && number > due {
             let until = *progress.waits_until.get_or_insert_with(|| {
                 self.deadlines.insert((now + GAP_TIMEOUT, StoreDeadline::Missing(origin)));
                 now + GAP_TIMEOUT

@@ -1,6 +1,6 @@
 //! Broadcasts.
 
-use sim::{Cluster, Kernel, StreamFaults};
+use sim::{Cluster, Kernel, Link, Rng, Seed, StreamFaults};
 use swim_core::MemberId;
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, Stamp, SubscribeOptions};
 
@@ -208,4 +208,30 @@ fn a_member_learns_how_many_broadcasts_it_has_missed() {
     let missed = Delivery::Missed { from: id(1), topic: NEWS, count: 44 };
     assert_eq!((delivered.len(), &delivered[1].1), (2 + 256, &missed));
     assert_eq!(cluster.app(nodes[3]).bodies()[1], "45");
+}
+
+/// The others evict their oldest broadcasts while the new member fetches them, so these leave gaps that nobody can fill.
+#[test]
+fn a_member_that_joins_while_all_stores_are_full_misses_no_later_broadcast() {
+    const SENDERS: usize = 6;
+    for seed in 200..203 {
+        println!("seed {seed}");
+        let mut rng = Rng::new(Seed::from(seed));
+        let (mut cluster, nodes, runs) = cluster(seed, SENDERS);
+        let slowest = ms(rng.number(20..=400));
+        cluster.network.set_links(Link { latency: ms(1)..=slowest, loss: 0.0 });
+        let pause = ms(rng.number(60..=150));
+        let send = |cluster: &mut Cluster<App>, rounds: usize, body: &'static str| {
+            for _ in 0..rounds {
+                nodes.iter().for_each(|&node| broadcast(cluster, node, body));
+                run(cluster, pause);
+            }
+        };
+        send(&mut cluster, 180, "before");
+        let new = cluster.add(addr(SENDERS), |seed, now| member(SENDERS, 1, true, &runs, seed, now));
+        send(&mut cluster, 250, "after");
+        run(&mut cluster, ms(15_000));
+        let later = received(cluster.app(new)).into_iter().filter(|(_, _, body)| body == "after");
+        assert_eq!(later.count(), SENDERS * 250);
+    }
 }
