@@ -136,6 +136,8 @@ impl<T: Transport> Links<T> {
             lane.carrier = others.find(|(_, link)| link.lane_key() == key).map(|(&other, _)| other);
         }
         match lane.carrier {
+            // A scheduled write counts as use, and would keep an idle link for another minute.
+            Some(_) if lane.is_empty() => {}
             Some(other) => self.schedule_write(other),
             // Rule "nothing at rest".
             None if lane.is_empty() && matches!(lane.dial, DialState::Idle) => drop(self.lanes.remove(key)),
