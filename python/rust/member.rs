@@ -13,7 +13,7 @@ use adapter_std::{
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use swim_driver::{Handle, needs_operator};
+use swim_driver::{Handle, Membership as _, needs_operator};
 
 use crate::error::{error, register};
 use crate::event_loop::{Awaitable, EventLoop, Notifier};
@@ -225,12 +225,19 @@ impl Member {
     /// Leaves the cluster, in at most `seconds` if given. Returns whether all has arrived.
     fn leave(&self, py: Python<'_>, seconds: Option<f64>) -> PyResult<Awaitable> {
         let (handle, time) = (self.handle.get()?.clone(), seconds.map(duration).transpose()?);
+        // Any event loop may take a queued warning, and the program may end before that one has logged it.
+        handle.mute_leave_warning();
         self.event_loop.wait(py, async move {
             Ok(match time {
                 Some(time) => handle.leave_within(time).await,
                 None => handle.leave().await,
             })
         })
+    }
+
+    /// Returns what had not arrived when this member left.
+    fn leave_warning(&self) -> PyResult<Option<String>> {
+        Ok(self.handle.get()?.with(|member, _| member.leave_warning()))
     }
 }
 

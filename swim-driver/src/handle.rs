@@ -406,6 +406,13 @@ impl<M: Membership> Handle<M> {
         self.leave_by(|member, now| member.leave_within(now, time - reserved)).await
     }
 
+    /// Leaves it to the caller to report [`Membership::leave_warning`]. For bindings that have their own log.
+    #[doc(hidden)]
+    pub fn mute_leave_warning(&self) {
+        self.owner.shared.lock().end_warning =
+            Some(|member| unexpected_end(member.node()).map(ToString::to_string));
+    }
+
     async fn leave_by(&self, leave: impl FnOnce(&mut M, Instant)) -> bool {
         self.owner.shared.lock().end_warning.get_or_insert(M::leave_warning);
         self.owner.shared.while_running(leave);

@@ -163,9 +163,7 @@ impl<M: Machine> Driving<M> {
         // The receivers may be members of the same runtime, which no longer respond.
         let is_remote = self.shared.local_addr.as_ip().is_some_and(|addr| !addr.ip().is_loopback());
         let patience = if is_remote { FIRST_INPUT_MAX } else { SILENCE_MAX };
-        let started = monotonic();
-        let previous = SILENCE.take().filter(|silence| started - silence.until < LEAVE_MAX);
-        let mut silence = previous.unwrap_or(Silence { since: started, until: started });
+        let mut silence = Silence::resume(monotonic());
         let mut first_inputs = None;
         while let Some(mut turn) = self.turn(Waker::noop()) {
             turn.poll_sources();
@@ -195,8 +193,7 @@ impl<M: Machine> Driving<M> {
             return;
         }
         let started = monotonic();
-        let previous = SILENCE.take().filter(|silence| started - silence.until < LEAVE_MAX);
-        let mut silence = previous.unwrap_or(Silence { since: started, until: started });
+        let mut silence = Silence::resume(started);
         let mut received = None;
         while let Some(mut turn) = self.turn(Waker::noop()) {
             turn.poll_sources();
@@ -238,6 +235,16 @@ struct Silence {
     until: StdInstant,
 }
 
+impl Silence {
+    /// Continues the silence of the member that has just left on this thread, or starts a new one.
+    fn resume(now: StdInstant) -> Self {
+        match SILENCE.take() {
+            Some(previous) if now - previous.until < LEAVE_MAX => previous,
+            _ => Self { since: now, until: now },
+        }
+    }
+}
+
 thread_local! {
     /// The silence when the last member left on this thread. The members of a runtime end one after the other. If they
     /// only have each other, the first one waits for a response, and the next ones do not wait again.
@@ -252,6 +259,8 @@ impl<M: Machine> Drop for Driving<M> {
             let sender = self.shared.lock().last_sender.take();
             self.deliver();
             self.leave(sender.as_ref());
+            // Under a lock of its own, so that its warning is logged before a task can see the end.
+            self.shared.lock().end();
             self.shared.lock().close();
         }
     }

@@ -334,9 +334,13 @@ class Cluster(Running):
         return await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
 
     async def _leave(self, within: float | None) -> bool:
-        has_arrived = await self._member.leave(self._leave_within if within is None else within)
+        try:
+            has_arrived = await self._member.leave(self._leave_within if within is None else within)
+        finally:
+            if warning := self._member.leave_warning():
+                _log.warning("%s", warning)
         self._has_left = True
-        _notifier().dispatch()  # logs the warning, before the event loop may end
+        _notifier().dispatch()  # logs other warnings, before the event loop may end
         await asyncio.gather(*self._tasks, return_exceptions=True)
         signals.forget(self)
         return has_arrived
