@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use adapter_tokio::talk::{
-    CallError, Dest, SubscribeOptions, Subscription, Talk, Topic, TypedDelivery, WhenFull,
+    CallError, CallOptions, Dest, SubscribeOptions, Subscription, Talk, Topic, TypedDelivery, WhenFull,
 };
 use adapter_tokio::{Key, MemberId, Name};
 use smol::Timer;
@@ -57,6 +57,8 @@ const JOBS_AT_ONCE: usize = 16;
 const PAUSE: Duration = Duration::from_millis(50);
 /// Pause between two calls, and between two broadcasts.
 const LONG_PAUSE: Duration = Duration::from_millis(200);
+/// Timeout of calls without faults. It ends before the test asks for the reports.
+const FAULT_FREE_TIMEOUT: Duration = Duration::from_secs(9);
 
 struct Talker {
     cluster: Handle<Talk>,
@@ -207,8 +209,13 @@ impl Talker {
             smol::spawn(async move {
                 let job = format!("{}.{}.{number}", talker.host, talker.run);
                 let dest = if number.is_multiple_of(2) { Dest::Any } else { Dest::One(id(to)) };
+                // Without faults each call must succeed, however slow the machine is.
+                let options = match phase {
+                    Phase::FaultFree => CallOptions::new().timeout(FAULT_FREE_TIMEOUT),
+                    _ => CallOptions::new(),
+                };
                 println!("called {job}");
-                let outcome = talker.cluster.ask(dest, &JOBS, &job).await;
+                let outcome = talker.cluster.ask_with(dest, &JOBS, &job, options).await;
                 let outcome = match outcome {
                     Ok(()) => "answered".into(),
                     Err(fault) => {
