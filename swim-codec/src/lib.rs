@@ -111,6 +111,7 @@ extern crate alloc;
 
 mod addr;
 mod aead;
+mod channel;
 mod deprecated;
 mod frame;
 mod id;
@@ -129,6 +130,7 @@ mod watch;
 mod wire;
 
 pub use addr::{Addr, AddrRef, InvalidUnixAddr};
+pub use channel::{ChannelMessage, ChannelMessages, ChannelRecord};
 #[expect(deprecated, reason = "former names stay available")]
 pub use deprecated::Met;
 pub use frame::{

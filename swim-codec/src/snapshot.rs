@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::addr::AddrRef;
+use crate::channel::{ChannelMessage, ChannelMessages, ChannelRecord};
 use crate::id::ClusterId;
 use crate::identity::{Proof, Proofs};
 use crate::limits::NAME_MAX;
@@ -98,6 +99,17 @@ impl<'b> SnapshotWriter<'b> {
         proof.write(&mut Writer::new(usize::MAX, self.buf));
     }
 
+    /// Appends the record of a state channel. Earlier releases skip it. Returns `false`, and appends nothing, if a length
+    /// exceeds its [limit](crate::limits).
+    #[must_use]
+    pub fn push_channel(&mut self, record: &ChannelRecord<'_>) -> bool {
+        let is_within_limits = record.is_within_limits();
+        if is_within_limits {
+            record.write(&mut Writer::new(usize::MAX, self.buf));
+        }
+        is_within_limits
+    }
+
     /// Appends the checksum, and leaves the finished snapshot at the end of the buffer.
     pub fn finish(mut self) {
         let sum = checksum(self.buf.get(self.start..).unwrap_or_default());
@@ -162,6 +174,7 @@ impl<'a> Snapshot<'a> {
         }
         // Decode all records once, so that `records` cannot fail later.
         Records::new(records).try_for_each(|record| record.map(drop))?;
+        ChannelMessages::new(records).try_for_each(|message| message.map(drop))?;
         Ok(Self { origin, records })
     }
 
@@ -175,6 +188,14 @@ impl<'a> Snapshot<'a> {
     /// Returns the records, in the order in which they were written. Skips unknown kinds.
     pub fn records(&self) -> impl Iterator<Item = Record<'a>> {
         Records::new(self.records).map_while(Result::ok)
+    }
+
+    /// Returns the records of the state channels.
+    pub fn channels(&self) -> impl Iterator<Item = ChannelRecord<'a>> {
+        ChannelMessages::new(self.records).filter_map(|message| match message {
+            Ok(ChannelMessage::Record(record)) => Some(record),
+            _ => None,
+        })
     }
 
     /// Returns the certificates and bans that the member knew. Their signatures are not verified.

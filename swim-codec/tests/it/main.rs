@@ -1,5 +1,6 @@
 //! Tests of the wire format through the public API.
 
+mod channels;
 mod frames;
 mod golden;
 mod identifiers;
