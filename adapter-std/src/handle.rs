@@ -123,15 +123,26 @@ impl<M: Membership> Handle<M> {
         self.owner.inner.name()
     }
 
-    /// Returns the latest value of a state channel; see [`Node::state`] for how long it stays.
+    /// Returns the value of a state channel. A member learns the channels when it [joins](Self::joined).
     #[must_use]
     pub fn state(&self, channel: &str) -> Option<ChannelState> {
         self.owner.inner.state(channel)
     }
 
-    /// Returns the values of a state channel, beginning with the current one.
+    /// Returns the state channels whose names start with `prefix`, sorted by name.
+    #[must_use]
+    pub fn states(&self, prefix: &str) -> Vec<ChannelState> {
+        self.owner.inner.states(prefix)
+    }
+
+    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed).
     pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
         StateChanges(self.owner.inner.watch_state(channel))
+    }
+
+    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`.
+    pub fn watch_states(&self, prefix: &str) -> StateChanges<M> {
+        StateChanges(self.owner.inner.watch_states(prefix))
     }
 
     /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
@@ -239,13 +250,24 @@ impl<M: Membership> Handle<M> {
 }
 
 impl<M: Membership + SetRegisters> Handle<M> {
-    /// Sets a value that any member may set, and of which all see the latest.
+    /// Sets a value that any member may set, and of which all see the latest. It lasts until the next write, for as long
+    /// as any member runs that has it. [`leave`](Self::leave) waits until another member has it.
     ///
     /// # Errors
     ///
-    /// Those of [`set`](Self::set): the value is the register `state/<channel>` of this member.
+    /// [`Error::Register`] if the name is empty or longer than 58 bytes, if the value is longer than 512 bytes, or if the
+    /// channel is new and the cluster has 1 024. After the end of this member, the same errors as [`set`](Self::set).
     pub fn set_state(&self, channel: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
         self.owner.inner.set_state(channel, value)
+    }
+
+    /// Removes a state channel, also if this member does not know it yet. That is a write like any other.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`set_state`](Self::set_state).
+    pub fn remove_state(&self, channel: &str) -> Result<(), Error> {
+        self.owner.inner.remove_state(channel)
     }
 
     /// Sets a register of this member, which all others can read. Has no effect if it already has this value.
@@ -360,8 +382,8 @@ impl<M: Membership> Iterator for Watch<M> {
     }
 }
 
-/// The values of a state channel. As an iterator, it blocks until the next one, and ends with this member. A slow reader
-/// gets the latest value, and not each one in between.
+/// The writes to state channels. As an iterator, it blocks until the next one, and ends with this member. A slow reader
+/// gets the latest one of each channel, and not each in between.
 #[must_use = "an iterator does nothing unless it is read"]
 pub struct StateChanges<M: Machine = Node>(swim_driver::StateChanges<M>);
 

@@ -11,9 +11,10 @@ use crate::config::Config;
 use crate::event::{Events, Fact};
 use crate::gossip::{FEW, Gossip, Relay, URGENT_MAX, Update};
 use crate::machine::{Instant, StreamId};
+use crate::members::channels::ChannelTable;
 use crate::members::departed::LostAddresses;
 use crate::members::registers::{
-    Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, read_zone,
+    CLOCK, Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, read_zone,
 };
 use crate::members::row::Precedence;
 use crate::members::zones::Zones;
@@ -40,6 +41,7 @@ pub(crate) struct Context {
     pub(crate) ended_by: Option<Fact>,
     pub(crate) table: Table,
     pub(crate) registers: Registers,
+    pub(crate) channels: ChannelTable,
     /// Largest stamp of a register that was written here or received. It is a Lamport clock: a later write has a larger
     /// stamp.
     pub(crate) stamp: u64,
@@ -98,6 +100,7 @@ impl Context {
             ended_by: None,
             table,
             registers: Registers::default(),
+            channels: ChannelTable::default(),
             stamp: 0,
             lost_addresses: LostAddresses::default(),
             gossip: Gossip::default(),
@@ -459,7 +462,8 @@ impl Context {
                 }
                 if *key == *STORE {
                     self.store_changes += 1;
-                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live()) {
+                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live() && *key != *CLOCK)
+                {
                     self.events.push(Fact::Updated { member: row.name.clone(), key, value });
                 }
                 if is_forwarded {

@@ -6,9 +6,11 @@ use alloc::vec::Vec;
 use core::mem;
 use core::num::NonZeroU16;
 
-use swim_codec::{FrameWriter, Message, Proof, State};
+use swim_codec::{ChannelMessage, FrameWriter, Message, Proof, State};
 
 use crate::config::Config;
+use crate::machine::Instant;
+use crate::members::channels::{ChannelTable, RecordIndex};
 use crate::members::containers::Pages;
 use crate::members::registers::{RegisterIndex, Registers, message_of};
 use crate::members::row::claim_of;
@@ -51,6 +53,7 @@ pub(crate) enum Update {
     },
     OwnRegister(RegisterIndex),
     ForeignRegister(RegisterIndex),
+    Channel(RecordIndex),
 }
 
 #[derive(Clone, Copy)]
@@ -59,9 +62,18 @@ enum Kind {
     OwnRegister,
     ForeignRegister,
     Claim,
+    Channel,
 }
 
-const KINDS: [Kind; 3] = [Kind::OwnRegister, Kind::ForeignRegister, Kind::Claim];
+const KINDS: [Kind; 4] = [Kind::OwnRegister, Kind::ForeignRegister, Kind::Claim, Kind::Channel];
+
+/// The content of updates other than claims.
+#[derive(Clone, Copy)]
+pub(crate) struct Contents<'a> {
+    pub(crate) registers: &'a Registers,
+    pub(crate) channels: &'a ChannelTable,
+    pub(crate) now: Instant,
+}
 
 impl Gossip {
     pub(crate) fn is_empty(&self) -> bool {
@@ -89,6 +101,7 @@ impl Gossip {
             Update::ForeignRegister(register) => {
                 self.queues[Kind::ForeignRegister as usize].push(register.get());
             }
+            Update::Channel(record) => self.queues[Kind::Channel as usize].push(record),
         }
     }
 
@@ -124,7 +137,7 @@ impl Gossip {
     pub(crate) fn fill(
         &mut self,
         table: &mut Table,
-        registers: &Registers,
+        Contents { registers, channels, now }: Contents<'_>,
         config: &Config,
         included: Option<MemberIndex>,
         counts: bool,
@@ -135,7 +148,7 @@ impl Gossip {
         }
         let is_small = table.live() <= FEW;
         let all_agree = self.agreements >= AGREEMENTS_MIN && !is_small;
-        let order = [1, 2, 3].map(|turn| (self.first + turn) % KINDS.len());
+        let order = [1, 2, 3, 4].map(|turn| (self.first + turn) % KINDS.len());
         let has_updates = order.map(|kind| self.queues[kind].len() > 0);
         self.first = order[has_updates.iter().position(|&has_updates| has_updates).unwrap_or(0)];
         for (turn, &kind) in order.iter().enumerate().filter(|&(turn, _)| has_updates[turn]) {
@@ -149,6 +162,10 @@ impl Gossip {
                     let register = registers.get(RegisterIndex::new(subject));
                     let message = register.and_then(|register| message_of(register, table));
                     message.map_or(Offer::Known, |message| room.offer(&Message::Register(message)))
+                }),
+                Kind::Channel => queue.fill(limit, |subject| {
+                    let Some(record) = channels.for_gossip(subject, now) else { return Offer::Known };
+                    room.offer_with(|frame| frame.push_channel(&ChannelMessage::Record(record.message(now))))
                 }),
             }
         }
@@ -190,8 +207,12 @@ struct Room<'a, 'b> {
 
 impl Room<'_, '_> {
     fn offer(&mut self, message: &Message<'_>) -> Offer {
+        self.offer_with(|frame| frame.push(message))
+    }
+
+    fn offer_with(&mut self, push: impl FnOnce(&mut FrameWriter<'_>) -> bool) -> Offer {
         let before = self.frame.mark();
-        let fits = self.frame.push(message) && (self.frame.remaining() >= self.reserved || !self.is_used);
+        let fits = push(self.frame) && (self.frame.remaining() >= self.reserved || !self.is_used);
         if !fits {
             self.frame.rollback(before);
         }

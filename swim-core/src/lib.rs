@@ -142,6 +142,7 @@ macro_rules! violated {
 }
 
 mod buggify;
+mod channels;
 mod config;
 mod context;
 mod detector;
@@ -166,8 +167,10 @@ pub use buggify::{SWITCHES, fired};
 pub use config::{Bound, Config, ConfigError, Local};
 pub use event::{Event, Fact, JoinFailure};
 pub use machine::{Instant, Machine, StreamId, StreamInput, Transmit};
+pub use members::channels::{CHANNELS_MAX, Channel};
 pub use members::registers::{
-    IDENTITY, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, ZONE, ZONE_MAX, is_reserved, read_zone,
+    IDENTITY, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, ZONE, ZONE_MAX, is_listed, is_reserved,
+    read_zone,
 };
 pub use members::view::{Member, Members, Peer};
 pub use node::Node;
@@ -180,7 +183,7 @@ pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;
 pub use roster::{Entry, Lost, Roster};
 pub use stats::{DropReason, Histogram, Load, Stats};
-pub use swim_codec::limits::PLAIN_MAX;
+pub use swim_codec::limits::{CHANNEL_NAME_MAX, PLAIN_MAX};
 pub use swim_codec::{
     Addr, Ban, BanOutcome, ClusterId, Coordinate, Document, Epoch, Identity, Incarnation, InvalidDocument,
     InvalidKey, InvalidName, Key, KeyFingerprint, KeyId, Keyring, KeyringError, MemberId, Mode, Name,

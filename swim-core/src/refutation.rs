@@ -12,7 +12,7 @@ use crate::gossip::Relay;
 use crate::limits::RateLimit;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
-use crate::members::registers::Register;
+use crate::members::registers::{Register, channel_of};
 use crate::members::row::{
     Belief, Precedence, Source, follow_stamp, is_implausible_epoch, is_implausible_incarnation,
     is_implausible_stamp,
@@ -262,6 +262,16 @@ impl Refutation {
             return self.raise_epoch_above(cx, forged.epoch);
         }
         let (key, value) = (forged.key.into(), known.and_then(|known| known.value.clone()));
+        if value.is_none() && channel_of(forged.key).is_some() {
+            // A mirror whose tombstone has made room before it was sent. A new stamp would remove the channel.
+            let stamp = forged.stamp.saturating_add(1);
+            cx.stamp = cx.stamp.max(stamp);
+            let tombstone = Register { owner: MemberIndex::LOCAL, key, stamp, value };
+            if cx.merge_register(tombstone, Relay::Forward).is_err() {
+                self.raise_epoch_above(cx, forged.epoch);
+            }
+            return;
+        }
         cx.stamp = cx.stamp.saturating_add(1);
         let register = Register { owner: MemberIndex::LOCAL, key, stamp: cx.stamp, value };
         if cx.merge_register(register, Relay::Forward).is_err() {

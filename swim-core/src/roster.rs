@@ -7,7 +7,7 @@ use core::fmt;
 use swim_codec::Name;
 
 use crate::event::{Event, Fact};
-use crate::members::registers::is_reserved;
+use crate::members::registers::is_listed;
 use crate::members::view::{Member, Peer};
 use crate::node::Node;
 
@@ -167,13 +167,13 @@ impl Entry {
     fn of(member: &Member<'_>) -> Self {
         let registers = member
             .registers()
-            .filter(|(key, _)| !is_reserved(key))
+            .filter(|(key, _)| is_listed(key))
             .map(|(key, value)| (key.into(), value.into()));
         Self { peer: member.to_peer(), registers: registers.collect() }
     }
 
     fn update(&mut self, key: &Arc<str>, value: Option<&Arc<[u8]>>) {
-        match value.filter(|_| !is_reserved(key)) {
+        match value.filter(|_| is_listed(key)) {
             Some(value) => self.registers.insert(key.clone(), value.clone()),
             None => self.registers.remove(key),
         };

@@ -246,6 +246,8 @@ drop_reasons! {
     LoopedBack = "looped back",
     /// A sign that a process has ended, while too many others are being checked. Probes detect that failure.
     TooManyExits = "too many exits",
+    /// A new state channel beyond the limit of this node.
+    TooManyChannels = "too many channels",
 }
 
 // The former names stay the variants: programs import them with `use`, which does not work for constants. In

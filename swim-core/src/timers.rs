@@ -26,6 +26,8 @@ pub(crate) enum Timer {
     Refute,
     /// Pings addresses of lost members.
     LostAddresses,
+    /// Sends unconfirmed writes to state channels over a stream.
+    Handoff,
     /// Timeout of a ping for another member, by its slot.
     Relay(u8),
     /// Timeout of a stream, by its slot.
@@ -42,7 +44,7 @@ pub(crate) enum Timer {
 
 /// Number of timers that exist once.
 const SINGLES: usize = FIRST_RELAY as usize;
-const FIRST_RELAY: u32 = 9;
+const FIRST_RELAY: u32 = 10;
 const FIRST_STREAM: u32 = FIRST_RELAY + 256;
 const FIRST_CONFLICT: u32 = FIRST_STREAM + 256;
 const FIRST_EXIT: u32 = FIRST_CONFLICT + 256;
@@ -62,6 +64,7 @@ impl Timer {
             Self::Heal => 6,
             Self::Refute => 7,
             Self::LostAddresses => 8,
+            Self::Handoff => 9,
             Self::Relay(slot) => FIRST_RELAY + u32::from(slot),
             Self::Stream(slot) => FIRST_STREAM + u32::from(slot),
             Self::Conflict(slot) => FIRST_CONFLICT + u32::from(slot),
@@ -83,6 +86,7 @@ impl Timer {
             6 => Self::Heal,
             7 => Self::Refute,
             8 => Self::LostAddresses,
+            9 => Self::Handoff,
             FIRST_RELAY..FIRST_STREAM => Self::Relay((number - FIRST_RELAY) as u8),
             FIRST_STREAM..FIRST_CONFLICT => Self::Stream((number - FIRST_STREAM) as u8),
             FIRST_CONFLICT..FIRST_EXIT => Self::Conflict((number - FIRST_CONFLICT) as u8),

@@ -10,7 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["members"],
     &["event", "gossip", "timers", "transport"],
     &["context"],
-    &["detector", "refutation", "replay", "sync"],
+    &["channels", "detector", "refutation", "replay", "sync"],
     &["verify"],
     &["node"],
     &["roster"],

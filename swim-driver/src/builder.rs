@@ -352,7 +352,12 @@ impl<S> Builder<S> {
                 // Watches stay open, and the node limits the time of all other streams.
                 let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
                 let options = Options { limits, farewell: Some(Node::leave) };
-                launch.start(node, options, None, run, carry)
+                let deliver = |node: &mut Node, now| {
+                    if node.unconfirmed_channels() > 0 {
+                        node.leave(now);
+                    }
+                };
+                launch.start(node, options, Some(deliver), run, carry)
             }
             #[cfg(feature = "talk")]
             Kind::Talk(run, carry) => {

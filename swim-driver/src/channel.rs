@@ -1,38 +1,51 @@
-//! State channels: values that any member may set, and of which all see the latest.
+//! State channels: values that belong to the cluster. Any member may set them, and all see the latest.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use futures_core::Stream;
-use swim_core::{Machine, Membership, Name, Node, SetRegisters};
+use swim_core::{Channel, Machine, Membership, Name, Node, SetRegisters};
 
 use crate::Error;
-use crate::events::Watch;
 use crate::handle::{Handle, Value};
-use crate::state::Shared;
+use crate::lock::Waiter;
+use crate::state::{Shared, Version};
 
-/// The latest value of a state channel.
+/// The latest write to a state channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChannelState {
-    /// Member that has set it.
+    /// Name of the channel.
+    pub channel: Arc<str>,
+    /// Member that has set or removed it.
     pub writer: Name,
-    /// The value.
+    /// The value; empty after a removal.
     pub value: Value,
+    /// Set if the channel was removed. Only a watch reports that.
+    pub is_removed: bool,
 }
 
 impl ChannelState {
-    fn of(node: &Node, channel: &str) -> Option<Self> {
-        node.state(channel).map(|(writer, value)| Self { writer: writer.name().clone(), value: value.into() })
+    fn of(channel: Channel<'_>) -> Self {
+        let Channel { name, writer, value, .. } = channel;
+        Self { channel: name.into(), writer: writer.clone(), value: value.into(), is_removed: false }
+    }
+
+    fn is_equal_to(&self, channel: Channel<'_>) -> bool {
+        self.writer == *channel.writer && *self.value == *channel.value
     }
 }
 
 /// State channels.
 impl<M: Membership> Handle<M> {
-    /// Sets a value that any member may set. All members see the latest one; of two at the same time, all choose the same.
+    /// Sets a value that any member may set. It lasts until the next write, for as long as any member runs that has it.
+    ///
+    /// It wins over all values that were set before, also if this member has not joined yet. Of writes that could not
+    /// see each other, the later one wins. [`leave`](Self::leave) waits until another member has it.
     ///
     /// ```
     /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
@@ -47,54 +60,141 @@ impl<M: Membership> Handle<M> {
     ///
     /// # Errors
     ///
-    /// Those of [`set`](Self::set): the value is the register `state/<channel>` of this member.
+    /// [`Error::Register`] if the name is empty or longer than 58 bytes, if the value is longer than 512 bytes, or if the
+    /// channel is new and the cluster has 1 024. After the end of this member, the same errors as [`set`](Self::set).
     pub fn set_state(&self, channel: &str, value: impl AsRef<[u8]>) -> Result<(), Error>
     where
         M: SetRegisters,
     {
-        let (key, value) = (format!("state/{channel}"), value.as_ref());
-        self.with(|member, now| {
-            let node = member.node();
-            let is_latest =
-                node.state(channel).is_some_and(|(writer, _)| writer.name() == node.local().name());
-            // Setting the same value again would not make it the latest.
-            if !is_latest && node.local().register(&key) == Some(value) {
-                member.remove(now, &key)?;
-            }
-            Ok(member.set(now, &key, value)?)
-        })
+        self.explain(
+            self.shared().while_running(|member, now| member.set_state(now, channel, value.as_ref())),
+        )
     }
 
-    /// Returns the latest value of a state channel; see [`Node::state`] for how long it stays.
+    /// Removes a state channel, also if this member does not know it yet. That is a write like any other.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`set_state`](Self::set_state).
+    pub fn remove_state(&self, channel: &str) -> Result<(), Error>
+    where
+        M: SetRegisters,
+    {
+        self.explain(self.shared().while_running(|member, now| member.remove_state(now, channel)))
+    }
+
+    /// Returns the value of a state channel. A member learns the channels when it [joins](Self::joined).
     #[must_use]
     pub fn state(&self, channel: &str) -> Option<ChannelState> {
-        self.with_node(|node| ChannelState::of(node, channel))
+        self.with_node(|node| node.channel(channel).map(ChannelState::of))
     }
 
-    /// Returns the values of a state channel, beginning with the current one.
+    /// Returns the state channels whose names start with `prefix`, sorted by name.
+    #[must_use]
+    pub fn states(&self, prefix: &str) -> Vec<ChannelState> {
+        self.with_node(|node| node.channels(prefix).map(ChannelState::of).collect())
+    }
+
+    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed).
     pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
-        StateChanges {
-            shared: Arc::clone(self.shared()),
-            watch: self.watch(),
-            channel: channel.into(),
-            last: None,
-        }
+        StateChanges::new(Arc::clone(self.shared()), Selection::One(channel.into()))
+    }
+
+    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// let mut flags = cluster.watch_states("flag/");
+    /// while let Some(flag) = flags.next().await {
+    ///     match flag.is_removed {
+    ///         true => println!("{} is gone", flag.channel),
+    ///         false => println!("{} = {}", flag.channel, flag.value),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn watch_states(&self, prefix: &str) -> StateChanges<M> {
+        StateChanges::new(Arc::clone(self.shared()), Selection::Prefix(prefix.into()))
     }
 }
 
-/// The values of a state channel, as a stream. A slow reader gets the latest one, and not each value in between.
+/// The writes to state channels, as a stream. A slow reader gets the latest one of each channel, and not each in between.
 #[must_use = "a stream does nothing unless it is read"]
 pub struct StateChanges<M: Machine = Node> {
     shared: Arc<Shared<M>>,
-    watch: Watch<M>,
-    channel: String,
-    last: Option<ChannelState>,
+    watcher: Waiter<Version<M>>,
+    selection: Selection,
+    /// The values that the reader has.
+    read: BTreeMap<Arc<str>, ChannelState>,
+    /// Version of the channels at the last comparison with these.
+    compared: Option<u64>,
+    /// Channels that differed then. All get their turn before the next comparison, so a busy one hides no other.
+    changed: VecDeque<Arc<str>>,
+}
+
+#[derive(Debug)]
+enum Selection {
+    One(String),
+    Prefix(String),
 }
 
 impl<M: Membership> StateChanges<M> {
-    /// Returns the next value; `None` when this member has ended. Dropping the future loses nothing.
+    fn new(shared: Arc<Shared<M>>, selection: Selection) -> Self {
+        let watcher = shared.lock().watchers.register();
+        Self { shared, watcher, selection, read: BTreeMap::new(), compared: None, changed: VecDeque::new() }
+    }
+
+    /// Returns the next write; `None` when this member has ended. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<ChannelState> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    fn next_change(&mut self, node: &Node) -> Option<ChannelState> {
+        loop {
+            while let Some(name) = self.changed.pop_front() {
+                if let Some(change) = self.take_change(node, name) {
+                    return Some(change);
+                }
+            }
+            if self.compared.replace(node.channels_version()) == Some(node.channels_version()) {
+                return None;
+            }
+            self.compare(node);
+        }
+    }
+
+    fn compare(&mut self, node: &Node) {
+        match &self.selection {
+            Selection::One(name) => self.changed.push_back(name.as_str().into()),
+            Selection::Prefix(prefix) => {
+                let is_read =
+                    |now: &Channel<'_>| self.read.get(now.name).is_some_and(|read| read.is_equal_to(*now));
+                let set = node.channels(prefix).filter(|now| !is_read(now)).map(|now| now.name.into());
+                let removed = self.read.keys().filter(|name| node.channel(name).is_none()).cloned();
+                self.changed.extend(set.chain(removed));
+            }
+        }
+    }
+
+    /// Returns the latest write to a channel, unless the reader has it.
+    fn take_change(&mut self, node: &Node, name: Arc<str>) -> Option<ChannelState> {
+        let Some(now) = node.channel(&name) else {
+            let last = self.read.remove(&name)?;
+            let writer = node.channel_remover(&name).cloned().unwrap_or(last.writer);
+            return Some(ChannelState {
+                channel: name,
+                writer,
+                value: Value::from(&[][..]),
+                is_removed: true,
+            });
+        };
+        if self.read.get(&name).is_some_and(|read| read.is_equal_to(now)) {
+            return None;
+        }
+        let state = ChannelState::of(now);
+        self.read.insert(name, state.clone());
+        Some(state)
     }
 }
 
@@ -102,19 +202,21 @@ impl<M: Membership> Stream for StateChanges<M> {
     type Item = ChannelState;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<ChannelState>> {
-        while ready!(self.watch.poll_shared(cx)).is_some() {
-            let state = ChannelState::of(self.shared.lock().machine.node(), &self.channel);
-            if state.is_some() && state != self.last {
-                self.last.clone_from(&state);
-                return Poll::Ready(state);
-            }
+        let shared = Arc::clone(&self.shared);
+        let mut state = shared.lock();
+        let change = self.next_change(state.machine.node());
+        if change.is_some() || state.has_ended() {
+            return Poll::Ready(change);
         }
-        Poll::Ready(None)
+        let current = |member: &M| member.node().channels_version();
+        let version = Version { current, seen: current(&state.machine) };
+        state.deferred.drop_wakers(self.watcher.wait(version, cx.waker()));
+        Poll::Pending
     }
 }
 
 impl<M: Machine> fmt::Debug for StateChanges<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StateChanges").field("channel", &self.channel).finish_non_exhaustive()
+        f.debug_struct("StateChanges").field("selection", &self.selection).finish_non_exhaustive()
     }
 }

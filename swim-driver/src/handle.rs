@@ -370,7 +370,7 @@ impl<M: Membership> Handle<M> {
 
     /// Leaves the cluster, and waits until the driver has stopped. A member that exchanges messages first completes the
     /// requests in progress, for up to 1 s, and waits until all that it has sent or written has arrived: as long as bytes
-    /// make progress, and for up to 8 s.
+    /// make progress, and for up to 8 s. Any member waits until another one has its writes to state channels.
     ///
     /// Returns whether all has arrived, and the node has ended by itself: after others have confirmed that it left, or
     /// after its [`leave_timeout`](swim_core::Config::leave_timeout). [`Node::leave_confirmations`] distinguishes the
@@ -509,7 +509,7 @@ impl<M: Membership + SetRegisters> Handle<M> {
 
     /// Replaces [`RegisterError::Leaving`] by the reason if the member has ended unexpectedly. `result` is `None` if it
     /// had ended before the call.
-    fn explain(&self, result: Option<Result<(), RegisterError>>) -> Result<(), Error> {
+    pub(crate) fn explain(&self, result: Option<Result<(), RegisterError>>) -> Result<(), Error> {
         match result.unwrap_or(Err(RegisterError::Leaving)) {
             Err(RegisterError::Leaving) => Err(self
                 .with_node(|node| unexpected_end(node).cloned())
@@ -531,7 +531,7 @@ impl<M: Membership> Handle<M> {
     pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
         self.with(|node, _| {
             let Some(member) = live_member(node, member) else { return Vec::new() };
-            let registers = member.registers().filter(|(key, _)| !swim_core::is_reserved(key));
+            let registers = member.registers().filter(|(key, _)| swim_core::is_listed(key));
             registers.map(|(key, value)| (key.into(), value.into())).collect()
         })
     }

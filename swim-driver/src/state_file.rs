@@ -309,24 +309,26 @@ fn is_internal(key: &str) -> bool {
     is_reserved(key) || [ZONE, IDENTITY, "swim/version"].contains(&key)
 }
 
-/// The addresses of the members, the own registers and the number of bans. Without them the next start may fail to
-/// join, raise alarms, or admit a banned member.
-type Important = (Vec<Addr>, Vec<(String, Vec<u8>)>, usize);
+/// The addresses of the members, the own registers, the number of bans and the version of the state channels. Without
+/// them the next start may fail to join, raise alarms, admit a banned member, or lose a value.
+type Important = (Vec<Addr>, Vec<(String, Vec<u8>)>, usize, u64);
 
 fn important(node: &Node) -> Important {
     let mut addrs: Vec<_> = node.members().map(|member| member.addr()).collect();
     addrs.sort_unstable();
     let local = node.local();
     let registers = local.registers().filter(|(key, _)| !is_internal(key));
-    (addrs, registers.map(|(key, value)| (key.into(), value.into())).collect(), node.keyring().bans().count())
+    let registers = registers.map(|(key, value)| (key.into(), value.into())).collect();
+    (addrs, registers, node.keyring().bans().count(), node.channels_version())
 }
 
 fn has_important_change(node: &Node, (version, saved): &mut (u64, Important)) -> bool {
     // The version makes this cheap while the cluster is quiet.
-    mem::replace(version, node.version()) != *version && mem::replace(saved, important(node)) != *saved
+    let current = node.version() + node.channels_version();
+    mem::replace(version, current) != current && mem::replace(saved, important(node)) != *saved
 }
 
-/// Copies the records that are to be kept, and all proofs.
+/// Copies the records that are to be kept, and all proofs and state channels.
 pub fn copy_snapshot(
     snapshot: &Snapshot<'_>,
     origin: &Origin<'_>,
@@ -338,6 +340,9 @@ pub fn copy_snapshot(
         let _is_within_limits = writer.push(&record);
     }
     snapshot.proofs().for_each(|proof| writer.push_proof(&proof));
+    for record in snapshot.channels() {
+        let _is_within_limits = writer.push_channel(&record);
+    }
     writer.finish();
     Some(copy)
 }

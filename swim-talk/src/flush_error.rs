@@ -8,7 +8,7 @@ use swim_core::{JoinError, MemberId, Name};
 /// Maximum number of members that the text names.
 const NAMED_MAX: usize = 5;
 
-/// Messages or key-values of this member are not known to have arrived.
+/// Messages or writes of this member are not known to have arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FlushError {
@@ -16,6 +16,8 @@ pub struct FlushError {
     pub members: Vec<Unconfirmed>,
     /// Number of messages that were sent to no other member: before the join, or behind backpressure since then.
     pub unsent: u64,
+    /// Number of state channels whose last write no other member has confirmed.
+    pub channels: usize,
     /// Set if this member has not joined.
     pub join: Option<JoinError>,
 }
@@ -78,14 +80,17 @@ impl fmt::Display for FlushError {
                 Messages(self.count())
             )?;
         }
+        if self.channels > 0 {
+            write!(f, "no member has confirmed the last write to {} of the state channels; ", self.channels)?;
+        }
         if self.unsent > 0 {
             write!(f, "{} reached no other member; ", Messages(self.unsent))?;
-        } else if self.members.is_empty() {
+        } else if self.members.is_empty() && self.channels == 0 {
             f.write_str("the key-values reached no other member; ")?;
         }
         match &self.join {
             Some(error) => error.fmt(f),
-            None if self.members.is_empty() => {
+            None if self.members.is_empty() && self.channels == 0 => {
                 f.write_str("the join was late or found no receiver, or a subscriber reads too slowly")
             }
             None => f.write_str("check the receivers, allow more time, or send more slowly"),

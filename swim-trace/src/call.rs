@@ -3,12 +3,13 @@
 
 use std::fmt::{self, Write as _};
 use std::hash::Hasher as _;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 use swim_core::{
-    Addr, Ban, Event, Instant, JournalInput, KeyId, Machine as _, MemberId, Node, StreamId, StreamInput,
-    Transmit,
+    Addr, Ban, Event, Instant, JournalInput, KeyId, Machine as _, MemberId, Node, SeedList, StreamId,
+    StreamInput, Transmit,
 };
 
 use crate::encoding::{self, Listed, Named, StreamEncoding};
@@ -70,6 +71,19 @@ pub(crate) enum Kind<'a> {
     // Since format 6.
     WatchExits,
     Refusal(#[serde(with = "StreamEncoding")] StreamId),
+    // Since format 7.
+    SeedsPending,
+    SeedsWithSelf,
+    SeedsOnlySelf,
+    SetState {
+        channel: &'a str,
+        #[serde(serialize_with = "encoding::bytes")]
+        value: &'a [u8],
+    },
+    RemoveState {
+        channel: &'a str,
+    },
+    LeaveWithin(Duration),
 }
 
 impl<'a> Kind<'a> {
@@ -96,6 +110,12 @@ impl<'a> Kind<'a> {
             JournalInput::Advertise(addr) => Self::Advertise(addr.clone()),
             JournalInput::WatchExits => Self::WatchExits,
             JournalInput::Refusal(stream) => Self::Refusal(stream),
+            JournalInput::DescribeSeeds(SeedList::Pending) => Self::SeedsPending,
+            JournalInput::DescribeSeeds(SeedList::WithSelf) => Self::SeedsWithSelf,
+            JournalInput::DescribeSeeds(SeedList::OnlySelf) => Self::SeedsOnlySelf,
+            JournalInput::WriteState { channel, value: Some(value) } => Self::SetState { channel, value },
+            JournalInput::WriteState { channel, value: None } => Self::RemoveState { channel },
+            JournalInput::LeaveWithin(time) => Self::LeaveWithin(time),
             _ => return None,
         })
     }
@@ -180,6 +200,12 @@ impl Call<'_> {
             Kind::Advertise(addr) => drop(node.advertise(now, addr)),
             Kind::WatchExits => node.watch_exits(),
             Kind::Refusal(stream) => node.handle_refusal(now, *stream),
+            Kind::SeedsPending => node.describe_seeds(now, SeedList::Pending),
+            Kind::SeedsWithSelf => node.describe_seeds(now, SeedList::WithSelf),
+            Kind::SeedsOnlySelf => node.describe_seeds(now, SeedList::OnlySelf),
+            Kind::SetState { channel, value } => drop(node.set_state(now, channel, value)),
+            Kind::RemoveState { channel } => drop(node.remove_state(now, channel)),
+            Kind::LeaveWithin(time) => node.leave_within(now, *time),
         }
         Ok(())
     }
@@ -220,6 +246,14 @@ impl fmt::Display for Call<'_> {
             Kind::Advertise(addr) => write!(f, "the command to advertise {addr}"),
             Kind::WatchExits => f.write_str("the command to watch for exits"),
             Kind::Refusal(stream) => write!(f, "{}: refused", Stream(*stream)),
+            Kind::SeedsPending => f.write_str("the names of the seeds are being resolved"),
+            Kind::SeedsWithSelf => f.write_str("the node is one of its seeds"),
+            Kind::SeedsOnlySelf => f.write_str("the node is its only seed"),
+            Kind::SetState { channel, value } => {
+                write!(f, "the command to set the state channel {channel} to {} bytes", value.len())
+            }
+            Kind::RemoveState { channel } => write!(f, "the command to remove the state channel {channel}"),
+            Kind::LeaveWithin(time) => write!(f, "the command to leave within {time:?}"),
         }
     }
 }

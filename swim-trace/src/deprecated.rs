@@ -158,6 +158,14 @@ impl SetRegisters for Recorder {
     fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
         Self::remove(self, now, key)
     }
+
+    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
+        self.node.set_state(now, channel, value)
+    }
+
+    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
+        self.node.remove_state(now, channel)
+    }
 }
 
 impl fmt::Debug for Recorder {

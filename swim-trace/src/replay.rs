@@ -8,7 +8,9 @@ use swim_core::{Addr, Config, Event, Identity, Instant, Key, Machine as _, Node,
 use crate::call::{Call, Output};
 use crate::encoding::{Named, Positional};
 use crate::initial_state::{Header, Secrets};
-use crate::record::{MAGIC, MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_PREFIX, Record, VERSION};
+use crate::record::{
+    MAGIC, MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC_PREFIX, Record, VERSION,
+};
 
 /// A trace written by [`record`](crate::record).
 #[derive(Clone, Debug)]
@@ -72,7 +74,9 @@ impl<'a> Trace<'a> {
     ///
     /// [`TraceError`], if the trace cannot be replayed at all.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, TraceError> {
-        if ![MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC].iter().any(|magic| bytes.starts_with(magic))
+        if ![MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC]
+            .iter()
+            .any(|magic| bytes.starts_with(magic))
         {
             return Err(if Self::recognise(bytes) { TraceError::OtherFormat } else { TraceError::NoTrace });
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Epoch, Event, Instant, Key, Keyring, Local, Machine, Name, Node,
-    OperatorKey, StreamId, StreamInput, Transmit,
+    OperatorKey, SeedList, StreamId, StreamInput, Transmit,
 };
 use swim_trace::{
     Ending, InitialState, RecordError, Recording, ReplayError, Replayed, Seen, Stopped, Trace, TraceError,
@@ -134,6 +134,8 @@ fn other_end(stream: StreamId) -> StreamId {
 fn recorded(file: &Path) {
     let mut pair = Pair::start(file, NO_LIMIT);
     let now = pair.now;
+    pair.node.describe_seeds(now, SeedList::Pending);
+    pair.node.set_state(now, "mode", b"early").expect("a channel");
     pair.node.join(now, &[addr(2)]);
     pair.other.join(now, &[addr(1)]);
     pair.node.set(now, "role", b"web").expect("a register");
@@ -144,6 +146,8 @@ fn recorded(file: &Path) {
     pair.node.set_keyring(Keyring::sealed(key()));
     pair.run(100);
     assert_eq!(names(&pair.node), ["alice", "bob"]);
+    pair.node.remove_state(pair.now, "mode").expect("a channel");
+    pair.node.leave_within(pair.now, Duration::from_secs(1));
     pair.node.leave(pair.now);
     pair.run(50);
     assert!(pair.node.has_left());
@@ -451,6 +455,7 @@ fn traces_are_distinguished_from_other_files() {
         b"swim trace 4\n",
         b"swim trace 5\n",
         b"swim trace 6\n",
+        b"swim trace 7\n",
     ] {
         assert_eq!(Trace::parse(torn).err(), Some(TraceError::Header { version: None }));
     }
@@ -459,7 +464,7 @@ fn traces_are_distinguished_from_other_files() {
 
 #[test]
 fn a_trace_of_a_newer_format_is_rejected_with_a_hint_to_use_a_newer_version() {
-    let refused = Trace::parse(b"swim trace 7\n...").expect_err("no release writes it yet");
+    let refused = Trace::parse(b"swim trace 8\n...").expect_err("no release writes it yet");
     assert_eq!(refused, TraceError::OtherFormat);
     let text = refused.to_string();
     assert!(text.contains("newer") && !text.contains('\n'), "{text}");
@@ -489,4 +494,28 @@ fn a_trace_contains_the_events_after_the_last_input() {
     let count = |_: Instant, seen: &Seen<'_>| events += usize::from(matches!(seen, Seen::Event(_)));
     trace.replay(&[key()], count).expect("all keys are there");
     assert!(polled > 0 && events == polled, "{events} of {polled}");
+}
+
+/// The last attempt of a join depends on the time at which the driver has begun to resolve the seeds.
+#[test]
+fn the_replay_of_a_node_whose_seeds_have_names_and_are_down_does_not_diverge() {
+    let scratch = Scratch::new();
+    let (mut node, _recording) = record(&scratch.file(), NO_LIMIT, &initial("alice", 1)).expect("a node");
+    node.describe_seeds(node.now(), SeedList::Pending);
+    for step in 1..100 {
+        let now = Instant::ZERO + Duration::from_millis(100) * step;
+        if step == 3 {
+            node.join(now, &[addr(2)]);
+        }
+        node.handle_timeout(now);
+        while let Some(transmit) = node.poll_transmit(&mut Vec::new()) {
+            if let Transmit::Connect { stream, .. } = transmit {
+                node.handle_stream(now, stream, StreamInput::Failed);
+            }
+        }
+    }
+    drop(node);
+    let bytes = fs::read(scratch.file()).expect("a trace");
+    let replayed = Trace::parse(&bytes).expect("a trace").replay(&[key()], |_, _| {});
+    assert!(replayed.is_ok(), "{:?}", replayed.err());
 }

@@ -20,6 +20,7 @@ use crate::members::zones::{Moved, ZoneIndex, Zones};
 use crate::rng::Rng;
 
 pub(crate) mod buckets;
+pub(crate) mod channels;
 pub(crate) mod containers;
 pub(crate) mod coordinate;
 pub(crate) mod departed;

@@ -4,8 +4,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
-use swim_codec::limits::{REGISTER_KEY_MAX, REGISTER_VALUE_MAX};
+use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_KEY_MAX, REGISTER_VALUE_MAX};
 
+use crate::members::channels::CHANNELS_MAX;
 use crate::members::containers::Slab;
 use crate::members::{MemberIndex, Table};
 
@@ -60,7 +61,7 @@ impl Register {
     }
 
     /// Size of key and value, in bytes.
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
     }
 }
@@ -215,7 +216,7 @@ impl Sizes {
     }
 }
 
-/// Error of a write to a register. Nothing has changed.
+/// Error of a write to a register or a state channel. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RegisterError {
@@ -240,6 +241,14 @@ pub enum RegisterError {
     Reserved,
     /// The member has reached the limit of 504 topics.
     TooManyTopics,
+    /// The name of a state channel is empty, or longer than [`CHANNEL_NAME_MAX`] bytes.
+    InvalidChannel {
+        /// Length in bytes.
+        len: usize,
+    },
+    /// The cluster has [`CHANNELS_MAX`] state channels, or four times as many with those that were removed within
+    /// [`tombstone`](crate::Config::tombstone). Channels that have a value can still be written.
+    TooManyChannels,
 }
 
 /// Checks the lengths of a key and a value.
@@ -268,6 +277,18 @@ impl fmt::Display for RegisterError {
             ),
             Self::Leaving => write!(f, "the node is leaving"),
             Self::Reserved => write!(f, "this key is for the protocol itself: choose another one"),
+            Self::InvalidChannel { len } => {
+                write!(
+                    f,
+                    "the name of a state channel must have 1 to {CHANNEL_NAME_MAX} bytes, this one has {len}"
+                )
+            }
+            Self::TooManyChannels => write!(
+                f,
+                "a cluster has at most {CHANNELS_MAX} state channels, and {} with the recently removed ones: reuse a \
+                 name, or use key-values",
+                4 * CHANNELS_MAX
+            ),
             Self::TooManyTopics => write!(
                 f,
                 "a member reads and serves at most 504 topics: a name that ends in / stands for all topics below it"
@@ -287,6 +308,22 @@ pub(crate) const STORE: &str = "talk/store";
 pub fn is_reserved(key: &str) -> bool {
     let number = key.strip_prefix(TOPICS).unwrap_or_default();
     key == STORE || !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// The register whose stamp tells members of earlier releases how far the clock of state channels has run. It never has a
+/// value, and its changes are no events. The key is a reserved one, which those members do not show either.
+pub(crate) const CLOCK: &str = "talk/99";
+
+/// Returns the state channel that a register stands for.
+pub(crate) fn channel_of(key: &str) -> Option<&str> {
+    key.strip_prefix("state/").filter(|channel| !channel.is_empty())
+}
+
+/// Returns whether lists of a member's registers show this key. They omit [reserved](is_reserved) ones, and those that
+/// carry state channels to members of earlier releases.
+#[must_use]
+pub fn is_listed(key: &str) -> bool {
+    !is_reserved(key) && channel_of(key).is_none()
 }
 
 /// Returns the number of topics in a register for messaging.

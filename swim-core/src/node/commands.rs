@@ -1,11 +1,14 @@
 //! Commands of the application, the traits through which adapters call them, and journals, which record them with all
 //! other calls of a node.
 
+use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 
+use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
+use crate::channels::{has_reserved_stamp, make_room};
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
 use crate::event::{Event, JoinFailure};
@@ -14,6 +17,7 @@ use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
 use crate::members::registers::{Register, RegisterError, validate};
 use crate::node::Node;
+use crate::node::leave::HANDOFF_TIME;
 use crate::node::metrics::Metrics;
 use crate::sync::join_status::{JoinError, JoinStatus, SeedList};
 use crate::sync::seed_timeout;
@@ -58,9 +62,10 @@ impl Node {
         self.sync.join_error()
     }
 
-    /// Tells the node about seeds that the driver finds by name, or knows to be this node under another address. It
-    /// affects only [`join_status`](Self::join_status).
+    /// Tells the node about seeds that the driver finds by name, or knows to be this node under another address. That
+    /// decides whether the node [waits for a join](Self::join_status).
     pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        self.record(now, &JournalInput::DescribeSeeds(seeds));
         self.sync.describe_seeds(&self.cx, now, seeds);
     }
 
@@ -70,10 +75,27 @@ impl Node {
     /// [`leave_confirmations`](Self::leave_confirmations)), and at the latest after
     /// [`leave_timeout`](Config::leave_timeout), or twice that time if the driver is so late that nothing was sent.
     /// Then the node has ended, and [`poll_timeout`](Machine::poll_timeout) returns `None`.
+    ///
+    /// Before all that, a node with [unconfirmed writes](Self::unconfirmed_channels) to state channels waits for up to
+    /// 5 s until another member has them.
     pub fn leave(&mut self, now: Instant) {
         self.record(now, &JournalInput::Leave);
         self.advance(now);
-        self.start_leaving();
+        // A leave that has begun keeps its time.
+        if !self.is_handing_off() {
+            self.leave_after_handoff(HANDOFF_TIME);
+        }
+    }
+
+    /// Leaves like [`leave`](Self::leave), but waits for this time until another member has its writes to state channels.
+    /// It shortens a wait that has begun.
+    pub fn leave_within(&mut self, now: Instant, time: Duration) {
+        if self.unconfirmed_channels() == 0 {
+            return self.leave(now);
+        }
+        self.record(now, &JournalInput::LeaveWithin(time));
+        self.advance(now);
+        self.leave_after_handoff(time);
     }
 
     /// Sets a register of this node, which every member can read. Nothing is sent if it has this value already.
@@ -107,18 +129,32 @@ impl Node {
     ) -> Result<(), RegisterError> {
         self.advance(now);
         validate(key, value)?;
-        if self.cx.lifecycle != Lifecycle::Running {
-            return Err(RegisterError::Leaving);
-        }
+        self.check_writable()?;
         if value.is_some() && self.local().register(key) == value {
             return Ok(());
         }
         let stamp = self.cx.stamp.saturating_add(1);
-        let register =
+        let mut register =
             Register { owner: MemberIndex::LOCAL, key: key.into(), stamp, value: value.map(Into::into) };
-        self.cx.merge_register(register, Relay::Forward)?;
-        self.cx.stamp = stamp;
+        if has_reserved_stamp(&register) {
+            register.stamp += 1;
+        }
+        while let Err(error) = self.cx.merge_register(register.clone(), Relay::Forward) {
+            if !make_room(&mut self.cx, &register) {
+                return Err(error);
+            }
+        }
+        self.cx.stamp = register.stamp;
+        self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, key, Relay::Forward);
         Ok(())
+    }
+
+    pub(super) fn check_writable(&self) -> Result<(), RegisterError> {
+        if self.cx.lifecycle == Lifecycle::Running && !self.is_handing_off() {
+            Ok(())
+        } else {
+            Err(RegisterError::Leaving)
+        }
     }
 }
 
@@ -226,6 +262,9 @@ pub enum JournalInput<'a> {
     Advertise(&'a Addr),
     WatchExits,
     Refusal(StreamId),
+    DescribeSeeds(SeedList),
+    WriteState { channel: &'a str, value: Option<&'a [u8]> },
+    LeaveWithin(Duration),
 }
 
 /// A machine that is a member of a cluster: a [`Node`], or a machine around a node.
@@ -245,13 +284,13 @@ pub trait Membership: Machine<Event = Event> {
     fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
         let _: (Instant, SeedList) = (now, seeds);
     }
-    /// Returns whether the machine leaves, and still waits until its messages have arrived.
+    /// Returns whether the machine leaves, and still waits until its messages and writes have arrived.
     fn is_delivering(&self) -> bool {
-        false
+        self.node().is_handing_off()
     }
-    /// Returns a line that says which messages have not arrived, if the machine has left without them.
+    /// Returns a line that says which messages or writes have not arrived, if the machine has left without them.
     fn leave_warning(&self) -> Option<String> {
-        None
+        self.node().handoff_warning()
     }
     /// [`Node::ban`]. The default implementation rejects all bans.
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
@@ -279,6 +318,22 @@ pub trait SetRegisters {
     fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError>;
     /// [`Node::remove`].
     fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError>;
+    /// [`Node::set_state`]. The default implementation sets the register `state/<channel>`, as earlier releases do. That
+    /// write takes room from other registers, and wins only over the values that the node knows.
+    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
+        let key = format!("state/{channel}");
+        if value.len() <= REGISTER_VALUE_MAX {
+            // A register that has this value already would not be written.
+            self.remove(now, &key)?;
+        }
+        self.set(now, &key, value)
+    }
+    /// [`Node::remove_state`]. The default implementation sets and removes the register `state/<channel>`.
+    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
+        let key = format!("state/{channel}");
+        self.set(now, &key, b"")?;
+        self.remove(now, &key)
+    }
 }
 
 impl Membership for Node {
@@ -292,6 +347,10 @@ impl Membership for Node {
 
     fn leave(&mut self, now: Instant) {
         Self::leave(self, now);
+    }
+
+    fn leave_within(&mut self, now: Instant, time: Duration) {
+        Self::leave_within(self, now, time);
     }
 
     fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
@@ -314,5 +373,13 @@ impl SetRegisters for Node {
 
     fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
         Self::remove(self, now, key)
+    }
+
+    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
+        Self::set_state(self, now, channel, value)
+    }
+
+    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
+        Self::remove_state(self, now, channel)
     }
 }

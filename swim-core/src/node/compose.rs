@@ -4,18 +4,21 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use swim_codec::{
-    Ack, Addr, Buckets, Claim, Digest, Echo, Fingerprint, FrameWriter, Header, Keyring, LinkOpen, Message,
-    Nack, Nonce, Ping, PingReq, Proof, State, WatchMessage,
+    Ack, Addr, Buckets, ChannelMessage, Claim, Digest, Echo, Fingerprint, FrameWriter, Header, Keyring,
+    LinkOpen, Message, Nack, Nonce, Ping, PingReq, Proof, State, WatchMessage,
 };
 
+use crate::channels::Channels;
 use crate::context::{Context, Lifecycle, all_bans, own_certificate};
+use crate::gossip::Contents;
 use crate::machine::{StreamId, Transmit};
+use crate::members::channels::RecordIndex;
 use crate::members::registers::message_of;
 use crate::members::row::{Belief, claim_of};
 use crate::members::{MemberIndex, Table};
 use crate::node::Node;
 use crate::stats::add;
-use crate::transport::exchange::{WRITE_CAPACITY, WRITE_MAX};
+use crate::transport::exchange::{AboutChannels, WRITE_CAPACITY, WRITE_MAX};
 use crate::transport::{Outgoing, Piggyback, PingPurpose, Query, Recipient, Transfer, write_records};
 
 /// Key that seals a datagram, if members have identities. Without identities, it is always the cluster key.
@@ -91,8 +94,9 @@ impl Node {
             Outgoing::Ack { to, nonce, request_len } => {
                 let fingerprint = Fingerprint::from_u64(self.cx.fingerprint_for(to.id));
                 let (piggyback, ack) = (self.cx.piggyback_for(&to), Message::Ack(Ack { nonce, fingerprint }));
-                let coordinate =
-                    (piggyback == Piggyback::Allowed).then(|| Message::Coordinate(self.coordinate()));
+                let has_coordinate =
+                    piggyback == Piggyback::Allowed && !Channels::omits_coordinate(&mut self.cx);
+                let coordinate = has_coordinate.then(|| Message::Coordinate(self.coordinate()));
                 // A member that checks a claim about this node also needs this node's claim. Its ping may come from
                 // another address than the advertised one.
                 let is_check = PingPurpose::of(nonce) == Some(PingPurpose::Check);
@@ -208,6 +212,12 @@ impl Node {
                 self.write_datagram(SealKey::Cluster, to, piggyback, buf, |_, frame| frame.push_proof(&ban))
             }
             Outgoing::Records(transfer) => self.write_transfer(transfer, buf),
+            Outgoing::ChannelDigest { to } => {
+                self.write_without_gossip(to, buf, |content, frame| content.channels.write_digest(frame))
+            }
+            Outgoing::ChannelRecords { to, records, datagrams_left } => {
+                self.write_channel_records(to, records, datagrams_left, buf)
+            }
             Outgoing::Payload { to, payload } => {
                 let to = self.cx.recipient(to)?;
                 self.write_datagram(SealKey::Pair, to, Piggyback::Allowed, buf, |_, frame| {
@@ -260,7 +270,16 @@ impl Node {
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
         let ping = self.replay.ping(&mut self.cx, &to, nonce, query);
-        self.write_datagram(self.request_key(&to), to, piggyback, buf, |_, frame| frame.push(&ping))
+        let checksum = if piggyback == Piggyback::Allowed {
+            self.channels.checksum_for_ping(&mut self.cx)
+        } else {
+            None
+        };
+        self.write_datagram(self.request_key(&to), to, piggyback, buf, |_, frame| {
+            let fits = frame.push(&ping);
+            let _fits = checksum.is_some_and(|sum| frame.push_channel(&ChannelMessage::Checksum(sum)));
+            fits
+        })
     }
 
     fn request_key(&self, to: &Recipient) -> SealKey {
@@ -325,7 +344,7 @@ impl Node {
             let counts = suspect.is_none_or(|(_, row)| row.is_live());
             self.cx.gossip.fill(
                 &mut self.cx.table,
-                &self.cx.registers,
+                Contents { registers: &self.cx.registers, channels: &self.cx.channels, now: self.cx.now },
                 &self.cx.config,
                 included,
                 counts,
@@ -377,11 +396,56 @@ impl Node {
         Some(Transmit::Datagram { to: addr })
     }
 
+    /// Writes the next datagram of a response to a digest of state channels.
+    fn write_channel_records(
+        &mut self,
+        to: MemberIndex,
+        mut records: Vec<RecordIndex>,
+        datagrams_left: u8,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        let datagrams_left = datagrams_left.checked_sub(1)?;
+        let transmit = self.write_without_gossip(to, buf, |content, frame| {
+            if datagrams_left == 0 {
+                return frame.push_channel(&ChannelMessage::More);
+            }
+            content.channels.write_records(&mut records, content.now, frame);
+            !frame.is_empty()
+        })?;
+        if !records.is_empty() && datagrams_left > 0 {
+            self.cx.outbox.push_front(Outgoing::ChannelRecords { to, records, datagrams_left });
+        }
+        Some(transmit)
+    }
+
+    /// Writes a datagram to the known address of a member, with only the messages of `write`.
+    fn write_without_gossip(
+        &mut self,
+        to: MemberIndex,
+        buf: &mut Vec<u8>,
+        write: impl FnOnce(Contents<'_>, &mut FrameWriter<'_>) -> bool,
+    ) -> Option<Transmit> {
+        let Recipient { addr, id } = self.cx.recipient(to)?;
+        let header = self.cx.headers.next(id.destination())?;
+        let Context { keyring, registers, channels, config, now, .. } = &mut self.cx;
+        let limit = usize::from(config.datagram_limit);
+        let mut frame = if keyring.is_mutual(id) {
+            keyring.frame_to(id, &header, limit, buf)
+        } else {
+            keyring.frame(&header, limit, buf)
+        };
+        write(Contents { registers, channels, now: *now }, &mut frame).then_some(())?;
+        frame.seal();
+        self.cx.record_datagram_sent(id, buf.len());
+        Some(Transmit::Datagram { to: addr })
+    }
+
     /// Writes the next frame of a stream: a part of the handshake, the request or response, and as many records as fit.
     fn write_stream(&mut self, stream: StreamId, buf: &mut Vec<u8>) -> Option<Transmit> {
         let slot = self.cx.exchanges.find(stream)?;
         let offers_watch = self.watches.is_offered(&self.cx);
-        let Context { keyring, table, registers, exchanges, stats, headers, switches, .. } = &mut self.cx;
+        let Context { keyring, table, registers, channels, exchanges, stats, headers, switches, now, .. } =
+            &mut self.cx;
         let exchange = exchanges.get_mut(slot)?;
         let (peer, destination) = (exchange.handshake.peer(), exchange.destination());
         let is_opening = exchange.writing().is_some_and(|writing| !writing.has_opened);
@@ -400,15 +464,28 @@ impl Node {
         };
         switches.push_reserved_message(&mut frame);
         if let Some(writing) = exchange.writing() {
-            let opening = writing.opening;
+            let (opening, about_channels) = (writing.opening, writing.about_channels);
             writing.has_opened = true;
             if is_opening {
                 exchange.handshake.write(&mut frame).then_some(())?;
                 opening.write(table, &mut frame).then_some(())?;
+                let _fits = match about_channels {
+                    Some(AboutChannels::Digest) => channels.write_digest(&mut frame),
+                    Some(AboutChannels::Checksum) => {
+                        frame.push_channel(&ChannelMessage::Checksum(channels.checksum()))
+                    }
+                    None => true,
+                };
                 let _fit = bans.iter().all(|ban| frame.push_proof(ban));
             }
-            let walk = &mut exchange.writing()?.walk;
-            add(&mut stats.records_sent, write_records(table, registers, peer, walk, &mut frame));
+            let writing = exchange.writing()?;
+            channels.write_records(&mut writing.channels, *now, &mut frame);
+            if writing.channels.is_empty() {
+                add(
+                    &mut stats.records_sent,
+                    write_records(table, registers, peer, &mut writing.walk, &mut frame),
+                );
+            }
             switches.push_reserved_message(&mut frame);
         } else {
             exchange.handshake.write(&mut frame).then_some(())?;

@@ -2,7 +2,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
-use alloc::format;
 use alloc::vec::Vec;
 use core::panic::AssertUnwindSafe;
 use core::time::Duration;
@@ -11,6 +10,7 @@ use swim_codec::{
     Addr, ClusterId, Coordinate, Headers, Incarnation, KeyMismatches, Keyring, MemberId, Status,
 };
 
+use crate::channels::Channels;
 use crate::config::{Config, ConfigError, Local, validate_addr};
 use crate::context::Context;
 use crate::detector::Detector;
@@ -24,6 +24,7 @@ use crate::members::view::{Member, Members};
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
 use crate::node::commands::{Journal, JournalInput};
+use crate::node::leave::Handoff;
 use crate::node::links::AcceptedLink;
 use crate::refutation::Refutation;
 use crate::replay::ReplayProtection;
@@ -34,6 +35,7 @@ use crate::timers::Timer;
 use crate::transport::Outgoing;
 use crate::verify::Verify;
 
+mod channels;
 mod claims;
 pub(crate) mod commands;
 mod compose;
@@ -66,6 +68,8 @@ pub struct Node {
     sync: Sync,
     verify: Verify,
     refutation: Refutation,
+    channels: Channels,
+    handoff: Handoff,
     /// Members that have confirmed that this node leaves.
     leave_confirmed_by: BTreeSet<MemberId>,
     introductions: IntroductionLimit,
@@ -127,6 +131,8 @@ impl Node {
             sync: Sync::new(),
             verify: Verify::default(),
             refutation: Refutation::default(),
+            channels: Channels::new(now),
+            handoff: Handoff::Idle,
             leave_confirmed_by: BTreeSet::new(),
             introductions,
             subject_pings: RateLimit::default(),
@@ -153,6 +159,12 @@ impl Node {
             journal.told(now, call);
         }
     }
+
+    #[inline]
+    fn after_input(&mut self) {
+        self.verify.check_unconfirmed_claims(&mut self.cx);
+        self.continue_handoff();
+    }
 }
 
 impl Machine for Node {
@@ -163,7 +175,7 @@ impl Machine for Node {
         self.advance(now);
         if !self.cx.has_left() {
             self.on_datagram(from, datagram);
-            self.verify.check_unconfirmed_claims(&mut self.cx);
+            self.after_input();
         }
     }
 
@@ -173,7 +185,7 @@ impl Machine for Node {
         self.cx.outbox.on_stream(stream, &input);
         if !self.cx.has_left() {
             self.on_stream(stream, input);
-            self.verify.check_unconfirmed_claims(&mut self.cx);
+            self.after_input();
         }
     }
 
@@ -184,7 +196,7 @@ impl Machine for Node {
         if !self.cx.has_left() {
             self.detector.on_refusal(&mut self.cx, stream);
             self.on_stream(stream, StreamInput::Failed);
-            self.verify.check_unconfirmed_claims(&mut self.cx);
+            self.after_input();
         }
     }
 
@@ -195,6 +207,8 @@ impl Machine for Node {
         while let Some((deadline, timer)) = self.cx.timers.pop_due(self.cx.now) {
             was_due = true;
             self.on_timer(deadline, timer);
+            // Here, because the leave that may follow is due at once.
+            self.continue_handoff();
         }
         if was_due {
             self.verify.check_unconfirmed_claims(&mut self.cx);
@@ -273,7 +287,11 @@ impl Node {
             Timer::Join => self.sync.start_join_round(&mut self.cx),
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),
             Timer::Leave => self.on_leave_timeout(),
-            Timer::Heal => self.sync.on_heal_interval(&mut self.cx),
+            Timer::Handoff => self.on_handoff_timeout(),
+            Timer::Heal => {
+                self.sync.on_heal_interval(&mut self.cx);
+                self.channels.forget_tombstones(&mut self.cx);
+            }
             Timer::Refute => self.refutation.on_refute_timeout(&mut self.cx),
             Timer::LostAddresses => self.sync.on_lost_addresses_timeout(&mut self.cx),
             Timer::Relay(slot) => self.detector.on_relay_timeout(&mut self.cx, slot),
@@ -365,22 +383,6 @@ impl Node {
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.cx.cluster
-    }
-
-    /// Returns the latest value of the state channel `slot`, and the member that wrote it.
-    ///
-    /// Of all registers `state/<slot>`, the one with the largest stamp counts, and with equal stamps that of the larger
-    /// id. The value remains when its writer fails or leaves, until the writer is forgotten or restarts, or another
-    /// member writes. There is none after the writer has removed it. O(n).
-    #[must_use]
-    pub fn state(&self, slot: &str) -> Option<(Member<'_>, &[u8])> {
-        let key = format!("state/{slot}");
-        let written = self.cx.table.rows().filter_map(|row| {
-            let register = self.cx.registers.find(row.registers(), &key)?;
-            Some(((register.stamp, row.id), row, register.value.as_deref()))
-        });
-        let (_, writer, value) = written.max_by_key(|&(order, ..)| order)?;
-        Some((Member::new(writer, &self.cx.registers), value?))
     }
 
     /// Returns the number of events so far. Equal versions mean equal members.

@@ -146,11 +146,14 @@ impl Node {
                 Message::Sync(_) => self.cx.stats.drop(DropReason::OutOfPlace),
             }
         }
+        if self.on_channel_records(frame, Relay::Forward) {
+            self.on_channel_datagram(frame);
+        }
         // After the claims, because the registers of a new member can precede the claim that introduces it.
         if has_registers {
             for message in frame.messages() {
                 if let Ok(Message::Register(register)) = message {
-                    self.refutation.on_register(&mut self.cx, &register, Relay::Forward);
+                    self.on_register(&register, Relay::Forward);
                 }
             }
         }

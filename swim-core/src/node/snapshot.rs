@@ -20,7 +20,7 @@ use crate::timers::Timer;
 /// Writing.
 impl Node {
     /// Returns the state of this node, for [`restore`](Self::restore) after a restart: its name and epoch, its seeds,
-    /// and all members with their addresses, claims and registers. It contains no keys. O(n).
+    /// and all members with their addresses, claims and registers, and the state channels. It contains no keys. O(n).
     ///
     /// A damaged snapshot is rejected as a whole, so write it to a new file and then rename that over the old one. It
     /// takes some tens of bytes for each member, besides the registers.
@@ -66,6 +66,9 @@ impl Node {
             write(&Record::Seed(addr.as_ref()));
         }
         all_bans(&self.cx.keyring).iter().for_each(|proof| writer.push_proof(proof));
+        for record in self.cx.channels.records() {
+            let _is_within_limits = writer.push_channel(&record.message(self.cx.now));
+        }
         writer.finish();
     }
 }
@@ -76,6 +79,7 @@ impl Node {
     ///
     /// * Its epoch is `local.epoch`, or the one after the snapshot's if that is larger.
     /// * Its own registers are set again. Removed ones stay removed.
+    /// * It has the same state channels, until it learns of later writes.
     /// * Everything else is out of date, and is neither trusted nor gossiped. The node pings the seeds and the
     ///   addresses of members, 256 in all and those of members that left last, and exchanges tables with those that
     ///   respond. Members that do not respond are not suspected. Call [`join`](Self::join) as without a snapshot;
@@ -154,9 +158,12 @@ impl Node {
         Ok(node)
     }
 
-    /// Sets the node's own registers again, without the tombstones of its previous epoch.
+    /// Restores the state channels, and sets the node's own registers again, without the tombstones of its previous epoch.
     fn restore_registers(&mut self, snapshot: &Snapshot<'_>) -> Result<(), RegisterError> {
         self.cx.stamp = snapshot.origin.stamp.min(STAMP_FOLLOWED_MAX);
+        for record in snapshot.channels() {
+            self.channels.on_record(&mut self.cx, &record, Relay::Suppress);
+        }
         for record in snapshot.records() {
             if let Record::Register(known) = record
                 && known.owner == snapshot.origin.name
@@ -167,6 +174,7 @@ impl Node {
                 let register = Register { owner: MemberIndex::LOCAL, key, stamp, value };
                 self.cx.merge_register(register, Relay::Forward)?;
                 self.cx.stamp = self.cx.stamp.max(stamp);
+                self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, known.key, Relay::Forward);
             }
         }
         Ok(())

@@ -132,7 +132,8 @@ impl Node {
                 if let Purpose::Probe { nonce, .. } = purpose {
                     self.detector.on_stream_handshake(nonce, peer);
                 }
-                exchange.phase = Phase::Requesting { writing: Writing::request(&purpose), purpose };
+                let writing = self.with_channel_request(&purpose, Writing::request(&purpose));
+                exchange.phase = Phase::Requesting { writing, purpose };
                 self.cx.exchanges.put_back(slot, exchange);
                 self.write_next(slot);
             }
@@ -152,11 +153,11 @@ impl Node {
                 self.watches.add(&mut self.cx, stream, (member, epoch), WatchState::Idle);
             }
             Phase::Requesting { purpose, .. } if is_done == Some(true) => {
-                exchange.phase = Phase::AwaitingResponse { purpose, responder: None };
+                exchange.phase = Phase::AwaitingResponse { purpose, responder: None, checksum: None };
                 self.cx.exchanges.put_back(slot, exchange);
                 self.cx.outbox.push(Outgoing::Finish { stream });
             }
-            Phase::Responding(writing) if is_done == Some(true) => {
+            Phase::Responding(ref writing) if is_done == Some(true) => {
                 self.cx.timers.clear(Timer::Stream(slot));
                 self.cx.outbox.push(Outgoing::Finish { stream });
                 add(&mut self.cx.stats.syncs, u64::from(matches!(writing.opening, Opening::Sync)));
@@ -174,7 +175,7 @@ impl Node {
     fn on_finished(&mut self, slot: u8, mut exchange: Exchange) {
         let is_complete = exchange.decoder.buffered() == 0;
         let response = match exchange.phase {
-            Phase::AwaitingResponse { purpose, responder: Some(member) } if is_complete => {
+            Phase::AwaitingResponse { purpose, responder: Some(member), checksum } if is_complete => {
                 self.cx.timers.clear(Timer::Stream(slot));
                 add(&mut self.cx.stats.syncs, u64::from(!matches!(purpose, Purpose::Probe { .. })));
                 return match purpose {
@@ -184,16 +185,26 @@ impl Node {
                     }
                     Purpose::Leave { .. } => self.on_leave_stream_closed(Some(member)),
                     Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(false),
-                    Purpose::Probe { .. } | Purpose::Watch { .. } => {}
+                    Purpose::Channels { writes, .. } => {
+                        // Members of earlier releases send no checksum.
+                        self.channels.on_stream_response(&self.cx, writes, checksum.is_some());
+                    }
+                    Purpose::Probe { .. } => {
+                        if let Some(checksum) = checksum {
+                            self.channels.on_checksum(&mut self.cx, member, checksum, true);
+                        }
+                    }
+                    Purpose::Watch { .. } => {}
                 };
             }
-            Phase::AwaitingRequest(Request::Records(sums)) if is_complete => {
+            Phase::AwaitingRequest(Request::Records { sums, channels }) if is_complete => {
+                let is_join = sums.is_none();
                 let buckets =
                     sums.map_or(Buckets::ALL, |sums| self.cx.table.buckets().differing(sums.into_iter()));
-                Writing::new(Opening::Sync, buckets)
+                self.with_channel_response(is_join, channels, Writing::new(Opening::Sync, buckets))
             }
             Phase::AwaitingRequest(Request::Ping(nonce)) if is_complete => {
-                Writing::new(Opening::Ack(nonce), Buckets::default())
+                self.with_channel_response(false, None, Writing::new(Opening::Ack(nonce), Buckets::default()))
             }
             // Both directions have ended, so there is nothing to abort.
             Phase::AwaitingResponse { .. } => {
@@ -239,6 +250,8 @@ impl Node {
                 Purpose::Probe { nonce, .. } => self.detector.on_stream_probe_failed(&mut self.cx, nonce),
                 Purpose::Leave { .. } => self.on_leave_stream_closed(None),
                 Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(true),
+                // The next handoff or checksum tries again.
+                Purpose::Channels { .. } => {}
                 // The next probe interval finds that the stream is gone.
                 Purpose::Watch { .. } => {}
             },
@@ -379,6 +392,7 @@ impl Node {
             Phase::AwaitingResponse { purpose: Purpose::Join { .. }, .. } => Relay::Suppress,
             _ => Relay::Forward,
         };
+        let compares_channels = self.on_channel_records(frame, relay);
         for message in frame.messages().skip(handshake_messages) {
             let Ok(message) = message else { return self.reject(DropReason::Malformed) };
             match (message, &mut *phase) {
@@ -386,13 +400,11 @@ impl Node {
                 (Message::Claim(claim), _) => {
                     self.on_claim(sender, &claim, relay, Source::Relayed);
                 }
-                (Message::Register(register), _) => {
-                    self.refutation.on_register(&mut self.cx, &register, relay);
-                }
+                (Message::Register(register), _) => self.on_register(&register, relay),
                 (Message::Sync(_), Phase::AwaitingRequest(request @ Request::None)) => {
-                    *request = Request::Records(None);
+                    *request = Request::Records { sums: None, channels: None };
                 }
-                (Message::Want(want), Phase::AwaitingRequest(Request::Records(sums))) => {
+                (Message::Want(want), Phase::AwaitingRequest(Request::Records { sums, .. })) => {
                     *sums = Some(want.sums().collect());
                 }
                 (Message::Ping(ping), Phase::AwaitingRequest(request @ Request::None)) => {
@@ -402,7 +414,7 @@ impl Node {
                 }
                 (
                     Message::Ack(ack),
-                    Phase::AwaitingResponse { purpose: Purpose::Probe { target, nonce }, responder },
+                    Phase::AwaitingResponse { purpose: Purpose::Probe { target, nonce }, responder, .. },
                 ) => {
                     if !self.detector.on_stream_ack(&mut self.cx, (*target, *nonce), sender, &ack) {
                         return self.reject(DropReason::UnexpectedAnswer);
@@ -413,12 +425,20 @@ impl Node {
                     Message::Sync(_),
                     Phase::AwaitingResponse {
                         purpose:
-                            Purpose::Join { .. } | Purpose::Repair { .. } | Purpose::Pull | Purpose::Leave { .. },
+                            Purpose::Join { .. }
+                            | Purpose::Repair { .. }
+                            | Purpose::Pull
+                            | Purpose::Leave { .. }
+                            | Purpose::Channels { .. },
                         responder,
+                        ..
                     },
                 ) => *responder = Some(sender),
                 _ => return self.reject(DropReason::OutOfPlace),
             }
+        }
+        if compares_channels {
+            self.on_channel_frame(phase, frame);
         }
         Ok(())
     }

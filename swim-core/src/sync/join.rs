@@ -125,7 +125,6 @@ impl Sync {
         }
         if !others.is_empty() {
             self.describe_seeds(cx, cx.now, SeedList::Pending);
-            self.first_join.on_seeds(cx);
         }
         self.join.add_seeds(others.into_iter());
         self.join.is_requested = true;

@@ -61,9 +61,6 @@ pub(super) struct FirstJoin {
     /// Set if the program has named seeds. The addresses of a snapshot are none: all members may have stopped.
     has_seeds: bool,
     is_seed: bool,
-    /// End of the time for a join, counted from the call of `join`. Attempts must not depend on `wait`, because the
-    /// journal does not have all calls that change it.
-    attempts_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -77,27 +74,21 @@ enum Wait {
 impl FirstJoin {
     pub(super) fn on_joined(&mut self) {
         self.wait = Wait::Joined;
-        self.attempts_until = None;
     }
 
-    /// Records that seeds were passed to `join`. Further seeds do not prolong the time.
-    pub(super) fn on_seeds(&mut self, cx: &Context) {
-        if !knows_others(cx) && self.attempts_until.is_none_or(|until| until <= cx.now) {
-            self.attempts_until = Some(cx.now + JOIN_TIME);
-        }
-    }
-
-    /// Returns the time until the last attempt within the time for a join, unless that has passed.
+    /// Returns the time until the last attempt before the wait ends, unless that has passed.
     pub(super) fn time_to_last_attempt(&self, cx: &Context) -> Option<Duration> {
-        self.attempts_until?.since(cx.now).checked_sub(LAST_ATTEMPT).filter(|time| !time.is_zero())
+        let Wait::Until(until) = self.wait else { return None };
+        until.since(cx.now).checked_sub(LAST_ATTEMPT).filter(|time| !time.is_zero())
     }
 }
 
 impl Sync {
     pub(crate) fn join_status(&self, cx: &Context) -> JoinStatus {
+        let knows_others = || !cx.table.others().is_empty() || !cx.table.departed().is_empty();
         let until = match self.first_join.wait {
             Wait::Joined => return JoinStatus::Joined,
-            Wait::NoSeeds if knows_others(cx) => return JoinStatus::Joined,
+            Wait::NoSeeds if knows_others() => return JoinStatus::Joined,
             Wait::NoSeeds => return JoinStatus::First,
             Wait::Until(until) => until,
         };
@@ -105,7 +96,7 @@ impl Sync {
         if is_seed_responding(cx) {
             // The table of a large cluster takes a while on a slow link.
             JoinStatus::Joining { until: if is_late { None } else { Some(until) } }
-        } else if knows_others(cx) && (is_late || self.join.has_failed_round()) {
+        } else if knows_others() && (is_late || self.join.has_failed_round()) {
             // Members have found this node. Before its seeds have failed, it may know only a few of them.
             JoinStatus::Joined
         } else if !is_late {
@@ -150,10 +141,6 @@ impl Sync {
             JoinStatus::First | JoinStatus::Failed(_) => Wait::Until(now + JOIN_TIME),
         };
     }
-}
-
-fn knows_others(cx: &Context) -> bool {
-    !cx.table.others().is_empty() || !cx.table.departed().is_empty()
 }
 
 /// Returns whether a seed has sent its challenge, and the exchange of the tables is under way.

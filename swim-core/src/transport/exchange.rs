@@ -9,7 +9,8 @@
 //! ```
 //!
 //! A joining node and its seed exchange their whole tables. For a repair, the dialer sends the buckets that differ, and
-//! the acceptor those that still differ. A probe requests only an ack.
+//! the acceptor those that still differ. A probe requests only an ack. Records of state channels precede the others:
+//! those of the buckets that differ from the dialer's digest, or for a join without one, all.
 //!
 //! The handshake proves to each side that the other sends now, so a recorded stream changes nothing. The acceptor's
 //! challenge comes first, which costs a join one round trip. It tells the dialer which member it has reached, so
@@ -33,6 +34,7 @@ use crate::limits::Inbound;
 use crate::machine::StreamId;
 use crate::members::Table;
 use crate::members::buckets::Walk;
+use crate::members::channels::RecordIndex;
 use crate::rng::Rng;
 use crate::stats::DropReason;
 
@@ -73,8 +75,9 @@ pub(crate) enum Phase {
     Connected(Purpose),
     /// This node writes its request and records.
     Requesting { purpose: Purpose, writing: Writing },
-    /// This node has finished. `responder` is set once the peer has responded.
-    AwaitingResponse { purpose: Purpose, responder: Option<MemberId> },
+    /// This node has finished. `responder` is set once the peer has responded, and `checksum` if it has sent that of its
+    /// state channels.
+    AwaitingResponse { purpose: Purpose, responder: Option<MemberId>, checksum: Option<u64> },
     /// The peer has connected, and writes its request and records.
     AwaitingRequest(Request),
     /// The peer has finished, and this node writes its response.
@@ -86,8 +89,12 @@ pub(crate) enum Request {
     /// The request has not arrived.
     None,
     Ping(Nonce),
-    /// Requests the records of the buckets that differ from these sums, or all records.
-    Records(Option<Vec<(Bucket, u32)>>),
+    Records {
+        /// The records of the buckets that differ from these sums are requested, or all records.
+        sums: Option<Vec<(Bucket, u32)>>,
+        /// Buckets of state channels that differ from the dialer's digest.
+        channels: Option<Buckets>,
+    },
     /// Turns the stream into a link, with the epoch and body of the frame that requested it.
     Link {
         epoch: Epoch,
@@ -109,7 +116,17 @@ pub(crate) struct Writing {
     /// First message after the handshake.
     pub(crate) opening: Opening,
     pub(crate) has_opened: bool,
+    /// Message about state channels that follows the opening.
+    pub(crate) about_channels: Option<AboutChannels>,
+    /// Records of state channels that are left to write, the last one first.
+    pub(crate) channels: Vec<RecordIndex>,
     pub(crate) walk: Walk,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum AboutChannels {
+    Digest,
+    Checksum,
 }
 
 #[derive(Clone, Copy)]
@@ -124,7 +141,13 @@ pub(crate) enum Opening {
 
 impl Writing {
     pub(crate) fn new(opening: Opening, buckets: Buckets) -> Self {
-        Self { opening, has_opened: false, walk: Walk::new(buckets) }
+        Self {
+            opening,
+            has_opened: false,
+            about_channels: None,
+            channels: Vec::new(),
+            walk: Walk::new(buckets),
+        }
     }
 
     pub(crate) fn request(purpose: &Purpose) -> Self {
@@ -132,7 +155,9 @@ impl Writing {
             Purpose::Join { .. } => (Opening::Sync, Buckets::ALL),
             Purpose::Repair { buckets } => (Opening::SyncAndWant(buckets), buckets),
             Purpose::Pull => (Opening::SyncAndWant(Buckets::ALL), Buckets::default()),
-            Purpose::Leave { local } => (Opening::SyncAndWant(Buckets::default()), local),
+            Purpose::Leave { local } | Purpose::Channels { local, .. } => {
+                (Opening::SyncAndWant(Buckets::default()), local)
+            }
             Purpose::Watch { .. } => (Opening::Watch, Buckets::default()),
             Purpose::Probe { nonce, .. } => (Opening::Ping(nonce), Buckets::default()),
         };
@@ -140,7 +165,7 @@ impl Writing {
     }
 
     pub(crate) fn is_done(&mut self, table: &Table) -> bool {
-        self.has_opened && self.walk.at(table.buckets()).is_none()
+        self.has_opened && self.channels.is_empty() && self.walk.at(table.buckets()).is_none()
     }
 }
 
@@ -158,6 +183,13 @@ pub(crate) enum Purpose {
     Leave {
         /// The bucket of this node.
         local: Buckets,
+    },
+    /// Sends unconfirmed writes to state channels, and receives the records that differ.
+    Channels {
+        /// The bucket of this node, if there are such writes.
+        local: Buckets,
+        /// Number of the last own write.
+        writes: u64,
     },
     Probe {
         target: MemberId,
@@ -279,18 +311,26 @@ impl Exchanges {
         inbound().filter(is_replaceable).min_by_key(order).map(|(slot, ..)| slot)
     }
 
-    /// Number of outbound streams for repairs and leaves, see [`REPAIRS_MAX`].
-    pub(crate) fn repairs(&self) -> usize {
-        let is_repair = |exchange: &&Exchange| match &exchange.phase {
+    /// Returns the purposes of the outbound streams.
+    pub(crate) fn purposes(&self) -> impl Iterator<Item = &Purpose> {
+        self.iter().filter_map(|exchange| match &exchange.phase {
             Phase::Connecting(purpose)
             | Phase::Connected(purpose)
             | Phase::Requesting { purpose, .. }
-            | Phase::AwaitingResponse { purpose, .. } => {
-                matches!(purpose, Purpose::Repair { .. } | Purpose::Pull | Purpose::Leave { .. })
-            }
-            Phase::AwaitingRequest(_) | Phase::Responding(_) => false,
+            | Phase::AwaitingResponse { purpose, .. } => Some(purpose),
+            Phase::AwaitingRequest(_) | Phase::Responding(_) => None,
+        })
+    }
+
+    /// Number of outbound streams for repairs and leaves, see [`REPAIRS_MAX`].
+    pub(crate) fn repairs(&self) -> usize {
+        let is_repair = |purpose: &&Purpose| {
+            matches!(
+                purpose,
+                Purpose::Repair { .. } | Purpose::Pull | Purpose::Leave { .. } | Purpose::Channels { .. }
+            )
         };
-        self.iter().filter(is_repair).count()
+        self.purposes().filter(is_repair).count()
     }
 }
 

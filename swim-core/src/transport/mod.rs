@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use swim_codec::{
     Addr, AddrRef, Ban, Buckets, Challenge, Cookie, Epoch, Fingerprint, FrameWriter, MemberId, Message,
@@ -11,6 +12,7 @@ use swim_codec::{
 use crate::config::Config;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::buckets::Walk;
+use crate::members::channels::RecordIndex;
 use crate::members::registers::{Register, Registers, message_of};
 use crate::members::row::{Belief, RowRef, claim_of};
 use crate::members::{MemberIndex, Table};
@@ -124,6 +126,15 @@ pub(crate) enum Outgoing {
         to: Recipient,
     },
     Records(Transfer),
+    ChannelDigest {
+        to: MemberIndex,
+    },
+    /// Records of state channels, in response to a digest.
+    ChannelRecords {
+        to: MemberIndex,
+        records: Vec<RecordIndex>,
+        datagrams_left: u8,
+    },
     /// Data for the machine around the recipient's node.
     Payload {
         to: MemberIndex,
@@ -341,6 +352,7 @@ impl Outgoing {
             | Self::Bans { .. }
             | Self::BanOfRecipient { .. }
             | Self::Hint { .. }
+            | Self::ChannelRecords { .. }
             | Self::Records(_) => RESPONSES_MAX,
             Self::Payload { .. } => PAYLOADS_MAX,
             _ => OUTBOX_MAX,
@@ -370,6 +382,8 @@ impl Outgoing {
             | Self::Gossip { to }
             | Self::ClaimAboutRecipient { to, .. }
             | Self::Digest { to }
+            | Self::ChannelDigest { to }
+            | Self::ChannelRecords { to, .. }
             | Self::Hint { to, .. }
             | Self::Payload { to, .. } => Some(to),
             Self::Introduction { about, .. } | Self::Correction { about, .. } => Some(about),

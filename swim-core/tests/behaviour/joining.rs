@@ -1,10 +1,9 @@
 //! Joining the cluster.
 
-use proptest::prelude::*;
 use swim_codec::{Key, Message, Status};
 use swim_core::{
-    Addr, Config, Fact, JoinFailure, JoinStatus, Keyring, Machine as _, Record, SeedList, Snapshot, State,
-    StreamId, StreamInput,
+    Addr, Config, Fact, JoinFailure, JoinStatus, Keyring, Machine as _, Record, Snapshot, State, StreamId,
+    StreamInput,
 };
 
 use crate::lab::{Lab, MS, Puppet, SECOND, addr, claims};
@@ -312,41 +311,5 @@ fn a_restored_node_joins_its_former_members_or_is_the_first_one() {
             world.node(3).join_status(),
             if others_run { JoinStatus::Joined } else { JoinStatus::First }
         );
-    }
-}
-
-/// Returns the number of attempts after each 100 ms, of a node that joins through a seed that is down after `lookup`
-/// such steps. `seeds` are described at these steps.
-fn attempts(lookup: usize, seeds: &[(usize, SeedList)]) -> Vec<usize> {
-    let (mut lab, mut attempts) = (Lab::new(), Vec::new());
-    for step in 0..100 {
-        for &(_, seeds) in seeds.iter().filter(|(at, _)| *at == step) {
-            lab.node.describe_seeds(lab.now, seeds);
-        }
-        if step == lookup {
-            lab.join(&[addr(2)]);
-        }
-        let (failed, begun) = (attempts.last().copied().unwrap_or(0), lab.connects().len());
-        lab.fail(failed as u64..begun as u64);
-        attempts.push(begun);
-        lab.pass(100 * MS);
-    }
-    attempts
-}
-
-fn any_seed_list() -> impl Strategy<Value = SeedList> {
-    prop_oneof![Just(SeedList::Pending), Just(SeedList::WithSelf), Just(SeedList::OnlySelf)]
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
-
-    /// The journal does not have these calls, so a replay would diverge otherwise.
-    #[test]
-    fn a_description_of_the_seeds_changes_no_attempt(
-        lookup in 0..30_usize,
-        seeds in prop::collection::vec((0..50_usize, any_seed_list()), 1..4),
-    ) {
-        prop_assert_eq!(attempts(lookup, &seeds), attempts(lookup, &[]));
     }
 }

@@ -9,6 +9,7 @@
 
 mod allocation;
 mod bad_input;
+mod channels;
 mod comparing;
 mod coordinates;
 mod events;

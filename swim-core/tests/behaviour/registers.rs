@@ -1,4 +1,4 @@
-//! Registers, and the state channels on top of them.
+//! Registers, and their use as state channels, as by earlier releases.
 
 use swim_codec::Status;
 use swim_core::{DropReason, Fact, REGISTERS_MAX, RegisterError};
@@ -343,7 +343,7 @@ fn writes_with_one_stamp_resolve_equally_everywhere() {
 }
 
 #[test]
-fn the_value_of_a_state_channel_stays_until_its_writer_is_forgotten() {
+fn the_value_of_a_state_channel_stays_after_its_writer_is_forgotten() {
     for gone in [Status::Dead { by: the_node().id() }, Status::Left] {
         let (mut lab, [bob]) = Lab::with_settings(|config| config.tombstone = SECOND * 5, ["bob"]);
         lab.receive(bob, &[bob.register("state/leader", 5, Some(b"b"))]);
@@ -351,7 +351,9 @@ fn the_value_of_a_state_channel_stays_until_its_writer_is_forgotten() {
         lab.pass(SECOND * 4);
         assert_eq!(leader(&lab), state("bob", "b"));
         lab.pass(SECOND * 6);
-        assert_eq!(leader(&lab), None);
+        assert!(lab.node.member("bob").is_none());
+        assert_eq!(leader(&lab), state("node", "b"));
+        assert_eq!(lab.node.channel("leader").map(|channel| channel.writer), Some(&bob.name));
     }
 }
 

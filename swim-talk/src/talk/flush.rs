@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a message, request, response or broadcast | its receiver, or the member that forwards it, has confirmed it |
 //! | a change of the key-values | the live members with a store have it; `max_direct` of them if there are more |
+//! | a write to a state channel | another member has it. For a leave, the node waits for that itself |
 //!
 //! A loss is kept until a flush has reported it. Members that leave in order are owed nothing.
 
@@ -12,7 +13,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
-use swim_core::{Epoch, Instant, JoinStatus, MemberId, State};
+use swim_core::{Epoch, Instant, JoinError, JoinStatus, MemberId, State};
 
 use super::Talk;
 use crate::context::Context;
@@ -39,6 +40,7 @@ pub(super) struct Flushes {
 }
 
 struct Flush {
+    since: Instant,
     until: Instant,
     goal: Goal,
     /// Losses that another flush has reported meanwhile.
@@ -165,7 +167,12 @@ impl Talk {
         self.begin(now);
         let id = self.cx.next_id();
         let goal = Goal { ticket: None, write: self.recent_write() };
-        let flush = Flush { until: self.cx.now + timeout.min(TIMEOUT_MAX), goal, lost: Lost::default() };
+        let flush = Flush {
+            since: self.cx.now,
+            until: self.cx.now + timeout.min(TIMEOUT_MAX),
+            goal,
+            lost: Lost::default(),
+        };
         self.flushes.open.insert(id, flush);
         self.cx.links.start_flushing();
         self.process(now);
@@ -238,7 +245,9 @@ impl Talk {
     pub(super) fn advance_flushes(&mut self) {
         for id in self.flushes.open.keys().copied().collect::<Vec<_>>() {
             let Some(mut flush) = self.flushes.open.remove(&id) else { continue };
-            if !self.has_reached(&mut flush.goal) && self.cx.now < flush.until {
+            let channels = self.cx.node.unconfirmed_channels_until(flush.since);
+            let awaits_channels = channels > 0 && !matches!(self.cx.join, JoinStatus::Failed(_));
+            if (!self.has_reached(&mut flush.goal) || awaits_channels) && self.cx.now < flush.until {
                 self.flushes.open.insert(id, flush);
                 continue;
             }
@@ -249,8 +258,12 @@ impl Talk {
                 other.lost.add(&lost);
             }
             flush.lost.add(&lost);
-            let result = self.report(flush.goal, flush.lost).map_or(Ok(()), Err);
-            self.flushes.ended.insert(id, result);
+            let mut error = self.report(flush.goal, flush.lost);
+            if channels > 0 {
+                let join = self.join_problem();
+                error.get_or_insert_with(|| FlushError { join, ..FlushError::default() }).channels = channels;
+            }
+            self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push_back(id);
         }
     }
@@ -280,12 +293,20 @@ impl Talk {
                 members.push(Unconfirmed { member, name, messages, lacks_store });
             }
         }
-        let join = match &self.cx.join {
+        let join = self.join_problem();
+        let has_unsent = unsent > 0 || goal.write.is_some() && join.is_some();
+        if members.is_empty() && !has_unsent {
+            None
+        } else {
+            Some(FlushError { members, unsent, channels: 0, join })
+        }
+    }
+
+    fn join_problem(&self) -> Option<JoinError> {
+        match &self.cx.join {
             JoinStatus::Failed(error) => Some(error.clone()),
             JoinStatus::Joining { .. } => Some(self.cx.node.join_error()),
             _ => None,
-        };
-        let has_unsent = unsent > 0 || goal.write.is_some() && join.is_some();
-        if members.is_empty() && !has_unsent { None } else { Some(FlushError { members, unsent, join }) }
+        }
     }
 }

@@ -83,6 +83,9 @@ impl Talk {
             Some(leave) if patience == Patience::WholeTime => {
                 leave.serve_until = leave.serve_until.min(serve_until);
                 leave.until = leave.until.min(until);
+                if self.cx.lifecycle == Lifecycle::Leaving {
+                    self.cx.node.leave_within(self.cx.now, time);
+                }
             }
             Some(leave) if serve.is_zero() => leave.serve_until = leave.serve_until.min(serve_until),
             // Such as the drop of the last handle, which must not shorten the time that the program has chosen.
@@ -136,9 +139,11 @@ impl Talk {
             leave.next_deadline =
                 if repeats { Some(self.cx.now + self.cx.node.config().gossip_interval / 2) } else { None };
         }
+        let time_left = leave.until.since(self.cx.now);
         self.leave = Some(leave);
         if starts {
-            self.cx.node.leave(self.cx.now);
+            // The node hands off its writes to state channels first.
+            self.cx.node.leave_within(self.cx.now, time_left);
             // The first gossip round is due now, and the node may already have handled this timeout.
             self.cx.node.handle_timeout(self.cx.now);
         }

@@ -387,12 +387,16 @@ impl Membership for Talk {
     }
 
     fn is_delivering(&self) -> bool {
-        Self::is_delivering(self)
+        Self::is_delivering(self) || self.cx.node.is_delivering()
     }
 
     fn leave_warning(&self) -> Option<String> {
         self.leave.as_ref()?;
-        Some(format!("left before all had arrived: {}", self.undelivered()?))
+        let messages = self.undelivered().map(|what| format!("left before all had arrived: {what}"));
+        match (messages, self.cx.node.leave_warning()) {
+            (Some(messages), Some(channels)) => Some(format!("{messages}. It also {channels}")),
+            (messages, channels) => messages.or(channels),
+        }
     }
 
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
@@ -435,6 +439,14 @@ impl SetRegisters for Talk {
 
     fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
         Self::remove(self, now, key)
+    }
+
+    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
+        Self::set_state(self, now, channel, value)
+    }
+
+    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
+        Self::remove_state(self, now, channel)
     }
 }
 

@@ -163,6 +163,24 @@ impl Talk {
         if is_reserved(key) { Err(RegisterError::Reserved) } else { self.cx.node.remove(now, key) }
     }
 
+    /// See [`Node::set_state`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Node::set_state`].
+    pub fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
+        self.cx.node.set_state(now, channel, value)
+    }
+
+    /// See [`Node::remove_state`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Node::remove_state`].
+    pub fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
+        self.cx.node.remove_state(now, channel)
+    }
+
     /// See [`Node::reconfigure`].
     ///
     /// # Errors

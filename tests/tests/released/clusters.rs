@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::Release;
-use crate::process::{PATIENT, Swim, eventually};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually};
 use crate::scratch::Scratch;
 
 /// Each joins through the other, with and without a key. Registers, a failure and a leave reach both.
@@ -161,4 +161,45 @@ pub(crate) fn mix(first: &Release, second: &Release) {
 fn done(args: &[&str]) {
     let ended = Swim::run(args);
     assert_eq!(ended.code(), Some(0), "{}", ended.stderr);
+}
+
+/// Earlier releases use the register `state/<channel>` with the largest stamp.
+pub(crate) fn channels(release: &Release) {
+    let mut old = release.node("old", &format!("--plain {PATIENT} --set state/mode=old"));
+    let seed = old.addr();
+    let start = |name| {
+        member("swim", name, Keyring::plain()).bind("127.0.0.1:0").join(seed).spawn().expect("a member").0
+    };
+    let reads = |member: &adapter_std::Handle<_>, value: &str| {
+        eventually(|| member.state("mode").is_some_and(|state| state.value == value))
+    };
+    let reader = start("reader");
+    assert!(reads(&reader, "old"));
+
+    let tool = start("tool");
+    tool.set_state("mode", "new").expect("room");
+    assert!(tool.leave(TIMEOUT));
+    old.wait_for("updated", |event| event["key"] == "state/mode" && event["value"] == "new");
+    assert!(reads(&reader, "new"));
+
+    // More records than one frame of a join holds, which the earlier release skips.
+    for number in 0..100 {
+        reader.set_state(&number.to_string(), [7; 512]).expect("room");
+    }
+    let mut last = release.node("last", &format!("--plain {PATIENT} --join {}", reader.local_addr()));
+    last.wait_for_member("joined", "reader");
+    last.wait_for_member("joined", "old");
+}
+
+/// The clock of the earlier release has followed that of the channel.
+pub(crate) fn later_write(release: &Release) {
+    let scratch = Scratch::new();
+    let socket = scratch.path("old.sock");
+    let (new, _) = member("swim", "new", Keyring::plain()).bind("127.0.0.1:0").spawn().expect("a member");
+    new.set_state("mode", "new").expect("room");
+    let mut old =
+        release.node("old", &format!("--plain {PATIENT} --rpc {socket} --join {}", new.local_addr()));
+    old.wait_for("updated", |event| event["key"] == "state/mode");
+    Swim::run(["set", "state/mode=old", "--rpc", &socket]).success();
+    assert!(eventually(|| new.state("mode").is_some_and(|state| state.value == "old")));
 }

@@ -31,6 +31,7 @@ type Test = (&'static str, fn(&Release));
 const TESTS: &[Test] = &[
     ("old_and_new_nodes_form_one_cluster", clusters::form),
     ("a_node_with_another_spelling_of_the_clusters_name_reports_how_to_join", clusters::quotes),
+    ("old_and_new_members_exchange_the_values_of_state_channels", clusters::channels),
     ("new_and_old_nodes_can_use_each_others_state", input::state),
     ("keys_and_settings_files_are_read_as_before", input::settings),
     ("command_lines_and_variables_are_read_as_before", input::values),
@@ -42,6 +43,7 @@ const TESTS: &[Test] = &[
 const OF_COMMANDS: &[Test] = &[
     ("events_and_commands_pass_between_old_and_new_nodes", clusters::events),
     ("a_flush_is_confirmed_with_and_without_receipts", clusters::flush),
+    ("a_write_of_an_old_member_wins_over_a_state_channel_of_a_new_one", clusters::later_write),
     ("any_252_topics_are_seen_and_more_since_0_4", topics::are_seen),
 ];
 

@@ -2,6 +2,7 @@
 //!
 //! `CLUSTER_SEEDS=100..2000` replaces the seeds of the searches.
 
+mod channels;
 mod nodes;
 mod programs;
 mod scripts;

@@ -1,0 +1,165 @@
+//! Channels as registers, for members of earlier releases.
+//!
+//! Those read the register `state/<channel>` with the largest stamp, and write their own with a stamp above all that they
+//! have seen. So each such register counts as a write here, and each write is also published in a register, its mirror,
+//! if there is room. A write with the stamp `s` uses:
+//!
+//! | stamp | for |
+//! |---|---|
+//! | `s - 2` | the mirror |
+//! | `s - 1` | the tombstone that removes the mirror after a later write, or if a tag needs its room. The record outranks it |
+//! | `s` | the record, and the tombstone of [`CLOCK`], so that the next write of an earlier release wins |
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::stamp::PER_MILLISECOND;
+use crate::context::{Context, Lifecycle};
+use crate::gossip::Relay;
+use crate::members::MemberIndex;
+use crate::members::channels::{Age, Record};
+use crate::members::registers::{CLOCK, REGISTER_BYTES_MAX, REGISTERS_MAX, Register, channel_of};
+use crate::members::row::RowRef;
+
+/// Distance between the stamps of a record and its mirror.
+const BELOW: u64 = 2;
+
+/// Returns the write that a register stands for, if it is that of a channel.
+pub(super) fn read(cx: &Context, owner: MemberIndex, key: &str) -> Option<Record> {
+    let channel = channel_of(key)?;
+    let mut row = cx.table.get(owner)?;
+    let mut register = write_of(cx, &row, key)?;
+    if cx.channels.find(channel).is_none() {
+        // A tombstone alone makes no record, or forgotten ones would return. So it may have arrived before this value.
+        register.value.as_ref()?;
+        let all = cx.table.rows().filter_map(|row| Some((row, write_of(cx, &row, key)?)));
+        (row, register) = all.max_by_key(|(row, register)| (register.stamp, row.id))?;
+    }
+    Some(Record {
+        channel: channel.into(),
+        writer: row.name.clone(),
+        stamp: register.stamp,
+        value: register.value.clone(),
+        age: Age::new(cx.now),
+    })
+}
+
+/// Returns the register of a member, unless that only removes a mirror. Its record may not have arrived yet.
+fn write_of<'a>(cx: &'a Context, row: &RowRef<'a>, key: &str) -> Option<&'a Register> {
+    let register = cx.registers.find(row.registers(), key)?;
+    // Members of earlier releases have no clock, and use all stamps.
+    let has_clock = cx.registers.find(row.registers(), CLOCK).is_some();
+    let is_withdrawal = register.value.is_none() && has_reserved_stamp(register) && has_clock;
+    if is_withdrawal { None } else { Some(register) }
+}
+
+/// Returns whether a register of a channel has the stamp of a mirror, or that of the tombstone of one.
+pub(crate) fn has_reserved_stamp(register: &Register) -> bool {
+    let below = if register.value.is_some() { BELOW } else { BELOW - 1 };
+    channel_of(&register.key).is_some() && register.stamp % PER_MILLISECOND == PER_MILLISECOND - 1 - below
+}
+
+/// Returns the channels for which the register of some member has a value.
+pub(super) fn channels_with_values(cx: &Context) -> BTreeSet<String> {
+    let mut channels = BTreeSet::new();
+    for row in cx.table.rows() {
+        let registers = row.registers().places().iter().filter_map(|&place| cx.registers.get(place));
+        let with_values = registers.filter(|register| register.value.is_some());
+        channels.extend(with_values.filter_map(|register| channel_of(&register.key)).map(String::from));
+    }
+    channels
+}
+
+/// Publishes the mirror of an own write, or removes the previous one if it does not fit.
+pub(super) fn publish(cx: &mut Context, record: &Record) {
+    let key = key_of(record);
+    let others = own_values(cx).filter(|register| *register.key != *key);
+    let (count, bytes) =
+        others.fold((0, 0), |(count, bytes), register| (count + 1, bytes + register.bytes()));
+    let mirror = Register {
+        owner: MemberIndex::LOCAL,
+        key: key.into(),
+        stamp: record.stamp - BELOW,
+        value: record.value.clone(),
+    };
+    if count + 2 <= REGISTERS_MAX && bytes + mirror.bytes() + CLOCK.len() <= REGISTER_BYTES_MAX {
+        // A tombstone may find no room, if all others are later.
+        let _fits = cx.merge_register(mirror, Relay::Forward);
+    } else if let Some(previous) = cx.registers.find(cx.table.local().registers(), &mirror.key)
+        && previous.value.is_some()
+    {
+        withdraw(cx, previous.clone());
+    }
+    publish_clock(cx);
+}
+
+/// Removes this node's mirror of a channel if there is a later write. Earlier releases would return to its value once the
+/// register of that write is gone.
+pub(super) fn withdraw_outdated(cx: &mut Context, channel: &str) {
+    let Some(record) = cx.channels.find(channel).filter(|_| cx.lifecycle == Lifecycle::Running) else {
+        return;
+    };
+    if let Some(mirror) = cx.registers.find(cx.table.local().registers(), &key_of(record))
+        && mirror.value.is_some()
+        && has_reserved_stamp(mirror)
+        && mirror.stamp + BELOW < record.stamp
+    {
+        withdraw(cx, mirror.clone());
+    }
+}
+
+/// Returns whether an own write has a mirror.
+pub(super) fn exists(cx: &Context, record: &Record) -> bool {
+    let mirror = cx.registers.find(cx.table.local().registers(), &key_of(record));
+    mirror.is_some_and(|mirror| mirror.stamp + BELOW == record.stamp)
+}
+
+/// Publishes the largest stamp of any channel, unless that was done.
+pub(crate) fn publish_clock(cx: &mut Context) {
+    let stamp = cx.channels.largest_stamp();
+    if stamp > 0 && cx.lifecycle == Lifecycle::Running {
+        let clock = Register { owner: MemberIndex::LOCAL, key: CLOCK.into(), stamp, value: None };
+        // Without room, the next register that this node writes has a larger stamp.
+        let _fits = cx.merge_register(clock, Relay::Forward);
+    }
+}
+
+/// Removes mirrors for an own register that does not fit. Returns `false`, and removes none, if that cannot make room.
+pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
+    let is_mirror = |register: &Register| {
+        let record = channel_of(&register.key).and_then(|channel| cx.channels.find(channel));
+        record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
+    };
+    let others = own_values(cx).filter(|register| register.key != new.key);
+    let (mut mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(is_mirror);
+    let bytes: usize = kept.iter().map(Register::bytes).sum();
+    if mirrors.is_empty() || kept.len() >= REGISTERS_MAX || bytes + new.bytes() > REGISTER_BYTES_MAX {
+        return false;
+    }
+    // Half of them at once: the new register takes the place of a tombstone before that was sent, and the others must
+    // make room for it at the other members.
+    mirrors.sort_unstable_by_key(|mirror| mirror.stamp);
+    mirrors.truncate(mirrors.len().div_ceil(2));
+    for mirror in mirrors {
+        withdraw(cx, mirror);
+    }
+    true
+}
+
+fn withdraw(cx: &mut Context, mirror: Register) {
+    let tombstone = Register { stamp: mirror.stamp.saturating_add(1), value: None, ..mirror };
+    if cx.merge_register(tombstone, Relay::Forward).is_err() {
+        violated!("a tombstone fits the place of its value");
+    }
+}
+
+fn key_of(record: &Record) -> String {
+    format!("state/{}", record.channel)
+}
+
+fn own_values(cx: &Context) -> impl Iterator<Item = &Register> {
+    let places = cx.table.local().registers().places();
+    places.iter().filter_map(|&place| cx.registers.get(place)).filter(|register| register.value.is_some())
+}

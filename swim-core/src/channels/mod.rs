@@ -1,0 +1,295 @@
+//! State channels: values that belong to the cluster. Each member holds the last write to each channel, whoever made it.
+//!
+//! ```text
+//!  writer                                     member
+//!  │ gossip: record ───────────────────────────► │  keeps the record with the larger stamp
+//!  │ ◄───────────────────────── gossip: record   │  confirms the write
+//!  │                                             │
+//!  │ ═ stream: record, digest ═════════════════► │  the handoff, if no gossip confirms it, or at a leave
+//!  │ ◄═══════════════════ records that differ ═══│
+//! ```
+//!
+//! * **A value lasts.** A record does not depend on the row of its writer. Only a record with a larger stamp replaces it.
+//! * **A write wins over what its writer has seen**, because its stamp is larger (see [`stamp`]).
+//! * **A write wins over older ones that its writer had not seen**, whatever the clocks say. Records carry their age. While
+//!   a write is unconfirmed, its writer gives it a new stamp whenever an older record outranks it. Confirmed writes keep
+//!   their stamps: a host that was suspended underestimates ages, and would bring back old values.
+//! * **Equal at rest.** Pings carry a checksum of all records (see [`repair`]).
+//! * **A removal is a write.** Its tombstone is kept for [`tombstone`](crate::Config::tombstone).
+//! * **Earlier releases** read and write registers instead (see [`mirror`]).
+
+mod mirror;
+mod repair;
+mod stamp;
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_VALUE_MAX};
+use swim_codec::{Addr, Bucket, Buckets, ChannelRecord};
+
+use crate::context::Context;
+use crate::gossip::{Relay, Update};
+use crate::machine::Instant;
+use crate::members::MemberIndex;
+use crate::members::channels::{Age, Merge, Record, RecordIndex};
+use crate::members::registers::RegisterError;
+use crate::stats::DropReason;
+use crate::timers::Timer;
+use crate::transport::exchange::Purpose;
+
+pub(crate) use self::mirror::{has_reserved_stamp, make_room, publish_clock};
+use self::repair::Repair;
+
+pub(crate) struct Channels {
+    /// Time at which the node's epoch was the date.
+    started: Instant,
+    /// Own writes that no other member is known to have.
+    unconfirmed: BTreeMap<Arc<str>, OwnWrite>,
+    /// Number of the last own write, or new stamp of one.
+    writes: u64,
+    /// Number of handoffs since the last write.
+    handoffs: u32,
+    /// Time of the last change of a record.
+    changed_at: Option<Instant>,
+    repair: Repair,
+}
+
+struct OwnWrite {
+    /// The table may have another one for a while: that of a register, whose age is unknown.
+    record: Record,
+    number: u64,
+}
+
+impl Channels {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            started: now,
+            unconfirmed: BTreeMap::new(),
+            writes: 0,
+            handoffs: 0,
+            changed_at: None,
+            repair: Repair::default(),
+        }
+    }
+
+    pub(crate) fn count_unconfirmed(&self) -> usize {
+        self.unconfirmed.len()
+    }
+
+    /// Returns the number of unconfirmed writes that were made no later than this.
+    pub(crate) fn count_unconfirmed_until(&self, time: Instant) -> usize {
+        self.unconfirmed.values().filter(|own| own.record.age.at <= time).count()
+    }
+
+    /// Returns whether members of earlier releases cannot see an unconfirmed write.
+    pub(crate) fn lacks_mirror(&self, cx: &Context) -> bool {
+        self.unconfirmed.values().any(|own| !mirror::exists(cx, &own.record))
+    }
+
+    fn date(&self, cx: &Context) -> stamp::Date {
+        stamp::Date::new(cx.initial_epoch, cx.now.since(self.started))
+    }
+}
+
+/// Own writes.
+impl Channels {
+    /// Sets or removes a channel. A write of the current value counts, too: another one may be on its way.
+    pub(crate) fn write(
+        &mut self,
+        cx: &mut Context,
+        channel: &str,
+        value: Option<&[u8]>,
+    ) -> Result<(), RegisterError> {
+        if !(1..=CHANNEL_NAME_MAX).contains(&channel.len()) {
+            return Err(RegisterError::InvalidChannel { len: channel.len() });
+        }
+        if let Some(value) = value.filter(|value| value.len() > REGISTER_VALUE_MAX) {
+            return Err(RegisterError::ValueTooLong { len: value.len() });
+        }
+        if !cx.channels.has_room_for(channel, value.is_none()) {
+            return Err(RegisterError::TooManyChannels);
+        }
+        let writer = cx.table.local().name.clone();
+        let (channel, value) = (channel.into(), value.map(Arc::from));
+        self.publish(cx, Record { channel, writer, stamp: 0, value, age: Age::new(cx.now) });
+        Ok(())
+    }
+
+    /// Gives an own write a stamp that outranks the known record of its channel, and sends it.
+    fn publish(&mut self, cx: &mut Context, mut record: Record) {
+        let known = cx.channels.find(&record.channel).map(|known| (known.stamp, known.age.get(cx.now)));
+        record.stamp = stamp::of_write(self.date(cx), record.age.get(cx.now), known);
+        self.adopt(cx, record.clone(), Relay::Forward);
+        mirror::publish(cx, &record);
+        self.writes += 1;
+        self.handoffs = 0;
+        self.unconfirmed.insert(record.channel.clone(), OwnWrite { record, number: self.writes });
+        let due = cx.now + cx.config.settle_time(cx.table.live());
+        cx.timers.set(Timer::Handoff, cx.timers.deadline(Timer::Handoff).map_or(due, |set| set.min(due)));
+    }
+
+    /// Decides between an unconfirmed own write and a received record of this age.
+    fn on_rival(&mut self, cx: &mut Context, rival: &Record, age: Duration) {
+        let Some(own) = self.unconfirmed.get(&rival.channel) else { return };
+        if rival.rank() < own.record.rank() {
+            return;
+        }
+        if rival.rank() > own.record.rank() && age > own.record.age.get(cx.now) {
+            // The clocks disagree, and the own write is the later one.
+            self.publish(cx, own.record.clone());
+        } else {
+            // The sender has the own write, or a later one.
+            self.unconfirmed.remove(&rival.channel);
+        }
+    }
+
+    /// Records that a member has the same records as this node.
+    fn on_agreement(&mut self, cx: &Context) {
+        let is_displaced = |own: &OwnWrite| {
+            cx.channels.find(&own.record.channel).is_some_and(|known| known.rank() != own.record.rank())
+        };
+        self.unconfirmed.retain(|_, own| is_displaced(own));
+    }
+}
+
+/// The handoff of unconfirmed writes.
+impl Channels {
+    /// Sends the unconfirmed writes to a random member over a stream, and schedules the next attempt.
+    pub(crate) fn hand_off(&mut self, cx: &mut Context, is_urgent: bool) {
+        if self.unconfirmed.is_empty() {
+            return;
+        }
+        if let Some(member) = cx.table.others().random(&mut cx.rng)
+            && let Some(to) = cx.recipient(member)
+        {
+            self.dial(cx, to.addr);
+            // Streams may be blocked, and gossip about a write from before the join has ended.
+            for index in self.unconfirmed_records(cx) {
+                gossip(cx, index);
+            }
+        }
+        let doubled = cx.config.probe_timeout.saturating_mul(1 << self.handoffs.min(16));
+        let pause = if is_urgent { cx.config.probe_timeout } else { doubled.min(cx.config.heal_interval) };
+        self.handoffs = self.handoffs.saturating_add(1);
+        cx.timers.set(Timer::Handoff, cx.now + pause);
+    }
+
+    /// Opens a stream that sends the unconfirmed writes, and receives the records that differ.
+    fn dial(&self, cx: &mut Context, to: Addr) {
+        // A member of an earlier release takes the registers of this node instead.
+        let mut local = Buckets::default();
+        if !self.unconfirmed.is_empty() {
+            local.insert(Bucket::of(cx.id()));
+        }
+        cx.dial_for_repair(Purpose::Channels { local, writes: self.writes }, to);
+    }
+
+    pub(crate) fn unconfirmed_records(&self, cx: &Context) -> Vec<RecordIndex> {
+        self.unconfirmed.keys().filter_map(|channel| cx.channels.index_of(channel)).collect()
+    }
+
+    /// Records that a member has responded to the writes up to this number. Unless channels are supported there, it has
+    /// only those that are in registers.
+    pub(crate) fn on_stream_response(&mut self, cx: &Context, writes: u64, is_supported: bool) {
+        let has_arrived =
+            |own: &OwnWrite| own.number <= writes && (is_supported || mirror::exists(cx, &own.record));
+        self.unconfirmed.retain(|_, own| !has_arrived(own));
+    }
+}
+
+/// Records of others.
+impl Channels {
+    pub(crate) fn on_record(&mut self, cx: &mut Context, record: &ChannelRecord<'_>, relay: Relay) {
+        if !stamp::is_plausible(self.date(cx), record.stamp) {
+            return cx.stats.drop(DropReason::ImplausibleStamp);
+        }
+        let Some(record) = Record::received(record, cx.now) else {
+            return cx.stats.drop(DropReason::Malformed);
+        };
+        let age = record.age.get(cx.now);
+        // Members forget a tombstone at slightly different times, and would pass it back and forth. A seed sends those
+        // that it keeps because of a register.
+        let is_expired = record.value.is_none() && age >= cx.config.tombstone;
+        if is_expired && relay == Relay::Forward && cx.channels.find(&record.channel).is_none() {
+            return;
+        }
+        self.adopt(cx, record.clone(), relay);
+        self.on_rival(cx, &record, age);
+    }
+
+    /// Handles a register of a member that may be a write to a channel.
+    pub(crate) fn on_register(&mut self, cx: &mut Context, owner: MemberIndex, key: &str, relay: Relay) {
+        let Some(record) = mirror::read(cx, owner, key) else { return };
+        if !stamp::is_plausible(self.date(cx), record.stamp) {
+            return cx.stats.drop(DropReason::ImplausibleStamp);
+        }
+        // The register itself is gossiped.
+        match self.adopt(cx, record.clone(), Relay::Suppress) {
+            Merge::Adopted(_) => {}
+            // A register of the snapshot.
+            Merge::Outdated if owner == MemberIndex::LOCAL => {
+                return mirror::withdraw_outdated(cx, &record.channel);
+            }
+            Merge::Equal | Merge::Outdated | Merge::Full => return,
+        }
+        if owner == MemberIndex::LOCAL {
+            self.unconfirmed.remove(&record.channel);
+        } else if relay == Relay::Suppress {
+            // A register has no age. The seed had it before this node joined, so it counts as older than any own write.
+            self.on_rival(cx, &record, Duration::MAX);
+        }
+    }
+
+    fn adopt(&mut self, cx: &mut Context, record: Record, relay: Relay) -> Merge {
+        let (stamp, channel) = (record.stamp, record.channel.clone());
+        let is_foreign = record.writer != cx.table.local().name;
+        let merged = cx.channels.merge(record);
+        match merged {
+            Merge::Adopted(index) => {
+                // A later write to the register of the channel must win, too.
+                cx.stamp = cx.stamp.max(stamp);
+                self.changed_at = Some(cx.now);
+                if relay == Relay::Forward {
+                    gossip(cx, index);
+                }
+                if is_foreign {
+                    mirror::withdraw_outdated(cx, &channel);
+                }
+            }
+            Merge::Full => cx.stats.drop(DropReason::TooManyChannels),
+            Merge::Equal | Merge::Outdated => {}
+        }
+        merged
+    }
+
+    /// Forgets the channels that were removed long ago.
+    pub(crate) fn forget_tombstones(&mut self, cx: &mut Context) {
+        let expired = cx.channels.removed_before(cx.config.tombstone, cx.now);
+        if expired.is_empty() {
+            return;
+        }
+        // Its value would return with the next member that reads the register.
+        let in_registers = mirror::channels_with_values(cx);
+        for channel in expired {
+            if !in_registers.contains(&*channel) {
+                cx.channels.forget(&channel);
+                self.unconfirmed.remove(&channel);
+            }
+        }
+    }
+}
+
+/// Returns the time for which a change is gossiped. Without a limit, a thousand writes would fill the gossip of all
+/// members for minutes, while anti-entropy takes seconds.
+fn gossip_time(cx: &Context) -> Duration {
+    cx.config.settle_time(cx.table.live()).saturating_mul(2)
+}
+
+fn gossip(cx: &mut Context, index: RecordIndex) {
+    cx.channels.set_gossip_until(index, cx.now + gossip_time(cx));
+    cx.gossip.push(Update::Channel(index));
+    cx.schedule_gossip();
+}

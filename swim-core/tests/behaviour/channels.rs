@@ -1,0 +1,279 @@
+//! State channels: their limits, removals, bad input, and the leave of a writer. Class c of the simulator searches for
+//! violations of their laws.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+use swim_codec::{ChannelMessage, ChannelRecord};
+use swim_core::{
+    CHANNELS_MAX, Config, DropReason, Membership as _, Name, Node, RegisterError, Roster, State,
+};
+
+use crate::lab::{Lab, MS, Puppet, SECOND};
+use crate::world::World;
+
+/// An epoch in 2026, and a day in its unit.
+const TODAY: u64 = 1_780_000_000_000;
+const DAY: u64 = 86_400_000;
+
+fn read(node: &Node, channel: &str) -> Option<String> {
+    node.channel(channel).map(|channel| String::from_utf8_lossy(channel.value).into())
+}
+
+fn write(world: &mut World, port: u16, channel: &str, value: Option<&str>) {
+    let (now, node) = (world.now, world.node(port));
+    match value {
+        Some(value) => node.set_state(now, channel, value.as_bytes()).expect("room"),
+        None => node.remove_state(now, channel).expect("room"),
+    }
+}
+
+#[track_caller]
+fn assert_all_read(world: &World, channel: &str, value: Option<&str>) {
+    for (port, node) in world.nodes.iter().filter(|(_, node)| !node.has_left()) {
+        assert_eq!(read(node, channel).as_deref(), value, "at {port}");
+    }
+}
+
+fn receive(lab: &mut Lab, from: Puppet, channel: &str, stamp: u64, value: Option<&[u8]>) {
+    let record = ChannelRecord::new(channel, from.name.as_str(), stamp, 0, value);
+    let (mut keyring, mut datagram) = (from.keyring.clone(), Vec::new());
+    let mut frame = keyring.frame(&from.header(lab.id().destination()), 1_200, &mut datagram);
+    assert!(frame.push_channel(&ChannelMessage::Record(record)));
+    frame.seal();
+    lab.receive_bytes(&from.addr, &mut datagram);
+}
+
+#[test]
+fn a_name_or_a_value_beyond_its_limit_is_an_error_and_changes_nothing() {
+    let mut lab = Lab::new();
+    let mut set = |name: &str, len| lab.node.set_state(lab.now, name, &vec![0; len]);
+    assert_eq!(set("", 1), Err(RegisterError::InvalidChannel { len: 0 }));
+    assert_eq!(set(&"n".repeat(59), 1), Err(RegisterError::InvalidChannel { len: 59 }));
+    assert_eq!(set("mode", 513), Err(RegisterError::ValueTooLong { len: 513 }));
+    assert_eq!(lab.node.channels_version(), 0);
+    assert_eq!(lab.node.set_state(lab.now, &"n".repeat(58), &[0; 512]), Ok(()));
+}
+
+#[test]
+fn at_the_limit_of_channels_existing_ones_can_be_written_and_a_removal_makes_room() {
+    let mut lab = Lab::new();
+    for number in 0..CHANNELS_MAX {
+        lab.node.set_state(lab.now, &number.to_string(), b"first").expect("room");
+    }
+    assert_eq!(lab.node.set_state(lab.now, "more", b""), Err(RegisterError::TooManyChannels));
+    assert_eq!(lab.node.set_state(lab.now, "7", b"second"), Ok(()));
+    assert_eq!(lab.node.remove_state(lab.now, "8"), Ok(()));
+    assert_eq!(lab.node.set_state(lab.now, "more", b""), Ok(()));
+    assert_eq!(lab.node.set_state(lab.now, "8", b""), Err(RegisterError::TooManyChannels));
+}
+
+#[test]
+fn a_peer_that_fills_the_table_is_counted_and_existing_channels_can_be_written() {
+    let (mut lab, [bob]) = Lab::among(["bob"]);
+    lab.node.set_state(lab.now, "mode", b"first").expect("room");
+    for number in 0..8_200 {
+        receive(&mut lab, bob, &number.to_string(), 3, Some(b"filler"));
+    }
+    assert_eq!((lab.node.channels("").count(), lab.dropped(DropReason::TooManyChannels)), (8_192, 9));
+    assert_eq!(lab.node.set_state(lab.now, "mode", b"second"), Ok(()));
+    receive(&mut lab, bob, "mode", 1 << 50, Some(b"third"));
+    assert_eq!(read(&lab.node, "mode").as_deref(), Some("third"));
+}
+
+#[test]
+fn after_the_largest_stamp_of_a_peer_other_members_still_accept_a_write() {
+    let [(mut lab, [bob]), (mut other, _)] = [(); 2].map(|()| Lab::among(["bob"]));
+    // Finds the largest stamp that is accepted, bit by bit.
+    let mut largest = 0;
+    for bit in (0..64).rev() {
+        let refused = lab.dropped(DropReason::ImplausibleStamp);
+        receive(&mut lab, bob, "mode", largest | 1 << bit, Some(b"forged"));
+        if lab.dropped(DropReason::ImplausibleStamp) == refused {
+            largest |= 1 << bit;
+        }
+    }
+    assert!(lab.dropped(DropReason::ImplausibleStamp) > 0 && largest > 1 << 62, "{largest}");
+    receive(&mut other, bob, "mode", largest, Some(b"forged"));
+
+    assert_eq!(lab.node.set_state(lab.now, "mode", b"honest"), Ok(()));
+    let saved = lab.node.snapshot();
+    let written = swim_core::Snapshot::open(&saved).expect("a snapshot").channels().next().expect("a record");
+    other.pass_with(MS, &[bob]);
+    receive(&mut other, bob, "mode", written.stamp, written.value);
+    assert_eq!([&lab, &other].map(|lab| read(&lab.node, "mode")), [(); 2].map(|()| Some("honest".into())));
+}
+
+#[test]
+fn a_removed_value_does_not_return_with_an_old_snapshot_and_its_tombstone_expires() {
+    let mut config = Config::lan();
+    config.tombstone = 100 * SECOND;
+    let mut world = World::new(config).with_members(4);
+    write(&mut world, 4, "mode", Some("old"));
+    world.pass(2 * SECOND);
+    let snapshot = world.stop(3).snapshot();
+    world.leave(4);
+    write(&mut world, 1, "mode", None);
+    world.pass(80 * SECOND);
+    world.restore(3, 3, 11, &snapshot);
+    assert_eq!(read(world.node(3), "mode").as_deref(), Some("old"));
+    world.pass(15 * SECOND);
+    assert_all_read(&world, "mode", None);
+    assert_eq!(world.node(3).channel_remover("mode").map(Name::as_str), Some("m1"));
+    world.pass(150 * SECOND);
+    assert_all_read(&world, "mode", None);
+    assert_eq!([1, 2, 3].map(|port| world.node(port).channel_remover("mode").is_some()), [false; 3]);
+}
+
+#[test]
+fn the_register_of_a_running_writer_does_not_bring_back_a_value_that_was_removed_long_ago() {
+    let mut config = Config::lan();
+    config.tombstone = 20 * SECOND;
+    let mut world = World::new(config).with_members(2);
+    world.set(2, "state/mode", b"old");
+    world.pass(2 * SECOND);
+    write(&mut world, 1, "mode", None);
+    world.pass(2 * SECOND);
+    world.stop(1);
+    world.pass(90 * SECOND);
+    world.enter(3, 3, 10, 2);
+    world.pass(30 * SECOND);
+    assert_all_read(&world, "mode", None);
+}
+
+#[test]
+fn a_later_write_removes_the_register_in_which_earlier_releases_would_find_the_old_value() {
+    let mut world = World::joined(3);
+    write(&mut world, 2, "mode", Some("old"));
+    world.pass(2 * SECOND);
+    let register = |world: &mut World| world.node(3).member("m2")?.register("state/mode").map(<[u8]>::to_vec);
+    assert_eq!(register(&mut world), Some(b"old".into()));
+    write(&mut world, 1, "mode", Some("new"));
+    world.pass(2 * SECOND);
+    assert_eq!(register(&mut world), None);
+    assert_all_read(&world, "mode", Some("new"));
+}
+
+#[test]
+fn a_leave_waits_for_the_join_and_warns_if_no_seed_responds() {
+    let mut world = World::new(Config::lan());
+    world.enter(2, 2, 10, 1);
+    write(&mut world, 2, "mode", Some("lost"));
+    world.leave(2);
+    world.pass(3 * SECOND);
+    let now = world.now;
+    assert_eq!(world.node(2).set_state(now, "mode", b"late"), Err(RegisterError::Leaving));
+    assert_eq!(world.node(2).local().state(), State::Alive);
+    world.pass(SECOND + 10 * MS);
+    assert!(world.node(2).has_left());
+    let warning = world.node(2).leave_warning().expect("a warning");
+    assert!(warning.contains("1 state channel: cannot join through"), "{warning}");
+}
+
+#[test]
+fn the_only_member_leaves_at_once_after_a_write() {
+    let mut lab = Lab::new();
+    lab.node.set_state(lab.now, "mode", b"alone").expect("room");
+    lab.leave();
+    assert_eq!((lab.node.has_left(), lab.node.leave_warning()), (true, None));
+}
+
+#[test]
+fn leave_within_bounds_the_wait_for_a_confirmation() {
+    let mut world = World::joined(3);
+    world.silent.extend([1, 2]);
+    write(&mut world, 3, "mode", Some("cut off"));
+    let now = world.now;
+    world.node(3).leave_within(now, SECOND);
+    world.pass(SECOND - MS);
+    assert_eq!(world.node(3).local().state(), State::Alive);
+    world.pass(2 * MS);
+    assert_eq!(world.node(3).local().state(), State::Left);
+    assert!(world.node(3).leave_warning().is_some_and(|warning| warning.contains("1 state channel")));
+}
+
+#[test]
+fn a_thousand_channels_reach_a_new_member_without_streams() {
+    let mut world = World::joined(2);
+    for number in 0..1_000 {
+        write(&mut world, 1, &number.to_string(), Some(&"v".repeat(512)));
+    }
+    world.pass(20 * SECOND);
+    world.drops_streams = true;
+    world.enter(3, 3, 10, 1);
+    // Half a megabyte, in responses of eight datagrams at a limited rate.
+    world.pass(600 * SECOND);
+    assert_eq!([1, 2, 3].map(|port| world.node(port).channels("").count()), [1_000; 3]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+
+    #[test]
+    fn a_write_before_the_join_wins_whatever_the_clocks_say_and_arrives_before_the_leave(
+        days in prop::collection::vec(0..3_u64, 2..6),
+        pause_ms in 0..2_000_u64,
+    ) {
+        let mut world = World::joined(3);
+        for (port, day) in (10..).zip(days) {
+            let value = format!("of {port}");
+            world.enter(port, port, TODAY + day * DAY, 1);
+            write(&mut world, port, "mode", Some(&value));
+            world.leave(port);
+            world.pass(2 * SECOND + Duration::from_millis(pause_ms));
+            assert_all_read(&world, "mode", Some(&value));
+            let tool = world.stop(port);
+            prop_assert_eq!((tool.has_left(), tool.leave_warning()), (true, None));
+        }
+    }
+
+    #[test]
+    fn channels_take_no_room_from_tags_and_are_not_listed_with_them(
+        channels in 1..100_usize,
+        channel_len in prop_oneof![Just(1_usize), Just(512)],
+        tags in prop_oneof![1..64_usize, Just(64)],
+        pause_ms in prop_oneof![Just(0_u64), 1..3_000_u64],
+    ) {
+        let mut world = World::joined(3);
+        for number in 0..channels {
+            write(&mut world, 1, &number.to_string(), Some(&"v".repeat(channel_len)));
+        }
+        world.pass(Duration::from_millis(pause_ms));
+        for number in 0..tags {
+            world.set(1, &format!("tag{number}"), &[7; 100]);
+        }
+        world.pass(60 * SECOND);
+        for node in world.nodes.values() {
+            let roster = Roster::of(node);
+            let writer = roster.members().find(|member| member.peer.name.as_str() == "m1").expect("it runs");
+            prop_assert_eq!((node.channels("").count(), writer.registers.len()), (channels, tags));
+        }
+    }
+
+    /// Earlier releases read the register with the largest stamp, and write with a stamp above all that they know.
+    #[test]
+    fn members_that_use_registers_exchange_values_with_the_others(
+        writes in prop::collection::vec((1..4_u16, any::<bool>()), 1..8),
+    ) {
+        let mut world = World::new(Config::lan());
+        (1..4).for_each(|port| world.enter(port, port, TODAY, 1));
+        world.pass(5 * SECOND);
+        for (number, (port, uses_register)) in writes.into_iter().enumerate() {
+            let value = number.to_string();
+            match uses_register {
+                true => world.set(port, "state/mode", value.as_bytes()),
+                false => write(&mut world, port, "mode", Some(&value)),
+            }
+            world.pass(2 * SECOND);
+            assert_all_read(&world, "mode", Some(&value));
+            let saved = world.node(1).snapshot();
+            let snapshot = swim_core::Snapshot::open(&saved).expect("a snapshot");
+            let registers = snapshot.records().filter_map(|record| match record {
+                swim_core::Record::Register(register) if register.key == "state/mode" => Some(register),
+                _ => None,
+            });
+            let latest = registers.max_by_key(|register| register.stamp).and_then(|register| register.value);
+            prop_assert_eq!(latest, Some(value.as_bytes()));
+        }
+    }
+}
