@@ -6,7 +6,7 @@ use adapter_std::IoStats;
 use serde_json::{Map, Value, json};
 use swim_core::{Entry, Fact, JoinFailure, Name, Peer, Roster, State, Stats};
 
-use crate::registers::is_reserved;
+use crate::registers::is_tag;
 use crate::text::{escape_controls, hexadecimal};
 
 /// Fields in the order of the output.
@@ -74,7 +74,7 @@ fn peer(member: &Peer) -> Object {
 /// Returns all members with their registers.
 pub(crate) fn roster(roster: &Roster) -> Value {
     let member = |entry: &Entry| {
-        let registers = entry.registers.iter().filter(|(key, _)| !is_reserved(key));
+        let registers = entry.registers.iter().filter(|(key, _)| is_tag(key));
         let registers = registers.map(|(key, value)| register(object(json!({"key": **key})), Some(value)));
         with(peer(&entry.peer), "registers", registers.collect())
     };

@@ -49,6 +49,11 @@ pub(crate) fn is_reserved(key: &str) -> bool {
     key == VERSION || key == IDENTITY || swim_talk::is_reserved(key)
 }
 
+/// Whether users see this register as a tag. One that stands for a state channel can be set, but is not shown.
+pub(crate) fn is_tag(key: &str) -> bool {
+    !is_reserved(key) && swim_core::is_listed(key)
+}
+
 /// End and reason of a maintenance, during which failures of a host are not reported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Maintenance {
@@ -207,7 +212,8 @@ where
     let is_kept = |key: &str, value: &[u8]| match key {
         // The restored state may be from another release.
         VERSION => value == OWN_VERSION.as_bytes(),
-        key => is_reserved(key) || is_maintenance(key) && has_not_ended(value),
+        // The removal of a register `state/…` would remove its channel.
+        key => !is_tag(key) || is_maintenance(key) && has_not_ended(value),
     };
     let outdated =
         local.registers().filter(|(key, value)| !wanted.contains_key(*key) && !is_kept(key, value));

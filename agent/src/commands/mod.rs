@@ -4,10 +4,12 @@
 mod ban;
 mod check;
 mod findings;
+mod internal;
 mod keys;
 mod maintenance;
 mod members;
 mod messages;
+mod state;
 mod store;
 mod sync;
 
@@ -62,6 +64,9 @@ pub(crate) enum AgentCommand {
     /// Remove tags of a node
     #[command(after_help = members::UNSET_EXAMPLES)]
     Unset(members::UnsetArgs),
+    /// Read and write state channels: values that belong to the cluster
+    #[command(after_help = state::EXAMPLES)]
+    State(state::Args),
     /// Show the key-values that programs publish
     #[command(after_help = store::EXAMPLES)]
     Store(store::Args),
@@ -105,6 +110,7 @@ pub(crate) fn run(command: &AgentCommand) -> Result<(), Problem> {
         AgentCommand::Query(args) => messages::query(args),
         AgentCommand::Set(args) => members::set(args),
         AgentCommand::Unset(args) => members::unset(args),
+        AgentCommand::State(args) => state::run(args),
         AgentCommand::Store(args) => store::run(args),
         AgentCommand::Join(args) => members::join(args),
         AgentCommand::Maintenance(args) => maintenance::run(args),

@@ -1,17 +1,17 @@
 //! `swim store`
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use serf_rpc::{Error, MembersFiltered, Query, Record};
+use serf_rpc::{MembersFiltered, Query};
 
-use super::{ClientArgs, Connection, exit_on_output_closed, failed, members, table, unknown_member};
+use super::internal::{next_response, print_value, start_query};
+use super::{ClientArgs, Connection, exit_on_output_closed, members, table, unknown_member};
 use crate::control::stores::{CHANGES, Changes, KEYS, Keys, VALUE};
 use crate::json::{object, register};
 use crate::problem::{Problem, warn};
-use crate::text::{assignment, printable, printable_bytes};
+use crate::text::{assignment, printable};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -21,9 +21,6 @@ Examples:
   swim store get indexer-3 task:1
   # All values of a member, and then each change
   swim store watch --member indexer-3";
-
-/// Beginning of the refusal by agents that do not support internal queries: those of Serf and of early releases.
-const UNSUPPORTED: &str = "Queries cannot contain";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -102,15 +99,7 @@ fn get(member: &String, key: &str, client: &ClientArgs) -> Result<(), Problem> {
         )));
     };
     let value = record.payload().unwrap_or_default();
-    if !client.json && !io::stdout().is_terminal() {
-        let mut output = io::stdout();
-        return output
-            .write_all(value)
-            .and_then(|()| output.flush())
-            .map_err(|error| Problem::output(&error));
-    }
-    let text = || printable_bytes(value);
-    client.print(text, || register(object(json!({"name": member, "key": key})), Some(value)).into())
+    print_value(client, value, || register(object(json!({"name": member, "key": key})), Some(value)).into())
 }
 
 fn watch(Selection { prefix, member, client }: &Selection) -> Result<(), Problem> {
@@ -153,30 +142,7 @@ fn connect(client: &ClientArgs, names: &[String]) -> Result<Connection, Problem>
 }
 
 fn query(node: &mut Connection, name: &str, key: &str, members: &[String]) -> Result<(), Problem> {
-    let query = Query {
-        name: name.into(),
-        payload: key.into(),
-        filter_nodes: members.into(),
-        until_answered: true,
-        ..Query::default()
-    };
-    node.query(query).map(drop).map_err(|error| match error {
-        Error::Refused(refusal) if refusal.text.starts_with(UNSUPPORTED) => Problem::failed(
-            "this node cannot show key-values: it is an agent of Serf, or an earlier release of swim",
-        ),
-        error => failed(error),
-    })
-}
-
-/// Returns the next response and the member that it is about; `None` after the last.
-fn next_response(node: &mut Connection) -> Result<Option<(String, Record)>, Problem> {
-    loop {
-        let record = node.next_record().map_err(failed)?.1;
-        match &record {
-            Record::Response { from, .. } => return Ok(Some((from.clone(), record))),
-            Record::Failed { from, why } => warn(&format!("{}: {}", printable(from), printable(why))),
-            Record::Done => return Ok(None),
-            _ => {}
-        }
-    }
+    let query =
+        Query { name: name.into(), payload: key.into(), filter_nodes: members.into(), ..Query::default() };
+    start_query(node, query, "key-values")
 }

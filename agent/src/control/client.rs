@@ -17,7 +17,7 @@ use smol::{Task, Timer};
 use swim_core::{Ban, Entry};
 use swim_talk::ResponseError;
 
-use super::{Agent, members, stores};
+use super::{Agent, channels, members, stores};
 use crate::clock::{show_log_date, today};
 use crate::credentials::{read_key, without_keys};
 use crate::json;
@@ -179,10 +179,13 @@ impl Client {
                 let level = level.map_err(|error: serf_rpc::UnknownLevel| error.to_string())?;
                 self.start_stream(seq, log_records(&self.agent.feed, level));
             }
-            Request::Query(query) => match stores::read(&self.agent.handle, self.agent.store, &query) {
-                Some(values) => self.start_stream(seq, values?),
-                None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),
-            },
+            Request::Query(query) => {
+                let Agent { handle, store, .. } = &*self.agent;
+                match stores::read(handle, *store, &query).or_else(|| channels::answer(handle, &query)) {
+                    Some(values) => self.start_stream(seq, values?),
+                    None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),
+                }
+            }
             Request::Stop(stop) => drop(self.streams.remove(&stop.seq)),
             Request::Respond(respond) => self.queries.respond(respond.id, &respond.payload)?,
             request => return Err(format!("{} has no records", request.command())),

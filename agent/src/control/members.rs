@@ -9,7 +9,7 @@ use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::{Addr, IDENTITY, Instant, Node, State, ZONE, read_zone};
 
 use crate::departures::Departures;
-use crate::registers::{MAINTENANCE, VERSION, is_reserved};
+use crate::registers::{MAINTENANCE, VERSION, is_tag};
 use crate::text::printable;
 
 /// Maximum size of a compiled regular expression, in bytes.
@@ -68,7 +68,7 @@ pub(super) fn to_member<'a>(
 
 /// Returns the registers as tags. Bytes that are not UTF-8 become U+FFFD.
 pub(super) fn tags<'a>(registers: impl Iterator<Item = (&'a str, &'a [u8])>) -> BTreeMap<String, String> {
-    let own = registers.filter(|(key, _)| !is_reserved(key));
+    let own = registers.filter(|(key, _)| is_tag(key));
     own.map(|(key, value)| (key.into(), String::from_utf8_lossy(value).into())).collect()
 }
 

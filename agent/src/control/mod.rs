@@ -3,6 +3,7 @@
 //!
 //! Each client has a bounded queue. A client that does not read it is disconnected, so the node never waits for one.
 
+pub(crate) mod channels;
 mod client;
 mod keys;
 pub(crate) mod members;

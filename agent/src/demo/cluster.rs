@@ -21,7 +21,7 @@ use crate::credentials::Secret;
 use crate::demo::DemoAdapter;
 use crate::demo::messages::{MessageEvent, Recorder, serve};
 use crate::problem::Problem;
-use crate::registers::is_reserved;
+use crate::registers::is_tag;
 
 /// An event of a node.
 pub(crate) struct Observation {
@@ -161,7 +161,7 @@ impl Cluster {
                 tracing::warn!(node = %name, %lost, "reading all members again");
                 running.roster = running.handle.with(|talk, _| Roster::of(talk.node()));
             }
-            if !matches!(&event.fact, Fact::Updated { key, .. } if is_reserved(key)) {
+            if !matches!(&event.fact, Fact::Updated { key, .. } if !is_tag(key)) {
                 let members = running.roster.len();
                 return Some(Observation { at, observer: name, fact: event.fact, members });
             }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use swim_core::{Addr, Entry, Name, Node, State};
 
 use crate::adapter::Handle;
-use crate::registers::is_reserved;
+use crate::registers::is_tag;
 use crate::serf_events::SerfEvent;
 use crate::text::printable;
 use crate::trouble::{TROUBLE, Trouble};
@@ -57,7 +57,7 @@ impl CommandInput {
                 ("SERF_SELF_NAME".into(), local.name().to_string()),
                 ("SERF_SELF_ROLE".into(), local.register("role").map(text).unwrap_or_default()),
             ];
-            let tags = local.registers().filter(|(key, _)| !is_reserved(key));
+            let tags = local.registers().filter(|(key, _)| is_tag(key));
             variables.extend(tags.map(|(key, value)| (tag_variable(key), text(value))));
             variables
         });
@@ -101,7 +101,7 @@ fn member_line(Entry { peer, registers }: &Entry, handle: &Handle) -> String {
 /// Formats name, address, role and tags, separated by tabs.
 fn line<'a>(name: &Name, addr: &Addr, registers: impl Iterator<Item = (&'a str, &'a [u8])>) -> String {
     let (mut role, mut tags) = (String::new(), Vec::new());
-    for (key, value) in registers.filter(|(key, _)| !is_reserved(key)) {
+    for (key, value) in registers.filter(|(key, _)| is_tag(key)) {
         let value = String::from_utf8_lossy(value);
         tags.push(format!("{key}={value}"));
         if key == "role" {

@@ -13,7 +13,7 @@ use crate::clock::{Clock, today};
 use crate::departures::Failure;
 use crate::http::Site;
 use crate::json::{self, Object, seconds};
-use crate::registers::{SERVICE_PREFIX, ServiceStatus, VERSION, in_maintenance, is_reserved};
+use crate::registers::{SERVICE_PREFIX, ServiceStatus, VERSION, in_maintenance, is_tag};
 use crate::reports::Report;
 use crate::sync::{Latest, Mutex, Queue, Received};
 use crate::tasks;
@@ -122,8 +122,7 @@ fn snapshot(site: &Site, node: &Node, member: &Member<'_>, now: Instant) -> Opti
         State::Dead | State::Left => site.troubles.departures().status_of(&peer)?.as_str(),
     };
     let zone = member.zone();
-    let registers =
-        member.registers().filter(|(key, _)| !is_reserved(key) && (*key != ZONE || zone.is_none()));
+    let registers = member.registers().filter(|(key, _)| is_tag(key) && (*key != ZONE || zone.is_none()));
     Some(MemberSnapshot {
         peer,
         state,

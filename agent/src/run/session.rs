@@ -15,7 +15,7 @@ use crate::json;
 use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
-use crate::registers::is_reserved;
+use crate::registers::is_tag;
 use crate::reports::output::{FirstLine, Output};
 use crate::reports::{Feed, Membership, Report};
 use crate::text::{self, Label, Line, printable, readable};
@@ -122,7 +122,7 @@ impl<'a> Session<'a> {
             self.roster = self.handle.with_node(Roster::of);
         }
         self.troubles.handle_fact(fact);
-        if matches!(fact, Fact::Updated { key, .. } if is_reserved(key)) {
+        if matches!(fact, Fact::Updated { key, .. } if !is_tag(key)) {
             return Ok(());
         }
         if self.feed.has_readers() {

@@ -14,7 +14,7 @@ use swim_trace::Recording;
 use crate::adapter::Handle;
 use crate::json;
 use crate::overrides::KeyOverrides;
-use crate::registers::is_reserved;
+use crate::registers::is_tag;
 use crate::reports::Feed;
 use crate::reports::output::Output;
 use crate::serf_events::{Audience, SerfEvent};
@@ -35,7 +35,7 @@ pub(super) fn print_members(handle: &Handle, output: &Output) {
     let io = handle.stats();
     let (roster, stats) = handle.with_node(|node| (Roster::of(node), node.stats().clone()));
     let member_line = |entry: &Entry| {
-        let registers = entry.registers.iter().filter(|(key, _)| !is_reserved(key));
+        let registers = entry.registers.iter().filter(|(key, _)| is_tag(key));
         let registers: Vec<_> = registers.map(|(key, value)| text::assignment(key, Some(value))).collect();
         let state = format!("{:?}", entry.peer.state).to_lowercase();
         let detail = format!("{:<21}  {state}  {}", entry.peer.addr.to_string(), registers.join(", "));

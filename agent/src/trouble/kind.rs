@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     /// Drops that also occur in a healthy cluster, for any length of time.
-    const HARMLESS: [DropReason; 19] = [
+    const HARMLESS: [DropReason; 20] = [
         DropReason::WrongDestination,
         DropReason::Replayed,
         DropReason::TooOld,
@@ -275,6 +275,7 @@ mod tests {
         DropReason::FalseLeave,
         DropReason::FalseAccusation,
         DropReason::TooManyExits,
+        DropReason::TooManyChannels,
     ];
 
     #[test]

@@ -18,7 +18,7 @@ use crate::adapter::Handle;
 use crate::config::Settings;
 use crate::credentials::fingerprints;
 use crate::problem::Problem;
-use crate::registers::is_reserved;
+use crate::registers::is_tag;
 use crate::tasks::within;
 
 /// Register of imported members with the system that they belong to.
@@ -290,7 +290,7 @@ fn own_members(ours: &Handle) -> (Values, BTreeMap<Name, (Values, Duration)>) {
     ours.with(|member, now| {
         let node = member.node();
         let values = |member: &Member<'_>| {
-            let registers = member.registers().filter(|(key, _)| !is_reserved(key));
+            let registers = member.registers().filter(|(key, _)| is_tag(key));
             let name = (NAME, member.name().as_str().as_bytes());
             registers.chain([name]).map(|(key, value)| (key.into(), value.into())).collect::<Values>()
         };

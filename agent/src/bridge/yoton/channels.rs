@@ -197,7 +197,7 @@ impl StateChannels {
     /// does that.
     fn check_ours(&self, ours: &Handle, network: Option<&Network>) {
         for (&slot, name) in &self.names {
-            let value = ours.with_node(|node| node.state(name).map(|(_, value)| value.to_vec()));
+            let value = ours.with_node(|node| node.channel(name).map(|channel| channel.value.to_vec()));
             let mut values = self.values.lock();
             let values = values.entry(slot).or_default();
             if let Some(value) = value.filter(|value| values.ours != *value) {
@@ -224,7 +224,7 @@ impl ChannelValues {
 }
 
 fn set_state(ours: &Handle, name: &str, value: &[u8]) {
-    if let Err(error) = ours.set(&format!("state/{name}"), value) {
+    if let Err(error) = ours.set_state(name, value) {
         tracing::warn!(name, %error, "cannot copy a state to this cluster");
     }
 }
@@ -236,7 +236,7 @@ impl YotonBridge {
         loop {
             self.bridges.announce(&self.ours, &self.network);
             let is_oldest = self.bridges.is_oldest(&self.ours);
-            let version = self.ours.with_node(Node::version);
+            let version = self.ours.with_node(Node::channels_version);
             if last_version.replace(version) != Some(version) {
                 self.states.check_ours(&self.ours, is_oldest.then_some(&*self.network));
             }

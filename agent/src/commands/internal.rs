@@ -1,0 +1,49 @@
+//! Internal queries, which a node answers itself: `swim store` and `swim state` read values with them.
+
+use std::io::{self, IsTerminal as _, Write as _};
+
+use serde_json::Value;
+use serf_rpc::{Error, Query, Record};
+
+use super::{ClientArgs, Connection, failed};
+use crate::problem::{Problem, warn};
+use crate::text::{printable, printable_bytes};
+
+/// Beginning of the refusal by agents that do not know an internal query: those of Serf and of earlier releases.
+const UNSUPPORTED: &str = "Queries cannot contain";
+
+/// Sends a query about `what`, which is named if the node does not support it.
+pub(super) fn start_query(node: &mut Connection, query: Query, what: &str) -> Result<(), Problem> {
+    node.query(Query { until_answered: true, ..query }).map(drop).map_err(|error| match error {
+        Error::Refused(refusal) if refusal.text.starts_with(UNSUPPORTED) => Problem::failed(format!(
+            "this node cannot show {what}: it is an agent of Serf, or an earlier release of swim"
+        )),
+        error => failed(error),
+    })
+}
+
+/// Returns the next response and the member that it is about; `None` after the last.
+pub(super) fn next_response(node: &mut Connection) -> Result<Option<(String, Record)>, Problem> {
+    loop {
+        let record = node.next_record().map_err(failed)?.1;
+        match &record {
+            Record::Response { from, .. } => return Ok(Some((from.clone(), record))),
+            Record::Failed { from, why } => warn(&format!("{}: {}", printable(from), printable(why))),
+            Record::Done => return Ok(None),
+            _ => {}
+        }
+    }
+}
+
+/// Prints the exact bytes of a value, or escaped text on a terminal, or JSON.
+pub(super) fn print_value(
+    client: &ClientArgs,
+    value: &[u8],
+    json: impl FnOnce() -> Value,
+) -> Result<(), Problem> {
+    if client.json || io::stdout().is_terminal() {
+        return client.print(|| printable_bytes(value), json);
+    }
+    let mut output = io::stdout();
+    output.write_all(value).and_then(|()| output.flush()).map_err(|error| Problem::output(&error))
+}
