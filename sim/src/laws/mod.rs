@@ -49,6 +49,8 @@
 //! The engine checks S15. `expect recovery` of a scenario checks the other laws of liveness, each with a deadline.
 
 mod bounds;
+#[cfg(feature = "scenarios")]
+pub(crate) mod channels;
 mod claims;
 mod datagrams;
 mod events;
@@ -71,7 +73,7 @@ mod wire;
 use std::collections::BTreeMap;
 
 use swim_codec::Header;
-use swim_core::{ClusterId, Event, Keyring, Machine, Name, Node, Transmit};
+use swim_core::{ClusterId, Event, Keyring, Machine, Membership as _, Name, Node, Transmit};
 
 #[cfg(feature = "scenarios")]
 use crate::Program;
@@ -244,6 +246,10 @@ impl<M: HasNode> Checker<M> for Judge {
         let (now, is_late) = view.update_clock(clock, input, node.poll_timeout());
 
         self.truth.update(view, input);
+        if node.is_delivering() {
+            // It leaves in a later call, once it has handed off its writes.
+            self.truth.set_left(view.name(), node.local().epoch());
+        }
         // A host may have more addresses than its node advertises, or a new one that the node has not noticed yet.
         for addr in step.machines.addrs_of(step.node) {
             if self.truth.member_at(addr) != Some(view.name()) {

@@ -134,7 +134,9 @@ pub(super) fn own_registers_are_sent_soon(
     let has_long_name = step.observer.as_str().len() > SHORT_NAME;
     let only_suspects =
         !step.table.iter().any(|(name, row)| name != step.observer && row.state == State::Alive);
-    let is_first_contact = |messages: &Vec<_>| matches!(messages[..], [WireMessage::Ping(_)]);
+    let is_first_contact = |messages: &Vec<_>| {
+        matches!(messages[..], [WireMessage::Ping(_)] | [WireMessage::Ping(_), WireMessage::ChannelChecksum])
+    };
     if has_long_name && only_suspects || step.datagrams.iter().flatten().any(is_first_contact) {
         restart(unsent, step.latest);
     }
@@ -176,7 +178,8 @@ fn changed_keys(step: &NodeStep<'_>) -> Vec<String> {
     };
     let (before, after) = (&before.registers, &after.registers);
     let keys = before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key));
-    keys.cloned().collect()
+    // The tombstone of a state channel's register may give its room to a tag before it is sent.
+    keys.filter(|key| after.contains_key(*key) || !key.starts_with("state/")).cloned().collect()
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ fn is_ping(step: &NodeStep<'_>, sent: &Sent, messages: &[WireMessage]) -> Result
     };
     let is_response = step.input == Input::Datagram;
     match messages {
-        [WireMessage::Ping(_)] => Ok(true),
+        [WireMessage::Ping(_)] | [WireMessage::Ping(_), WireMessage::ChannelChecksum] => Ok(true),
         // Reconnects carry gossip.
         [WireMessage::Ping(_), ..] if !is_live(step, to) => Ok(true),
         [WireMessage::Ack(_)] | [WireMessage::Ack(_), WireMessage::Coordinate] if is_response => Ok(false),

@@ -5,8 +5,8 @@ use std::hash::Hasher as _;
 
 use siphasher::sip::SipHasher13;
 use swim_codec::{
-    ClusterId, Cookie, Keyring, LinkMessages, MemberId, Message, Nonce, STREAM_PREFIX_LEN, Status,
-    StreamDecoder, WatchMessages, limits,
+    ChannelMessage, ChannelMessages, ClusterId, Cookie, Keyring, LinkMessages, MemberId, Message, Nonce,
+    STREAM_PREFIX_LEN, Status, StreamDecoder, WatchMessages, limits,
 };
 use swim_core::{Addr, Epoch, Name, StreamId};
 
@@ -44,6 +44,10 @@ pub(super) enum WireMessage {
     Payload,
     /// A hint, or the end of a watch.
     Watch,
+    /// The checksum of the state channels.
+    ChannelChecksum,
+    /// Any other message about state channels.
+    Channel,
 }
 
 /// Decodes the messages of a frame; `None` if it is not a valid frame of this cluster.
@@ -52,6 +56,12 @@ pub(super) fn read(keyring: &mut Keyring, cluster: ClusterId, bytes: &[u8]) -> O
     let frame = keyring.open(cluster, &mut bytes).ok()?;
     let mut messages: Vec<_> =
         frame.messages().map(|message| WireMessage::of(&message.ok()?)).collect::<Option<_>>()?;
+    for message in ChannelMessages::new(frame.body) {
+        messages.push(match message.ok()? {
+            ChannelMessage::Checksum(_) => WireMessage::ChannelChecksum,
+            _ => WireMessage::Channel,
+        });
+    }
     if messages.is_empty() {
         let payloads = LinkMessages::new(frame.body).filter_map(Result::ok);
         messages.extend(payloads.map(|_| WireMessage::Payload));

@@ -1,5 +1,6 @@
 //! The search for runs that break a law, and measurements of the protocol.
 
+pub mod channels;
 pub(crate) mod messages;
 pub mod networks;
 pub mod quality;

@@ -1,4 +1,5 @@
-//! Agreement: all nodes know each other, with the current states, addresses and registers.
+//! Agreement: all nodes know each other, with the current states, addresses and registers, and read the same state
+//! channels.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -40,6 +41,8 @@ pub enum Mistake {
     Incarnation,
     /// The node has a different value of this register, has no value, or has one that was removed.
     Register(String),
+    /// The node and the member read different values in this state channel.
+    Channel(String),
 }
 
 impl Mistake {
@@ -63,6 +66,14 @@ impl Mistake {
                 let wrong = keys.filter(|key| known.register(key) != actual.register(key));
                 wrong.map(|key| Self::Register(key.to_owned())).find(&matters)
             })
+            .or_else(|| {
+                if observer.channels("").eq(subject.channels("")) {
+                    return None;
+                }
+                let names = observer.channels("").chain(subject.channels("")).map(|channel| channel.name);
+                let wrong = names.filter(|name| observer.channel(name) != subject.channel(name));
+                wrong.map(|name| Self::Channel(name.to_owned())).find(&matters)
+            })
     }
 }
 
@@ -79,6 +90,7 @@ impl fmt::Display for Disagreement {
             Mistake::Addr => write!(f, "{observer} has another address of {subject}"),
             Mistake::Incarnation => write!(f, "{observer} has an old record of {subject}"),
             Mistake::Register(key) => write!(f, "{observer} has another value of {key} of {subject}"),
+            Mistake::Channel(name) => write!(f, "{observer} and {subject} read different values in {name}"),
         }
     }
 }

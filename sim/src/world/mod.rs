@@ -40,6 +40,7 @@ use swim_core::{
 };
 
 use crate::engine::fault::Eavesdropper;
+use crate::laws::channels::{ChannelJudge, ChannelWrites};
 use crate::laws::theft::Theft;
 use crate::laws::{Judge, Lies, Marks, Quiet, Steady};
 use crate::{Checker, Cluster, Flush, Link, NodeId, Rng, Rule, Seed, StreamFaults, Verdict};
@@ -81,6 +82,7 @@ pub(crate) struct World<M: Participant = Node> {
     /// Number of identities and bans so far, which serves as their time of issue.
     pub(crate) issued: u64,
     pub(crate) theft: Theft,
+    pub(crate) channel_writes: ChannelWrites,
     /// Copies of nodes that run on other hosts under the same names.
     copies: Vec<NodeId>,
     /// Number of attackers so far.
@@ -118,6 +120,11 @@ impl<M: Participant> World<M> {
         if let Some(judge) = M::judge(judge.with_keyring(keyring.clone()), &population) {
             cluster.watch(judge);
         }
+        let channel_writes = ChannelWrites::default();
+        if population.has_wrong_dates {
+            channel_writes.note_wrong_clock();
+        }
+        cluster.watch(ChannelJudge::new(channel_writes.clone(), lies.clone()));
         Self {
             cluster,
             population,
@@ -135,6 +142,7 @@ impl<M: Participant> World<M> {
             operator: OperatorKey::new([45; 32], 0),
             issued: 0,
             theft: Theft::default(),
+            channel_writes,
             copies: Vec::new(),
             attackers: 0,
             faults: 0,
@@ -526,6 +534,7 @@ pub(crate) fn exit<M: Participant>(cluster: &mut Cluster<M>, node: NodeId) {
         Some(machine) if machine.node().has_left() => drop(cluster.crash(node)),
         Some(machine) if machine.node().local().state() == State::Left => exit(cluster, node),
         Some(machine) if machine.program().is_some_and(program::Program::is_leaving) => exit(cluster, node),
+        Some(machine) if machine.node().is_delivering() => exit(cluster, node),
         Some(_) | None => {}
     });
 }

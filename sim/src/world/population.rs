@@ -141,6 +141,7 @@ impl DerefMut for Nodes {
 
 /// The epoch of a node that starts at time zero: a day in 2023, in milliseconds, as an adapter would choose it.
 pub(crate) const FIRST_EPOCH: u64 = 1_700_000_000_000;
+const DAY_MS: u64 = 86_400_000;
 
 /// IP address of the nodes that share one, and their first port.
 const HOST: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 1);
@@ -168,6 +169,8 @@ pub(crate) struct Population {
     pub(crate) has_identities: bool,
     /// Whether nodes watch for exits.
     pub(crate) has_watches: bool,
+    /// Whether the date of each third node is a day ahead, and that of another third a day behind.
+    pub(crate) has_wrong_dates: bool,
     /// Switches that are on in the nodes.
     pub(crate) switches: Vec<String>,
     /// Number of zones; 0 if nodes have none.
@@ -200,6 +203,7 @@ impl Population {
             keyring: Keyring::plain(),
             has_identities: false,
             has_watches: false,
+            has_wrong_dates: false,
             switches: Vec::new(),
             zones: 0,
             programs: Rc::default(),
@@ -302,11 +306,16 @@ impl Population {
     /// Returns the name, address and epoch of a node that starts at this time. The clock of its host does not matter.
     pub(crate) fn local(&self, number: usize, time: Instant) -> Local {
         let millis = time.as_nanos() / 1_000_000;
+        let first = match number % 3 {
+            1 if self.has_wrong_dates => FIRST_EPOCH + DAY_MS,
+            2 if self.has_wrong_dates => FIRST_EPOCH - DAY_MS,
+            _ => FIRST_EPOCH,
+        };
         Local {
             cluster: self.cluster,
             name: self.name_of(u32::try_from(number).expect("fewer than 2^32 nodes")),
             addr: self.addr(number),
-            epoch: Epoch::new(FIRST_EPOCH + millis).expect("before the year 10889"),
+            epoch: Epoch::new(first + millis).expect("before the year 10889"),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The simulator, with a toy machine and with real nodes.
 
 mod attack;
+mod channels;
 mod cluster;
 mod command_line;
 mod exits;

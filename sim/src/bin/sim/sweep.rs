@@ -9,7 +9,7 @@ use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize, Serializer};
 use sim::check::Marks;
 use sim::scenario::{Outcome, Scenario};
-use sim::{messages, networks, swarm, thefts};
+use sim::{channels, messages, networks, swarm, thefts};
 
 use crate::merge::{Header, Shard, parse_seeds};
 use crate::output::{self, Progress};
@@ -63,6 +63,8 @@ pub(crate) enum Class {
     T,
     /// 4 to 8 members with identities, and an attacker with the files of one of them until it is banned
     B,
+    /// 2 to 16 nodes that write to state channels, some with a wrong date
+    C,
 }
 
 impl Class {
@@ -79,7 +81,7 @@ impl Class {
             Self::L => Some(swarm::Class::L),
             Self::Xl => Some(swarm::Class::Xl),
             Self::I => Some(swarm::Class::Insider),
-            Self::N | Self::T | Self::B => None,
+            Self::N | Self::T | Self::B | Self::C => None,
         }
     }
 }
@@ -90,6 +92,7 @@ pub(crate) fn draw(seed: u64, class: Option<Class>) -> Scenario {
         Some(Class::N) => networks::draw(seed),
         Some(Class::T) => messages::draw(seed),
         Some(Class::B) => thefts::draw(seed),
+        Some(Class::C) => channels::draw(seed),
         class => swarm::draw(seed, class.and_then(Class::of_swarms)),
     }
 }

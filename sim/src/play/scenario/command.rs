@@ -225,6 +225,11 @@ pub(super) enum Condition {
         key: String,
         value: Option<String>,
     },
+    ReadsState {
+        observers: NodeSet,
+        channel: String,
+        value: Option<String>,
+    },
     /// Since the last change, no event said this of a running node.
     NoFalse {
         kind: FalsePositive,

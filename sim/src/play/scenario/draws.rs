@@ -48,6 +48,8 @@ pub(crate) struct FaultDraws<'a> {
     pub(crate) core: Vec<NodeId>,
     /// Whether tombstones are so short that running members must not lose each other for long.
     pub(crate) forgets_soon: bool,
+    /// Whether members write to state channels.
+    pub(crate) has_channels: bool,
     /// Nodes that are down after the faults so far.
     down: BTreeSet<NodeId>,
     rotation: Rotation,
@@ -85,6 +87,7 @@ impl<'a> FaultDraws<'a> {
             suites: None,
             core: Vec::new(),
             forgets_soon: false,
+            has_channels: false,
             down: (nodes - latecomers..nodes).map(NodeId).collect(),
             rotation: Rotation::default(),
             lines: Vec::new(),
@@ -95,7 +98,8 @@ impl<'a> FaultDraws<'a> {
     /// Draws the faults of this time. Returns their lines.
     pub(crate) fn draw(mut self, time_ms: u64) -> String {
         let down = self.down.clone();
-        let rows = verbs::draws().filter(|row| !(row.separates && self.forgets_soon)).copied();
+        let writes = if self.has_channels { verbs::channel_draws() } else { &[] };
+        let rows = verbs::draws().chain(writes).filter(|row| !(row.separates && self.forgets_soon)).copied();
         let rows: Vec<_> = rows.filter(|row| self.rng.chance(row.share)).collect();
         let pause_max = self.rng.number(500..=PAUSE_MAX_MS.max(time_ms / FAULTS_MIN));
         while let Some(row) = self.rng.pick(&rows) {

@@ -118,6 +118,16 @@ fn holds(stage: &Stage<impl Participant>, condition: &Condition, since: Instant)
                 Err(format!("reads {read} in {key} of {owner}"))
             })
         }
+        Condition::ReadsState { observers, channel, value } => {
+            for (node, machine) in observers.iter().filter_map(|node| Some((node, stage.member(node)?))) {
+                let read = machine.channel(channel).map(|channel| channel.value);
+                if read != value.as_deref().map(str::as_bytes) {
+                    let read = read.map_or("nothing".into(), String::from_utf8_lossy);
+                    return Err(format!("{node} reads {read:.40} in the state channel {channel}"));
+                }
+            }
+            Ok(())
+        }
         Condition::NoFalse { kind, except } => no_false_positive(stage, since, *kind, except),
         Condition::Remembers { observers, members } => remembers_only(stage, observers, members),
         Condition::AllRead => messages::is_all_read(stage),

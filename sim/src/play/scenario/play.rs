@@ -405,6 +405,7 @@ impl<M: Participant> Stage<M> {
             links,
             identities,
             watches,
+            wrong_dates,
             ..
         } = settings.setup.clone();
         let population = |name| Population {
@@ -415,7 +416,13 @@ impl<M: Participant> Stage<M> {
             name_bytes: name_bytes.into(),
             ..Population::plain(name, settings.config.clone(), Vec::new())
         };
-        let ours = Population { zones, has_identities: identities, has_watches: watches, ..population("n") };
+        let ours = Population {
+            zones,
+            has_identities: identities,
+            has_watches: watches,
+            has_wrong_dates: wrong_dates,
+            ..population("n")
+        };
         let mut world = World::new(seed, CHANCE, ours, settings.reader(), watchers);
         if watches {
             // The other kernel resets the streams of a killed process.

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | harm | nothing, if lies of a member were the only fault | all honest members are alive everywhere, at their addresses (S-BYZ) |
 //! | first | some nodes run; the others are down, or stay behind a partition | they agree, and continue to agree (L9) |
-//! | calm | all partitions are healed, and nodes that are down start again | all nodes know exactly each other, with their registers (L1, L4, L7) |
+//! | calm | all partitions are healed, and nodes that are down start again | all nodes know exactly each other, with their registers (L1, L4, L7), and read the same state channels (equal) |
 //! | updates | a node sets a register, with and without loss; one is killed and restarted while others set many registers; one crashes; one leaves | all nodes learn of each change in time (L2, L7, L8, L5, L1, L6) |
 //! | partly reachable | one node does not receive what another sends, or reaches the others by way of one only | no member is dead at any node (L10) |
 //! | quiet | nothing | the nodes continue to agree, and only probe (S12, B7) |
@@ -466,6 +466,7 @@ const CORE: &[Gate] = &[
     Gate { rule: "L9", bound: core, matters: knows_all },
     Gate { rule: "L9", bound: core, matters: knows_no_others },
     Gate { rule: "L9", bound: core, matters: has_same_registers },
+    Gate { rule: "equal", bound: core, matters: has_same_channels },
 ];
 
 /// All nodes run without faults.
@@ -473,6 +474,7 @@ const CALM: &[Gate] = &[
     Gate { rule: "L4", bound: healing, matters: knows_all },
     Gate { rule: "L1", bound: mass_detection, matters: knows_no_others },
     Gate { rule: "L7", bound: healing, matters: has_same_registers },
+    Gate { rule: "equal", bound: healing, matters: has_same_channels },
 ];
 
 /// A node has set a register.
@@ -504,11 +506,15 @@ fn has_met_all(mistake: &Mistake) -> bool {
 }
 
 fn knows_all(mistake: &Mistake) -> bool {
-    !matches!(mistake, Mistake::Gone | Mistake::Register(_))
+    !matches!(mistake, Mistake::Gone | Mistake::Register(_) | Mistake::Channel(_))
 }
 
 fn has_same_registers(mistake: &Mistake) -> bool {
     matches!(mistake, Mistake::Unknown | Mistake::Register(_))
+}
+
+fn has_same_channels(mistake: &Mistake) -> bool {
+    matches!(mistake, Mistake::Channel(_))
 }
 
 fn knows_no_others(mistake: &Mistake) -> bool {

@@ -53,6 +53,8 @@ pub(super) struct Setup {
     pub(super) identities: bool,
     /// Whether members watch for exits.
     pub(super) watches: bool,
+    /// Whether the dates of members are wrong by a day.
+    pub(super) wrong_dates: bool,
     /// How links behave until a fault changes them.
     pub(super) links: Option<Link>,
 }
@@ -76,6 +78,7 @@ enum Setting {
     Links,
     Identities,
     Watches,
+    WrongDates,
 }
 
 const SETTINGS: &[(&str, Setting)] = &[
@@ -113,6 +116,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("links", Setting::Links),
     ("identities", Setting::Identities),
     ("watches", Setting::Watches),
+    ("wrong_dates", Setting::WrongDates),
 ];
 
 /// Settings that seeds draw, with two ranges: for the whole cluster, where no value may violate a law by itself, and for a
@@ -203,6 +207,7 @@ impl Settings {
                 }
                 Setting::Identities => setup.identities = true,
                 Setting::Watches => setup.watches = true,
+                Setting::WrongDates => setup.wrong_dates = true,
                 Setting::Links => setup.links = Some(words.link()?),
             }
             if !words.eat(",") {

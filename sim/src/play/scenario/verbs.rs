@@ -2,6 +2,7 @@
 //! effects, and how seeds draw them.
 
 mod attacks;
+mod channels;
 mod hosts;
 mod members;
 mod messages;
@@ -19,6 +20,7 @@ use crate::NodeId;
 use crate::world::{Participant, World};
 pub(super) use attacks::AttackFault;
 pub(crate) use attacks::draw_insider;
+use channels::ChannelWrite;
 pub(super) use hosts::HostFault;
 pub(super) use members::{MemberFault, Value};
 pub(super) use network::NetworkFault;
@@ -51,14 +53,27 @@ impl Verb {
 
 /// Returns all commands, in the order in which a new user needs them.
 pub fn verbs() -> impl Iterator<Item = &'static Verb> {
-    [story::VERBS, members::VERBS, messages::VERBS, network::VERBS, hosts::VERBS, attacks::VERBS]
-        .into_iter()
-        .flatten()
+    [
+        story::VERBS,
+        members::VERBS,
+        channels::VERBS,
+        messages::VERBS,
+        network::VERBS,
+        hosts::VERBS,
+        attacks::VERBS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Returns all faults that seeds draw. With a new one, seeds mean other runs.
 pub(super) fn draws() -> impl Iterator<Item = &'static DrawnFault> {
     [members::DRAWS, network::DRAWS, hosts::DRAWS, attacks::DRAWS].into_iter().flatten()
+}
+
+/// Returns the writes to state channels, which only one class draws.
+pub(super) fn channel_draws() -> &'static [DrawnFault] {
+    channels::DRAWS
 }
 
 /// Longer than any run.
@@ -71,6 +86,7 @@ pub(super) enum Fault {
     Host(HostFault),
     Network(NetworkFault),
     Attack(AttackFault),
+    Channel(ChannelWrite),
 }
 
 impl Fault {
@@ -92,6 +108,7 @@ impl Fault {
             Self::Host(fault) => fault.apply(world),
             Self::Network(fault) => fault.apply(world),
             Self::Attack(fault) => fault.apply(world)?,
+            Self::Channel(write) => write.apply(world)?,
         }
         Ok(())
     }
@@ -102,6 +119,7 @@ impl Fault {
             Self::Member(fault) => fault.lasts(),
             Self::Network(fault) => fault.lasts(),
             Self::Host(_) | Self::Attack(_) => FOR_EVER,
+            Self::Channel(_) => Duration::ZERO,
         }
     }
 }

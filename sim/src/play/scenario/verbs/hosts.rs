@@ -110,6 +110,7 @@ impl HostFault {
             Self::Wake(node) => world.cluster.nudge(node),
             Self::Clock { node, to } => {
                 let shown = world.impair_host(node);
+                world.channel_writes.note_wrong_clock();
                 match to {
                     Clock::Rate(thousandths) => world.cluster.set_clock_rate(node, thousandths),
                     Clock::Forward(by) => world.cluster.set_clock(node, shown + by),

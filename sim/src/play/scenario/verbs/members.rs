@@ -388,7 +388,7 @@ fn leave(words: &mut Words<'_>) -> Result<Command, Problem> {
 }
 
 /// Reads `VALUE`, or `SIZE [N times]`.
-fn value(words: &mut Words<'_>) -> Result<Value, Problem> {
+pub(super) fn value(words: &mut Words<'_>) -> Result<Value, Problem> {
     let text = words.text("a value")?;
     let Some(bytes) = text.parse().ok().filter(|_| words.eat("B")) else {
         return Ok(Value::Text(text.into()));
@@ -491,12 +491,19 @@ impl MemberFault {
             Self::Copy(node) => world.copy(*node)?,
             Self::Set { node, key, value } => {
                 let values = value.bytes(world.cluster.now().as_nanos());
+                // That is how earlier releases write to a state channel.
+                if let Some(channel) = key.strip_prefix("state/") {
+                    values.iter().for_each(|value| world.channel_writes.add_legacy(channel, Some(value)));
+                }
                 let set = |machine: &mut M, now| {
                     values.iter().try_for_each(|value| machine.member().set(now, key, value))
                 };
                 world.command(*node, set)?.map_err(|error| format!("{node} refuses: {error}"))?;
             }
             Self::Remove { node, key } => {
+                if let Some(channel) = key.strip_prefix("state/") {
+                    world.channel_writes.add_legacy(channel, None);
+                }
                 let removed = world.command(*node, |machine, now| machine.member().remove(now, key))?;
                 removed.map_err(|error| format!("{node} refuses: {error}"))?;
             }
@@ -556,7 +563,7 @@ impl MemberFault {
 
 impl Value {
     /// Returns the values in order. `now` makes them unique.
-    fn bytes(&self, now: u64) -> Vec<Vec<u8>> {
+    pub(super) fn bytes(&self, now: u64) -> Vec<Vec<u8>> {
         match self {
             Self::Text(text) => vec![text.clone().into_bytes()],
             Self::Fresh { bytes, times } => {
@@ -621,7 +628,7 @@ pub(super) const DRAWS: &[DrawnFault] = &[
     harmless(0.25, mass_restart),
     harmless(0.25, rolling_restart),
     harmless(0.5, |it| {
-        let (node, key) = (it.running_node()?, ["role", "zone", "load", "state/1"][it.rng.index(4)]);
+        let (node, key) = (it.running_node()?, ["role", "zone", "load", "service"][it.rng.index(4)]);
         if it.rng.chance(0.2) {
             return it.now(format!("remove {node} {key}"));
         }

@@ -194,10 +194,18 @@ fn condition_of_nodes(words: &mut Words<'_>) -> Result<Condition, Problem> {
     if !words.eat("reads") {
         words.need("read")?;
     }
+    if words.eat("state") {
+        let channel = words.text("a channel")?.into();
+        return Ok(Condition::ReadsState { observers, channel, value: expected_value(words)? });
+    }
     let (owners, key) = (words.nodes()?, words.text("a key")?.into());
+    Ok(Condition::Reads { observers, owners, key, value: expected_value(words)? })
+}
+
+/// Reads `= VALUE` or `= nothing`.
+fn expected_value(words: &mut Words<'_>) -> Result<Option<String>, Problem> {
     words.need("=")?;
-    let value = if words.eat("nothing") { None } else { Some(words.text("a value")?.into()) };
-    Ok(Condition::Reads { observers, owners, key, value })
+    Ok(if words.eat("nothing") { None } else { Some(words.text("a value")?.into()) })
 }
 
 fn belief(words: &mut Words<'_>) -> Result<Belief, Problem> {
