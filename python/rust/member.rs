@@ -13,7 +13,7 @@ use adapter_std::{
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use swim_driver::{Handle, Membership as _, needs_operator};
+use swim_driver::{ChannelState, Handle, Membership as _, needs_operator};
 
 use crate::error::{error, register};
 use crate::event_loop::{Awaitable, EventLoop, Notifier};
@@ -184,9 +184,20 @@ impl Member {
 
     fn watch_state(&self, channel: &str) -> PyResult<Source> {
         let states = self.handle.get()?.watch_state(channel);
-        Ok(Source::new(&self.event_loop, states, |state| {
-            Some(Octets(Bytes::copy_from_slice(state.value.as_ref())))
-        }))
+        Ok(Source::new(&self.event_loop, states, |state| Some(channel_record(&state))))
+    }
+
+    fn remove_state(&self, channel: &str) -> PyResult<()> {
+        self.handle.get()?.remove_state(channel).map_err(error)
+    }
+
+    fn states(&self, prefix: &str) -> PyResult<Vec<ChannelRecord>> {
+        Ok(self.handle.get()?.states(prefix).iter().map(channel_record).collect())
+    }
+
+    fn watch_states(&self, prefix: &str) -> PyResult<Source> {
+        let states = self.handle.get()?.watch_states(prefix);
+        Ok(Source::new(&self.event_loop, states, |state| Some(channel_record(&state))))
     }
 
     /// Opens the store of this member, unless it is open.
@@ -329,6 +340,14 @@ fn records(roster: &Roster) -> Vec<Record> {
         (peer.name.to_string(), peer.addr.to_string(), peer.state == State::Suspect, registers.collect())
     });
     members.collect()
+}
+
+/// The name of a state channel, and its value unless it was removed.
+type ChannelRecord = (String, Option<Octets>);
+
+fn channel_record(state: &ChannelState) -> ChannelRecord {
+    let value = if state.is_removed { None } else { Some(Octets(Bytes::copy_from_slice(&state.value))) };
+    (state.channel.to_string(), value)
 }
 
 /// Whether the event is a warning, its kind, text and member, and the register with its value.

@@ -149,6 +149,25 @@ async def test_a_state_channel_has_the_latest_value_of_any_member(member):
         await until_equal(lambda: bob.state("mode"), "a")
         bob.set_state("mode", "b")
         assert await anext(modes) == "b"
+        bob.remove_state("mode")
+        assert await anext(modes) is None
+
+
+async def test_state_channels_are_listed_and_watched_by_prefix_and_outlast_their_writer(member):
+    async with member("alice") as alice:
+        flags = alice.watch_states("flag/")
+        async with member("tool", alice) as tool:
+            tool.set_state("flag/a", "on")
+            tool.set_state("other", "1")
+            with pytest.raises(ValueError, match="1 to 58 bytes"):
+                tool.set_state("", "1")
+        assert await tool.leave()
+        assert alice.states() == {"flag/a": "on", "other": "1"}
+        assert await anext(flags) == ("flag/a", "on")
+        alice.remove_state("flag/a")
+        assert await anext(flags) == ("flag/a", None)
+        assert alice.states("flag/") == {}
+        assert [dict(member.registers) for member in alice.members()] == [{}]
 
 
 async def test_a_call_that_keeps_trying_waits_for_the_first_server(member):
@@ -158,3 +177,10 @@ async def test_a_call_that_keeps_trying_waits_for_the_first_server(member):
             await alice.ask("sum", [1, 2])
         alice.serve("sum", sum)
         assert await call == 3
+
+
+async def test_a_flush_waits_until_another_member_has_a_state_channel(member):
+    async with member("alice") as alice, member("tool", alice) as tool:
+        tool.set_state("mode", "drain")
+        await tool.flush(timeout=100)
+        assert alice.state("mode") == "drain"

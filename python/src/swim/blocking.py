@@ -110,6 +110,7 @@ class Cluster(Running):
     watch = _reads(swim.Cluster.watch)
     watch_store = _reads(swim.Cluster.watch_store)
     watch_state = _reads(swim.Cluster.watch_state)
+    watch_states = _reads(swim.Cluster.watch_states)
     stores_ready = _waits(swim.Cluster.stores_ready)
     events = _reads(swim.Cluster.events)
 

@@ -234,9 +234,13 @@ class Cluster(Running):
         """
         return Stream(self._member.store().watch(prefix), lambda change: [StoreChange(*change)])
 
-    def watch_state(self, channel: str) -> Stream[str]:
-        """Return a stream of the values of a state channel, beginning with the current one."""
-        return Stream(self._member.watch_state(channel), lambda value: [decode_register(value)])
+    def watch_state(self, channel: str) -> Stream[str | None]:
+        """Return a stream of the values of a state channel, beginning with the current one; `None` for a removal."""
+        return Stream(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
+
+    def watch_states(self, prefix: str = "") -> Stream[tuple[str, str | None]]:
+        """Return a stream of names and values like `watch_state`, for all channels whose names start with `prefix`."""
+        return Stream(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
 
     async def stores_ready(self, *, timeout: float | None = None) -> None:
         """Wait for the join, and until the copies of key-values have all that the live members had announced by then.
@@ -270,7 +274,7 @@ class Cluster(Running):
             raise TimeoutError(f"{state} after {timeout} s: {JOIN_ADVICE}{cause}") from None
 
     async def flush(self, *, timeout: float = SENDING_MAX) -> None:
-        """Wait until all messages, responses, broadcasts and key-values that this member has sent so far have arrived.
+        """Wait until all messages, responses, broadcasts and writes that this member has sent so far have arrived.
 
         Raises `swim.Unanswered`, which names the members that have not confirmed them in time, or for which a message
         was lost since the last flush.
@@ -680,3 +684,7 @@ def _notifier() -> _swim.Notifier:
         loop.add_reader(notifier.fileno(), notifier.dispatch)
         _notifiers[loop] = ref(notifier)
     return notifier
+
+
+def _decode_state(value: bytes | None) -> str | None:
+    return None if value is None else decode_register(value)

@@ -83,11 +83,23 @@ class Running:
         self._member.set_keys(keys_of(keys))
 
     def set_state(self, channel: str, value: str | bytes) -> None:
-        """Set a state channel: a small value that any member may set, and of which all see the latest."""
+        """Set a state channel: a small value that any member may set, and of which all see the latest.
+
+        It lasts until the next write, also after this member is gone. Raises `ValueError` beyond a limit: 58 bytes for
+        the name, 512 for the value, and 1024 channels in a cluster.
+        """
         self._member.set_state(channel, encode_register(value))
 
+    def remove_state(self, channel: str) -> None:
+        """Remove a state channel, also if this member does not know it yet."""
+        self._member.remove_state(channel)
+
+    def states(self, prefix: str = "") -> dict[str, str]:
+        """Return the state channels whose names start with `prefix`, sorted by name."""
+        return {channel: decode_register(value) for channel, value in self._member.states(prefix)}
+
     def state(self, channel: str) -> str | None:
-        """Return the latest value of a state channel."""
+        """Return the value of a state channel. A member learns the channels when it joins."""
         value = self._member.state(channel)
         return None if value is None else decode_register(value)
 
