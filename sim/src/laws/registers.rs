@@ -128,6 +128,10 @@ pub(super) fn own_registers_are_sent_soon(
     for key in changed_keys(step) {
         unsent.insert(key, step.latest);
     }
+    // The tombstone of a state channel's register may give its room to another one before it is sent.
+    if let Some(own) = step.table.get(step.observer) {
+        unsent.retain(|key, _| !is_channel(key) || own.registers.contains_key(key));
+    }
 
     // Datagrams to suspects carry the suspicion, which may leave no room for a register of an owner with a long name. And a
     // member that has not responded yet is only pinged, since it would not accept updates.
@@ -143,9 +147,10 @@ pub(super) fn own_registers_are_sent_soon(
     for message in step.datagrams.iter().flatten().flatten() {
         if let WireMessage::Register { owner, key, .. } = message
             && owner == step.observer
-            && unsent.remove(key).is_some()
+            && (unsent.remove(key).is_some() || is_channel(key))
         {
-            // A large register fills a frame, so each one delays the others by a round.
+            // A large register fills a frame, so each one delays the others by a round. So do the dozens of channels
+            // that a member has written while it was alone.
             unsent.values_mut().for_each(|since| *since = (*since + interval).min(step.latest));
         }
     }
@@ -177,9 +182,11 @@ fn changed_keys(step: &NodeStep<'_>) -> Vec<String> {
         return Vec::new();
     };
     let (before, after) = (&before.registers, &after.registers);
-    let keys = before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key));
-    // The tombstone of a state channel's register may give its room to a tag before it is sent.
-    keys.filter(|key| after.contains_key(*key) || !key.starts_with("state/")).cloned().collect()
+    before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key)).cloned().collect()
+}
+
+fn is_channel(key: &str) -> bool {
+    key.starts_with("state/")
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 //! | stamp | for |
 //! |---|---|
 //! | `s - 2` | the mirror |
-//! | `s - 1` | the tombstone that removes the mirror after a later write, or if a tag needs its room. The record outranks it |
+//! | `s - 1` | the tombstone that removes the mirror if a tag needs its room. The record outranks it |
 //! | `s` | the record, and the tombstone of [`CLOCK`], so that the next write of an earlier release wins |
 
 use alloc::collections::BTreeSet;
@@ -93,21 +93,6 @@ pub(super) fn publish(cx: &mut Context, record: &Record) {
         withdraw(cx, previous.clone());
     }
     publish_clock(cx);
-}
-
-/// Removes this node's mirror of a channel if there is a later write. Earlier releases would return to its value once the
-/// register of that write is gone.
-pub(super) fn withdraw_outdated(cx: &mut Context, channel: &str) {
-    let Some(record) = cx.channels.find(channel).filter(|_| cx.lifecycle == Lifecycle::Running) else {
-        return;
-    };
-    if let Some(mirror) = cx.registers.find(cx.table.local().registers(), &key_of(record))
-        && mirror.value.is_some()
-        && has_reserved_stamp(mirror)
-        && mirror.stamp + BELOW < record.stamp
-    {
-        withdraw(cx, mirror.clone());
-    }
 }
 
 /// Returns whether an own write has a mirror.

@@ -227,13 +227,8 @@ impl Channels {
             return cx.stats.drop(DropReason::ImplausibleStamp);
         }
         // The register itself is gossiped.
-        match self.adopt(cx, record.clone(), Relay::Suppress) {
-            Merge::Adopted(_) => {}
-            // A register of the snapshot.
-            Merge::Outdated if owner == MemberIndex::LOCAL => {
-                return mirror::withdraw_outdated(cx, &record.channel);
-            }
-            Merge::Equal | Merge::Outdated | Merge::Full => return,
+        if !matches!(self.adopt(cx, record.clone(), Relay::Suppress), Merge::Adopted(_)) {
+            return;
         }
         if owner == MemberIndex::LOCAL {
             self.unconfirmed.remove(&record.channel);
@@ -244,8 +239,7 @@ impl Channels {
     }
 
     fn adopt(&mut self, cx: &mut Context, record: Record, relay: Relay) -> Merge {
-        let (stamp, channel) = (record.stamp, record.channel.clone());
-        let is_foreign = record.writer != cx.table.local().name;
+        let stamp = record.stamp;
         let merged = cx.channels.merge(record);
         match merged {
             Merge::Adopted(index) => {
@@ -254,9 +248,6 @@ impl Channels {
                 self.changed_at = Some(cx.now);
                 if relay == Relay::Forward {
                     gossip(cx, index);
-                }
-                if is_foreign {
-                    mirror::withdraw_outdated(cx, &channel);
                 }
             }
             Merge::Full => cx.stats.drop(DropReason::TooManyChannels),

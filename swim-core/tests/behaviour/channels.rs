@@ -142,19 +142,6 @@ fn the_register_of_a_running_writer_does_not_bring_back_a_value_that_was_removed
 }
 
 #[test]
-fn a_later_write_removes_the_register_in_which_earlier_releases_would_find_the_old_value() {
-    let mut world = World::joined(3);
-    write(&mut world, 2, "mode", Some("old"));
-    world.pass(2 * SECOND);
-    let register = |world: &mut World| world.node(3).member("m2")?.register("state/mode").map(<[u8]>::to_vec);
-    assert_eq!(register(&mut world), Some(b"old".into()));
-    write(&mut world, 1, "mode", Some("new"));
-    world.pass(2 * SECOND);
-    assert_eq!(register(&mut world), None);
-    assert_all_read(&world, "mode", Some("new"));
-}
-
-#[test]
 fn a_leave_waits_for_the_join_and_warns_if_no_seed_responds() {
     let mut world = World::new(Config::lan());
     world.enter(2, 2, 10, 1);
