@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use swim_codec::{Addr, Claim, Epoch, Incarnation, State};
 
+use crate::channels::withdraw_again;
 use crate::context::Context;
 use crate::event::Fact;
 use crate::gossip::Relay;
@@ -263,11 +264,8 @@ impl Refutation {
         }
         let (key, value) = (forged.key.into(), known.and_then(|known| known.value.clone()));
         if value.is_none() && channel_of(forged.key).is_some() {
-            // A mirror whose tombstone has made room before it was sent. A new stamp would remove the channel.
-            let stamp = forged.stamp.saturating_add(1);
-            cx.stamp = cx.stamp.max(stamp);
-            let tombstone = Register { owner: MemberIndex::LOCAL, key, stamp, value };
-            if cx.merge_register(tombstone, Relay::Forward).is_err() {
+            // An ordinary tombstone would remove the channel.
+            if !withdraw_again(cx, forged.key, forged.stamp) {
                 self.raise_epoch_above(cx, forged.epoch);
             }
             return;

@@ -9,9 +9,11 @@
 //! | `s - 2` | the mirror |
 //! | `s - 1` | the tombstone that removes the mirror if a tag needs its room. The record outranks it |
 //! | `s` | the record, and the tombstone of [`CLOCK`], so that the next write of an earlier release wins |
+//!
+//! A tombstone that only makes room is a *withdrawal*, and must not remove the channel. Its stamp tells it from a removal,
+//! unless its owner is of an earlier release and uses all stamps. Only the owner knows that, so it is asked.
 
 use alloc::collections::BTreeSet;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -20,11 +22,13 @@ use crate::context::{Context, Lifecycle};
 use crate::gossip::Relay;
 use crate::members::MemberIndex;
 use crate::members::channels::{Age, Record};
-use crate::members::registers::{CLOCK, REGISTER_BYTES_MAX, REGISTERS_MAX, Register, channel_of};
+use crate::members::registers::{CLOCK, REGISTER_BYTES_MAX, REGISTERS_MAX, Register, channel_of, key_of};
 use crate::members::row::RowRef;
 
 /// Distance between the stamps of a record and its mirror.
 const BELOW: u64 = 2;
+/// Number of tombstones for which a node needs room to withdraw mirrors one after the other.
+const TOMBSTONES_MIN: usize = 8;
 
 /// Returns the write that a register stands for, if it is that of a channel.
 pub(super) fn read(cx: &Context, owner: MemberIndex, key: &str) -> Option<Record> {
@@ -46,13 +50,34 @@ pub(super) fn read(cx: &Context, owner: MemberIndex, key: &str) -> Option<Record
     })
 }
 
-/// Returns the register of a member, unless that only removes a mirror. Its record may not have arrived yet.
+/// Returns the register of a member, unless it may be a withdrawal.
 fn write_of<'a>(cx: &'a Context, row: &RowRef<'a>, key: &str) -> Option<&'a Register> {
-    let register = cx.registers.find(row.registers(), key)?;
-    // Members of earlier releases have no clock, and use all stamps.
-    let has_clock = cx.registers.find(row.registers(), CLOCK).is_some();
-    let is_withdrawal = register.value.is_none() && has_reserved_stamp(register) && has_clock;
-    if is_withdrawal { None } else { Some(register) }
+    cx.registers.find(row.registers(), key).filter(|register| !may_be_withdrawal(register))
+}
+
+fn may_be_withdrawal(register: &Register) -> bool {
+    register.value.is_none() && has_reserved_stamp(register)
+}
+
+/// Returns whether a member has a tombstone that removes the value of a channel, if that member is of an earlier release.
+pub(super) fn may_have_removed(cx: &Context, row: &RowRef<'_>, key: &str) -> bool {
+    cx.registers.find(row.registers(), key).is_some_and(|register| as_removal(cx, row, register).is_some())
+}
+
+/// Returns the removals of a member of an earlier release that look like withdrawals.
+pub(super) fn removals_of(cx: &Context, row: &RowRef<'_>) -> Vec<Record> {
+    let registers = row.registers().places().iter().filter_map(|&place| cx.registers.get(place));
+    registers.filter_map(|register| as_removal(cx, row, register)).collect()
+}
+
+/// Reads what may be a withdrawal as a removal. Returns `None` if that would remove no value.
+fn as_removal(cx: &Context, row: &RowRef<'_>, register: &Register) -> Option<Record> {
+    let known = cx.channels.find(channel_of(&register.key)?)?;
+    if !may_be_withdrawal(register) || known.value.is_none() || register.stamp < known.stamp {
+        return None;
+    }
+    let (channel, writer) = (known.channel.clone(), row.name.clone());
+    Some(Record { channel, writer, stamp: register.stamp, value: None, age: Age::new(cx.now) })
 }
 
 /// Returns whether a register of a channel has the stamp of a mirror, or that of the tombstone of one.
@@ -74,7 +99,7 @@ pub(super) fn channels_with_values(cx: &Context) -> BTreeSet<String> {
 
 /// Publishes the mirror of an own write, or removes the previous one if it does not fit.
 pub(super) fn publish(cx: &mut Context, record: &Record) {
-    let key = key_of(record);
+    let key = key_of(&record.channel);
     let others = own_values(cx).filter(|register| *register.key != *key);
     let (count, bytes) =
         others.fold((0, 0), |(count, bytes), register| (count + 1, bytes + register.bytes()));
@@ -97,7 +122,7 @@ pub(super) fn publish(cx: &mut Context, record: &Record) {
 
 /// Returns whether an own write has a mirror.
 pub(super) fn exists(cx: &Context, record: &Record) -> bool {
-    let mirror = cx.registers.find(cx.table.local().registers(), &key_of(record));
+    let mirror = cx.registers.find(cx.table.local().registers(), &key_of(&record.channel));
     mirror.is_some_and(|mirror| mirror.stamp + BELOW == record.stamp)
 }
 
@@ -140,8 +165,22 @@ fn withdraw(cx: &mut Context, mirror: Register) {
     }
 }
 
-fn key_of(record: &Record) -> String {
-    format!("state/{}", record.channel)
+/// Withdraws a mirror again that another member still has, because its tombstone gave its room to a tag before it was
+/// sent. Returns `false` if there is too little room for that.
+pub(crate) fn withdraw_again(cx: &mut Context, key: &str, stamp: u64) -> bool {
+    let tombstone = |stamp| Register { owner: MemberIndex::LOCAL, key: key.into(), stamp, value: None };
+    let next = stamp.saturating_add(1);
+    cx.stamp = cx.stamp.max(next);
+    if cx.merge_register(tombstone(next), Relay::Forward).is_ok() {
+        return true;
+    }
+    // Each tombstone would replace the previous one before that was sent.
+    if own_values(cx).count() + TOMBSTONES_MIN > REGISTERS_MAX {
+        return false;
+    }
+    // Only a later tombstone can replace another. This one also hides later writes of others from earlier releases.
+    cx.stamp = (cx.stamp / PER_MILLISECOND + 2) * PER_MILLISECOND - BELOW;
+    cx.merge_register(tombstone(cx.stamp), Relay::Forward).is_ok()
 }
 
 fn own_values(cx: &Context) -> impl Iterator<Item = &Register> {

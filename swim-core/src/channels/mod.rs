@@ -28,20 +28,23 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_VALUE_MAX};
-use swim_codec::{Addr, Bucket, Buckets, ChannelRecord};
+use swim_codec::{Addr, Bucket, Buckets, ChannelRecord, MemberId};
 
 use crate::context::Context;
 use crate::gossip::{Relay, Update};
 use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::channels::{Age, Merge, Record, RecordIndex};
-use crate::members::registers::RegisterError;
+use crate::members::registers::{RegisterError, channel_of};
 use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
 
-pub(crate) use self::mirror::{has_reserved_stamp, make_room, publish_clock};
+pub(crate) use self::mirror::{has_reserved_stamp, make_room, publish_clock, withdraw_again};
 use self::repair::Repair;
+
+/// Number of members that ask the owner of a tombstone whether it is a removal, on average.
+const ASKERS: usize = 8;
 
 pub(crate) struct Channels {
     /// Time at which the node's epoch was the date.
@@ -222,7 +225,35 @@ impl Channels {
 
     /// Handles a register of a member that may be a write to a channel.
     pub(crate) fn on_register(&mut self, cx: &mut Context, owner: MemberIndex, key: &str, relay: Relay) {
-        let Some(record) = mirror::read(cx, owner, key) else { return };
+        let is_new = channel_of(key).is_some_and(|channel| cx.channels.find(channel).is_none());
+        if let Some(record) = mirror::read(cx, owner, key) {
+            self.on_write_in_register(cx, owner, &record, relay);
+        }
+        // Without a record, a tombstone has had no effect so far.
+        let remover = if is_new {
+            cx.table.rows().find(|row| mirror::may_have_removed(cx, row, key))
+        } else {
+            cx.table.get(owner).filter(|row| mirror::may_have_removed(cx, row, key))
+        };
+        // One that learns of a removal gossips it.
+        if let Some(remover) = remover.filter(|row| row.is_live() && row.id != cx.id()).map(|row| row.id)
+            && (is_new || cx.rng.below(cx.table.live().max(1)) < ASKERS)
+        {
+            self.request(cx, remover, true);
+        }
+    }
+
+    /// Applies the removals of a member that has turned out to be of an earlier release.
+    pub(crate) fn on_earlier_release(&mut self, cx: &mut Context, member: MemberId) {
+        let Some(row) = cx.table.find_id(member).and_then(|index| cx.table.get(index)) else { return };
+        for removal in mirror::removals_of(cx, &row) {
+            if stamp::is_plausible(self.date(cx), removal.stamp) {
+                self.adopt(cx, removal, Relay::Forward);
+            }
+        }
+    }
+
+    fn on_write_in_register(&mut self, cx: &mut Context, owner: MemberIndex, record: &Record, relay: Relay) {
         if !stamp::is_plausible(self.date(cx), record.stamp) {
             return cx.stats.drop(DropReason::ImplausibleStamp);
         }
@@ -234,7 +265,7 @@ impl Channels {
             self.unconfirmed.remove(&record.channel);
         } else if relay == Relay::Suppress {
             // A register has no age. The seed had it before this node joined, so it counts as older than any own write.
-            self.on_rival(cx, &record, Duration::MAX);
+            self.on_rival(cx, record, Duration::MAX);
         }
     }
 

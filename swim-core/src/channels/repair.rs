@@ -94,7 +94,7 @@ impl Channels {
         }
     }
 
-    fn request(&mut self, cx: &mut Context, from: MemberId, by_stream: bool) {
+    pub(super) fn request(&mut self, cx: &mut Context, from: MemberId, by_stream: bool) {
         let Some(to) = cx.table.find_id(from).filter(|_| !cx.is_leaving()) else { return };
         self.repair.last_request = Some((cx.now, cx.channels.version()));
         if !by_stream {

@@ -1,5 +1,6 @@
 //! Registers: small values that members publish. Only the owner writes them. A few keys have a special meaning.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -313,6 +314,11 @@ pub fn is_reserved(key: &str) -> bool {
 /// The register whose stamp tells members of earlier releases how far the clock of state channels has run. It never has a
 /// value, and its changes are no events. The key is a reserved one, which those members do not show either.
 pub(crate) const CLOCK: &str = "talk/99";
+
+/// Returns the key of the register that stands for a state channel.
+pub(crate) fn key_of(channel: &str) -> String {
+    ["state/", channel].concat()
+}
 
 /// Returns the state channel that a register stands for.
 pub(crate) fn channel_of(key: &str) -> Option<&str> {

@@ -1,7 +1,6 @@
 //! Commands of the application, the traits through which adapters call them, and journals, which record them with all
 //! other calls of a node.
 
-use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 
@@ -15,7 +14,7 @@ use crate::event::{Event, JoinFailure};
 use crate::gossip::Relay;
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
-use crate::members::registers::{Register, RegisterError, validate};
+use crate::members::registers::{Register, RegisterError, key_of, validate};
 use crate::node::Node;
 use crate::node::leave::HANDOFF_TIME;
 use crate::node::metrics::Metrics;
@@ -321,7 +320,7 @@ pub trait SetRegisters {
     /// [`Node::set_state`]. The default implementation sets the register `state/<channel>`, as earlier releases do. That
     /// write takes room from other registers, and wins only over the values that the node knows.
     fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
-        let key = format!("state/{channel}");
+        let key = key_of(channel);
         if value.len() <= REGISTER_VALUE_MAX {
             // A register that has this value already would not be written.
             self.remove(now, &key)?;
@@ -330,7 +329,7 @@ pub trait SetRegisters {
     }
     /// [`Node::remove_state`]. The default implementation sets and removes the register `state/<channel>`.
     fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
-        let key = format!("state/{channel}");
+        let key = key_of(channel);
         self.set(now, &key, b"")?;
         self.remove(now, &key)
     }

@@ -188,6 +188,9 @@ impl Node {
                     Purpose::Channels { writes, .. } => {
                         // Members of earlier releases send no checksum.
                         self.channels.on_stream_response(&self.cx, writes, checksum.is_some());
+                        if checksum.is_none() {
+                            self.channels.on_earlier_release(&mut self.cx, member);
+                        }
                     }
                     Purpose::Probe { .. } => {
                         if let Some(checksum) = checksum {

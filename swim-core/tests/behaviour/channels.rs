@@ -142,6 +142,30 @@ fn the_register_of_a_running_writer_does_not_bring_back_a_value_that_was_removed
 }
 
 #[test]
+fn a_member_of_an_earlier_release_removes_a_channel_with_any_stamp() {
+    for stamp in 6..10 {
+        let (mut lab, [bob]) = Lab::among(["bob"]);
+        lab.receive(bob, &[bob.register("state/mode", 5, Some(b"old"))]);
+        lab.clear();
+        lab.receive(bob, &[bob.register("state/mode", stamp, None)]);
+        if lab.connects().contains(&bob.addr) {
+            lab.serve(bob, &[]);
+        }
+        assert_eq!(read(&lab.node, "mode"), None, "stamp {stamp}");
+    }
+}
+
+#[test]
+fn a_tombstone_that_makes_room_removes_no_channel_although_its_record_is_late() {
+    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+    receive(&mut lab, carol, "mode", 7, Some(b"first"));
+    lab.receive(bob, &[bob.register("state/mode", 42, None)]);
+    assert_eq!(read(&lab.node, "mode").as_deref(), Some("first"));
+    receive(&mut lab, bob, "mode", 43, Some(b"second"));
+    assert_eq!(read(&lab.node, "mode").as_deref(), Some("second"));
+}
+
+#[test]
 fn a_leave_waits_for_the_join_and_warns_if_no_seed_responds() {
     let mut world = World::new(Config::lan());
     world.enter(2, 2, 10, 1);
@@ -222,6 +246,7 @@ proptest! {
         pause_ms in prop_oneof![Just(0_u64), 1..3_000_u64],
     ) {
         let mut world = World::joined(3);
+        let epoch = world.node(1).local().epoch();
         for number in 0..channels {
             write(&mut world, 1, &number.to_string(), Some(&"v".repeat(channel_len)));
         }
@@ -234,6 +259,8 @@ proptest! {
             let roster = Roster::of(node);
             let writer = roster.members().find(|member| member.peer.name.as_str() == "m1").expect("it runs");
             prop_assert_eq!((node.channels("").count(), writer.registers.len()), (channels, tags));
+            // To the others, a new epoch is a restart.
+            prop_assert!(tags > 56 || node.member("m1").is_some_and(|writer| writer.epoch() == epoch));
         }
     }
 
