@@ -49,18 +49,15 @@ impl Context {
         Ok(id)
     }
 
-    pub(crate) fn on_tell(&mut self, received: Received, topic: TopicKey, number: SeqNo) {
+    pub(crate) fn on_tell(&mut self, received: Received) {
+        let Some((series, number)) = Series::of(&received) else { return violated!("it is a `Tell`") };
+        let topic = series.topic;
         let inboxes = self.inboxes.subscribed_to(core::iter::once(topic).chain(received.parents()));
         if inboxes.is_empty() {
             for _ in 0..=received.run.len() {
                 count(&mut self.stats.topics_unknown);
             }
         }
-        let (to, number) = match received.unicast_seq_no() {
-            Some(number) => (Audience::One, number),
-            None => (Audience::Subscribers, number),
-        };
-        let series = Series { from: received.from, topic, to };
         if let Some(earlier) = received.earlier(topic, self.node.local().epoch()) {
             let first = SeqNo { count: number.count.saturating_sub(earlier), ..number };
             self.inboxes.start_series(&inboxes, series, first);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::header::SeqNo;
+use crate::header::{Header, Received, SeqNo};
 use crate::inbox::queue::InboxQueue;
 use crate::message::{Run, Stamp};
 use crate::schema::{Schema, SchemaHash};
@@ -149,6 +149,18 @@ pub(crate) struct Series {
     pub(crate) to: Audience,
 }
 
+impl Series {
+    /// Returns the series and the number of a message without a response.
+    pub(crate) fn of(received: &Received) -> Option<(Self, SeqNo)> {
+        let Header::Tell { topic, number, .. } = received.header else { return None };
+        let (to, number) = match received.unicast_seq_no() {
+            Some(number) => (Audience::One, number),
+            None => (Audience::Subscribers, number),
+        };
+        Some((Self { from: received.from, topic, to }, number))
+    }
+}
+
 /// The receivers of a [`Series`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Audience {
@@ -265,6 +277,12 @@ impl Inboxes {
                 progress.start = start;
             }
         }
+    }
+
+    /// Returns whether an inbox that counts a series has not received the message with this number.
+    pub(crate) fn lacks(&self, series: Series, number: SeqNo) -> bool {
+        let mut progress = self.all.values().filter_map(|inbox| inbox.progress.get(&series));
+        progress.any(|progress| number.follows(progress.received))
     }
 
     /// Counts messages before `number` as lost if it is the first one of its series in an inbox.

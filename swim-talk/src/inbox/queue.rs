@@ -57,6 +57,8 @@ pub(super) struct Progress {
     pub(super) received: SeqNo,
     /// The message before the first one for this member, in the latest epoch of the sender for which that is known.
     pub(super) start: SeqNo,
+    /// `start` and `received` of the sender's previous epoch, until the losses at its end are reported.
+    ended: Option<(SeqNo, SeqNo)>,
     unread_bytes: u64,
     /// Bytes read since the last `Read` message.
     unreported_bytes: u64,
@@ -76,6 +78,19 @@ impl Progress {
     /// Returns the number of messages between the last one that was read and this one.
     fn missed_before(&self, count: u64) -> u64 {
         count.saturating_sub(self.read.count + 1)
+    }
+
+    /// Returns the number of messages that were lost at the end of an epoch of the sender before that of `next`, once.
+    fn take_missed_at_end(&mut self, next: SeqNo) -> u64 {
+        let is_before_next = |last: SeqNo| last.epoch != next.epoch && next.follows(last);
+        match self.ended.take_if(|(_, last)| is_before_next(*last)) {
+            Some((_, last)) if last.epoch == self.read.epoch => last.count.saturating_sub(self.read.count),
+            // No message of that epoch was read.
+            Some((start, last)) if last.epoch == start.epoch && last.follows(self.read) => {
+                last.count.saturating_sub(start.count)
+            }
+            _ => 0,
+        }
     }
 
     /// Continues with the first message of another epoch of the sender. Messages before it were only missed if they
@@ -191,6 +206,9 @@ impl InboxQueue {
         let progress = self.progress_of(series, previous);
         let follows = number.follows(progress.received);
         if follows {
+            if progress.received.epoch != number.epoch {
+                progress.ended = Some((progress.start, progress.received));
+            }
             if progress.start.epoch != number.epoch {
                 // Now, because the message may be dropped before it is read.
                 progress.start = previous;
@@ -209,7 +227,8 @@ impl InboxQueue {
         // Half a window, so that the first message read is reported: the sender may still wait for messages that an
         // earlier epoch of this member has not read.
         let unreported_bytes = WINDOW / 2;
-        let new = Progress { read: start, received: start, start, unread_bytes: 0, unreported_bytes };
+        let new =
+            Progress { read: start, received: start, start, ended: None, unread_bytes: 0, unreported_bytes };
         self.progress.entry(series).or_insert(new)
     }
 
@@ -332,6 +351,10 @@ impl InboxQueue {
             && let Some(progress) = self.progress.get_mut(&series)
         {
             if number.epoch != progress.read.epoch {
+                let count = progress.take_missed_at_end(number);
+                if count > 0 {
+                    return Some((missed(series, count), Run::default()));
+                }
                 progress.start_epoch(number);
             }
             let count = progress.missed_before(number.count);
@@ -371,10 +394,12 @@ impl InboxQueue {
         while let Some(series) = self.with_trailing_gap.pop_first() {
             let Some(progress) = self.progress.get_mut(&series) else { continue };
             let received = progress.received;
+            let mut count = 0;
             if received.epoch != progress.read.epoch {
+                count = progress.take_missed_at_end(received);
                 progress.start_epoch(SeqNo { count: received.count + 1, ..received });
             }
-            let count = progress.missed_before(received.count + 1);
+            count += progress.missed_before(received.count + 1);
             progress.read = received;
             self.schedule_read(series);
             if count > 0 {

@@ -163,6 +163,14 @@ impl<T: Transport> Links<T> {
         written.map(|link| link.wire.peer()).chain(queued.map(|((member, _), _)| member))
     }
 
+    /// Returns whether a message on [`Lane::Bulk`] that was queued by `last` is still queued, or waits for a receipt.
+    pub(crate) fn is_sending(&self, last: Ticket) -> bool {
+        let mut links = self.links.values().filter(|link| link.lane == Lane::Bulk);
+        let mut lanes = self.lanes.iter().filter(|((_, lane), _)| *lane == Lane::Bulk);
+        links.any(|link| starts_by(link.unconfirmed().1, last))
+            || lanes.any(|(_, lane)| starts_by(lane.messages().iter(), last))
+    }
+
     /// Counts the messages in flight that were queued by `last`, for each member.
     pub(crate) fn count_in_flight(&self, last: Ticket) -> BTreeMap<MemberId, Tally> {
         let mut tallies = BTreeMap::<MemberId, Tally>::new();

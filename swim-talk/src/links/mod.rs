@@ -282,9 +282,9 @@ impl<T: Transport> Links<T> {
         self.lanes.carrier((to, lane)).is_some()
     }
 
-    /// Returns the last time at which bytes of a message have arrived from a member.
-    pub(crate) fn last_received(&self, from: MemberId) -> Option<Instant> {
-        let links = self.links.values().filter(|link| link.wire.peer() == from);
+    /// Returns the last time at which bytes of a message have arrived on a lane that matches.
+    pub(crate) fn last_received(&self, matches: impl Fn(LaneKey) -> bool) -> Option<Instant> {
+        let links = self.links.values().filter(|link| matches(link.lane_key()));
         links.filter_map(|link| link.times.received).max()
     }
 

@@ -16,11 +16,13 @@
 //! * The first messages are lost. Where that is possible, a message says how many there were before it.
 //! * The last messages are lost, with a broken link, in a full queue, or by a member that should have forwarded them.
 //!   Readers that may be affected receive the last sequence numbers a few times, each time over another route.
+//!   So that those do not overtake the messages, the publisher first waits until the forwarders have them, and the reader
+//!   until its links are silent.
 //!
 //! Short messages that are published directly after each other form a [`Burst`], which is encoded once and queued once
 //! for each subscriber.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -31,7 +33,7 @@ use swim_core::{Epoch, Instant, MemberId};
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{Cargo, HEADER_MAX, Header, Payload, Prefix, SeqNo, decode_topics};
-use crate::links::Lane;
+use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
 use crate::names;
 use crate::publish::windows::Windows;
@@ -56,6 +58,8 @@ const REPEATS_MAX: u32 = 4;
 /// Delay before the last sequence numbers are sent to readers behind a relay or a forwarder, doubled before each repetition.
 /// Long enough that in a continuing series, the next message comes first.
 const REPEAT_DELAY: Duration = Duration::from_secs(1);
+/// Maximum time for which the last sequence numbers wait until the forwarders have the messages.
+const FORWARDERS_WAIT: Duration = Duration::from_secs(30);
 /// Maximum age of messages that may be lost with a link. Minutes, because a connection can seem open for that long in a
 /// partition.
 const RECENT: Duration = Duration::from_secs(300);
@@ -125,6 +129,8 @@ struct SentSeries {
     parents: Bytes,
     /// Receivers of the last message; `None` for a series to one member.
     receivers: Option<Arc<Receivers>>,
+    /// Ticket of the last message that was queued for a forwarder.
+    forwarded: Ticket,
     /// First message of each reader.
     firsts: BTreeMap<MemberId, FirstMessage>,
     /// [`Node::version`](swim_core::Node::version) for which `firsts` is complete.
@@ -266,6 +272,9 @@ impl Publisher {
         if !forwarded.is_empty() {
             self.mark_unconfirmed(cx.now, Readers::Forwarded(topic.raw()), REPEAT_DELAY);
             unsent.extend(cx.fan_out((cx.id, 0), 0, forwarded, &payload));
+            if let Some(series) = self.series.get_mut(&series) {
+                series.forwarded = cx.links.lanes.last_ticket;
+            }
         }
         for member in unsent {
             cx.lose(member, payload.cargo);
@@ -306,7 +315,7 @@ impl Publisher {
         if burst.is_subscriber {
             let parents: Vec<TopicKey> = decode_topics(&burst.parents).collect();
             let payload = Payload::to_subscribers(topic.raw(), &parents, burst.last, body.clone());
-            cx.on_tell(payload.into_received(cx.id), topic.raw(), burst.last);
+            cx.on_tell(payload.into_received(cx.id));
         }
         Some(burst.receivers.members.len())
     }
@@ -583,6 +592,9 @@ impl Publisher {
                 }
                 continue;
             }
+            if unconfirmed.due <= cx.now && self.is_sending_to_forwarders(cx, readers) {
+                unconfirmed.due = cx.now + REPEAT_DELAY;
+            }
             if unconfirmed.due <= cx.now {
                 let sent = match readers {
                     Readers::One(member) => self.send_last_seq_nos_to(cx, member, unconfirmed),
@@ -601,6 +613,13 @@ impl Publisher {
             self.unconfirmed.insert(readers, unconfirmed);
             self.schedule_retry(unconfirmed.due);
         }
+    }
+
+    fn is_sending_to_forwarders(&self, cx: &Context, readers: Readers) -> bool {
+        let Readers::Forwarded(topic) = readers else { return false };
+        self.series.get(&SeriesKey { topic, to: None }).is_some_and(|series| {
+            cx.now.since(series.last_sent) < FORWARDERS_WAIT && cx.links.is_sending(series.forwarded)
+        })
     }
 
     /// Resends the first and last sequence number of each recent series, so that the member detects lost messages.
@@ -629,9 +648,7 @@ impl Publisher {
     /// Resends the last sequence number of a topic through other forwarders. Returns the number of subscribers.
     fn forward_last_seq_no(&self, cx: &mut Context, topic: TopicKey, unconfirmed: Unconfirmed) -> usize {
         let key = SeriesKey { topic, to: None };
-        let receivers = self.series.get(&key).and_then(|series| series.receivers.as_ref());
-        let to: Vec<MemberId> =
-            receivers.iter().flat_map(|to| &to.members).map(|receiver| receiver.id).collect();
+        let to: Vec<MemberId> = self.behind_forwarders(topic).collect();
         let count = to.len();
         // Another salt selects other forwarders.
         let salt = u64::from(unconfirmed.repeats) + 1;
@@ -639,11 +656,36 @@ impl Publisher {
         count
     }
 
+    /// Returns the last subscribers of a topic, without those that get all messages directly.
+    fn behind_forwarders(&self, topic: TopicKey) -> impl Iterator<Item = MemberId> {
+        let series = self.series.get(&SeriesKey { topic, to: None });
+        let receivers = series.into_iter().flat_map(|series| &series.receivers).flat_map(|to| &to.members);
+        receivers.filter(|receiver| !receiver.backpressure).map(|receiver| receiver.id)
+    }
+
+    /// Returns the readers that get recent messages through forwarders.
+    pub(crate) fn readers_behind_forwarders(&self) -> BTreeSet<MemberId> {
+        let mut all = BTreeSet::new();
+        for readers in self.unconfirmed.keys() {
+            if let Readers::Forwarded(topic) = *readers {
+                all.extend(self.behind_forwarders(topic));
+            }
+        }
+        all
+    }
+
     /// Returns the first and last sequence number of each recent series to a member, those of the latest series first.
+    /// A last number has a [`Header::Forward`] if its messages had one.
     pub(crate) fn seq_nos(&self, cx: &Context, member: MemberId) -> Vec<[Payload; 2]> {
         let mut series = self.series_since(member, cx.now - RECENT);
         series.sort_by_key(|key| core::cmp::Reverse(self.series.get(key).map(|series| series.last_sent)));
-        let both = |key| Some([self.first_seq_no(cx, member, key)?, self.last_seq_no(cx, key)]);
+        let both = |key: SeriesKey| {
+            let mut last = self.last_seq_no(cx, key);
+            if key.to.is_none() && self.unconfirmed.contains_key(&Readers::Forwarded(key.topic)) {
+                last = Payload::forward(cx.id, 1, &[], last.encode());
+            }
+            Some([self.first_seq_no(cx, member, key)?, last])
+        };
         series.into_iter().filter_map(both).collect()
     }
 

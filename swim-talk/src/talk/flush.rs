@@ -40,7 +40,6 @@ pub(super) struct Flushes {
 }
 
 struct Flush {
-    since: Instant,
     until: Instant,
     goal: Goal,
     /// Losses that another flush has reported meanwhile.
@@ -48,12 +47,14 @@ struct Flush {
 }
 
 /// What a flush or a leave waits for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Goal {
     /// The last message; `None` while some are not on a link yet.
     pub(super) ticket: Option<Ticket>,
     /// Number of the last change of the key-values, if it is recent.
     pub(super) write: Option<u64>,
+    /// Time up to which writes to state channels count. A leave has none, because the node waits for them itself.
+    pub(super) channels: Option<Instant>,
 }
 
 struct Loss {
@@ -166,13 +167,8 @@ impl Talk {
     pub fn flush(&mut self, now: Instant, timeout: Duration) -> FlushId {
         self.begin(now);
         let id = self.cx.next_id();
-        let goal = Goal { ticket: None, write: self.recent_write() };
-        let flush = Flush {
-            since: self.cx.now,
-            until: self.cx.now + timeout.min(TIMEOUT_MAX),
-            goal,
-            lost: Lost::default(),
-        };
+        let goal = Goal { ticket: None, write: self.recent_write(), channels: Some(self.cx.now) };
+        let flush = Flush { until: self.cx.now + timeout.min(TIMEOUT_MAX), goal, lost: Lost::default() };
         self.flushes.open.insert(id, flush);
         self.cx.links.start_flushing();
         self.process(now);
@@ -195,16 +191,21 @@ impl Talk {
     /// Returns what has not arrived so far, unless a flush has reported it as lost. After a leave, that is final.
     #[must_use]
     pub fn undelivered(&self) -> Option<FlushError> {
+        self.undelivered_with(Some(self.cx.now))
+    }
+
+    /// Returns what has not arrived, with the writes to state channels up to this time.
+    pub(super) fn undelivered_with(&self, channels: Option<Instant>) -> Option<FlushError> {
         // After a complete leave, only responses of late handlers are left. Later calls end with an error.
         let is_complete = self.leave.as_ref().is_some_and(|leave| leave.is_complete);
         let mut lost = self.flushes.lost(&self.cx);
         if !is_complete || matches!(self.cx.join, JoinStatus::Failed(_)) {
-            return self.report(Goal { ticket: None, write: self.recent_write() }, lost);
+            return self.report(Goal { ticket: None, write: self.recent_write(), channels }, lost);
         }
         for (member, tally) in self.cx.links.count_in_flight(Ticket::MAX) {
             *lost.by_member.entry(member).or_default() += tally.transient + tally.messages;
         }
-        self.report(Goal { ticket: Some(Ticket::default()), write: None }, lost)
+        self.report(Goal { ticket: Some(Ticket::default()), write: None, channels }, lost)
     }
 
     pub(super) fn recent_write(&self) -> Option<u64> {
@@ -217,6 +218,10 @@ impl Talk {
         let writes = || self.flushes.open.values().filter_map(|flush| flush.goal.write);
         let lacking = writes().filter(|&number| store.lacking(number).next().is_some()).min();
         lacking.or_else(|| writes().max())
+    }
+
+    fn count_unconfirmed_channels(&self, goal: Goal) -> usize {
+        goal.channels.map_or(0, |time| self.cx.node.unconfirmed_channels_until(time))
     }
 
     /// Returns whether messages are not on a link yet.
@@ -238,16 +243,16 @@ impl Talk {
             goal.ticket = Some(self.cx.links.lanes.last_ticket);
         }
         let awaits_join = goal.write.is_some() && self.cx.is_joining();
-        goal.ticket.is_some() && !awaits_join && self.awaited(*goal).next().is_none()
+        let awaits_channels =
+            self.count_unconfirmed_channels(*goal) > 0 && !matches!(self.cx.join, JoinStatus::Failed(_));
+        goal.ticket.is_some() && !awaits_join && !awaits_channels && self.awaited(*goal).next().is_none()
     }
 
     /// Ends the flushes that are complete, or whose time is over.
     pub(super) fn advance_flushes(&mut self) {
         for id in self.flushes.open.keys().copied().collect::<Vec<_>>() {
             let Some(mut flush) = self.flushes.open.remove(&id) else { continue };
-            let channels = self.cx.node.unconfirmed_channels_until(flush.since);
-            let awaits_channels = channels > 0 && !matches!(self.cx.join, JoinStatus::Failed(_));
-            if (!self.has_reached(&mut flush.goal) || awaits_channels) && self.cx.now < flush.until {
+            if !self.has_reached(&mut flush.goal) && self.cx.now < flush.until {
                 self.flushes.open.insert(id, flush);
                 continue;
             }
@@ -258,11 +263,7 @@ impl Talk {
                 other.lost.add(&lost);
             }
             flush.lost.add(&lost);
-            let mut error = self.report(flush.goal, flush.lost);
-            if channels > 0 {
-                let join = self.join_problem();
-                error.get_or_insert_with(|| FlushError { join, ..FlushError::default() }).channels = channels;
-            }
+            let error = self.report(flush.goal, flush.lost);
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push_back(id);
         }
@@ -295,10 +296,11 @@ impl Talk {
         }
         let join = self.join_problem();
         let has_unsent = unsent > 0 || goal.write.is_some() && join.is_some();
-        if members.is_empty() && !has_unsent {
+        let channels = self.count_unconfirmed_channels(goal);
+        if members.is_empty() && !has_unsent && channels == 0 {
             None
         } else {
-            Some(FlushError { members, unsent, channels: 0, join })
+            Some(FlushError { members, unsent, channels, join })
         }
     }
 

@@ -13,6 +13,7 @@ use swim_core::{Instant, JoinStatus};
 
 use super::Talk;
 use crate::calls::is_served_locally;
+use crate::context::Lifecycle;
 use crate::dest::{Dest, OwnedDest, SendError};
 use crate::header::Cargo;
 use crate::topic::{TopicId, TopicKey};
@@ -127,6 +128,11 @@ impl Talk {
     }
 
     fn send_early(&mut self) {
+        // The leave has given them up, and reports them as unsent. Now it would cut them without a farewell.
+        if self.cx.lifecycle == Lifecycle::Leaving {
+            self.early.retry = None;
+            return;
+        }
         self.early.blocked.clear();
         for message in mem::take(&mut self.early.messages) {
             let EarlyMessage { to, topic, name, body } = &message;

@@ -98,7 +98,7 @@ impl Talk {
                     serve_until,
                     until,
                     patience,
-                    goal: Goal { ticket: None, write: self.recent_write() },
+                    goal: Goal { write: self.recent_write(), ..Goal::default() },
                     is_complete: false,
                     farewells: 0,
                     next_deadline: None,
@@ -155,7 +155,7 @@ impl Talk {
         let is_serving_over = leave.serve_until <= now;
         if self.cx.lifecycle == Lifecycle::Serving {
             // The program may have sent more.
-            leave.goal = Goal { ticket: None, write: self.recent_write().or(leave.goal.write) };
+            leave.goal = Goal { write: self.recent_write().or(leave.goal.write), ..Goal::default() };
             if is_serving_over || self.responder.is_idle() && leave.since + GRACE <= now {
                 self.cx.lifecycle = Lifecycle::Sending;
             }
@@ -188,13 +188,18 @@ impl Talk {
 
     /// Tells the readers that may lack messages how many there were. Returns whether there are any.
     fn send_farewells(&mut self) -> bool {
-        let everything = Goal { ticket: None, write: None };
         let readers: BTreeSet<MemberId> =
-            self.awaited(everything).chain(self.flushes.members_with_losses()).collect();
-        for &reader in readers.iter().take(FAREWELLS_TO_MAX) {
+            self.awaited(Goal::default()).chain(self.flushes.members_with_losses()).collect();
+        if readers.is_empty() {
+            return false;
+        }
+        // Any of them may be a forwarder.
+        let mut others = self.publisher.readers_behind_forwarders();
+        others.remove(&self.cx.id);
+        for &reader in readers.iter().chain(others.difference(&readers)).take(FAREWELLS_TO_MAX) {
             self.send_farewell(reader);
         }
-        !readers.is_empty()
+        true
     }
 
     /// Lets the leave wait for what is queued now, because an earlier message has taken another route.

@@ -11,6 +11,7 @@ use swim_core::{
 };
 
 use super::Talk;
+use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
 use crate::header::{Cargo, HOPS_MAX, Header, Id, Received, SeqNo};
 use crate::inbox::{Audience, Series};
@@ -135,7 +136,7 @@ impl Talk {
     fn on_link_event(&mut self, event: LinkEvent) {
         match &event {
             LinkEvent::Undelivered(_, payload) if payload.cargo != Cargo::Control => self.on_rerouted(),
-            LinkEvent::Broken(member) => self.on_farewell_link_broken(*member),
+            LinkEvent::Broken(member) => self.apply_numbers_after_break(*member),
             _ => {}
         }
         let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
@@ -169,10 +170,15 @@ impl Talk {
         if received.is_too_long {
             return self.on_too_long(&received);
         }
+        if !self.held.is_empty()
+            && let Some((series, number)) = Series::of(&received)
+        {
+            self.apply_number_of_earlier_epoch(series, number);
+        }
         let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
         let Received { peer, from, .. } = received;
         match received.header {
-            Header::Tell { topic, number, .. } => cx.on_tell(received, topic, number),
+            Header::Tell { .. } => cx.on_tell(received),
             Header::FirstSeqNo { topic, number, reader_epoch, is_unicast, .. } => {
                 let to = if is_unicast { Audience::One } else { Audience::Subscribers };
                 // Not for an earlier epoch of this member, which the sender may still know.
@@ -225,7 +231,7 @@ impl Talk {
         };
         let mut receivers: Vec<MemberId> = received.receivers().take(RECEIVERS_MAX).collect();
         if receivers.is_empty() {
-            return self.on_received(message);
+            return self.on_forwarded(message);
         }
         if hops >= HOPS_MAX {
             return count(&mut self.cx.stats.messages_lost);
@@ -247,10 +253,18 @@ impl Talk {
                 receivers.retain(|&receiver| receiver != local && self.cx.is_live(receiver));
                 self.cx.fan_out((message.from, hops), 0, receivers, &message.to_payload());
                 if is_receiver {
-                    self.on_received(message);
+                    self.on_forwarded(message);
                 }
             }
             _ => count(&mut self.cx.stats.headers_unknown),
+        }
+    }
+
+    fn on_forwarded(&mut self, message: Received) {
+        if matches!(message.header, Header::LastSeqNo { .. }) {
+            self.hold_last_seq_no(&message, Route::Forwarded { not_by: Some(message.peer) });
+        } else {
+            self.on_received(message);
         }
     }
 }
@@ -310,7 +324,7 @@ impl Machine for Talk {
         self.cx.repeat_late_reads();
         self.cx.repeat_schema_requests();
         self.broadcasts.handle_timeout(&mut self.cx);
-        self.apply_due_farewells();
+        self.apply_due_numbers();
         self.process(now);
     }
 
@@ -358,7 +372,7 @@ impl Machine for Talk {
             self.next_join_deadline(),
             self.flushes.next_deadline(),
             self.next_leave_deadline(),
-            self.farewells.next_deadline(),
+            self.held.next_deadline(),
         ];
         Some(messages.into_iter().flatten().fold(node, Instant::min))
     }
@@ -392,7 +406,8 @@ impl Membership for Talk {
 
     fn leave_warning(&self) -> Option<String> {
         self.leave.as_ref()?;
-        let messages = self.undelivered().map(|what| format!("left before all had arrived: {what}"));
+        // The node has its own warning about state channels.
+        let messages = self.undelivered_with(None).map(|what| format!("left before all had arrived: {what}"));
         match (messages, self.cx.node.leave_warning()) {
             (Some(messages), Some(channels)) => Some(format!("{messages}. It also {channels}")),
             (messages, channels) => messages.or(channels),

@@ -35,11 +35,12 @@ mod joining;
 mod leave;
 mod long;
 mod machine;
+mod overtaking;
 
-use self::farewell::Farewells;
 use self::flush::Flushes;
 use self::joining::Early;
 use self::leave::Leave;
+use self::overtaking::HeldNumbers;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -59,7 +60,7 @@ pub struct Talk {
     flushes: Flushes,
     /// Set from the command to leave on.
     leave: Option<Leave>,
-    farewells: Farewells,
+    held: HeldNumbers,
     /// [`Node::version`] when the members were last processed.
     members_version: u64,
     /// [`Node::heard_deaths`] when the links were last replaced.
@@ -103,7 +104,7 @@ impl Talk {
             early: Early::default(),
             flushes: Flushes::default(),
             leave: None,
-            farewells: Farewells::default(),
+            held: HeldNumbers::default(),
             members_version: 0,
             heard_deaths: 0,
             cx: Context::new(node, TalkConfig::default()),

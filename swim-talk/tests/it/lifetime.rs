@@ -12,7 +12,7 @@ use swim_talk::{
 };
 
 use crate::app::{
-    App, Apps as _, ECHO, Members, NEWS, Runs, addr, cluster, id, member, ms, node, run, sealed,
+    App, Apps as _, ECHO, Members, NEWS, Runs, addr, cluster, forwarding, id, member, ms, node, run, sealed,
 };
 use crate::stores::{open, values, with_stores, write};
 
@@ -101,6 +101,58 @@ fn a_leave_gives_up_after_eight_seconds_and_tells_both_sides() {
     let warning = cluster.app(nodes[0]).talk.leave_warning().unwrap();
     assert!(warning.contains("\"m1\" has not confirmed 12 messages"), "{warning}");
     assert_eq!(missing.unwrap().count(), 12);
+}
+
+/// Starts members on slow links, of which the first publishes through forwarders.
+fn slow_forwarders(seed: u64) -> Members {
+    let (mut cluster, nodes, runs) = forwarding(seed, 7, 2);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.network.set_stream_bandwidth(Some(50_000));
+    cluster.tell(nodes[0], Dest::All, NEWS, body(1)).unwrap();
+    run(&mut cluster, ms(20_000));
+    (cluster, nodes, runs)
+}
+
+#[test]
+fn forwarded_messages_on_slow_links_are_not_reported_as_missed() {
+    for (seed, count, len) in [(1, 1, 200_000), (2, 80, 3_000), (3, 4, 70_000)] {
+        let (mut cluster, nodes, _) = slow_forwarders(seed);
+        for _ in 0..count {
+            cluster.tell(nodes[0], Dest::All, NEWS, body(len)).unwrap();
+        }
+        run(&mut cluster, ms(60_000));
+        for &reader in &nodes[1..] {
+            let reader = cluster.app(reader);
+            assert_eq!((reader.bodies().len(), missed(reader)), (1 + count, 0), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn readers_behind_a_forwarder_count_the_messages_that_a_leave_has_cut() {
+    for (seed, within) in [(1, 0), (2, 1_500), (3, 3_000)] {
+        let (mut cluster, nodes, _) = slow_forwarders(seed);
+        for _ in 0..10 {
+            cluster.tell(nodes[0], Dest::All, NEWS, body(50_000)).unwrap();
+        }
+        assert!(leave(&mut cluster, nodes[0], Some(ms(within))).1.is_some());
+        run(&mut cluster, ms(60_000));
+        for &reader in &nodes[1..] {
+            let reader = cluster.app(reader);
+            assert_eq!(reader.bodies().len() as u64 + missed(reader), 11, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_message_that_a_leave_has_given_up_before_the_join_is_not_sent() {
+    let (mut cluster, nodes, runs) = slow_cluster(1, 10_000);
+    let script = script(&mut cluster, &runs);
+    cluster.tell(script, Dest::All, NEWS, body(20_000)).unwrap();
+    let (_, missing) = leave(&mut cluster, script, Some(ms(0)));
+    run(&mut cluster, ms(10_000));
+    assert_eq!(missing.map(|missing| (missing.unsent, missing.members)), Some((1, vec![])));
+    assert_eq!(cluster.app(nodes[1]).delivered, []);
 }
 
 #[test]
