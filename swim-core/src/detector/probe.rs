@@ -239,8 +239,12 @@ impl Detector {
         cx.timers.clear(Timer::ProbeTimeout);
         let repeat_nonce = *probe.repeat_nonce.get_or_insert_with(|| PingPurpose::Probe.nonce(&mut cx.rng));
         cx.send(Outgoing::Ping { to: target, nonce: repeat_nonce, piggyback: Piggyback::Allowed });
-        if let Some(helpers) = &probe.helpers {
+        let timeout = probe.sent + cx.stretch(cx.config.probe_timeout);
+        // Without a known round trip, the first timeout is also the last.
+        if probe.helpers.is_some() || timeout <= cx.now {
             cx.ping_with_cluster_key(target, repeat_nonce);
+        }
+        if let Some(helpers) = &probe.helpers {
             // Some of the first requests may have been lost.
             for helper in helpers.helpers.iter().flatten() {
                 if let Some(to) = cx.table.find_id(helper.id) {
@@ -256,7 +260,6 @@ impl Detector {
             }
             add(&mut cx.stats.probes_indirect, 1);
         }
-        let timeout = probe.sent + cx.stretch(cx.config.probe_timeout);
         if timeout > cx.now {
             cx.timers.set(Timer::ProbeTimeout, timeout);
         } else if let Some(addr) = cx.table.get(target).map(|row| row.addr())

@@ -1,5 +1,7 @@
 //! Member identities and bans.
 
+use std::time::Duration;
+
 use swim_codec::limits::{BUCKETS, SUM_LEN};
 use swim_codec::{Challenge, Cookie, Digest, Frame, Header, Message, Nonce, Proof, Proofs, Sequence};
 use swim_core::{
@@ -294,4 +296,30 @@ fn a_banned_member_learns_of_its_ban_although_members_without_the_ban_respond_fi
     assert_eq!(give_ban(&mut world, 3), BanOutcome::ShutOut);
     world.pass(SECOND * 20);
     assert!(world.nodes[&3].has_left());
+}
+
+#[test]
+fn a_member_that_is_banned_right_after_its_start_learns_of_it_within_seconds() {
+    for restarts in [&[3][..], &[1, 2, 3]] {
+        for delay in [0, 50, 300, 1_200] {
+            // The last ping to a suspect would tell it, too.
+            let mut config = Config::lan();
+            config.suspicion_multiplier = 100;
+            let mut world = World::new(config);
+            let start = |world: &mut World, port, epoch| {
+                world.keyrings.insert(port, with_identity(port, 1_000, true));
+                world.enter(port, port, epoch, if port == 1 { 2 } else { 1 });
+                world.pass(Duration::from_millis(delay));
+            };
+            (1..=3).for_each(|port| start(&mut world, port, 10));
+            world.pass(SECOND * 10);
+            for &port in restarts {
+                world.stop(port);
+                start(&mut world, port, 20);
+            }
+            assert_eq!(give_ban(&mut world, 3), BanOutcome::ShutOut);
+            world.pass(SECOND * 10);
+            assert!(world.nodes[&3].has_left(), "{restarts:?}, {delay} ms: {:?}", world.nodes[&3].stats());
+        }
+    }
 }
