@@ -265,7 +265,7 @@ impl Refutation {
         let (key, value) = (forged.key.into(), known.and_then(|known| known.value.clone()));
         if value.is_none() && channel_of(forged.key).is_some() {
             // An ordinary tombstone would remove the channel.
-            if !withdraw_again(cx, forged.key, forged.stamp) {
+            if !withdraw_again(cx, forged) {
                 self.raise_epoch_above(cx, forged.epoch);
             }
             return;

@@ -159,19 +159,26 @@ pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
 }
 
 fn withdraw(cx: &mut Context, mirror: Register) {
-    let tombstone = Register { stamp: mirror.stamp.saturating_add(1), value: None, ..mirror };
+    let tombstone = Register { stamp: next_withdrawal(mirror.stamp), value: None, ..mirror };
     if cx.merge_register(tombstone, Relay::Forward).is_err() {
         violated!("a tombstone fits the place of its value");
     }
 }
 
-/// Withdraws a mirror again that another member still has, because its tombstone gave its room to a tag before it was
-/// sent. Returns `false` if there is too little room for that.
-pub(crate) fn withdraw_again(cx: &mut Context, key: &str, stamp: u64) -> bool {
-    let tombstone = |stamp| Register { owner: MemberIndex::LOCAL, key: key.into(), stamp, value: None };
-    let next = stamp.saturating_add(1);
-    cx.stamp = cx.stamp.max(next);
-    if cx.merge_register(tombstone(next), Relay::Forward).is_ok() {
+/// Overwrites a register of a channel that another member has of this node, and this node has not: its tombstone gave
+/// its room to a tag before it was sent. Returns `false` if there is too little room for that.
+pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>) -> bool {
+    let merge = |cx: &mut Context, stamp: u64| {
+        cx.stamp = cx.stamp.max(stamp);
+        let tombstone = Register { owner: MemberIndex::LOCAL, key: stale.key.into(), stamp, value: None };
+        cx.merge_register(tombstone, Relay::Forward).is_ok()
+    };
+    if stale.value.is_none() {
+        // If it does not fit here, it makes room at the other member, too.
+        let _fits = merge(cx, stale.stamp);
+        return true;
+    }
+    if merge(cx, next_withdrawal(stale.stamp)) {
         return true;
     }
     // Each tombstone would replace the previous one before that was sent.
@@ -179,8 +186,12 @@ pub(crate) fn withdraw_again(cx: &mut Context, key: &str, stamp: u64) -> bool {
         return false;
     }
     // Only a later tombstone can replace another. This one also hides later writes of others from earlier releases.
-    cx.stamp = (cx.stamp / PER_MILLISECOND + 2) * PER_MILLISECOND - BELOW;
-    cx.merge_register(tombstone(cx.stamp), Relay::Forward).is_ok()
+    merge(cx, next_withdrawal(cx.stamp))
+}
+
+/// Returns the first stamp of a withdrawal above this one.
+fn next_withdrawal(stamp: u64) -> u64 {
+    (stamp + BELOW) / PER_MILLISECOND * PER_MILLISECOND + PER_MILLISECOND - BELOW
 }
 
 fn own_values(cx: &Context) -> impl Iterator<Item = &Register> {

@@ -9,7 +9,7 @@ use swim_core::{
     CHANNELS_MAX, Config, DropReason, Membership as _, Name, Node, RegisterError, Roster, State,
 };
 
-use crate::lab::{Lab, MS, Puppet, SECOND};
+use crate::lab::{Lab, MS, Puppet, SECOND, the_node};
 use crate::world::World;
 
 /// An epoch in 2026, and a day in its unit.
@@ -163,6 +163,16 @@ fn a_tombstone_that_makes_room_removes_no_channel_although_its_record_is_late() 
     assert_eq!(read(&lab.node, "mode").as_deref(), Some("first"));
     receive(&mut lab, bob, "mode", 43, Some(b"second"));
     assert_eq!(read(&lab.node, "mode").as_deref(), Some("second"));
+}
+
+#[test]
+fn a_register_that_has_made_room_and_comes_back_removes_no_channel() {
+    for (below, value) in [(2, Some(&b"kept"[..])), (1, None)] {
+        let (mut lab, [bob]) = Lab::among(["bob"]);
+        receive(&mut lab, bob, "mode", 43, Some(b"kept"));
+        lab.receive(bob, &[the_node().register("state/mode", 43 - below, value)]);
+        assert_eq!(read(&lab.node, "mode").as_deref(), Some("kept"), "{value:?}");
+    }
 }
 
 #[test]
