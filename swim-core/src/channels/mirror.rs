@@ -173,12 +173,12 @@ pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>)
         let tombstone = Register { owner: MemberIndex::LOCAL, key: stale.key.into(), stamp, value: None };
         cx.merge_register(tombstone, Relay::Forward).is_ok()
     };
-    if stale.value.is_none() {
-        // If it does not fit here, it makes room at the other member, too.
-        let _fits = merge(cx, stale.stamp);
+    let is_tombstone = stale.value.is_none();
+    if merge(cx, if is_tombstone { stale.stamp } else { next_withdrawal(stale.stamp) }) {
         return true;
     }
-    if merge(cx, next_withdrawal(stale.stamp)) {
+    // It makes room for a later tombstone at the other member, too. Mirrors of one millisecond have equal stamps, though.
+    if is_tombstone && own_registers(cx).all(|own| own.value.is_some() || own.stamp != stale.stamp) {
         return true;
     }
     // Each tombstone would replace the previous one before that was sent.
@@ -194,7 +194,10 @@ fn next_withdrawal(stamp: u64) -> u64 {
     (stamp + BELOW) / PER_MILLISECOND * PER_MILLISECOND + PER_MILLISECOND - BELOW
 }
 
+fn own_registers(cx: &Context) -> impl Iterator<Item = &Register> {
+    cx.table.local().registers().places().iter().filter_map(|&place| cx.registers.get(place))
+}
+
 fn own_values(cx: &Context) -> impl Iterator<Item = &Register> {
-    let places = cx.table.local().registers().places();
-    places.iter().filter_map(|&place| cx.registers.get(place)).filter(|register| register.value.is_some())
+    own_registers(cx).filter(|register| register.value.is_some())
 }

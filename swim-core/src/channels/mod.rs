@@ -57,6 +57,8 @@ pub(crate) struct Channels {
     handoffs: u32,
     /// Time of the last change of a record.
     changed_at: Option<Instant>,
+    /// A member whose tombstone may be a removal, until it is asked for its release.
+    doubted: Option<MemberId>,
     repair: Repair,
 }
 
@@ -74,6 +76,7 @@ impl Channels {
             writes: 0,
             handoffs: 0,
             changed_at: None,
+            doubted: None,
             repair: Repair::default(),
         }
     }
@@ -237,9 +240,19 @@ impl Channels {
         };
         // One that learns of a removal gossips it.
         if let Some(remover) = remover.filter(|row| row.is_live() && row.id != cx.id()).map(|row| row.id)
+            && !cx.is_leaving()
             && (is_new || cx.rng.below(cx.table.live().max(1)) < ASKERS)
         {
-            self.request(cx, remover, true);
+            // Not at once: no stream can be opened while the frame of another one is read.
+            self.doubted = Some(remover);
+            cx.timers.set(Timer::Handoff, cx.now);
+        }
+    }
+
+    /// Opens a stream to the owner of a tombstone that may be a removal. The response shows its release.
+    pub(crate) fn ask_doubted(&mut self, cx: &mut Context) {
+        if let Some(member) = self.doubted.take() {
+            self.request(cx, member, true);
         }
     }
 

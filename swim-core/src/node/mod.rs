@@ -287,7 +287,10 @@ impl Node {
             Timer::Join => self.sync.start_join_round(&mut self.cx),
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),
             Timer::Leave => self.on_leave_timeout(),
-            Timer::Handoff => self.on_handoff_timeout(),
+            Timer::Handoff => {
+                self.channels.ask_doubted(&mut self.cx);
+                self.on_handoff_timeout();
+            }
             Timer::Heal => {
                 self.sync.on_heal_interval(&mut self.cx);
                 self.channels.forget_tombstones(&mut self.cx);

@@ -148,6 +148,7 @@ fn a_member_of_an_earlier_release_removes_a_channel_with_any_stamp() {
         lab.receive(bob, &[bob.register("state/mode", 5, Some(b"old"))]);
         lab.clear();
         lab.receive(bob, &[bob.register("state/mode", stamp, None)]);
+        lab.pass(MS);
         if lab.connects().contains(&bob.addr) {
             lab.serve(bob, &[]);
         }
