@@ -177,7 +177,7 @@ pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>)
     if merge(cx, if is_tombstone { stale.stamp } else { next_withdrawal(stale.stamp) }) {
         return true;
     }
-    // It makes room for a later tombstone at the other member, too. Mirrors of one millisecond have equal stamps, though.
+    // It makes room for a later tombstone at the other member, too. Earlier releases keep it if the stamps are equal.
     if is_tombstone && own_registers(cx).all(|own| own.value.is_some() || own.stamp != stale.stamp) {
         return true;
     }

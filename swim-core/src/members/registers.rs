@@ -61,6 +61,11 @@ impl Register {
         (self.stamp, self.value.as_deref())
     }
 
+    /// Orders tombstones for their removal. Those of mirrors can have equal stamps, and all members must keep the same.
+    fn age_order(&self) -> (u64, &str) {
+        (self.stamp, &self.key)
+    }
+
     /// Size of key and value, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
@@ -142,9 +147,9 @@ impl Registers {
         let mut removable: Vec<_> = (owned.places.iter())
             .filter_map(|&place| Some((self.get(place)?, place)))
             .filter(|(old, _)| old.value.is_none() && old.key != offered.key)
-            .filter(|(old, _)| offered.value.is_some() || old.stamp < offered.stamp)
+            .filter(|(old, _)| offered.value.is_some() || old.age_order() < offered.age_order())
             .collect();
-        removable.sort_unstable_by_key(|(old, _)| old.stamp);
+        removable.sort_unstable_by_key(|(old, _)| old.age_order());
         let enough = removable.iter().position(|(old, _)| {
             sizes.count -= 1;
             sizes.bytes -= old.bytes();
@@ -390,12 +395,32 @@ mod tests {
         assert_eq!(registers.merge(&mut owned, register("more", 1, Some(b"v"))), Merge::Full);
         assert!(matches!(registers.merge(&mut owned, register("k0", 2, None)), Merge::Adopted(_)));
         let more = |stamp, value| register("more", stamp, value);
-        assert!(registers.tombstones_to_remove(&owned, &more(2, None)).is_empty());
+        assert!(registers.tombstones_to_remove(&owned, &more(1, None)).is_empty());
+        assert!(registers.tombstones_to_remove(&owned, &register("before k0", 2, None)).is_empty());
         let removed = registers.tombstones_to_remove(&owned, &more(1, Some(b"v")));
         assert_eq!(removed, registers.tombstones_to_remove(&owned, &more(3, None)));
         assert_eq!(removed.len(), 1);
         registers.remove(&mut owned, removed[0]);
         assert!(matches!(registers.merge(&mut owned, register("more", 3, Some(b"v"))), Merge::Adopted(_)));
+    }
+
+    #[test]
+    fn the_same_tombstones_are_kept_in_any_order_also_with_equal_stamps() {
+        let kept = |order: &mut dyn Iterator<Item = usize>| {
+            let (mut registers, mut owned) = (Registers::default(), Owned::NONE);
+            for i in order {
+                let tombstone = register(&format!("k{i}"), 1 + u64::from(i % 7 == 0), None);
+                for place in registers.tombstones_to_remove(&owned, &tombstone) {
+                    registers.remove(&mut owned, place);
+                }
+                registers.merge(&mut owned, tombstone);
+            }
+            owned.places().iter().map(|&place| registers.get(place).unwrap().key.clone()).collect::<Vec<_>>()
+        };
+        let ascending = kept(&mut (0..101));
+        for step in 2..101 {
+            assert_eq!(kept(&mut (0..101).map(|i| i * step % 101)), ascending, "in steps of {step}");
+        }
     }
 
     #[test]
