@@ -12,6 +12,8 @@ use crate::spin;
 use crate::thread::{State, Thread, ThreadId, Turn};
 use crate::timeline::write;
 
+const UNKNOWN: &str = "at an unknown place";
+
 /// Ends the run because the simulated kernel has no answer for a call of the program.
 pub(crate) fn refuse(what: &str, cure: &str) -> ! {
     end(&format!("{what} is not simulated, but was called {}: {cure}", place()))
@@ -27,8 +29,7 @@ pub(crate) fn refuse_outside(to: SocketAddr) -> ! {
 
 /// Ends the run because no thread can ever run again.
 pub(crate) fn deadlock(kernel: &Kernel) -> ! {
-    let place =
-        |thread: &Thread| place_of(thread.real_id).unwrap_or_else(|| "at an unknown place".to_owned());
+    let place = |thread: &Thread| place_of(thread.real_id).unwrap_or_else(|| UNKNOWN.to_owned());
     let is_waiting = |thread: &&Thread| matches!(thread.state, State::Waiting(_));
     let waiting = kernel.threads.iter().filter(is_waiting);
     let others: Vec<_> = waiting
@@ -62,7 +63,7 @@ pub(crate) fn endless(kernel: &Kernel) -> ! {
     let seconds = kernel.now / SECOND;
     // The first thread only waits for the second, which runs the test.
     let test = kernel.threads.get(1).and_then(|thread| place_of(thread.real_id));
-    let test = test.unwrap_or_else(|| "at an unknown place".to_owned());
+    let test = test.unwrap_or_else(|| UNKNOWN.to_owned());
     end(&format!(
         "no end after {} system calls in {seconds} simulated seconds, while the test is {test}: give its wait a timeout, or allow \
          more with Sim::set_call_limit{}",
@@ -88,7 +89,9 @@ pub(crate) fn place() -> String {
     backtrace::trace(|frame| {
         backtrace::resolve_frame(frame, |symbol| {
             let name = symbol.name().map(|name| format!("{name:#}")).unwrap_or_default();
+            // An inlined function may have no path, but generic arguments that have one.
             if let Some((package, _)) = name.trim_start_matches('<').split_once("::")
+                && !package.contains('<')
                 && !["std", "core", "alloc", "backtrace", "sim_kernel"].contains(&package)
             {
                 if package == "parking_lot_core" {
@@ -116,9 +119,7 @@ pub(crate) fn place() -> String {
     match (own, library) {
         (Some(own), Some(library)) => format!("at {own} through {library}{suffix}"),
         (Some(place), None) | (None, Some(place)) => format!("at {place}{suffix}"),
-        (None, None) => {
-            function.map_or("at an unknown place".to_owned(), |name| format!("in {name}{suffix}"))
-        }
+        (None, None) => function.map_or(UNKNOWN.to_owned(), |name| format!("in {name}{suffix}")),
     }
 }
 
@@ -188,6 +189,19 @@ fn place_of(thread: i32) -> Option<String> {
     None
 }
 
+/// Returns where a thread is that computes. Some instructions have no line, so it is asked until it is at one that has.
+fn place_of_running(thread: i32) -> Option<String> {
+    const SAMPLES_MAX: usize = 50;
+    let mut place = place_of(thread)?;
+    for _ in 1..SAMPLES_MAX {
+        if place.starts_with("at ") && place != UNKNOWN {
+            break;
+        }
+        place = place_of(thread)?;
+    }
+    Some(place)
+}
+
 fn pause(time: Duration) {
     let time = libc::timespec { tv_sec: time.as_secs() as i64, tv_nsec: time.subsec_nanos().into() };
     let _ = real(libc::SYS_nanosleep, [&raw const time as usize, 0, 0, 0, 0, 0]);
@@ -237,11 +251,11 @@ extern "C" fn guard(_argument: *mut libc::c_void) -> *mut libc::c_void {
         if new_calls != calls {
             (calls, since, probes) = (new_calls, now, 0);
         } else if now - since > STUCK_AFTER.load(Ordering::Relaxed) {
-            let place = place_of(RUNNING.load(Ordering::Relaxed) as i32);
+            let place = place_of_running(RUNNING.load(Ordering::Relaxed) as i32);
             end(&format!(
                 "a thread computes {} and makes no system call, so no other can run: let it sleep or yield in its loop, or \
                  allow more with Sim::set_compute_limit",
-                place.unwrap_or_else(|| "at an unknown place".to_owned()),
+                place.unwrap_or_else(|| UNKNOWN.to_owned()),
             ));
         } else if (now - since) >> probes > PROBE_AFTER {
             spin::probe(RUNNING.load(Ordering::Relaxed) as i32, probes);
