@@ -106,7 +106,11 @@ impl<'a> Host<'a> {
         let environment: Vec<_> = self.settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         self.node = Swim::start_other(program, &environment, arguments());
         self.wait_for_others();
-        lock().servers.extend(self.name_server());
+        if let Some(server) = self.name_server() {
+            // A node also joins while it waits for this port, and a query that arrives meanwhile is lost.
+            self.node.wait_for("dns", |_| true);
+            lock().servers.push(server);
+        }
     }
 
     fn wait_for_others(&mut self) {
@@ -150,7 +154,8 @@ fn resolve(server: SocketAddr, name: &str) -> Vec<Ipv4Addr> {
         false,
     ));
     let query = query.build_bytes_vec().expect("a question");
-    let (answer, _) = udp::request(server, &query, TIMEOUT).expect("an answer");
+    let (answer, _) =
+        udp::request(server, &query, TIMEOUT).unwrap_or_else(|error| panic!("{server} for {name}: {error}"));
     let answer = Packet::parse(&answer).expect("an answer");
     assert_eq!(answer.rcode(), RCODE::NoError, "{name}");
     let address =
