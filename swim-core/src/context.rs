@@ -33,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) headers: Headers,
     /// Epoch given by the driver. The node may have raised its own epoch since.
     pub(crate) initial_epoch: Epoch,
+    started: Instant,
     pub(crate) now: Instant,
     pub(crate) rng: Rng,
     pub(crate) timers: Timers,
@@ -93,6 +94,7 @@ impl Context {
             keyring,
             headers,
             initial_epoch: table.local().epoch,
+            started: now,
             now,
             rng,
             timers: Timers::default(),
@@ -474,6 +476,15 @@ impl Context {
             Some(Merge::Full) => Err(RegisterError::Full),
             Some(Merge::Known) | None => Ok(()),
         }
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        self.now.since(self.started)
+    }
+
+    /// Returns the epoch that the driver would give a node that starts now, if it takes epochs from its clock.
+    pub(crate) fn epoch_now(&self) -> u64 {
+        self.initial_epoch.get().saturating_add(self.uptime().as_millis().try_into().unwrap_or(u64::MAX))
     }
 
     /// Removes the owner's oldest tombstones, as many as the register needs to fit.

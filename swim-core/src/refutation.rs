@@ -186,7 +186,7 @@ impl Refutation {
         if epoch < cx.table.local().epoch {
             return;
         }
-        let is_implausible = is_implausible_epoch(cx.initial_epoch, epoch, Source::AboutThisNode);
+        let is_implausible = is_implausible_epoch(cx.epoch_now(), epoch, Source::AboutThisNode);
         let Some(epoch) = epoch.next().filter(|_| !is_implausible) else {
             return cx.stats.drop(DropReason::ImplausibleEpoch);
         };

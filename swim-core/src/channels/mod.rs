@@ -46,9 +46,8 @@ use self::repair::Repair;
 /// Number of members that ask the owner of a tombstone whether it is a removal, on average.
 const ASKERS: usize = 8;
 
+#[derive(Default)]
 pub(crate) struct Channels {
-    /// Time at which the node's epoch was the date.
-    started: Instant,
     /// Own writes that no other member is known to have.
     unconfirmed: BTreeMap<Arc<str>, OwnWrite>,
     /// Number of the last own write, or new stamp of one.
@@ -69,18 +68,6 @@ struct OwnWrite {
 }
 
 impl Channels {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            started: now,
-            unconfirmed: BTreeMap::new(),
-            writes: 0,
-            handoffs: 0,
-            changed_at: None,
-            doubted: None,
-            repair: Repair::default(),
-        }
-    }
-
     pub(crate) fn count_unconfirmed(&self) -> usize {
         self.unconfirmed.len()
     }
@@ -94,10 +81,10 @@ impl Channels {
     pub(crate) fn lacks_mirror(&self, cx: &Context) -> bool {
         self.unconfirmed.values().any(|own| !mirror::exists(cx, &own.record))
     }
+}
 
-    fn date(&self, cx: &Context) -> stamp::Date {
-        stamp::Date::new(cx.initial_epoch, cx.now.since(self.started))
-    }
+fn date(cx: &Context) -> stamp::Date {
+    stamp::Date::new(cx.initial_epoch, cx.uptime())
 }
 
 /// Own writes.
@@ -127,7 +114,7 @@ impl Channels {
     /// Gives an own write a stamp that outranks the known record of its channel, and sends it.
     fn publish(&mut self, cx: &mut Context, mut record: Record) {
         let known = cx.channels.find(&record.channel).map(|known| (known.stamp, known.age.get(cx.now)));
-        record.stamp = stamp::of_write(self.date(cx), record.age.get(cx.now), known);
+        record.stamp = stamp::of_write(date(cx), record.age.get(cx.now), known);
         self.adopt(cx, record.clone(), Relay::Forward);
         mirror::publish(cx, &record);
         self.writes += 1;
@@ -209,7 +196,7 @@ impl Channels {
 /// Records of others.
 impl Channels {
     pub(crate) fn on_record(&mut self, cx: &mut Context, record: &ChannelRecord<'_>, relay: Relay) {
-        if !stamp::is_plausible(self.date(cx), record.stamp) {
+        if !stamp::is_plausible(date(cx), record.stamp) {
             return cx.stats.drop(DropReason::ImplausibleStamp);
         }
         let Some(record) = Record::received(record, cx.now) else {
@@ -260,14 +247,14 @@ impl Channels {
     pub(crate) fn on_earlier_release(&mut self, cx: &mut Context, member: MemberId) {
         let Some(row) = cx.table.find_id(member).and_then(|index| cx.table.get(index)) else { return };
         for removal in mirror::removals_of(cx, &row) {
-            if stamp::is_plausible(self.date(cx), removal.stamp) {
+            if stamp::is_plausible(date(cx), removal.stamp) {
                 self.adopt(cx, removal, Relay::Forward);
             }
         }
     }
 
     fn on_write_in_register(&mut self, cx: &mut Context, owner: MemberIndex, record: &Record, relay: Relay) {
-        if !stamp::is_plausible(self.date(cx), record.stamp) {
+        if !stamp::is_plausible(date(cx), record.stamp) {
             return cx.stats.drop(DropReason::ImplausibleStamp);
         }
         // The register itself is gossiped.

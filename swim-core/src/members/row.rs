@@ -354,15 +354,16 @@ pub(crate) enum Source {
     ConfirmedAtKnownAddr,
 }
 
-/// Returns whether an epoch is implausibly far above this node's initial one. The limits differ, so that a member can
-/// always exceed an epoch that others have accepted for it, and is accepted itself when it responds in the new one.
-pub(crate) fn is_implausible_epoch(initial: Epoch, epoch: Epoch, source: Source) -> bool {
+/// Returns whether an epoch is implausibly far above this node's clock. The limits differ, so that a member can always
+/// exceed an epoch that others have accepted for it, and is accepted itself when it responds in the new one. They follow
+/// the clock, so that it can also exceed an epoch of a process that has started later under its name.
+pub(crate) fn is_implausible_epoch(now: u64, epoch: Epoch, source: Source) -> bool {
     let difference_max = match source {
         Source::Relayed | Source::Acked | Source::AckedAtKnownAddr => CLOCK_DIFFERENCE_MAX,
         Source::AboutThisNode => 2 * CLOCK_DIFFERENCE_MAX,
         Source::Confirmed | Source::ConfirmedAtKnownAddr => 3 * CLOCK_DIFFERENCE_MAX,
     };
-    epoch.get().saturating_sub(initial.get()) > difference_max
+    epoch.get().saturating_sub(now) > difference_max
 }
 
 /// Returns whether an incarnation is implausibly far above the known one of the same epoch.

@@ -94,7 +94,7 @@ impl Node {
             (Ordering::Less, _) => {}
             (Ordering::Greater, _)
                 if claim.epoch > row.epoch
-                    && is_implausible_epoch(self.cx.initial_epoch, claim.epoch, source) =>
+                    && is_implausible_epoch(self.cx.epoch_now(), claim.epoch, source) =>
             {
                 let name = row.name.clone();
                 self.verify.check_epoch(&mut self.cx, name, claim, relay);
@@ -157,7 +157,7 @@ impl Node {
         source: Source,
     ) {
         let Ok(name) = Name::new(claim.name) else { return };
-        if is_implausible_epoch(self.cx.initial_epoch, claim.epoch, source) {
+        if is_implausible_epoch(self.cx.epoch_now(), claim.epoch, source) {
             return self.verify.check_epoch(&mut self.cx, name, claim, relay);
         }
         // A joining node has requested the table of its seed, which only the size of its own table limits.

@@ -131,7 +131,7 @@ impl Node {
             sync: Sync::new(),
             verify: Verify::default(),
             refutation: Refutation::default(),
-            channels: Channels::new(now),
+            channels: Channels::default(),
             handoff: Handoff::Idle,
             leave_confirmed_by: BTreeSet::new(),
             introductions,

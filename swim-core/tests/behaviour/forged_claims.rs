@@ -250,7 +250,7 @@ fn a_dead_member_with_an_implausible_epoch_is_pinged_at_the_claimed_address() {
     let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
     lab.declare_dead(&[bob], &[carol]);
     lab.clear();
-    let late = bob.at(77).in_epoch(20 + CLOCKS_APART_MAX);
+    let late = bob.at(77).in_epoch(3_600_000 + CLOCKS_APART_MAX);
     lab.receive(carol, &[late.alive(0)]);
     let asked = lab.pings(late);
     assert_eq!(asked.len(), 1);
@@ -265,7 +265,7 @@ fn a_dead_member_that_also_responds_at_its_old_address_returns_with_an_implausib
     let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
     lab.declare_dead(&[bob], &[carol]);
     lab.clear();
-    let old = bob.in_epoch(20 + CLOCKS_APART_MAX);
+    let old = bob.in_epoch(3_600_000 + CLOCKS_APART_MAX);
     let late = old.at(77);
     lab.receive(carol, &[late.alive(0)]);
     lab.receive(late, &[ack(lab.pings(late)[0].nonce), late.alive(0)]);

@@ -243,6 +243,16 @@ fn an_implausible_epoch_is_refused_and_its_owner_pinged() {
 }
 
 #[test]
+fn a_node_can_exceed_the_largest_epoch_of_a_process_that_started_later_under_its_name() {
+    let carol = Puppet::new("carol", 3);
+    let mut lab = Lab::knowing(&[carol]);
+    let largest = lab.node.local().epoch().get() + 5_000 + 2 * CLOCKS_APART_MAX + 1;
+    lab.pass_with(SECOND * 6, &[carol]);
+    lab.receive(carol, &[the_node().in_epoch(largest).dead(0, carol)]);
+    assert_eq!(lab.node.local().epoch().get(), largest + 1);
+}
+
+#[test]
 fn a_node_can_exceed_every_epoch_that_others_accepted_and_keeps_epochs_for_later_restarts() {
     let carol = Puppet::new("carol", 3);
     let mut lab = Lab::knowing(&[carol]);
