@@ -15,7 +15,7 @@
 
 use alloc::collections::VecDeque;
 
-use swim_codec::{Addr, Buckets, Digest, MemberId, Want};
+use swim_codec::{Addr, Bucket, Buckets, Digest, MemberId, Want};
 
 use crate::buggify::Site;
 use crate::context::Context;
@@ -282,7 +282,8 @@ impl Sync {
             return cx.dial_for_repair(Purpose::Repair { buckets: differing }, requester.addr.clone());
         };
         let was_lost = self.comparison.was_answer_lost(cx, requester.id, differing, digest);
-        self.send_records(cx, to, differing, want, was_lost);
+        let unknown = digest.sums().find(|&(bucket, sum)| sum == 0 && differing.contains(bucket));
+        self.send_records(cx, to, differing, want, was_lost, unknown.map(|(bucket, _)| bucket));
     }
 
     /// Handles the response to a digest. The peer has sent its records before, so the buckets that still differ contain
@@ -298,7 +299,7 @@ impl Sync {
         // The digest went to the member's known address, so the source of its response does not matter.
         match cx.table.find_id(peer.id) {
             Some(_) if differing.is_empty() => {}
-            Some(to) => self.send_records(cx, to, differing, None, false),
+            Some(to) => self.send_records(cx, to, differing, None, false, None),
             None => cx.stats.drop(DropReason::UnknownAddress),
         }
     }
@@ -314,7 +315,8 @@ impl Sync {
 
     /// Sends the records of some buckets: few in datagrams, and more over a stream, or the other way if the last answer
     /// `was_lost`. If streams fail, as many as fit are sent in datagrams first, and a stream is tried if those do not
-    /// arrive. The next comparison finds the rest.
+    /// arrive. The next comparison finds the rest. If no bucket fits, the start of one that is `unknown` to the member is
+    /// sent, so that it learns at least who is there.
     fn send_records(
         &self,
         cx: &mut Context,
@@ -322,15 +324,19 @@ impl Sync {
         buckets: Buckets,
         want: Option<Buckets>,
         was_lost: bool,
+        unknown: Option<Bucket>,
     ) {
         let Some(row) = cx.table.row(to) else { return };
         let all_fit =
             fit_datagrams(&cx.table, buckets, &cx.config) && !cx.switches.fires(Site::MendsByStream);
         let by_stream = if all_fit { was_lost } else { was_lost == self.comparison.has_stream_failed };
-        let in_datagrams = match by_stream {
-            true => Buckets::default(),
-            false if all_fit => buckets,
-            false => buckets_that_fit(&cx.table, buckets, &cx.config),
+        let in_datagrams = if by_stream {
+            Buckets::default()
+        } else if all_fit {
+            buckets
+        } else {
+            let fitting = buckets_that_fit(&cx.table, buckets, &cx.config);
+            if fitting.is_empty() { unknown.into_iter().collect() } else { fitting }
         };
         if in_datagrams.is_empty() {
             cx.dial_for_repair(Purpose::Repair { buckets }, row.addr());

@@ -490,15 +490,17 @@ pub(crate) fn fit_datagrams(table: &Table, buckets: Buckets, config: &Config) ->
     }
 }
 
-/// Returns the first of these buckets, as many as fit the datagrams of one response.
+/// Returns the first of these buckets, as many as fit the datagrams of one response. One that is too large by itself does
+/// not hold up the others.
 pub(crate) fn buckets_that_fit(table: &Table, buckets: Buckets, config: &Config) -> Buckets {
     let mut fitting = Buckets::default();
     for bucket in buckets.iter() {
         let more = fitting.iter().chain([bucket]).collect();
-        if !fit_datagrams(table, more, config) {
+        if fit_datagrams(table, more, config) {
+            fitting = more;
+        } else if !fitting.is_empty() {
             break;
         }
-        fitting = more;
     }
     fitting
 }

@@ -92,6 +92,21 @@ fn a_node_learns_many_long_registers_within_a_minute_where_no_stream_passes() {
     assert_eq!(members.map(|member| member.registers().count()).sum::<usize>(), 11 * 7);
 }
 
+#[test]
+fn a_node_joins_without_streams_whichever_members_have_more_registers_than_fit_a_response() {
+    for large in [&[1][..], &[2], &[3], &[1, 2, 3]] {
+        let mut world = World::joined(3);
+        for &port in large {
+            (0..30).for_each(|key| world.set(port, &format!("key-{key}"), &[7; 200]));
+        }
+        world.pass(SECOND * 60);
+        world.drops_streams = true;
+        world.enter(4, 4, 10, 1);
+        world.pass(SECOND * 60);
+        assert_eq!(world.nodes[&4].members().len(), 4, "large members: {large:?}");
+    }
+}
+
 /// Seconds until five nodes know twelve registers of 300 bytes that were set at once, on a path that drops datagrams of
 /// more than `longest` bytes.
 fn seconds_to_send_much(longest: usize) -> u64 {
