@@ -479,7 +479,9 @@ const CALM: &[Gate] = &[
 
 /// A node has set a register.
 const UPDATE: &[Gate] = &[
-    Gate { rule: "L7", bound: dissemination, matters: has_same_registers },
+    Gate { rule: "L7", bound: dissemination, matters: has_same_tags },
+    // The register may take the room of dozens of mirrors. Gossip does not carry all their tombstones to all.
+    Gate { rule: "L8", bound: storm, matters: has_same_registers },
     Gate { rule: "L7", bound: dissemination, matters: knows_all },
 ];
 
@@ -511,6 +513,11 @@ fn knows_all(mistake: &Mistake) -> bool {
 
 fn has_same_registers(mistake: &Mistake) -> bool {
     matches!(mistake, Mistake::Unknown | Mistake::Register(_))
+}
+
+/// Leaves out the registers of state channels.
+fn has_same_tags(mistake: &Mistake) -> bool {
+    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if key.starts_with("state/"))
 }
 
 fn has_same_channels(mistake: &Mistake) -> bool {
