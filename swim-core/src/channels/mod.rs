@@ -61,6 +61,14 @@ pub(crate) struct Channels {
     repair: Repair,
 }
 
+/// How the register of a channel has arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Carrier {
+    /// In the table of a seed that sends no records, and so no ages.
+    SeedWithoutRecords,
+    Other,
+}
+
 struct OwnWrite {
     /// The table may have another one for a while: that of a register, whose age is unknown.
     record: Record,
@@ -214,10 +222,10 @@ impl Channels {
     }
 
     /// Handles a register of a member that may be a write to a channel.
-    pub(crate) fn on_register(&mut self, cx: &mut Context, owner: MemberIndex, key: &str, relay: Relay) {
+    pub(crate) fn on_register(&mut self, cx: &mut Context, owner: MemberIndex, key: &str, carrier: Carrier) {
         let is_new = channel_of(key).is_some_and(|channel| cx.channels.find(channel).is_none());
         if let Some(record) = mirror::read(cx, owner, key) {
-            self.on_write_in_register(cx, owner, &record, relay);
+            self.on_write_in_register(cx, owner, &record, carrier);
         }
         // Without a record, a tombstone has had no effect so far.
         let remover = if is_new {
@@ -253,7 +261,13 @@ impl Channels {
         }
     }
 
-    fn on_write_in_register(&mut self, cx: &mut Context, owner: MemberIndex, record: &Record, relay: Relay) {
+    fn on_write_in_register(
+        &mut self,
+        cx: &mut Context,
+        owner: MemberIndex,
+        record: &Record,
+        carrier: Carrier,
+    ) {
         if !stamp::is_plausible(date(cx), record.stamp) {
             return cx.stats.drop(DropReason::ImplausibleStamp);
         }
@@ -263,7 +277,7 @@ impl Channels {
         }
         if owner == MemberIndex::LOCAL {
             self.unconfirmed.remove(&record.channel);
-        } else if relay == Relay::Suppress {
+        } else if carrier == Carrier::SeedWithoutRecords {
             // A register has no age. The seed had it before this node joined, so it counts as older than any own write.
             self.on_rival(cx, record, Duration::MAX);
         }

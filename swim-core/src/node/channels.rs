@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
-use crate::channels::publish_clock;
+use crate::channels::{Carrier, publish_clock};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
@@ -106,12 +106,12 @@ impl Node {
 /// Received messages.
 impl Node {
     /// Handles a register that another member sends.
-    pub(super) fn on_register(&mut self, register: &Register<'_>, relay: Relay) {
+    pub(super) fn on_register(&mut self, register: &Register<'_>, relay: Relay, carrier: Carrier) {
         self.refutation.on_register(&mut self.cx, register, relay);
         if channel_of(register.key).is_some()
             && let Some(owner) = self.cx.table.find(register.owner)
         {
-            self.channels.on_register(&mut self.cx, owner, register.key, relay);
+            self.channels.on_register(&mut self.cx, owner, register.key, carrier);
         }
     }
 

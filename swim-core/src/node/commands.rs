@@ -7,6 +7,7 @@ use core::time::Duration;
 use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
+use crate::channels::Carrier;
 use crate::channels::{has_reserved_stamp, make_room};
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
@@ -144,7 +145,7 @@ impl Node {
             }
         }
         self.cx.stamp = register.stamp;
-        self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, key, Relay::Forward);
+        self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, key, Carrier::Other);
         Ok(())
     }
 

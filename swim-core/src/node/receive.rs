@@ -5,6 +5,7 @@ use swim_codec::{
     OpenError,
 };
 
+use crate::channels::Carrier;
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::members::row::{Precedence, Source};
@@ -153,7 +154,7 @@ impl Node {
         if has_registers {
             for message in frame.messages() {
                 if let Ok(Message::Register(register)) = message {
-                    self.on_register(&register, Relay::Forward);
+                    self.on_register(&register, Relay::Forward, Carrier::Other);
                 }
             }
         }

@@ -7,6 +7,7 @@ use swim_codec::{
     AddrRef, Epoch, Keyring, Origin, Proof, Record, Snapshot, SnapshotError, SnapshotWriter, State,
 };
 
+use crate::channels::Carrier;
 use crate::config::{Config, ConfigError, Local};
 use crate::context::all_bans;
 use crate::gossip::Relay;
@@ -174,7 +175,7 @@ impl Node {
                 let register = Register { owner: MemberIndex::LOCAL, key, stamp, value };
                 self.cx.merge_register(register, Relay::Forward)?;
                 self.cx.stamp = self.cx.stamp.max(stamp);
-                self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, known.key, Relay::Forward);
+                self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, known.key, Carrier::Other);
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 
 use swim_codec::{Addr, Buckets, Frame, Header, LinkMessage, LinkMessages, Message, Proof, Proofs};
 
+use crate::channels::Carrier;
 use crate::detector::watch::WatchState;
 use crate::event::JoinFailure;
 use crate::gossip::Relay;
@@ -396,6 +397,15 @@ impl Node {
             _ => Relay::Forward,
         };
         let compares_channels = self.on_channel_records(frame, relay);
+        // A seed with records opens with their checksum. A register without one has reached it during this response.
+        let carrier = match phase {
+            Phase::AwaitingResponse { purpose: Purpose::Join { .. }, checksum: None, .. }
+                if !compares_channels =>
+            {
+                Carrier::SeedWithoutRecords
+            }
+            _ => Carrier::Other,
+        };
         for message in frame.messages().skip(handshake_messages) {
             let Ok(message) = message else { return self.reject(DropReason::Malformed) };
             match (message, &mut *phase) {
@@ -403,7 +413,7 @@ impl Node {
                 (Message::Claim(claim), _) => {
                     self.on_claim(sender, &claim, relay, Source::Relayed);
                 }
-                (Message::Register(register), _) => self.on_register(&register, relay),
+                (Message::Register(register), _) => self.on_register(&register, relay, carrier),
                 (Message::Sync(_), Phase::AwaitingRequest(request @ Request::None)) => {
                     *request = Request::Records { sums: None, channels: None };
                 }
