@@ -59,7 +59,7 @@ mod marks;
 #[cfg(feature = "scenarios")]
 pub(crate) mod messages;
 mod probes;
-mod registers;
+pub(crate) mod registers;
 mod step;
 mod streams;
 #[cfg(test)]

@@ -185,7 +185,8 @@ fn changed_keys(step: &NodeStep<'_>) -> Vec<String> {
     before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key)).cloned().collect()
 }
 
-fn is_channel(key: &str) -> bool {
+/// Returns whether this is the key of a register that stands for a state channel.
+pub(crate) fn is_channel(key: &str) -> bool {
     key.starts_with("state/")
 }
 

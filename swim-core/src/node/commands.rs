@@ -7,8 +7,7 @@ use core::time::Duration;
 use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
-use crate::channels::Carrier;
-use crate::channels::{has_reserved_stamp, make_room};
+use crate::channels::{Carrier, has_reserved_stamp, make_room};
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
 use crate::event::{Event, JoinFailure};

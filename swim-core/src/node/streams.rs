@@ -397,7 +397,8 @@ impl Node {
             _ => Relay::Forward,
         };
         let compares_channels = self.on_channel_records(frame, relay);
-        // A seed with records opens with their checksum. A register without one has reached it during this response.
+        // A seed with records opens with their checksum. If it then sends a register without its record, it has learned
+        // that register during this response.
         let carrier = match phase {
             Phase::AwaitingResponse { purpose: Purpose::Join { .. }, checksum: None, .. }
                 if !compares_channels =>

@@ -22,6 +22,7 @@ use super::play::Stage;
 use super::report;
 use super::verbs::{Fault, MemberFault, Value};
 use crate::laws::HasNode;
+use crate::laws::registers::is_channel;
 use crate::world::agreement::{Disagreement, Group, Mistake};
 use crate::world::population::HostAddress;
 use crate::world::{EXIT, Participant, World};
@@ -517,7 +518,7 @@ fn has_same_registers(mistake: &Mistake) -> bool {
 
 /// Leaves out the registers of state channels.
 fn has_same_tags(mistake: &Mistake) -> bool {
-    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if key.starts_with("state/"))
+    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if is_channel(key))
 }
 
 fn has_same_channels(mistake: &Mistake) -> bool {
