@@ -341,7 +341,10 @@ impl Sync {
         if in_datagrams.is_empty() {
             cx.dial_for_repair(Purpose::Repair { buckets }, row.addr());
         } else {
-            cx.send(Outgoing::Records(Transfer::new(to, in_datagrams, want.map(|_| in_datagrams))));
+            let mut transfer = Transfer::new(to, in_datagrams, want.map(|_| in_datagrams));
+            // The buckets that fit may have no other live member. A node that joins would then stay alone.
+            transfer.introduces_sender = !all_fit && unknown.is_some();
+            cx.send(Outgoing::Records(transfer));
         }
     }
 }

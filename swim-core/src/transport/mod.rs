@@ -412,12 +412,15 @@ pub(crate) struct Transfer {
     walk: Walk,
     /// Buckets that are requested from the member afterwards.
     want: Option<Buckets>,
+    /// Set until the claim of this node is written, if that precedes the records.
+    pub(crate) introduces_sender: bool,
     pub(crate) datagrams_left: usize,
 }
 
 impl Transfer {
     pub(crate) fn new(to: MemberIndex, buckets: Buckets, want: Option<Buckets>) -> Self {
-        Self { to, walk: Walk::new(buckets), want, datagrams_left: TRANSFER_DATAGRAMS_MAX + 1 }
+        let datagrams_left = TRANSFER_DATAGRAMS_MAX + 1;
+        Self { to, walk: Walk::new(buckets), want, introduces_sender: false, datagrams_left }
     }
 
     /// Fills a datagram with the next records. Returns their number, and whether the transfer is complete.
@@ -427,6 +430,9 @@ impl Transfer {
         registers: &Registers,
         frame: &mut FrameWriter<'_>,
     ) -> (u64, bool) {
+        if core::mem::take(&mut self.introduces_sender) {
+            let _fits = frame.push(&Message::Claim(claim_of(&table.local())));
+        }
         let to = table.get(self.to).map(|row| row.id);
         let count = write_records(table, registers, to, &mut self.walk, frame);
         if self.walk.at(table.buckets()).is_some() {

@@ -107,6 +107,23 @@ fn a_node_joins_without_streams_whichever_members_have_more_registers_than_fit_a
     }
 }
 
+/// The bucket of the new member then differs, too, and may be the only one that fits.
+#[test]
+fn a_node_with_a_register_joins_without_streams_under_any_name() {
+    for port in 4..24 {
+        let mut world = World::joined(3);
+        for large in 1..=3 {
+            (0..30).for_each(|key| world.set(large, &format!("key-{key}"), &[7; 200]));
+        }
+        world.pass(SECOND * 20);
+        world.drops_streams = true;
+        world.enter(port, port, 10, 1);
+        world.set(port, "role", b"new");
+        world.pass(SECOND * 60);
+        assert_eq!(world.nodes[&port].members().len(), 4, "member {port}");
+    }
+}
+
 /// Seconds until five nodes know twelve registers of 300 bytes that were set at once, on a path that drops datagrams of
 /// more than `longest` bytes.
 fn seconds_to_send_much(longest: usize) -> u64 {
