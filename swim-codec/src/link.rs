@@ -12,6 +12,9 @@ mod kind {
     pub(super) const LINK: u8 = 66;
     pub(super) const RECEIPT: u8 = 67;
     pub(super) const RESUME: u8 = 68;
+    pub(super) const CHUNK: u8 = 69;
+    pub(super) const GRANT: u8 = 70;
+    pub(super) const ABANDON: u8 = 71;
 }
 
 /// A message on a link, borrowed from its frame.
@@ -43,6 +46,25 @@ pub enum LinkMessage<'a> {
         /// Number of complete payloads that have arrived on it.
         received: u64,
     },
+    /// A [`Fragment`](Self::Fragment) with the id of its payload, so that several payloads can be interleaved.
+    Chunk {
+        /// Id of the payload, chosen by its sender.
+        id: u32,
+        /// Number of bytes of the payload that follow in later chunks.
+        left: u32,
+        /// Content of this part.
+        bytes: &'a [u8],
+    },
+    /// Allows the peer to send the rest of a long payload.
+    Grant {
+        /// Id of the payload.
+        id: u32,
+    },
+    /// Ends a payload whose remaining chunks will not be sent.
+    Abandon {
+        /// Id of the payload.
+        id: u32,
+    },
 }
 
 /// The parameters of a link.
@@ -67,6 +89,8 @@ impl LinkOpen {
 
 /// Maximum number of bytes that a payload or fragment takes besides its content: kind, length, and `left`.
 pub const PAYLOAD_OVERHEAD: usize = 1 + 5 + 4;
+/// Maximum number of bytes that a chunk takes besides its content.
+pub const CHUNK_OVERHEAD: usize = PAYLOAD_OVERHEAD + 4;
 
 messages! {
     /// An iterator over the messages of a link in a frame's body. Skips all other kinds, and ends after the first
@@ -101,6 +125,13 @@ fn read(kind: u8, bytes: &[u8]) -> Result<Option<LinkMessage<'_>>, Malformed> {
             let link = u64::from_be_bytes(reader.array()?);
             LinkMessage::Resume { link, received: u64::from_be_bytes(reader.array()?) }
         }
+        kind::CHUNK => {
+            let (id, bytes) = bytes.split_first_chunk().ok_or(Malformed::Truncated)?;
+            let (left, bytes) = bytes.split_first_chunk().ok_or(Malformed::Truncated)?;
+            LinkMessage::Chunk { id: u32::from_be_bytes(*id), left: u32::from_be_bytes(*left), bytes }
+        }
+        kind::GRANT => LinkMessage::Grant { id: u32::from_be_bytes(Reader::new(bytes).array()?) },
+        kind::ABANDON => LinkMessage::Abandon { id: u32::from_be_bytes(Reader::new(bytes).array()?) },
         _ => return Ok(None),
     }))
 }
@@ -136,6 +167,25 @@ impl FrameWriter<'_> {
     #[must_use]
     pub fn push_resume(&mut self, link: u64, received: u64) -> bool {
         self.push_parts(kind::RESUME, &link.to_be_bytes(), &[&received.to_be_bytes()])
+    }
+
+    /// Appends a [`LinkMessage::Chunk`], the concatenation of `parts`. Returns `false`, and appends nothing, if it does
+    /// not fit.
+    #[must_use]
+    pub fn push_chunk(&mut self, id: u32, left: u32, parts: &[&[u8]]) -> bool {
+        self.push_parts(kind::CHUNK, [id.to_be_bytes(), left.to_be_bytes()].as_flattened(), parts)
+    }
+
+    /// Appends a [`LinkMessage::Grant`]. Returns `false`, and appends nothing, if it does not fit.
+    #[must_use]
+    pub fn push_grant(&mut self, id: u32) -> bool {
+        self.push_parts(kind::GRANT, &id.to_be_bytes(), &[])
+    }
+
+    /// Appends a [`LinkMessage::Abandon`]. Returns `false`, and appends nothing, if it does not fit.
+    #[must_use]
+    pub fn push_abandon(&mut self, id: u32) -> bool {
+        self.push_parts(kind::ABANDON, &id.to_be_bytes(), &[])
     }
 
     fn push_parts(&mut self, kind: u8, fields: &[u8], parts: &[&[u8]]) -> bool {

@@ -134,6 +134,23 @@ proptest! {
     }
 
     #[test]
+    fn chunks_grants_and_abandons_keep_their_id(bytes in prop::collection::vec(any::<u8>(), 0..300), id: u32, left: u32) {
+        for mut keyring in keyrings() {
+            let mut frame = Vec::new();
+            let mut writer = keyring.frame(&header(), 4_000, &mut frame);
+            let before = writer.remaining();
+            assert!(writer.push_chunk(id, left, &[&bytes]));
+            prop_assert!(before - writer.remaining() <= bytes.len() + swim_codec::CHUNK_OVERHEAD);
+            assert!(writer.push_grant(id) && writer.push_abandon(id));
+            writer.seal();
+            let frame = keyring.open(cluster(), &mut frame).unwrap();
+            let read: Vec<_> = LinkMessages::new(frame.body).map(Result::unwrap).collect();
+            let chunk = LinkMessage::Chunk { id, left, bytes: &bytes };
+            prop_assert_eq!(read, [chunk, LinkMessage::Grant { id }, LinkMessage::Abandon { id }]);
+        }
+    }
+
+    #[test]
     fn arbitrary_link_messages_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         prop_assert!(LinkMessages::new(&bytes).count() <= bytes.len());
     }
