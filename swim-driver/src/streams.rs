@@ -304,9 +304,12 @@ impl Stream {
     }
 }
 
-/// Sends small frames immediately. Without this option they arrive later, so an error is ignored.
+/// Sends small frames immediately. Without these options they arrive later, so an error is ignored.
 fn disable_delay(socket: &Socket) {
     let _ = socket.set_tcp_nodelay(true);
+    // The kernel would queue up to 4 MiB of a long message, ahead of those that the machine lets pass it.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    let _ = socket.set_tcp_notsent_lowat(256 * 1024);
 }
 
 fn step_after(error: &io::Error) -> Step {

@@ -98,7 +98,7 @@ impl Broadcasts {
         self.last = if self.last.0 == epoch { (epoch, self.last.1 + 1) } else { (epoch, 1) };
         self.clock = self.clock.saturating_add(1);
         let origin = Origin::new(cx.id, epoch);
-        let (ids, parents) = encode_topics(&names::with_parents(topic, name).collect::<Vec<_>>());
+        let (ids, parents) = encode_topics(&names::with_parents(topic, name).collect::<Vec<_>>(), None);
         let header = BroadcastHeader {
             origin,
             number: self.last.1,
@@ -184,7 +184,7 @@ impl Broadcasts {
             }
             let incoming = incoming(&stored);
             if missed > 0 {
-                cx.inboxes.start_after_loss(&inboxes, incoming.series, incoming.number, missed);
+                cx.inboxes.start_after_loss(&inboxes, &incoming, missed);
             }
             cx.deliver(&inboxes, incoming);
         }

@@ -9,6 +9,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Deref;
+use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -22,8 +23,8 @@ use crate::parts::PartNumber;
 use crate::schema::SchemaHash;
 use crate::topic::{TopicId, TopicKey};
 
-/// Version of this protocol: 2 has receipts. A new header does not change it, because receivers skip unknown headers.
-pub(crate) const VERSION: u16 = 2;
+/// Version of this protocol: 2 has receipts, 3 chunks. A new header does not change it, because receivers skip unknown headers.
+pub(crate) const VERSION: u16 = 3;
 /// Maximum length of a header, in bytes.
 pub(crate) const HEADER_MAX: usize = 64;
 /// Maximum number of times that a message is forwarded.
@@ -147,6 +148,48 @@ pub(crate) enum Header {
     /// The first and last sequence numbers of a member that leaves before its messages have arrived. Travels by
     /// datagram.
     Farewell,
+    /// A request with [`LateBinding`] has not started, and never will: the sender has no free slot.
+    Returned { call: u32 },
+    /// The caller may open `free` more requests with [`LateBinding`]. With 0, it must not replace those that have ended.
+    Slots {
+        #[serde(with = "postcard::fixint::be")]
+        topic: TopicKey,
+        free: u16,
+        /// Number of requests that the sender handles at a time.
+        total: u16,
+    },
+    /// The caller has no request for the slots that it was offered.
+    Decline {
+        #[serde(with = "postcard::fixint::be")]
+        topic: TopicKey,
+    },
+}
+
+/// Terms of a request that any member may handle, and that is [returned](Header::Returned) if it has to wait.
+///
+/// They are the last id of the request. Earlier releases take that for a parent topic without subscribers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LateBinding {
+    /// Number of slots of the caller, if this request takes the last one; otherwise `u16::MAX`.
+    pub(crate) exhausts: u16,
+    /// Maximum time for which the request waits for a busy handler.
+    pub(crate) patience: Duration,
+}
+
+impl LateBinding {
+    const MARK: [u8; 4] = *b"late";
+
+    pub(crate) fn to_id(self) -> TopicKey {
+        let patience = u16::try_from(self.patience.as_millis()).unwrap_or(u16::MAX);
+        u64::from(u32::from_be_bytes(Self::MARK)) << 32 | u64::from(self.exhausts) << 16 | u64::from(patience)
+    }
+
+    fn decode(ids: &[u8]) -> Option<Self> {
+        let &[a, b, c, d] = ids.last_chunk::<ID_LEN>()?.strip_prefix(&Self::MARK)? else { return None };
+        // At least 1 ms, so that no timer is due at once.
+        let patience = Duration::from_millis(u16::from_be_bytes([c, d]).max(1).into());
+        Some(Self { exhausts: u16::from_be_bytes([a, b]), patience })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -256,6 +299,9 @@ impl Header {
             | Self::Offers { .. }
             | Self::Restarts
             | Self::Farewell
+            | Self::Returned { .. }
+            | Self::Slots { .. }
+            | Self::Decline { .. }
             | Self::SchemaMismatch { .. } => 0,
         }
     }
@@ -273,6 +319,28 @@ pub(crate) struct Content {
     encoded_header: [u8; HEADER_MAX],
     encoded_len: usize,
     pub(crate) cargo: Cargo,
+    /// Messages with the same topic keep their order on a lane.
+    pub(crate) topic: TopicKey,
+}
+
+/// Returns the topic under which a message is queued. That of a reply is [set by its sender](Payload::on_topic).
+fn topic_of(header: &Header, body: &[u8]) -> TopicKey {
+    /// Broadcasts keep their order across topics.
+    const BROADCASTS: TopicKey = 1;
+    const OTHERS: TopicKey = 0;
+    match *header {
+        Header::Tell { topic, .. }
+        | Header::Ask { topic, .. }
+        | Header::FirstSeqNo { topic, .. }
+        | Header::LastSeqNo { topic, .. }
+        | Header::LastUnicastSeqNo { topic, .. } => topic,
+        Header::Broadcast(_) => BROADCASTS,
+        Header::Forward { .. } => match postcard::take_from_bytes(body) {
+            Ok((Header::Forward { .. }, _)) | Err(_) => OTHERS,
+            Ok((inner, rest)) => topic_of(&inner, rest),
+        },
+        _ => OTHERS,
+    }
 }
 
 /// What a message carries for the program, which decides how a flush treats it.
@@ -328,7 +396,14 @@ impl Payload {
         let mut encoded_header = [0; HEADER_MAX];
         let encoded_len = postcard::to_slice(&header, &mut encoded_header).map_or(0, |header| header.len());
         let cargo = Cargo::of(&header, &body);
-        Self(Arc::new(Content { header, ids, body, encoded_header, encoded_len, cargo }))
+        let topic = topic_of(&header, &body);
+        Self(Arc::new(Content { header, ids, body, encoded_header, encoded_len, cargo, topic }))
+    }
+
+    /// Sets the topic of a message that belongs to a call, so that it keeps its order with the others of that call.
+    pub(crate) fn on_topic(mut self, topic: TopicKey) -> Self {
+        Arc::make_mut(&mut self.0).topic = topic;
+        self
     }
 
     /// Marks a response that is not from the program.
@@ -339,7 +414,7 @@ impl Payload {
 
     /// Creates a message to the subscribers of a topic.
     pub(crate) fn to_subscribers(topic: TopicKey, parents: &[TopicKey], number: SeqNo, body: Bytes) -> Self {
-        let (bytes, ids) = encode_topics(parents);
+        let (bytes, ids) = encode_topics(parents, None);
         Self::with_ids(Header::Tell { topic, number, ids }, bytes, body)
     }
 
@@ -355,8 +430,18 @@ impl Payload {
     /// Returns a copy for a reader that may not have received the `earlier` messages of the series, so that it counts
     /// them as missed. It must not travel separately, because a relay can deliver one message and lose another.
     pub(crate) fn with_earlier_count(&self, earlier: u64, reader: Epoch) -> Self {
+        let earlier = u32::try_from(earlier).unwrap_or(u32::MAX);
+        self.with_id(earlier_id(self.topic, SeqNo::new(reader, 0).epoch, earlier))
+    }
+
+    /// Marks a message of a series that was started after this number, because its sender had evicted the earlier one.
+    pub(crate) fn with_base(self, base: u64) -> Self {
+        let [_, _, _, _, a, b, c, d] = base.to_be_bytes();
+        if base == 0 { self } else { self.with_id(base_id(self.topic, u32::from_be_bytes([a, b, c, d]))) }
+    }
+
+    fn with_id(&self, id: TopicKey) -> Self {
         let Header::Tell { topic, number, ids } = self.header else { return self.clone() };
-        let id = earlier_id(topic, SeqNo::new(reader, 0).epoch, u32::try_from(earlier).unwrap_or(u32::MAX));
         let mut all: Vec<TopicKey> = decode_topics(&self.ids).collect();
         if all.contains(&id) || ids.parents == u8::MAX {
             return self.clone();
@@ -429,23 +514,22 @@ impl Payload {
         }
     }
 
-    /// Returns whether this is a reply to a call, also a forwarded one. Its number means nothing to another run of the
-    /// caller.
-    pub(crate) fn is_reply(&self) -> bool {
+    /// Returns the number of the call if this is a reply, also a forwarded one. The number means nothing to another run of
+    /// the caller.
+    pub(crate) fn reply(&self) -> Option<u32> {
         let header = match self.header {
-            Header::Forward { .. } => {
-                postcard::take_from_bytes(&self.body).map_or(self.header, |(inner, _)| inner)
-            }
+            Header::Forward { .. } => postcard::take_from_bytes(&self.body).ok()?.0,
             header => header,
         };
-        matches!(
-            header,
-            Header::Response { .. }
-                | Header::Part { .. }
-                | Header::End { .. }
-                | Header::Error { .. }
-                | Header::Ack { .. }
-        )
+        match header {
+            Header::Response { call, .. }
+            | Header::Part { call, .. }
+            | Header::End { call, .. }
+            | Header::Error { call }
+            | Header::Ack { call }
+            | Header::Returned { call } => Some(call),
+            _ => None,
+        }
     }
 
     /// Returns the approximate length in bytes: at least the one on the wire.
@@ -497,16 +581,26 @@ fn earlier_id(topic: TopicKey, reader: u32, earlier: u32) -> TopicKey {
     earlier << 32 | mix(topic ^ (u64::from(reader) << 32 | earlier)) >> 32
 }
 
-/// Encodes the ids that follow a header, and counts them.
-pub(crate) fn encode_topics(topics: &[TopicKey]) -> (Bytes, Ids) {
-    if topics.is_empty() {
-        return (Bytes::new(), Ids::default());
-    }
-    let bytes: Vec<u8> = topics.iter().flat_map(|topic| topic.to_be_bytes()).collect();
-    (bytes.into(), Ids { parents: u8::try_from(topics.len()).unwrap_or(u8::MAX) })
+/// Returns the id with the lower bits of the number after which a series has started.
+fn base_id(topic: TopicKey, base: u32) -> TopicKey {
+    let base = u64::from(base);
+    base << 32 | mix(topic.rotate_left(16) ^ base) >> 32
 }
 
-pub(crate) fn decode_topics(ids: &[u8]) -> impl Iterator<Item = TopicKey> {
+/// Encodes the ids that follow a header, and counts them.
+pub(crate) fn encode_topics(topics: &[TopicKey], last: Option<TopicKey>) -> (Bytes, Ids) {
+    let count = topics.len() + usize::from(last.is_some());
+    if count == 0 {
+        return (Bytes::new(), Ids::default());
+    }
+    let mut bytes = Vec::with_capacity(count * ID_LEN);
+    for id in topics.iter().chain(&last) {
+        bytes.extend_from_slice(&id.to_be_bytes());
+    }
+    (bytes.into(), Ids { parents: u8::try_from(count).unwrap_or(u8::MAX) })
+}
+
+pub(crate) fn decode_topics(ids: &[u8]) -> impl Iterator<Item = TopicKey> + Clone {
     ids.as_chunks().0.iter().map(|id| TopicKey::from_be_bytes(*id))
 }
 
@@ -576,7 +670,7 @@ impl Received {
         Payload::with_ids(self.header, self.ids.clone(), self.body.clone())
     }
 
-    pub(crate) fn parents(&self) -> impl Iterator<Item = TopicKey> {
+    pub(crate) fn parents(&self) -> impl Iterator<Item = TopicKey> + Clone {
         decode_topics(&self.ids)
     }
 
@@ -592,6 +686,18 @@ impl Received {
         let earlier = |id: TopicKey| (id >> 32) as u32;
         let id = self.parents().find(|&id| earlier_id(topic, reader, earlier(id)) == id)?;
         Some(earlier(id).into())
+    }
+
+    /// Returns the number after which the series of this message has started; see [`Payload::with_base`].
+    pub(crate) fn base(&self, topic: TopicKey, number: SeqNo) -> Option<SeqNo> {
+        let id = self.parents().find(|&id| base_id(topic, (id >> 32) as u32) == id)?;
+        let distance = number.count.wrapping_sub(id >> 32) & u64::from(u32::MAX);
+        Some(SeqNo { count: number.count.checked_sub(distance.max(1))?, ..number })
+    }
+
+    /// Returns the terms of a request that may be returned. Only its caller knows other members to ask.
+    pub(crate) fn late_binding(&self) -> Option<LateBinding> {
+        if self.from == self.peer { LateBinding::decode(&self.ids) } else { None }
     }
 
     /// Returns the sequence number of a message to this member alone; see [`Payload::to_member`].
@@ -682,7 +788,7 @@ mod tests {
         let origin = Origin::new(MemberId::from_bytes([9; 8]), 2);
         let broadcast =
             BroadcastHeader { origin, number: 1, before: 0, stamp: 7, age: 8, topic, count: 1, ids };
-        let headers: [(Header, &[u8]); 19] = [
+        let headers: [(Header, &[u8]); 22] = [
             (Header::Tell { topic, number, ids }, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 5, 172, 2, 1]),
             (
                 Header::Ask { call: 200, topic, timeout: 5_000, acks: true, ids },
@@ -691,6 +797,9 @@ mod tests {
             (Header::Response { call: 4, last: true, load }, &[2, 4, 1, 3]),
             (Header::Error { call: 4 }, &[3, 4]),
             (Header::Farewell, &[23]),
+            (Header::Returned { call: 4 }, &[24, 4]),
+            (Header::Slots { topic, free: 2, total: 16 }, &[25, 1, 2, 3, 4, 5, 6, 7, 8, 2, 16]),
+            (Header::Decline { topic }, &[26, 1, 2, 3, 4, 5, 6, 7, 8]),
             (Header::Ack { call: 4 }, &[4, 4]),
             (Header::Cancel { call: 4 }, &[5, 4]),
             (Header::Read { topic, number: 6 }, &[6, 1, 2, 3, 4, 5, 6, 7, 8, 6]),

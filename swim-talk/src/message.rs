@@ -24,7 +24,7 @@ pub enum Delivery {
     Missed {
         /// Sender of the lost messages.
         from: MemberId,
-        /// Topic of the lost messages.
+        /// Topic of the lost messages: one of the inbox, or one [below](TopicId::is_under) it.
         topic: TopicId,
         /// Number of lost messages.
         count: u64,

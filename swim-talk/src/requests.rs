@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
@@ -13,14 +14,14 @@ use crate::schema::SchemaHash;
 use crate::topic::TopicId;
 
 /// Maximum number of open requests from one member in one inbox, so that a busy topic blocks no other.
-const PER_MEMBER_MAX: u32 = 1_024;
+pub(crate) const PER_MEMBER_MAX: u16 = 1_024;
 
 #[derive(Default)]
 pub(crate) struct Requests {
     /// Boxed, because the map moves its values at each removal.
     all: BTreeMap<u64, Box<OpenRequest>>,
     by_call: BTreeMap<(MemberId, u32), u64>,
-    per_member: BTreeMap<(MemberId, u64), u32>,
+    per_member: BTreeMap<(MemberId, u64), u16>,
     deadlines: BTreeSet<(Instant, u64)>,
 }
 
@@ -30,8 +31,8 @@ pub(crate) struct OpenRequest {
     pub(crate) is_proven: bool,
     /// The member that sent or forwarded the request, and receives the response.
     pub(crate) peer: MemberId,
-    /// Number chosen by the peer.
-    pub(crate) call: u32,
+    /// Number chosen by the peer; `None` for a message that is handled like a request, and gets no response.
+    pub(crate) call: Option<u32>,
     pub(crate) topic: TopicId,
     pub(crate) schema: Option<SchemaHash>,
     pub(crate) body: Bytes,
@@ -43,6 +44,16 @@ pub(crate) struct OpenRequest {
     /// Set while the response waits for room in a queue.
     pub(crate) has_response: bool,
     pub(crate) parts: SentParts,
+    /// Set if the caller accepts that the request is returned.
+    pub(crate) late: Option<Late>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Late {
+    pub(crate) received: Instant,
+    pub(crate) patience: Duration,
+    /// Set if a slot was free for the request. It then stays, however late the program takes it.
+    pub(crate) has_slot: bool,
 }
 
 impl Requests {
@@ -53,16 +64,19 @@ impl Requests {
     }
 
     pub(crate) fn add(&mut self, id: u64, request: OpenRequest) {
-        *self.per_member.entry((request.peer, request.inbox)).or_default() += 1;
-        self.by_call.insert((request.peer, request.call), id);
+        if let Some(call) = request.call {
+            *self.per_member.entry((request.peer, request.inbox)).or_default() += 1;
+            self.by_call.insert((request.peer, call), id);
+        }
         self.deadlines.insert((request.deadline, id));
         self.all.insert(id, Box::new(request));
     }
 
     pub(crate) fn remove(&mut self, id: u64) -> Option<Box<OpenRequest>> {
         let request = self.all.remove(&id)?;
-        self.by_call.remove(&(request.peer, request.call));
         self.deadlines.remove(&(request.deadline, id));
+        let Some(call) = request.call else { return Some(request) };
+        self.by_call.remove(&(request.peer, call));
         if let Some(count) = self.per_member.get_mut(&(request.peer, request.inbox)) {
             *count -= 1;
             if *count == 0 {
@@ -112,10 +126,9 @@ impl Requests {
         self.by_call.range((peer, 0)..=(peer, u32::MAX)).map(|(_, &id)| id).collect()
     }
 
-    /// Returns the requests of an inbox that were not delivered yet.
-    pub(crate) fn queued_in(&self, inbox: u64) -> Vec<u64> {
-        let queued = self.all.iter().filter(|(_, request)| request.inbox == inbox && !request.is_active);
-        queued.map(|(&id, _)| id).collect()
+    /// Returns the requests that were not delivered yet, oldest first.
+    pub(crate) fn queued(&self) -> impl Iterator<Item = (u64, &OpenRequest)> {
+        self.all.iter().filter(|(_, request)| !request.is_active).map(|(&id, request)| (id, request.as_ref()))
     }
 
     /// Returns the number of open requests, as reported to callers: at most 255.

@@ -53,6 +53,8 @@ counters! {
     inboxes_full,
     /// Requests rejected: with `Busy`, or because no inbox serves the topic.
     requests_refused,
+    /// Requests to any member that went back to their caller, because all handlers were busy.
+    requests_returned,
     /// Responses that match no open call: late, repeated, or from another member.
     answers_unexpected,
     /// Calls ended because the program did not read the parts of a response.

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | 0 to 62, one for each topic | the subscriber uses backpressure: senders wait until it has read |
 //! | 31 to 61, with at most 31 topics | the member only receives messages on the topic, and serves no requests |
+//! | 62, with 1 to 62 topics | the member returns requests that wait, and reports reads for a whole prefix |
 //! | 63 of `talk/0` | the member accepts broadcasts, and forwards messages |
 //!
 //! The trailer has the flags for receiving only, of the first 56 topics. It is shorter than a topic, so releases before
@@ -38,6 +39,8 @@ const TOPICS_IN_TRAILER: usize = 8 * TRAILER_LEN;
 const FORWARDS: u64 = 1 << 63;
 /// Flag of a first register without topics: the member has removed them, because it leaves.
 const LEAVES: u64 = 1 << 62;
+/// Flag of a register with 1 to 62 topics: the member runs release 0.6 or a later one.
+const SHARES_WORK: u64 = 1 << 62;
 /// Time after a leave within which a member is expected back.
 const RESTART_TIME: Duration = Duration::from_secs(30);
 /// Minimum time between two collections of the receivers of a topic, which take longer the more members there are.
@@ -92,6 +95,10 @@ pub(crate) struct Receiver {
     pub(crate) serves: bool,
     /// Whether both members have a zone, and they differ.
     pub(crate) in_other_zone: bool,
+    /// Whether it accepts requests with [`LateBinding`](crate::header::LateBinding).
+    pub(crate) binds_late: bool,
+    /// The parent topic whose window it shares with all topics below that.
+    pub(crate) shared_window: Option<TopicKey>,
 }
 
 /// Returns whether a member exchanges messages.
@@ -124,6 +131,14 @@ pub(crate) fn is_leaving(member: &Member<'_>) -> bool {
     member.state() == State::Left || member.register(REGISTERS[0]) == Some(&(FORWARDS | LEAVES).to_be_bytes())
 }
 
+/// Returns whether a member has the flag [`SHARES_WORK`]. One whose registers are all full counts as an earlier release.
+fn shares_work(member: &Member<'_>) -> bool {
+    REGISTERS.iter().map_while(|register| member.register(register)).any(|value| {
+        let Some((flags, topics)) = value.split_first_chunk() else { return false };
+        (1..TOPICS_MAX).contains(&(topics.len() / 8)) && u64::from_be_bytes(*flags) & SHARES_WORK != 0
+    })
+}
+
 fn usage_of(member: &Member<'_>, topic: TopicKey) -> Option<Usage> {
     REGISTERS.iter().map_while(|register| member.register(register)).find_map(|value| {
         let (flags, topics) = value.split_first_chunk()?;
@@ -148,6 +163,9 @@ fn encode(topics: &BTreeMap<TopicKey, LocalTopic>, mut flags: u64) -> Vec<u8> {
     flags |= flags_where(|topic| topic.with_backpressure > 0);
     if topics.len() <= TOPICS_WITH_SERVED {
         flags |= not_served << TOPICS_WITH_SERVED;
+    }
+    if (1..TOPICS_MAX).contains(&topics.len()) {
+        flags |= SHARES_WORK;
     }
     let mut value: Vec<u8> =
         [flags].iter().chain(topics.keys()).flat_map(|word| word.to_be_bytes()).collect();
@@ -298,8 +316,12 @@ impl Receivers {
         let failed = node.departed().filter(|member| member.state() == State::Dead);
         for member in node.members().chain(failed).filter(can_talk) {
             let mut usage = usage_of(&member, topic.raw());
+            let mut shared_window = None;
             for &parent in topic.parents() {
                 let Some(Usage { backpressure, serves }) = usage_of(&member, parent) else { continue };
+                if backpressure {
+                    shared_window.get_or_insert(parent);
+                }
                 let so_far = usage.unwrap_or_default();
                 usage = Some(Usage {
                     backpressure: so_far.backpressure || backpressure,
@@ -318,7 +340,16 @@ impl Receivers {
                 (Some(local), Some(zone)) => zone != local,
                 _ => false,
             };
-            receivers.members.push(Receiver { id: member.name().id(), backpressure, serves, in_other_zone });
+            let is_current = shares_work(&member);
+            receivers.members.push(Receiver {
+                id: member.name().id(),
+                backpressure,
+                serves,
+                in_other_zone,
+                binds_late: is_current,
+                // Earlier releases report each topic by itself, so the sum of many would never be reported.
+                shared_window: if is_current { shared_window } else { None },
+            });
         }
         receivers
     }

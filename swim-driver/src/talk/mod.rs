@@ -355,7 +355,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        Ok(Requests::new(self, self.open(&[request_topic(topic)], rules)?))
+        Ok(Requests::new(self, self.open(&[request_topic(topic)], rules.messages_as_requests())?))
     }
 
     /// Reads an inbox or a call that was opened on the machine itself, using [`with`](Self::with). Calls `next` until

@@ -149,8 +149,8 @@ impl<Q, A, F> Requests<Q, A, F> {
 }
 
 impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
-    /// Returns the next request, or `None` after the end of this member. Ignores messages that are not requests, and
-    /// refuses requests that cannot be decoded.
+    /// Returns the next request, or `None` after the end of this member. A message without a subscriber here counts as a
+    /// request whose response is dropped. Ignores broadcasts, and refuses requests that cannot be decoded.
     pub async fn next(&mut self) -> Option<Incoming<Q, A, F>> {
         loop {
             let message = match poll_fn(|cx| self.open.poll_next(cx)).await? {
@@ -160,6 +160,10 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                         tracing::warn!("a request is refused: {why}");
                         self.mismatch = Some(why);
                     }
+                    continue;
+                }
+                Delivery::Missed { count, .. } => {
+                    tracing::warn!("{count} messages to a served topic were lost; use `ask` to know of that");
                     continue;
                 }
                 _ => continue,

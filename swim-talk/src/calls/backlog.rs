@@ -73,6 +73,10 @@ impl Backlog {
         if waiting.requests.is_empty() { None } else { Some(&waiting.error) }
     }
 
+    pub(super) fn contains(&self, service: Service) -> bool {
+        self.services.contains_key(&service)
+    }
+
     pub(super) fn services(&self) -> Vec<Service> {
         self.services.keys().copied().collect()
     }

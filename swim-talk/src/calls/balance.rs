@@ -11,6 +11,8 @@
 //! * Calls stay in the zone of the caller, unless a member of another zone is expected to respond in half the time.
 //!   Such a member gets no request just to measure it, and counts as taking as long as the fastest one that has
 //!   responded.
+//! * If the first choice has no [room](super::slots), the call goes to the best member with room. It waits a moment before
+//!   it takes one that is farther away than the first choice is slow.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,6 +20,9 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId};
 
+use super::slots::{Slots, patience};
+use super::table::Binding;
+use crate::header::LateBinding;
 use crate::topic::TopicKey;
 
 /// Maximum number of pairs of topic and member with statistics.
@@ -57,6 +62,34 @@ struct Handler {
     owes_since: Instant,
     /// Time of the last rejection because the member only receives messages on the topic.
     no_handler: Option<Instant>,
+    slots: Slots,
+}
+
+/// A member that receives a topic.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate {
+    pub(super) id: MemberId,
+    pub(super) in_other_zone: bool,
+    /// Round trip of pings, if it is known.
+    pub(super) round_trip: Option<Duration>,
+    pub(super) serves: bool,
+    pub(super) binds_late: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Member(MemberId, Binding),
+    AllBusy,
+    None,
+}
+
+/// The times of a candidate, in nanoseconds.
+#[derive(Clone, Copy)]
+struct Estimate {
+    candidate: Candidate,
+    round_trip: u64,
+    /// Time until it responds to another request.
+    total: u64,
 }
 
 /// A response, as far as it matters for load balancing.
@@ -69,25 +102,53 @@ pub(crate) struct Response {
     pub(crate) round_trip: Option<Duration>,
     /// Number of open requests that the member has reported.
     pub(crate) load: u8,
+    /// Whether other calls on the topic wait for room.
+    pub(crate) has_backlog: bool,
 }
 
 impl Balance {
-    pub(crate) fn on_request(&mut self, now: Instant, topic: TopicKey, member: MemberId) {
+    /// Records a request. Returns its terms if it is bound late.
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        topic: TopicKey,
+        member: MemberId,
+        binding: Binding,
+        round_trip: Option<Duration>,
+    ) -> Option<LateBinding> {
         if self.handlers.len() >= HANDLERS_MAX {
-            self.handlers.clear();
+            self.handlers.retain(|_, handler| handler.open > 0);
         }
         let handler = self.handlers.entry((topic, member)).or_default();
         if handler.open == 0 {
             handler.owes_since = now;
         }
         handler.open += 1;
+        match binding {
+            Binding::Early => None,
+            Binding::Late => Some(handler.slots.on_request(now, patience(handler.round_trip(round_trip)))),
+        }
     }
 
     /// Records the end of a request; `response` is `None` if it was cancelled or has failed.
-    pub(crate) fn on_end(&mut self, topic: TopicKey, member: MemberId, response: Option<Response>) {
+    pub(super) fn on_end(
+        &mut self,
+        topic: TopicKey,
+        member: MemberId,
+        binding: Binding,
+        response: Option<Response>,
+    ) {
         let Some(handler) = self.handlers.get_mut(&(topic, member)) else { return };
         handler.open = handler.open.saturating_sub(1);
-        let Some(Response { received, taken, round_trip, load }) = response else { return };
+        if binding == Binding::Late {
+            if let Some(Response { received, taken, round_trip, has_backlog, .. }) = response {
+                let round_trip = handler.round_trip(round_trip);
+                let handling = taken.saturating_sub(round_trip);
+                handler.slots.on_response(received, handling, patience(round_trip), has_backlog);
+            }
+            handler.slots.on_end();
+        }
+        let Some(Response { received, taken, round_trip, load, .. }) = response else { return };
         let fastest = handler.fastest.unwrap_or(u64::MAX).min(nanos(taken));
         let handling = nanos(taken).saturating_sub(round_trip.map_or(fastest, nanos));
         let mean = handler.mean - handler.mean / 8 + handling / 8;
@@ -108,37 +169,100 @@ impl Balance {
         self.handlers.retain(|&(_, other), _| other != member);
     }
 
-    /// Chooses one of `members`, each given with whether it is in another zone. `round_trip` returns that of pings.
-    pub(crate) fn choose(
+    pub(super) fn slots_mut(&mut self, topic: TopicKey, member: MemberId) -> Option<&mut Slots> {
+        self.handlers.get_mut(&(topic, member)).map(|handler| &mut handler.slots)
+    }
+
+    pub(super) fn reopen(&mut self, member: MemberId) {
+        for (_, handler) in self.handlers.iter_mut().filter(|((_, other), _)| *other == member) {
+            handler.slots.reopen();
+        }
+    }
+
+    /// Chooses the candidate that is expected to respond first, whether or not it has room.
+    pub(super) fn choose(
         &self,
         now: Instant,
         topic: TopicKey,
-        members: impl Iterator<Item = (MemberId, bool)> + Clone,
-        round_trip: impl Fn(MemberId) -> Option<Duration>,
+        candidates: &[Candidate],
         random: u64,
     ) -> Option<MemberId> {
-        let handler = |member| self.handlers.get(&(topic, member));
-        let handlers = members.clone().filter_map(|(member, _)| handler(member));
-        let means = handlers.filter(|handler| handler.has_responded()).map(|handler| handler.mean);
-        let fastest = means.min().unwrap_or(UNKNOWN);
-        let expected = |(member, in_other_zone)| {
-            let handler = handler(member);
-            let round_trip = round_trip(member).map(nanos).or(handler.and_then(|handler| handler.fastest));
+        best(self.estimate(now, topic, candidates).iter(), random).map(|best| best.candidate.id)
+    }
+
+    /// Chooses a candidate with room. `has_waited` is set if the call no longer waits for a nearer one.
+    pub(super) fn choose_with_room(
+        &self,
+        now: Instant,
+        topic: TopicKey,
+        mut candidates: Vec<Candidate>,
+        has_waited: bool,
+        random: u64,
+    ) -> Choice {
+        let handler = |candidate: &Candidate| self.handlers.get(&(topic, candidate.id));
+        // Members that only subscribe always have room, and would reject each call that waits.
+        let serves =
+            |it: &Candidate| it.serves && handler(it).is_none_or(|handler| !handler.has_no_handler(now));
+        if candidates.iter().any(serves) {
+            candidates.retain(serves);
+        }
+        let has_room = |candidate: &Candidate| match handler(candidate) {
+            None => true,
+            Some(handler) if candidate.binds_late => handler.slots.has_room(now),
+            // An earlier release does not say how many slots it has. It probably runs the program of the others.
+            Some(old) => {
+                let others = candidates.iter().filter(|other| other.binds_late);
+                let capacity = others.map(|other| handler(other).map_or(1, |it| it.slots.capacity())).max();
+                capacity.is_none_or(|capacity| old.open < capacity)
+            }
+        };
+        let estimates = self.estimate(now, topic, &candidates);
+        let Some(free) = best(estimates.iter().filter(|it| has_room(&it.candidate)), random) else {
+            return if candidates.is_empty() { Choice::None } else { Choice::AllBusy };
+        };
+        let is_worth_waiting = |busy: &Estimate| {
+            let Some(handler) = handler(&busy.candidate).filter(|it| !it.slots.is_closed(now)) else {
+                return false;
+            };
+            let leaves_zone = free.candidate.in_other_zone && !busy.candidate.in_other_zone;
+            // Its offer is probably on its way. Without it, the first member to respond would get a whole burst.
+            let is_new =
+                busy.candidate.binds_late && !handler.has_responded() && !handler.slots.is_total_known();
+            busy.total < if leaves_zone || is_new { free.total } else { free.round_trip }
+        };
+        if !has_waited && estimates.iter().any(|it| is_worth_waiting(it) && !has_room(&it.candidate)) {
+            return Choice::AllBusy;
+        }
+        let binding = if free.candidate.binds_late { Binding::Late } else { Binding::Early };
+        Choice::Member(free.candidate.id, binding)
+    }
+
+    fn estimate(&self, now: Instant, topic: TopicKey, candidates: &[Candidate]) -> Vec<Estimate> {
+        let handler = |candidate: &Candidate| self.handlers.get(&(topic, candidate.id));
+        let responded = candidates.iter().filter_map(handler).filter(|handler| handler.has_responded());
+        let fastest = responded.map(|handler| handler.mean).min().unwrap_or(UNKNOWN);
+        let estimate = |candidate: &Candidate| {
+            let handler = handler(candidate);
+            let round_trip = candidate.round_trip.map(nanos).or(handler.and_then(|handler| handler.fastest));
             let round_trip = round_trip.unwrap_or(FAR);
             let handling = handler.map_or(0, |handler| handler.expected(now, fastest));
-            let time = match in_other_zone {
+            let total = match candidate.in_other_zone {
                 true => round_trip.saturating_add(handling.max(fastest)).saturating_mul(2),
                 false => round_trip.saturating_add(handling),
             };
-            (member, in_other_zone, time)
+            Estimate { candidate: *candidate, round_trip, total }
         };
-        let all: Vec<(MemberId, bool, u64)> = members.map(expected).collect();
-        let (least, in_other_zone) = all.iter().map(|&(_, zone, time)| (time, zone)).min()?;
-        let most = least.saturating_add(least / 10);
-        let mut equals = all.iter().filter(|&&(_, zone, time)| zone == in_other_zone && time <= most);
-        let count = equals.clone().count().max(1) as u64;
-        equals.nth(usize::try_from(random % count).unwrap_or(0)).map(|&(member, ..)| member)
+        candidates.iter().map(estimate).collect()
     }
+}
+
+/// Returns a random one of the estimates that are about the lowest.
+fn best<'a>(estimates: impl Iterator<Item = &'a Estimate> + Clone, random: u64) -> Option<&'a Estimate> {
+    let (least, in_other_zone) = estimates.clone().map(|it| (it.total, it.candidate.in_other_zone)).min()?;
+    let most = least.saturating_add(least / 10);
+    let mut equals = estimates.filter(|it| it.candidate.in_other_zone == in_other_zone && it.total <= most);
+    let count = equals.clone().count().max(1) as u64;
+    equals.nth(usize::try_from(random % count).unwrap_or(0))
 }
 
 impl Handler {
@@ -146,9 +270,23 @@ impl Handler {
         self.last_response > Instant::ZERO
     }
 
+    fn has_no_handler(&self, now: Instant) -> bool {
+        self.no_handler.is_some_and(|at| now.since(at) < NO_HANDLER_TIME)
+    }
+
+    /// Returns the lowest bound of the round trip, given that of pings.
+    fn round_trip(&self, pinged: Option<Duration>) -> Duration {
+        match (pinged, self.fastest.map(Duration::from_nanos)) {
+            (Some(pinged), Some(fastest)) => pinged.min(fastest),
+            // The fastest response may be that of a slow handler.
+            (None, Some(fastest)) => fastest.min(Duration::from_nanos(FAR / 4)),
+            (pinged, None) => pinged.unwrap_or_default(),
+        }
+    }
+
     /// Returns the expected time until another request is handled, in nanoseconds, without the round trip.
     fn expected(&self, now: Instant, fastest: u64) -> u64 {
-        if self.no_handler.is_some_and(|at| now.since(at) < NO_HANDLER_TIME) {
+        if self.has_no_handler(now) {
             return u64::MAX;
         }
         let age = now.since(self.last_response);
@@ -176,16 +314,14 @@ mod tests {
     }
 
     fn response(received: Instant, taken: Duration, round_trip: Option<Duration>) -> Option<Response> {
-        Some(Response { received, taken, round_trip, load: 0 })
+        Some(Response { received, taken, round_trip, load: 0, has_backlog: false })
     }
 
-    /// Returns members of the same zone.
-    fn members(numbers: core::ops::Range<u8>) -> impl Iterator<Item = (MemberId, bool)> + Clone {
-        numbers.map(|number| (member(number), false))
-    }
-
-    fn near(_: MemberId) -> Option<Duration> {
-        Some(Duration::ZERO)
+    /// Returns near members of the same zone.
+    fn members(numbers: core::ops::Range<u8>) -> Vec<Candidate> {
+        let round_trip = Some(Duration::ZERO);
+        let near = |id| Candidate { id, in_other_zone: false, round_trip, serves: true, binds_late: true };
+        numbers.map(member).map(near).collect()
     }
 
     /// Returns how often each of three members is chosen.
@@ -193,7 +329,7 @@ mod tests {
         let (mut counts, mut state) = ([0; 3], 1_u64);
         for _ in 0..3_000 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let member = balance.choose(now, 1, members(0..3), near, state >> 33).unwrap();
+            let member = balance.choose(now, 1, &members(0..3), state >> 33).unwrap();
             counts[usize::from(member.as_bytes()[0])] += 1;
         }
         counts
@@ -209,12 +345,12 @@ mod tests {
             chosen(&balance, now)
         );
         for (number, time) in [(0, 10), (1, 500), (2, 10)] {
-            balance.on_request(Instant::ZERO, 1, member(number));
-            balance.on_end(1, member(number), response(now, ms(time), Some(ms(1))));
+            balance.on_request(Instant::ZERO, 1, member(number), Binding::Early, None);
+            balance.on_end(1, member(number), Binding::Early, response(now, ms(time), Some(ms(1))));
         }
         let counts = chosen(&balance, now);
         assert!(counts[1] == 0 && counts[0] > 1_300 && counts[2] > 1_300, "{counts:?}");
-        balance.on_request(now, 1, member(0));
+        balance.on_request(now, 1, member(0), Binding::Early, None);
         assert_eq!(chosen(&balance, now), [0, 0, 3_000]);
         assert!(chosen(&balance, now + ms(300_000))[1] > 0, "a member that was slow is never tried again");
     }
@@ -223,13 +359,18 @@ mod tests {
     fn a_burst_is_shared_with_a_member_that_has_not_responded_yet() {
         let (mut balance, now) = (Balance::default(), Instant::ZERO + Duration::from_secs(1));
         for number in [0, 1] {
-            balance.on_request(now, 1, member(number));
-            balance.on_end(1, member(number), response(now, Duration::from_millis(2), Some(Duration::ZERO)));
+            balance.on_request(now, 1, member(number), Binding::Early, None);
+            balance.on_end(
+                1,
+                member(number),
+                Binding::Early,
+                response(now, Duration::from_millis(2), Some(Duration::ZERO)),
+            );
         }
         let mut counts = [0; 3];
         for random in 0..12 {
-            let chosen = balance.choose(now, 1, members(0..3), near, random).unwrap();
-            balance.on_request(now, 1, chosen);
+            let chosen = balance.choose(now, 1, &members(0..3), random).unwrap();
+            balance.on_request(now, 1, chosen, Binding::Early, None);
             counts[usize::from(chosen.as_bytes()[0])] += 1;
         }
         assert_eq!(counts, [4, 4, 4]);
@@ -240,15 +381,18 @@ mod tests {
         let (mut balance, ms) = (Balance::default(), Duration::from_millis);
         let now = Instant::ZERO + ms(1);
         // The second one was neither pinged nor asked.
-        let pinged = |id: MemberId| (id != member(1)).then_some(ms(20));
+        let mut members = members(0..3);
+        for (member, round_trip) in members.iter_mut().zip([Some(ms(20)), None, Some(ms(20))]) {
+            member.round_trip = round_trip;
+        }
         let choose = |balance: &Balance, now| -> Vec<u8> {
-            let chosen = (0..9).map(|random| balance.choose(now, 1, members(0..3), pinged, random));
+            let chosen = (0..9).map(|random| balance.choose(now, 1, &members, random));
             chosen.map(|member| member.unwrap().as_bytes()[0]).collect()
         };
         assert!(!choose(&balance, now).contains(&1));
         // Its responses show that it is near, and that does not expire.
-        balance.on_request(now, 1, member(1));
-        balance.on_end(1, member(1), response(now + ms(5), ms(5), None));
+        balance.on_request(now, 1, member(1), Binding::Early, None);
+        balance.on_end(1, member(1), Binding::Early, response(now + ms(5), ms(5), None));
         assert_eq!(choose(&balance, now + ms(60_000)), [1; 9]);
     }
 
@@ -256,26 +400,27 @@ mod tests {
     fn a_member_of_another_zone_is_asked_if_it_takes_less_than_half_the_time() {
         let (mut balance, ms) = (Balance::default(), Duration::from_millis);
         let now = Instant::ZERO + ms(1_000);
-        let members = [(member(0), false), (member(1), true)];
-        let choose = |balance: &Balance| balance.choose(now, 1, members.into_iter(), near, 3);
+        let mut members = members(0..2);
+        members[1].in_other_zone = true;
+        let choose = |balance: &Balance| balance.choose(now, 1, &members, 3);
         assert_eq!(choose(&balance), Some(member(0)));
         for (number, time) in [(0, 30), (1, 20)] {
-            balance.on_request(now, 1, member(number));
-            balance.on_end(1, member(number), response(now, ms(time), Some(ms(0))));
+            balance.on_request(now, 1, member(number), Binding::Early, None);
+            balance.on_end(1, member(number), Binding::Early, response(now, ms(time), Some(ms(0))));
         }
         assert_eq!(choose(&balance), Some(member(0)));
-        balance.on_request(now, 1, member(0));
+        balance.on_request(now, 1, member(0), Binding::Early, None);
         assert_eq!(choose(&balance), Some(member(1)));
     }
 
     #[test]
     fn a_member_without_a_handler_is_asked_after_all_others() {
         let (mut balance, now) = (Balance::default(), Instant::ZERO + Duration::from_secs(1));
-        balance.on_request(now, 1, member(0));
-        balance.on_end(1, member(0), None);
+        balance.on_request(now, 1, member(0), Binding::Early, None);
+        balance.on_end(1, member(0), Binding::Early, None);
         balance.on_no_handler(now, 1, member(0));
         assert_eq!(chosen(&balance, now)[0], 0);
-        assert_eq!(balance.choose(now, 1, members(0..1), near, 7), Some(member(0)));
+        assert_eq!(balance.choose(now, 1, &members(0..1), 7), Some(member(0)));
         assert!(chosen(&balance, now + NO_HANDLER_TIME)[0] > 0);
     }
 }

@@ -6,13 +6,15 @@
 //!  │ ◄──────── Ack n, if requested │ handler starts   │  ▲                      │ │
 //!  │ ◄ Part n …, Response or Error │                  │  └─ Busy, NoHandler ────┘ └─ link broken ─► Lost
 //!  │ Cancel n ───────────────────► │ handler ends     └─ no link ─► relay, another member, or the backlog
+//!  │ ◄───── Returned n, for `Any`  │ never starts    Sent ─ Returned ─► waits for room; see `any`
 //! ```
 //!
 //! **A request starts at most once.** Each attempt has its own number, and a link delivers a message at most once, also
 //! when it is replaced. A further attempt follows only on evidence that the last one has not started:
 //!
 //! * it has not left this member completely, and is removed from its queue;
-//! * or the callee, or a relay, has sent an error whose [`may_have_run`](CallErrorKind::may_have_run) is false.
+//! * or the callee, or a relay, has sent an error whose [`may_have_run`](CallErrorKind::may_have_run) is false;
+//! * or the callee has returned it. It does so only for a request that its program has not taken, and removes it.
 //!
 //! A broken link and a timeout are no such evidence, so they end the call. Only an idempotent call
 //! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not
@@ -29,22 +31,25 @@ use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
-use crate::calls::table::{Call, CallTable, Callee, SentRequest};
+use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
 use crate::context::Context;
 use crate::dest::{Dest, OwnedDest, SendError};
-use crate::header::{Header, Payload, encode_topics};
+use crate::header::{Header, LateBinding, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
 use crate::message::CallId;
 use crate::owners::ShardKey;
 use crate::parts::INITIAL_WINDOW;
 use crate::subscriptions::may_restart;
-use crate::topic::TopicId;
+use crate::topic::{TopicId, TopicKey};
 
+mod any;
 mod backlog;
 mod balance;
 mod options;
 mod responses;
+mod slots;
 mod table;
+mod unbound;
 
 pub use self::options::{CallEvent, CallOptions};
 
@@ -54,13 +59,20 @@ pub(crate) struct Calls {
     backlog: Backlog,
     /// Set while requests from the backlog are sent, which do not wait behind the others again.
     is_draining: bool,
+    /// Members that have just offered slots, and have not got a request since.
+    offers: Vec<(MemberId, TopicKey)>,
 }
 
 /// The program's side.
 impl Calls {
     pub(crate) fn new(epoch: Epoch) -> Self {
-        let table = CallTable::new(epoch);
-        Self { table, balance: Balance::default(), backlog: Backlog::default(), is_draining: false }
+        Self {
+            table: CallTable::new(epoch),
+            balance: Balance::default(),
+            backlog: Backlog::default(),
+            is_draining: false,
+            offers: Vec::new(),
+        }
     }
 
     pub(crate) fn ask(
@@ -150,7 +162,7 @@ impl Calls {
     }
 
     fn cancel_request(&mut self, cx: &mut Context, number: u32, sent: &SentRequest) {
-        let is_queued = cx.links.lanes.remove_request(sent.peer, number);
+        let is_queued = cx.links.withdraw_request(sent.peer, number);
         if sent.waits_for.is_some() && !is_queued {
             return;
         }
@@ -172,7 +184,9 @@ impl Calls {
         topic: &TopicId,
     ) -> Option<MemberId> {
         let among = cx.receivers_among(to, topic);
-        choose(&self.balance, cx, topic, among.as_deref(), &[])
+        let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
+        let candidates = any::candidates(cx, &receivers, among.as_deref(), &[]);
+        self.balance.choose(cx.now, topic.raw(), &candidates, cx.node.random())
     }
 }
 
@@ -180,8 +194,8 @@ impl Calls {
 impl Calls {
     fn start(&mut self, cx: &mut Context, id: u64, callee: Callee) {
         match callee {
-            Callee::One(member) => self.request(cx, id, member),
-            Callee::Any => self.request_any(cx, id),
+            Callee::One(member) => self.request(cx, id, member, Binding::Early),
+            Callee::Any => _ = self.request_any(cx, id),
             Callee::Owner(key) => self.request_owner(cx, id, key),
             Callee::Many => self.request_many(cx, id),
         }
@@ -193,24 +207,6 @@ impl Calls {
             && let Some(selection) = &call.selection
         {
             call.among = cx.receivers_among(selection.borrowed(), &call.topic);
-        }
-    }
-
-    fn request_any(&mut self, cx: &mut Context, id: u64) {
-        self.select(cx, id);
-        let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
-        // Waiting brings no other member after a rejection.
-        let may_wait = call.tried.is_empty();
-        let among = call.among.as_deref();
-        let busy = self.backlog.services().into_iter().filter(|&(_, topic)| topic == call.topic.raw());
-        // A member with a backlog is chosen only if there is no other.
-        let avoided: Vec<MemberId> =
-            busy.map(|(member, _)| member).chain(call.tried.iter().copied()).collect();
-        let member = choose(&self.balance, cx, &call.topic, among, &avoided);
-        match member.or_else(|| choose(&self.balance, cx, &call.topic, among, &call.tried)) {
-            Some(member) => self.request(cx, id, member),
-            None if may_wait && self.wait(cx, id) => {}
-            None => self.fail(cx, id, None, explain(cx, CallErrorKind::NoHandler)),
         }
     }
 
@@ -246,7 +242,9 @@ impl Calls {
         let owner = key.owner(serving.filter(|member| !call.tried.contains(member)));
         let rejected = call.rejection.as_ref().map(|rejection| (rejection.member, rejection.epoch));
         match owner {
-            Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => self.request(cx, id, owner),
+            Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => {
+                self.request(cx, id, owner, Binding::Early)
+            }
             _ if self.wait(cx, id) => {}
             _ => self.time_out(cx, id, CallErrorKind::NoHandler),
         }
@@ -278,14 +276,15 @@ impl Calls {
                 continue;
             };
             let relay = if group.len() == 1 { self.relay_for(cx, id, first) } else { None };
-            numbers.push(self.table.add_request(cx.now, id, relay.unwrap_or(first), group, 0));
+            let peer = relay.unwrap_or(first);
+            numbers.push(self.table.add_request(cx.now, id, peer, group, 0, Binding::Early));
         }
         for number in numbers {
             self.send_request(cx, number);
         }
     }
 
-    fn request(&mut self, cx: &mut Context, id: u64, member: MemberId) {
+    fn request(&mut self, cx: &mut Context, id: u64, member: MemberId, binding: Binding) {
         let service = (member, self.table.get(id).map_or(0, |call| call.topic.raw()));
         match self.backlog.error(service) {
             // A new request must not overtake those that wait for the member.
@@ -293,13 +292,13 @@ impl Calls {
                 let number = self.table.add_waiting(cx.now, id, member, error.clone());
                 self.backlog.add_behind(service, number);
             }
-            _ => self.request_now(cx, id, member),
+            _ => self.request_now(cx, id, member, binding),
         }
     }
 
-    fn request_now(&mut self, cx: &mut Context, id: u64, member: MemberId) {
+    fn request_now(&mut self, cx: &mut Context, id: u64, member: MemberId, binding: Binding) {
         let peer = self.relay_for(cx, id, member).unwrap_or(member);
-        let number = self.table.add_request(cx.now, id, peer, alloc::vec![member], 0);
+        let number = self.table.add_request(cx.now, id, peer, alloc::vec![member], 0, binding);
         self.send_request(cx, number);
     }
 
@@ -312,9 +311,9 @@ impl Calls {
             };
             self.table.end_request(number, waiting.peer, waiting.peer);
             match self.table.get(waiting.call).map(|call| call.to) {
-                Some(Callee::Any) => self.request_any(cx, waiting.call),
+                Some(Callee::Any) => _ = self.request_any(cx, waiting.call),
                 Some(Callee::Owner(key)) => self.request_owner(cx, waiting.call, key),
-                _ => self.request_now(cx, waiting.call, waiting.peer),
+                _ => self.request_now(cx, waiting.call, waiting.peer, Binding::Early),
             }
         }
         self.is_draining = false;
@@ -336,11 +335,18 @@ impl Calls {
             return violated!("an open request belongs to an open call");
         };
         let is_direct = sent.to == [sent.peer];
-        let (ids, parents) = encode_topics(call.topic.parents());
+        let topic = call.topic.raw();
+        let mut terms = None;
+        for &member in &sent.to {
+            terms = self.balance.on_request(cx.now, topic, member, sent.binding, cx.node.round_trip(member));
+        }
+        if terms.is_some() {
+            self.offers.retain(|&offer| offer != (sent.peer, topic));
+        }
+        let (ids, parents) = encode_topics(call.topic.parents(), terms.map(LateBinding::to_id));
         // At least 1 ms, because a timeout of 0 would end a request to this member before it starts.
         let timeout = call.deadline.since(cx.now).as_millis().max(1);
         let timeout = u32::try_from(timeout).unwrap_or(u32::MAX);
-        let topic = call.topic.raw();
         let header = Header::Ask { call: number, topic, timeout, acks: call.options.acks, ids: parents };
         let request = Payload::with_ids(header, ids, call.body.clone());
         let payload = match call.caller {
@@ -355,9 +361,6 @@ impl Calls {
         // A forwarder would not pass the trace on.
         let trace = if is_direct { call.options.trace } else { None };
         let lane = lane_for(call.body.len());
-        for &member in &sent.to {
-            self.balance.on_request(cx.now, topic, member);
-        }
         let len = call.body.len();
         // The member would discard it, and reply that it is busy.
         let max = if is_direct && lane == Lane::Bulk { cx.max_message_of(sent.peer) } else { None };
@@ -369,7 +372,7 @@ impl Calls {
         }
         let queued = if cx.node.member_by_id(sent.peer).is_some() {
             if let Some(trace) = trace {
-                let trace = Payload::new(Header::Trace { call: number, trace }, Bytes::new());
+                let trace = Payload::new(Header::Trace { call: number, trace }, Bytes::new()).on_topic(topic);
                 // If it does not fit the queue, the request does not, either.
                 let _sent = cx.push(sent.peer, lane, trace);
             }
@@ -405,11 +408,12 @@ impl Calls {
             Payload::forward(author, hops + 1, to, credit.encode())
         };
         // If it is lost, the call ends at its deadline.
-        let _sent = cx.push(sent.peer, lane, credit);
+        let _sent = cx.push(sent.peer, lane, credit.on_topic(sent.topic));
     }
 
     /// Continues the calls that wait for a member, after members or their topics have changed.
     pub(crate) fn retry_waiting(&mut self, cx: &mut Context) {
+        self.retry_unbound(cx);
         for service in self.backlog.services() {
             if !cx.is_live(service.0) {
                 let waiting = self.backlog.take_all(service);
@@ -427,7 +431,7 @@ impl Calls {
                 Some(Callee::One(_)) => {
                     self.wait(cx, id);
                 }
-                _ => self.request_any(cx, id),
+                _ => _ = self.request_any(cx, id),
             }
         }
     }
@@ -455,15 +459,20 @@ impl Calls {
             taken: cx.now.since(sent.sent),
             round_trip: cx.round_trip(member),
             load,
+            has_backlog: self.table.unbound.has_topic(sent.topic),
         });
-        self.balance.on_end(sent.topic, member, response);
+        self.balance.on_end(sent.topic, member, sent.binding, response);
+        self.table.unbound.mark_changed(sent.topic);
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        [self.table.next_deadline(), self.backlog.next_deadline()].into_iter().flatten().min()
+        let deadlines =
+            [self.table.next_deadline(), self.table.unbound.next_deadline(), self.backlog.next_deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
+        self.table.unbound.handle_timeout(cx.now);
         let due = self.backlog.take_due(cx.now);
         self.send_waiting(cx, due);
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
@@ -479,6 +488,8 @@ impl Calls {
     fn time_out(&mut self, cx: &mut Context, id: u64, kind: CallErrorKind) {
         let error = if self.table.waits_for_join(id) {
             CallError::new(CallErrorKind::Unreachable, "this member has not joined yet")
+        } else if self.table.is_unbound(id) {
+            any::all_busy()
         } else {
             explain(cx, kind)
         };
@@ -498,6 +509,15 @@ impl Calls {
     /// Returns whether a response is expected over the links to a member.
     pub(crate) fn is_waiting_for(&self, peer: MemberId) -> bool {
         !self.table.requests_to(peer).is_empty()
+    }
+
+    /// Returns whether this member makes calls for others.
+    pub(crate) fn is_forwarding(&self) -> bool {
+        self.table.has_forwarded()
+    }
+
+    pub(crate) fn is_forwarding_for(&self, peer: MemberId) -> bool {
+        !self.table.forwarded_for(peer).is_empty()
     }
 
     pub(crate) fn remove_member(&mut self, member: MemberId) {
@@ -521,23 +541,4 @@ fn explain(cx: &Context, kind: CallErrorKind) -> CallError {
         JoinStatus::Failed(error) if !kind.may_have_run() => CallError::new(kind, &error.to_string()),
         _ => kind.into(),
     }
-}
-
-/// Returns the member with a topic that is expected to respond first, among those in `among` and not in `except`.
-fn choose(
-    balance: &Balance,
-    cx: &mut Context,
-    topic: &TopicId,
-    among: Option<&[MemberId]>,
-    except: &[MemberId],
-) -> Option<MemberId> {
-    let random = cx.node.random();
-    let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
-    // The list can still have a member that has just died. It would fail at once, and be chosen again without end.
-    let is_candidate = |id: MemberId| {
-        among.is_none_or(|among| among.contains(&id)) && !except.contains(&id) && cx.is_live(id)
-    };
-    let members = receivers.members.iter().map(|receiver| (receiver.id, receiver.in_other_zone));
-    let members = members.filter(|&(id, _)| is_candidate(id));
-    balance.choose(cx.now, topic.raw(), members, |member| cx.round_trip(member), random)
 }

@@ -7,9 +7,10 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{MemberId, State};
 
+use super::Calls;
+use super::balance::Choice;
 use super::options::{CallEvent, CallOptions};
-use super::table::{Call, Callee, Caller, Rejection, SentRequest};
-use super::{Calls, choose};
+use super::table::{Binding, Call, Callee, Caller, Rejection, SentRequest};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::header::{Header, Payload, Received};
@@ -101,7 +102,7 @@ impl Calls {
     }
 
     /// Ends a request to one member. Returns the request, or `None` if no response of the member was expected.
-    fn end_request(
+    pub(super) fn end_request(
         &mut self,
         cx: &mut Context,
         number: u32,
@@ -158,7 +159,7 @@ impl Calls {
     }
 
     /// Handles a request that has not run: tries another member, a relay, or the next owner, as the call allows.
-    fn on_rejected(
+    pub(super) fn on_rejected(
         &mut self,
         cx: &mut Context,
         number: u32,
@@ -179,18 +180,24 @@ impl Calls {
             // A missing handler does not count as a try: the member has replied at once.
             call.tries += usize::from(!has_no_handler);
             let may_retry = has_no_handler || call.tries < TRIES_MAX;
-            let next = choose(&self.balance, cx, &call.topic, call.among.as_deref(), &call.tried);
-            if may_retry && let Some(next) = next {
-                return self.request(cx, sent.call, next);
+            if may_retry
+                && self.table.get(sent.call).is_some_and(|call| self.choose(cx, call) != Choice::None)
+            {
+                self.request_any(cx, sent.call);
+                return;
             }
         }
+        let Some(call) = self.table.get_mut(sent.call) else {
+            return violated!("an open request belongs to an open call");
+        };
         if call.caller.is_none()
             && error.kind() == CallErrorKind::Unreachable
             && sent.relays < RELAYS_MAX
             && let Some(relay) = cx.choose_relay(from)
         {
             let to = alloc::vec![from];
-            let number = self.table.add_request(cx.now, sent.call, relay, to, sent.relays + 1);
+            let number =
+                self.table.add_request(cx.now, sent.call, relay, to, sent.relays + 1, Binding::Early);
             return self.send_request(cx, number);
         }
         // The program's own member waits, and not one that only forwards.
@@ -209,7 +216,8 @@ impl Calls {
                 }
                 // No other member accepts it now. One may join, or return.
                 Callee::Any if !is_limited || self.wait(cx, sent.call) => {
-                    return self.request_any(cx, sent.call);
+                    self.request_any(cx, sent.call);
+                    return;
                 }
                 _ => {}
             }
@@ -233,6 +241,7 @@ impl Calls {
         for id in self.table.forwarded_for(peer) {
             self.cancel(cx, id);
         }
+        self.balance.reopen(peer);
         for (number, sent) in self.table.requests_to(peer) {
             // Still queued: the next link carries it.
             if cx.links.lanes.has_request(peer, number) {
@@ -261,9 +270,11 @@ impl Calls {
             call.tried.clear();
         }
         match call.to {
-            Callee::Any if may_repeat => self.request_any(cx, id),
+            Callee::Any if may_repeat => _ = self.request_any(cx, id),
             Callee::Owner(key) if may_repeat => self.request_owner(cx, id, key),
-            Callee::One(_) | Callee::Many if may_repeat && is_known => self.request(cx, id, member),
+            Callee::One(_) | Callee::Many if may_repeat && is_known => {
+                self.request(cx, id, member, Binding::Early)
+            }
             _ => self.fail(cx, id, Some(member), CallErrorKind::Lost.into()),
         }
     }
@@ -345,7 +356,7 @@ impl Calls {
             CallEvent::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
             CallEvent::Fault(None, _) | CallEvent::Done { .. } => return,
         };
-        let response = Payload::forward(from, 1, &[], response.encode());
+        let response = Payload::forward(from, 1, &[], response.encode()).on_topic(open.topic.raw());
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };
         if let Err(error) = cx.send(caller.peer, lane, response) {

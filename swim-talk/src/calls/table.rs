@@ -8,6 +8,7 @@ use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
 use super::options::{CallEvent, CallOptions};
+use super::unbound::{Group, Unbound};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::dest::OwnedDest;
 use crate::links::FIRST_BARRIER;
@@ -48,6 +49,8 @@ pub(crate) struct Call {
     pub(crate) parts: BTreeMap<MemberId, ReceivedParts>,
     /// Set after the program has found no reply: the next one must wake it.
     is_awaited: bool,
+    /// Set while the call is in [`Unbound`]. Its [group](Self::group) must not change meanwhile.
+    is_unbound: bool,
     has_ended: bool,
 }
 
@@ -57,6 +60,14 @@ pub(crate) enum Callee {
     Any,
     Owner(ShardKey),
     Many,
+}
+
+/// Whether a request stays with its member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Binding {
+    Early,
+    /// The member returns it if it has to wait.
+    Late,
 }
 
 pub(crate) struct Rejection {
@@ -97,6 +108,7 @@ impl Call {
             replies: VecDeque::new(),
             parts: BTreeMap::new(),
             is_awaited: false,
+            is_unbound: false,
             has_ended: false,
         }
     }
@@ -106,6 +118,10 @@ impl Call {
         self.options.waits_for_restart
             && self.handler_deadline == self.deadline
             && self.options.timeout > self.options.wait_for_handler
+    }
+
+    fn group(&self) -> Group {
+        Group { topic: self.topic.raw(), among: self.among.clone(), except: self.tried.clone() }
     }
 
     /// Adds a reply. Returns whether it ends the call.
@@ -174,6 +190,7 @@ pub(crate) struct CallTable {
     waiting: BTreeSet<u64>,
     /// Calls that wait for the join.
     before_join: BTreeSet<u64>,
+    pub(super) unbound: Unbound,
 }
 
 #[derive(Clone)]
@@ -187,6 +204,7 @@ pub(crate) struct SentRequest {
     pub(crate) sent: Instant,
     /// Number of relays tried before.
     pub(crate) relays: u8,
+    pub(crate) binding: Binding,
     /// Reason why it waits in the [`Backlog`](super::backlog::Backlog), and no response is expected; `None` if it was sent.
     pub(crate) waits_for: Option<CallError>,
 }
@@ -222,6 +240,10 @@ impl CallTable {
 
     pub(crate) fn forwarded_for(&self, peer: MemberId) -> Vec<u64> {
         self.forwarded.range((peer, 0)..=(peer, u32::MAX)).map(|(_, &id)| id).collect()
+    }
+
+    pub(crate) fn has_forwarded(&self) -> bool {
+        !self.forwarded.is_empty()
     }
 
     pub(crate) fn find_forwarded(&self, peer: MemberId, number: u32) -> Option<u64> {
@@ -264,6 +286,34 @@ impl CallTable {
 
     pub(crate) fn waits_for_join(&self, id: u64) -> bool {
         self.before_join.contains(&id)
+    }
+
+    /// Lets a call wait until a member has room.
+    pub(crate) fn unbind(&mut self, now: Instant, id: u64) {
+        let Some(call) = self.all.get_mut(&id) else { return violated!("only an open call waits") };
+        call.is_unbound = true;
+        self.unbound.insert(now, call.group(), id);
+    }
+
+    /// Ends the wait of a call for room, if it waits.
+    pub(crate) fn take_unbound(&mut self, id: u64) {
+        if let Some(call) = self.all.get_mut(&id).filter(|call| call.is_unbound) {
+            call.is_unbound = false;
+            self.unbound.remove(&call.group(), id);
+        }
+    }
+
+    pub(crate) fn is_unbound(&self, id: u64) -> bool {
+        self.get(id).is_some_and(|call| call.is_unbound)
+    }
+
+    /// Returns whether an older call waits for room at the same members.
+    pub(crate) fn has_unbound_before(&self, id: u64) -> bool {
+        if self.unbound.is_empty() {
+            return false;
+        }
+        let call = self.get(id).filter(|call| !call.options.runs_to_end);
+        call.and_then(|call| self.unbound.first_of(&call.group())).is_some_and(|first| first < id)
     }
 
     pub(crate) fn take_waiting(&mut self) -> BTreeSet<u64> {
@@ -309,6 +359,9 @@ impl CallTable {
     /// Ends a call, whose replies can still be read. Returns the requests without a response.
     pub(crate) fn end(&mut self, id: u64) -> Vec<(u32, SentRequest)> {
         let Some(call) = self.all.get_mut(&id) else { return Vec::new() };
+        if core::mem::take(&mut call.is_unbound) {
+            self.unbound.remove(&call.group(), id);
+        }
         call.has_ended = true;
         call.body = Bytes::new();
         self.deadlines.remove(&(call.deadline, id));
@@ -361,6 +414,7 @@ impl CallTable {
         peer: MemberId,
         to: Vec<MemberId>,
         relays: u8,
+        binding: Binding,
     ) -> u32 {
         loop {
             self.last_number = self.last_number.wrapping_add(1);
@@ -370,7 +424,8 @@ impl CallTable {
         }
         if let Some(call) = self.all.get_mut(&id).filter(|call| !call.has_ended) {
             let topic = call.topic.raw();
-            let request = SentRequest { call: id, topic, peer, to, sent: now, relays, waits_for: None };
+            let request =
+                SentRequest { call: id, topic, peer, to, sent: now, relays, binding, waits_for: None };
             self.requests.insert(self.last_number, request);
             call.open.push(self.last_number);
         } else {
@@ -385,7 +440,7 @@ impl CallTable {
 
     /// Adds a request to the backlog of a member. Returns its number.
     pub(crate) fn add_waiting(&mut self, now: Instant, id: u64, member: MemberId, error: CallError) -> u32 {
-        let number = self.add_request(now, id, member, alloc::vec![member], 0);
+        let number = self.add_request(now, id, member, alloc::vec![member], 0, Binding::Early);
         if let Some(request) = self.requests.get_mut(&number) {
             request.waits_for = Some(error);
         }

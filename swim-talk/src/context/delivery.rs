@@ -12,6 +12,7 @@ use crate::header::{Header, Payload, Received, SeqNo};
 use crate::inbox::{Audience, Incoming, Series, SubscribeOptions};
 use crate::links::Lane;
 use crate::stats::count;
+use crate::subscriptions::Usage;
 use crate::topic::{TopicId, TopicKey};
 
 /// Delay before a `Read` message that may be lost is repeated, doubled each time.
@@ -20,6 +21,8 @@ const RETRY: Duration = Duration::from_millis(100);
 const RETRIES_MAX: u32 = 7;
 /// Maximum number of `Read` messages that are repeated.
 const LATE_MAX: usize = 4_096;
+/// Time after the end of a subscription within which senders learn of it.
+const CLOSING_TIME: Duration = Duration::from_secs(10);
 
 impl Context {
     /// Opens an inbox, and publishes its topics.
@@ -49,10 +52,24 @@ impl Context {
         Ok(id)
     }
 
+    /// Removes an inbox, and returns its topics. Its messages count as read: their senders may share a window with the
+    /// next subscription.
+    pub(crate) fn close_inbox(&mut self, id: u64) -> (Vec<TopicId>, Usage) {
+        let unread = self.inboxes.get_mut(id).map(|inbox| inbox.unread_series()).unwrap_or_default();
+        let (topics, usage) = self.inboxes.close(id);
+        if usage.backpressure {
+            self.late_reads.closing_until = self.now + CLOSING_TIME;
+        }
+        for (from, topic, number) in unread {
+            self.send_read(from, topic, self.inboxes.read_up_to(from, topic).unwrap_or(number));
+        }
+        (topics, usage)
+    }
+
     pub(crate) fn on_tell(&mut self, received: Received) {
         let Some((series, number)) = Series::of(&received) else { return violated!("it is a `Tell`") };
         let topic = series.topic;
-        let inboxes = self.inboxes.subscribed_to(core::iter::once(topic).chain(received.parents()));
+        let inboxes = self.inboxes.receiving(core::iter::once(topic).chain(received.parents()));
         if inboxes.is_empty() {
             for _ in 0..=received.run.len() {
                 count(&mut self.stats.topics_unknown);
@@ -60,19 +77,33 @@ impl Context {
         }
         if let Some(earlier) = received.earlier(topic, self.node.local().epoch()) {
             let first = SeqNo { count: number.count.saturating_sub(earlier), ..number };
-            self.inboxes.start_series(&inboxes, series, first);
+            self.inboxes.start_series(&inboxes, series, &received.ids, first);
         }
+        if let Some(base) = received.base(topic, number) {
+            self.inboxes.skip_to(&inboxes, series, base);
+        }
+        let last = number.count + received.run.len() as u64;
         let schema = received.schema(topic);
         let Received { is_proven, ids, body, run, .. } = received;
         let message = Incoming { series, number, is_proven, parents: ids, schema, stamp: None, body, run };
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
+        // The sender may not know yet that its reader has unsubscribed.
+        if self.now < self.late_reads.closing_until
+            && series.to == Audience::Subscribers
+            && self.inboxes.read_up_to(series.from, topic).is_none()
+        {
+            self.send_read(series.from, topic, last);
+        }
     }
 
     /// Counts a series from the first message for this member.
     pub(crate) fn on_first_seq_no(&mut self, received: &Received, series: Series, first: SeqNo) {
-        let inboxes = self.inboxes.subscribed_to(core::iter::once(series.topic).chain(received.parents()));
-        self.inboxes.start_series(&inboxes, series, first);
+        let inboxes = self.inboxes.receiving(core::iter::once(series.topic).chain(received.parents()));
+        self.inboxes.start_series(&inboxes, series, &received.ids, first);
+        if let Some(base) = received.base(series.topic, first) {
+            self.inboxes.skip_to(&inboxes, series, base);
+        }
         self.inboxes.recycle(inboxes);
     }
 
@@ -119,6 +150,8 @@ impl Context {
 pub(super) struct LateReads {
     all: BTreeMap<(MemberId, TopicKey), LateRead>,
     next: Option<Instant>,
+    /// Time until which messages without a reader are reported as read, after an inbox with backpressure was closed.
+    closing_until: Instant,
 }
 
 #[derive(Clone, Copy)]
@@ -132,8 +165,8 @@ impl Context {
     /// Sends the `Read` messages that are due after an inbox was read.
     pub(crate) fn report_due_reads(&mut self, inbox: u64) {
         if self.inboxes.get_mut(inbox).is_some_and(|inbox| inbox.has_due_reads(self.now)) {
-            for (from, topic) in self.inboxes.take_due_reads(inbox, self.now) {
-                self.report_read(from, topic);
+            for (from, topic, number) in self.inboxes.take_due_reads(inbox, self.now) {
+                self.send_read(from, topic, self.inboxes.read_up_to(from, topic).unwrap_or(number));
             }
         }
     }
@@ -150,7 +183,7 @@ impl Context {
         let sent = self.send(to, Lane::Quick, read);
         // Without a link, the dial may fail, and a relay may not know the sender.
         let is_certain = sent.is_ok() && (to == self.id || self.links.has_link(to, Lane::Quick));
-        let LateReads { all, next } = &mut self.late_reads;
+        let LateReads { all, next, .. } = &mut self.late_reads;
         if is_certain {
             // The check avoids a search for each message.
             if !all.is_empty() {

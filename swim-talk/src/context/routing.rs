@@ -20,6 +20,7 @@ use crate::header::{Cargo, HOPS_MAX, Header, Payload};
 use crate::links::{Lane, QueueError};
 use crate::owners::mix;
 use crate::stats::count;
+use crate::topic::TopicKey;
 
 /// Time for which a relay is used before the member is dialled again.
 const RELAY_TIME: Duration = Duration::from_secs(60);
@@ -82,8 +83,8 @@ impl Context {
     }
 
     /// Returns whether a message of this size, in bytes, can be queued for a member.
-    pub(crate) fn has_room(&self, to: MemberId, lane: Lane, size: usize) -> bool {
-        to == self.id || self.links.lanes.has_room((self.relay_to(to, lane).unwrap_or(to), lane), size)
+    pub(crate) fn has_room(&self, to: MemberId, lane: Lane, topic: TopicKey, size: usize) -> bool {
+        to == self.id || self.links.lanes.has_room((self.relay_to(to, lane).unwrap_or(to), lane), topic, size)
     }
 
     /// Raises the limits of the queues for so many copies of a message, so that either all of them fit or none. Reset

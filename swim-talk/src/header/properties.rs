@@ -73,6 +73,9 @@ fn header(rng: &mut Rng) -> Header {
         Header::SchemaMismatch { topic },
         Header::FirstSeqNo { topic, number: seq_no(rng), reader_epoch: medium, is_unicast: flag, ids },
         Header::Offers { is_response: flag },
+        Header::Returned { call },
+        Header::Slots { topic, free: before, total: !before },
+        Header::Decline { topic },
     ];
     headers[rng.index(headers.len())]
 }

@@ -7,18 +7,21 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
 use crate::header::{Header, Received, SeqNo};
-use crate::inbox::queue::InboxQueue;
+use crate::inbox::queue::{InboxQueue, Read};
 use crate::message::{Run, Stamp};
 use crate::schema::{Schema, SchemaHash};
 use crate::subscriptions::Usage;
 use crate::topic::{TopicId, TopicKey};
 
+mod progress;
 mod queue;
 
 pub(crate) use self::queue::{READ_INTERVAL, WINDOW};
 
 /// Number of messages after which no more are taken from an inbox at once.
 const BATCH_MAX: usize = 64;
+/// Number of senders with unreported reads at which all are reported, so that departed ones are forgotten.
+const UNREPORTED_MAX: usize = 4_096;
 
 /// Options of an inbox: one queue, in order of arrival, for any number of topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,7 @@ pub struct SubscribeOptions {
     coalesce: bool,
     replay: bool,
     serves: bool,
+    runs_messages: bool,
 }
 
 /// Policy for messages that exceed the limits of an inbox. Requests are always rejected with `Busy`.
@@ -43,7 +47,7 @@ pub enum WhenFull {
     /// Drops the new message.
     DropNewest,
     /// Applies backpressure: publishers wait until there is room. If the inbox is not read for 10 s, they skip it. It
-    /// then holds 1 MiB for each sender and topic, instead of the limits of [`SubscribeOptions`].
+    /// then holds 1 MiB for each sender and subscribed topic, instead of the limits of [`SubscribeOptions`].
     Wait,
 }
 
@@ -58,6 +62,7 @@ impl Default for SubscribeOptions {
             coalesce: false,
             replay: false,
             serves: true,
+            runs_messages: false,
         }
     }
 }
@@ -117,6 +122,13 @@ impl SubscribeOptions {
         Self { serves: false, ..self }
     }
 
+    /// Delivers each message as a request whose response is dropped, unless another inbox subscribes to it. For an inbox
+    /// whose program reads only requests.
+    #[must_use]
+    pub fn messages_as_requests(self) -> Self {
+        Self { runs_messages: true, ..self }
+    }
+
     fn has_backpressure(self) -> bool {
         self.when_full == WhenFull::Wait
     }
@@ -139,6 +151,16 @@ pub(crate) struct Inboxes {
     by_topic: BTreeMap<TopicKey, Vec<u64>>,
     /// Reused by [`Inboxes::subscribed_to`], so that a received message needs no allocation.
     buffer: Vec<u64>,
+    /// For each sender, over all inboxes and topics: it may have one window for many of them.
+    unreported: BTreeMap<MemberId, Unreported>,
+}
+
+/// Messages that were read since the last `Read` messages to their sender.
+#[derive(Default)]
+struct Unreported {
+    bytes: u64,
+    /// Number of the last one on each topic.
+    topics: BTreeMap<TopicKey, u64>,
 }
 
 /// The messages of one sender on one topic to the same receivers. They are numbered, so that gaps show.
@@ -256,6 +278,19 @@ impl Inboxes {
         inboxes
     }
 
+    /// Like [`subscribed_to`](Self::subscribed_to), for a message that is not a broadcast. It runs as a request at most
+    /// once, and only if no other inbox receives it.
+    pub(crate) fn receiving(&mut self, topics: impl Iterator<Item = TopicKey> + Clone) -> Vec<u64> {
+        let mut inboxes = self.subscribed_to(topics.clone());
+        if inboxes.len() > 1 {
+            inboxes.retain(|id| self.all.get(id).is_some_and(|inbox| !inbox.runs_messages()));
+            if inboxes.is_empty() {
+                inboxes.extend(self.serving(topics));
+            }
+        }
+        inboxes
+    }
+
     pub(crate) fn recycle(&mut self, mut inboxes: Vec<u64>) {
         inboxes.clear();
         self.buffer = inboxes;
@@ -263,18 +298,29 @@ impl Inboxes {
 
     /// Starts a series at the first message that was sent to this member. An inbox without the series starts at the
     /// position of the others.
-    pub(crate) fn start_series(&mut self, inboxes: &[u64], series: Series, first: SeqNo) {
+    pub(crate) fn start_series(&mut self, inboxes: &[u64], series: Series, parents: &[u8], first: SeqNo) {
         let progress = inboxes.iter().filter_map(|inbox| self.all.get(inbox)?.progress.get(&series));
         let received =
             progress.map(|progress| progress.received).filter(|received| received.epoch == first.epoch);
         let received = received.map(|received| received.count).max().unwrap_or(0);
         let start = SeqNo { count: received.max(first.count.saturating_sub(1)), ..first };
         for inbox in inboxes {
-            if let Some(progress) = self.all.get_mut(inbox).map(|inbox| inbox.progress_of(series, start))
+            if let Some(progress) =
+                self.all.get_mut(inbox).map(|inbox| inbox.progress_of(series, parents, start))
                 && progress.received.epoch != start.epoch
                 && start.follows(progress.received)
             {
                 progress.start = start;
+            }
+        }
+    }
+
+    /// Records that a sender has not used the numbers of a series between the last one that was received and `base`.
+    pub(crate) fn skip_to(&mut self, inboxes: &[u64], series: Series, base: SeqNo) {
+        for inbox in inboxes {
+            if let Some(progress) = self.all.get_mut(inbox).and_then(|inbox| inbox.progress.get_mut(&series))
+            {
+                progress.skip_to(base);
             }
         }
     }
@@ -285,13 +331,14 @@ impl Inboxes {
         progress.any(|progress| number.follows(progress.received))
     }
 
-    /// Counts messages before `number` as lost if it is the first one of its series in an inbox.
-    pub(crate) fn start_after_loss(&mut self, inboxes: &[u64], series: Series, number: SeqNo, lost: u64) {
+    /// Counts messages before this one as lost if it is the first one of its series in an inbox.
+    pub(crate) fn start_after_loss(&mut self, inboxes: &[u64], message: &Incoming, lost: u64) {
+        let Incoming { series, number, ref parents, .. } = *message;
         let count = number.count.saturating_sub(1);
         let start = SeqNo { count: count - lost.min(count), ..number };
         for inbox in inboxes {
             if let Some(inbox) = self.all.get_mut(inbox) {
-                inbox.progress_of(series, start);
+                inbox.progress_of(series, parents, start);
             }
         }
     }
@@ -312,22 +359,38 @@ impl Inboxes {
 
     /// Returns the topics on which a sender may wait for this member.
     pub(crate) fn topics_read_from(&self, from: MemberId) -> BTreeSet<TopicKey> {
-        let series = self.with_backpressure().flat_map(|inbox| inbox.progress.keys());
+        let series = self.with_backpressure().flat_map(InboxQueue::recent_series);
         let published = series.filter(|series| series.from == from && series.to == Audience::Subscribers);
         published.map(|series| series.topic).collect()
     }
 
-    /// Returns the senders and topics for which a `Read` message is due, after an inbox was read.
-    pub(crate) fn take_due_reads(&mut self, id: u64, now: Instant) -> Vec<(MemberId, TopicKey)> {
+    /// Returns the `Read` messages that are due after an inbox was read: sender, topic, and the last number read there.
+    pub(crate) fn take_due_reads(&mut self, id: u64, now: Instant) -> Vec<(MemberId, TopicKey, u64)> {
         let Some(inbox) = self.all.get_mut(&id) else {
             violated!("only an open inbox has due reads");
             return Vec::new();
         };
-        let mut due = core::mem::take(&mut inbox.due_reads);
+        let mut due = Vec::new();
+        let mut report = |from, unreported: Unreported| {
+            due.extend(unreported.topics.into_iter().map(|(topic, number)| (from, topic, number)));
+        };
+        for Read { from, topic, number, bytes } in inbox.reads.drain(..) {
+            let unreported = self.unreported.entry(from).or_default();
+            unreported.bytes += bytes;
+            unreported.topics.insert(topic, number);
+            if unreported.bytes >= WINDOW / 2 {
+                report(from, self.unreported.remove(&from).unwrap_or_default());
+            }
+        }
+        if self.unreported.len() >= UNREPORTED_MAX {
+            for (from, unreported) in core::mem::take(&mut self.unreported) {
+                report(from, unreported);
+            }
+        }
         for (from, topic, number) in inbox.take_periodic_reads(now) {
             // Not if another inbox is behind this one: the sender waits for that one, which may not be read at all.
             if self.read_up_to(from, topic) == Some(number) {
-                due.push((from, topic));
+                due.push((from, topic, number));
             }
         }
         due

@@ -6,23 +6,26 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId};
 
+use super::progress::Progress;
 use super::{Audience, Incoming, Series, SubscribeOptions, WhenFull};
 use crate::header::{SeqNo, decode_topics};
 use crate::message::{Delivery, Message, Run};
 use crate::names;
-use crate::requests::Requests;
+use crate::requests::{PER_MEMBER_MAX, Requests};
 use crate::stats::{TalkStats, count};
 use crate::topic::{TopicId, TopicKey};
 
-/// Maximum number of unread bytes of each sender and topic, for an inbox with backpressure.
+/// Maximum number of unread bytes of each sender and subscribed topic, for an inbox with backpressure.
 pub(crate) const WINDOW: u64 = 1 << 20;
 /// Maximum interval between two `Read` messages to a sender that may wait. They show that the inbox is being read, even
 /// if messages of other senders come first.
 pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of bytes that a message counts besides its body.
 const ITEM_OVERHEAD: usize = 64;
-/// Maximum number of series that an inbox tracks.
-const SERIES_MAX: usize = 16_384;
+/// Maximum number of series that an inbox tracks. The half that it keeps then is as many as a sender has.
+const SERIES_MAX: usize = 131_072;
+/// Number of the latest items of an inbox for which a sender may wait: a window of empty messages.
+const RECENT_MAX: u64 = WINDOW / ITEM_OVERHEAD as u64;
 
 pub(crate) struct InboxQueue {
     pub(super) options: SubscribeOptions,
@@ -37,31 +40,30 @@ pub(crate) struct InboxQueue {
     bytes: usize,
     /// Callers of the active requests.
     active: Vec<MemberId>,
+    /// Number of slots that are kept for requests on their way.
+    kept: usize,
+    /// Time at which the last request became active.
+    last_start: Instant,
     /// Number of items received. Orders messages and requests.
     last_order: u64,
     pub(super) progress: BTreeMap<Series, Progress>,
     /// Series whose last message was lost, so that no later one shows the gap.
     with_trailing_gap: BTreeSet<Series>,
-    /// Senders and topics for which a `Read` message is due.
-    pub(super) due_reads: Vec<(MemberId, TopicKey)>,
+    /// Lost messages of series that are no longer tracked, by sender and subscribed topic.
+    untracked_losses: BTreeMap<(MemberId, TopicKey), u64>,
+    pub(super) reads: Vec<Read>,
     last_periodic_reads: Instant,
     /// Set after the program has found the inbox empty: the next item must wake it.
     is_awaited: bool,
 }
 
-/// The progress of one series in an inbox.
-pub(super) struct Progress {
-    /// The last message that was delivered, or reported as missed.
-    pub(super) read: SeqNo,
-    /// The last message that was received.
-    pub(super) received: SeqNo,
-    /// The message before the first one for this member, in the latest epoch of the sender for which that is known.
-    pub(super) start: SeqNo,
-    /// `start` and `received` of the sender's previous epoch, until the losses at its end are reported.
-    ended: Option<(SeqNo, SeqNo)>,
-    unread_bytes: u64,
-    /// Bytes read since the last `Read` message.
-    unreported_bytes: u64,
+/// Messages of a sender that may wait were read, up to this number.
+pub(super) struct Read {
+    pub(super) from: MemberId,
+    pub(super) topic: TopicKey,
+    pub(super) number: u64,
+    /// Their size; a whole window if the sender must be told at once.
+    pub(super) bytes: u64,
 }
 
 struct Item {
@@ -72,34 +74,6 @@ struct Item {
 /// Returns the number of bytes that a message and its run count.
 fn size(message: &Incoming) -> usize {
     (1 + message.run.len()) * ITEM_OVERHEAD + message.body.len() + message.run.total_len()
-}
-
-impl Progress {
-    /// Returns the number of messages between the last one that was read and this one.
-    fn missed_before(&self, count: u64) -> u64 {
-        count.saturating_sub(self.read.count + 1)
-    }
-
-    /// Returns the number of messages that were lost at the end of an epoch of the sender before that of `next`, once.
-    fn take_missed_at_end(&mut self, next: SeqNo) -> u64 {
-        let is_before_next = |last: SeqNo| last.epoch != next.epoch && next.follows(last);
-        match self.ended.take_if(|(_, last)| is_before_next(*last)) {
-            Some((_, last)) if last.epoch == self.read.epoch => last.count.saturating_sub(self.read.count),
-            // No message of that epoch was read.
-            Some((start, last)) if last.epoch == start.epoch && last.follows(self.read) => {
-                last.count.saturating_sub(start.count)
-            }
-            _ => 0,
-        }
-    }
-
-    /// Continues with the first message of another epoch of the sender. Messages before it were only missed if they
-    /// were for this member, so without a known start, there are none.
-    fn start_epoch(&mut self, first: SeqNo) {
-        let count = first.count.saturating_sub(1);
-        let has_start = self.start.epoch == first.epoch;
-        self.read = SeqNo { count: if has_start { self.start.count.min(count) } else { count }, ..first };
-    }
 }
 
 /// Input.
@@ -114,10 +88,13 @@ impl InboxQueue {
             cancelled: 0,
             bytes: 0,
             active: Vec::new(),
+            kept: 0,
+            last_start: Instant::ZERO,
             last_order: 0,
             progress: BTreeMap::new(),
             with_trailing_gap: BTreeSet::new(),
-            due_reads: Vec::new(),
+            untracked_losses: BTreeMap::new(),
+            reads: Vec::new(),
             last_periodic_reads: Instant::ZERO,
             is_awaited: false,
         }
@@ -134,7 +111,7 @@ impl InboxQueue {
         }
         let (series, number, size) = (message.series, message.number, size(&message));
         let is_numbered = number.count > 0;
-        if is_numbered && !self.record_seq_nos(series, number, message.run.len() as u64) {
+        if is_numbered && !self.record_seq_nos(series, &message.parents, number, message.run.len() as u64) {
             return false;
         }
         self.last_order += 1;
@@ -201,9 +178,10 @@ impl InboxQueue {
 
     /// Records that a message was received, and `more` after it. Returns `false` if a later one came before it: then it
     /// counts as missed.
-    fn record_seq_nos(&mut self, series: Series, number: SeqNo, more: u64) -> bool {
-        let previous = SeqNo { count: number.count - 1, ..number };
-        let progress = self.progress_of(series, previous);
+    fn record_seq_nos(&mut self, series: Series, parents: &[u8], number: SeqNo, more: u64) -> bool {
+        let (previous, order) = (SeqNo { count: number.count - 1, ..number }, self.last_order);
+        let progress = self.progress_of(series, parents, previous);
+        progress.order = order;
         let follows = number.follows(progress.received);
         if follows {
             if progress.received.epoch != number.epoch {
@@ -219,23 +197,40 @@ impl InboxQueue {
     }
 
     /// Returns the progress of a series. A new one starts after `start`.
-    pub(super) fn progress_of(&mut self, series: Series, start: SeqNo) -> &mut Progress {
+    pub(super) fn progress_of(&mut self, series: Series, parents: &[u8], start: SeqNo) -> &mut Progress {
         if self.progress.len() >= SERIES_MAX && !self.progress.contains_key(&series) {
-            self.progress.clear();
-            self.with_trailing_gap.clear();
+            self.evict_series();
         }
-        // Half a window, so that the first message read is reported: the sender may still wait for messages that an
-        // earlier epoch of this member has not read.
-        let unreported_bytes = WINDOW / 2;
-        let new =
-            Progress { read: start, received: start, start, ended: None, unread_bytes: 0, unreported_bytes };
-        self.progress.entry(series).or_insert(new)
+        self.progress.entry(series).or_insert_with(|| {
+            let is_subscribed = |parent: &TopicKey| self.topics.iter().any(|topic| topic.raw() == *parent);
+            let subscribed = decode_topics(parents).find(is_subscribed).unwrap_or(series.topic);
+            Progress::new(start, subscribed, self.last_order)
+        })
+    }
+
+    /// Forgets the older half of the series. Their losses are reported under the subscribed topic.
+    fn evict_series(&mut self) {
+        let mut by_age: Vec<(u64, Series)> =
+            self.progress.iter().map(|(&series, it)| (it.order, series)).collect();
+        by_age.sort_unstable();
+        for (_, series) in by_age.into_iter().take(SERIES_MAX / 2) {
+            if let Some(mut progress) = self.progress.remove(&series)
+                && self.with_trailing_gap.remove(&series)
+                && self.untracked_losses.len() < SERIES_MAX
+            {
+                let lost = self.untracked_losses.entry((series.from, progress.subscribed)).or_default();
+                *lost = lost.saturating_add(progress.take_missed());
+            }
+        }
     }
 
     /// Records the last number that a sender has used. Returns whether to wake the program, because messages are
     /// missing.
     pub(crate) fn on_last_seq_no(&mut self, series: Series, last: SeqNo) -> bool {
-        if last.count == 0 || !self.progress.contains_key(&series) || !self.record_seq_nos(series, last, 0) {
+        if last.count == 0
+            || !self.progress.contains_key(&series)
+            || !self.record_seq_nos(series, &[], last, 0)
+        {
             return false;
         }
         self.with_trailing_gap.insert(series);
@@ -244,13 +239,17 @@ impl InboxQueue {
 
     /// Queues a request with a body of this length. Returns whether to wake the program, or `None` if the inbox is
     /// full.
-    pub(crate) fn push_request(&mut self, id: u64, len: usize) -> Option<bool> {
+    pub(crate) fn push_request(&mut self, id: u64, len: usize, is_first: bool) -> Option<bool> {
         if !self.has_room(len) {
             return None;
         }
         self.last_order += 1;
         self.bytes += ITEM_OVERHEAD + len;
-        self.requests.push_back((self.last_order, id));
+        if is_first {
+            self.requests.push_front((0, id));
+        } else {
+            self.requests.push_back((self.last_order, id));
+        }
         Some(core::mem::take(&mut self.is_awaited))
     }
 
@@ -279,13 +278,86 @@ impl InboxQueue {
         if let Some(at) = self.active.iter().position(|&member| member == from) {
             self.active.swap_remove(at);
         }
-        !self.requests.is_empty() && core::mem::take(&mut self.is_awaited)
+        self.has_work() && core::mem::take(&mut self.is_awaited)
+    }
+}
+
+/// Slots: each active request takes one.
+impl InboxQueue {
+    /// Returns the number of requests of one member that can be active at a time.
+    pub(crate) fn slots_per_member(&self) -> u16 {
+        let slots = if self.options.one_per_member { 1 } else { self.options.max_active };
+        u16::try_from(slots).unwrap_or(u16::MAX).min(PER_MEMBER_MAX)
+    }
+
+    /// Returns the number of slots that no request has or waits for.
+    pub(crate) fn free_slots(&self) -> usize {
+        // With one request of each member at a time, those that are queued may not be able to start.
+        let queued = if self.options.one_per_member { 0 } else { self.requests.len() - self.cancelled };
+        self.options.max_active.saturating_sub(self.active.len() + queued)
+    }
+
+    /// Returns whether another request can become active.
+    pub(crate) fn can_start(&self) -> bool {
+        self.active.len() + self.kept < self.options.max_active
+    }
+
+    /// Returns whether a request of this member need not wait for another one of it.
+    pub(crate) fn may_start(&self, member: MemberId) -> bool {
+        !self.options.one_per_member || !self.active.contains(&member)
+    }
+
+    pub(crate) fn has_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    /// Returns whether all slots have been taken by the same requests since this time.
+    pub(crate) fn is_full_since(&self, time: Instant) -> bool {
+        self.active.len() >= self.options.max_active && self.last_start < time
+    }
+
+    pub(crate) fn last_start(&self) -> Instant {
+        self.last_start
+    }
+
+    /// Returns whether the program has found nothing to read, and was not woken since.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    pub(crate) fn runs_messages(&self) -> bool {
+        self.options.runs_messages
+    }
+
+    /// Sets the number of slots that no queued request may take. Returns whether to wake the program.
+    pub(crate) fn keep_slots(&mut self, kept: usize) -> bool {
+        let frees = kept < core::mem::replace(&mut self.kept, kept);
+        frees && self.has_work() && core::mem::take(&mut self.is_awaited)
+    }
+
+    pub(crate) fn on_started(&mut self, now: Instant, from: MemberId) {
+        self.active.push(from);
+        self.last_start = now;
+    }
+
+    /// Returns the id of the first queued request.
+    pub(crate) fn first_request(&self, requests: &Requests) -> Option<u64> {
+        self.requests.iter().map(|&(_, id)| id).find(|&id| requests.contains(id))
+    }
+
+    /// Returns whether an item waits for a slot.
+    fn has_work(&self) -> bool {
+        !self.requests.is_empty() || (self.options.runs_messages && !self.messages.is_empty())
     }
 }
 
 /// Output.
 impl InboxQueue {
-    pub(crate) fn next(&mut self, requests: &mut Requests) -> Option<Delivery> {
+    pub(crate) fn next(&mut self, now: Instant, requests: &mut Requests) -> Option<Delivery> {
+        if self.options.runs_messages && !self.can_start() {
+            self.is_awaited = true;
+            return None;
+        }
         let request = self.next_request(requests);
         let message = self.messages.front().map(|item| item.order);
         match (request, message) {
@@ -293,7 +365,7 @@ impl InboxQueue {
                 let (_, id) = self.requests.remove(at)?;
                 let message = requests.start(id)?;
                 self.bytes -= ITEM_OVERHEAD + message.body().len();
-                self.active.push(message.from());
+                self.on_started(now, message.from());
                 Some(Delivery::Message(message))
             }
             (_, Some(_)) => self.next_message(false).map(|(delivery, _)| delivery),
@@ -307,7 +379,7 @@ impl InboxQueue {
 
     /// Returns position and order of the first request that may become active.
     fn next_request(&mut self, requests: &Requests) -> Option<(usize, u64)> {
-        if self.active.len() >= self.options.max_active {
+        if !self.can_start() {
             return None;
         }
         while self.requests.front().is_some_and(|&(_, request)| !requests.contains(request)) {
@@ -316,8 +388,7 @@ impl InboxQueue {
         }
         let may_start = |&&(_, request): &&(u64, u64)| {
             match requests.get(request) {
-                Some(request) if self.options.one_per_member => !self.active.contains(&request.from),
-                Some(_) => true,
+                Some(request) => self.may_start(request.from),
                 // It was cancelled.
                 None => false,
             }
@@ -332,11 +403,7 @@ impl InboxQueue {
         let Incoming { series, schema, run, .. } = &self.messages.front()?.message;
         let is_same_kind = series.topic == last.topic.raw() && *schema == last.schema;
         // Requests may have arrived before it.
-        if is_same_kind && run.len() < max && self.requests.is_empty() {
-            self.next_message(true)
-        } else {
-            None
-        }
+        if is_same_kind && run.len() < max && !self.has_work() { self.next_message(true) } else { None }
     }
 
     /// Returns the next message, or first the number of those missing before it.
@@ -347,31 +414,35 @@ impl InboxQueue {
             true => (message.run.len() as u64, size(message) as u64),
             false => (0, (ITEM_OVERHEAD + message.body.len()) as u64),
         };
+        // The first message is reported at once: the sender may still wait for messages that an earlier epoch of this
+        // member has not read.
+        let mut reported = WINDOW;
         if number.count > 0
             && let Some(progress) = self.progress.get_mut(&series)
         {
+            let subscribed = progress.subscribed;
             if number.epoch != progress.read.epoch {
                 let count = progress.take_missed_at_end(number);
                 if count > 0 {
-                    return Some((missed(series, count), Run::default()));
+                    return Some((missed(series, subscribed, count), Run::default()));
                 }
                 progress.start_epoch(number);
             }
             let count = progress.missed_before(number.count);
             if count > 0 {
                 progress.read.count = number.count - 1;
-                self.schedule_read(series);
-                return Some((missed(series, count), Run::default()));
+                // That also ends the sender's wait for the lost messages.
+                self.record_read(series, number.count - 1, WINDOW);
+                return Some((missed(series, subscribed, count), Run::default()));
             }
             progress.read = SeqNo { count: number.count + more, ..number };
-            if self.options.has_backpressure() {
-                progress.unread_bytes = progress.unread_bytes.saturating_sub(size);
-                progress.unreported_bytes += size;
-                if progress.unreported_bytes >= WINDOW / 2 {
-                    progress.unreported_bytes = 0;
-                    self.schedule_read(series);
-                }
+            progress.unread_bytes = progress.unread_bytes.saturating_sub(size);
+            if core::mem::replace(&mut progress.is_reported, true) {
+                reported = size;
             }
+        }
+        if number.count > 0 {
+            self.record_read(series, number.count + more, reported);
         }
         let Incoming { is_proven, parents, schema, stamp, body, run, .. } = self.pop_message(with_run)?;
         let topic = TopicId::received(series.topic, decode_topics(&parents));
@@ -391,28 +462,33 @@ impl InboxQueue {
 
     /// Returns the number of messages missing at the end of a series.
     fn next_trailing_gap(&mut self) -> Option<Delivery> {
+        while let Some(((from, topic), count)) = self.untracked_losses.pop_first() {
+            if count > 0 {
+                return Some(Delivery::Missed { from, topic: TopicId::from_raw(topic), count });
+            }
+        }
         while let Some(series) = self.with_trailing_gap.pop_first() {
             let Some(progress) = self.progress.get_mut(&series) else { continue };
-            let received = progress.received;
-            let mut count = 0;
-            if received.epoch != progress.read.epoch {
-                count = progress.take_missed_at_end(received);
-                progress.start_epoch(SeqNo { count: received.count + 1, ..received });
-            }
-            count += progress.missed_before(received.count + 1);
-            progress.read = received;
-            self.schedule_read(series);
+            let (count, subscribed, last) =
+                (progress.take_missed(), progress.subscribed, progress.read.count);
+            self.record_read(series, last, WINDOW);
             if count > 0 {
-                return Some(missed(series, count));
+                return Some(missed(series, subscribed, count));
             }
         }
         None
     }
 
-    /// Schedules a `Read` message. It also ends the sender's wait for messages that were lost.
-    fn schedule_read(&mut self, series: Series) {
-        if self.options.has_backpressure() && series.to == Audience::Subscribers {
-            self.due_reads.push((series.from, series.topic));
+    fn record_read(&mut self, Series { from, topic, to }: Series, number: u64, bytes: u64) {
+        if !self.options.has_backpressure() || to != Audience::Subscribers {
+            return;
+        }
+        match self.reads.last_mut() {
+            Some(last) if (last.from, last.topic) == (from, topic) => {
+                last.number = number;
+                last.bytes += bytes;
+            }
+            _ => self.reads.push(Read { from, topic, number, bytes }),
         }
     }
 
@@ -422,28 +498,48 @@ impl InboxQueue {
     }
 
     pub(crate) fn has_due_reads(&self, now: Instant) -> bool {
-        self.options.has_backpressure() && (!self.due_reads.is_empty() || self.are_periodic_reads_due(now))
+        self.options.has_backpressure() && (!self.reads.is_empty() || self.are_periodic_reads_due(now))
     }
 
     fn are_periodic_reads_due(&self, now: Instant) -> bool {
         now.since(self.last_periodic_reads) >= READ_INTERVAL
     }
 
-    /// Returns the last message read of each series whose sender may be waiting, once every [`READ_INTERVAL`].
+    /// Returns the last message read of one series in each window with unread messages, once every [`READ_INTERVAL`].
     pub(super) fn take_periodic_reads(&mut self, now: Instant) -> Vec<(MemberId, TopicKey, u64)> {
         if !self.options.has_backpressure() || !self.are_periodic_reads_due(now) {
             return Vec::new();
         }
         self.last_periodic_reads = now;
-        let may_wait = |(series, progress): &(&Series, &Progress)| {
-            series.to == Audience::Subscribers
-                && progress.unread_bytes + progress.unreported_bytes >= WINDOW / 2
-        };
-        let waiting = self.progress.iter().filter(may_wait);
-        waiting.map(|(series, progress)| (series.from, series.topic, progress.read.count)).collect()
+        let mut windows = BTreeMap::new();
+        for (series, progress) in self.unread() {
+            let read = (series.from, series.topic, progress.read.count);
+            windows.entry((series.from, progress.subscribed)).or_insert(read);
+        }
+        windows.into_values().collect()
+    }
+
+    /// Returns the sender, the topic and the last number of each series whose sender may wait until it is read.
+    pub(crate) fn unread_series(&self) -> Vec<(MemberId, TopicKey, u64)> {
+        self.unread().map(|(series, progress)| (series.from, series.topic, progress.received.count)).collect()
+    }
+
+    fn unread(&self) -> impl Iterator<Item = (&Series, &Progress)> {
+        self.progress.iter().filter(|(series, it)| series.to == Audience::Subscribers && it.unread_bytes > 0)
+    }
+
+    /// Returns the series whose last `Read` message may still matter.
+    pub(super) fn recent_series(&self) -> impl Iterator<Item = &Series> {
+        // Only with a topic for each message are there too many to report them all.
+        let is_short = self.progress.len() as u64 <= RECENT_MAX;
+        let recent =
+            self.progress.iter().filter(move |(_, it)| is_short || it.order + RECENT_MAX >= self.last_order);
+        recent.map(|(series, _)| series)
     }
 }
 
-fn missed(series: Series, count: u64) -> Delivery {
-    Delivery::Missed { from: series.from, topic: TopicId::from_raw(series.topic), count }
+/// Reports lost messages. Their topic [is under](TopicId::is_under) the subscribed one.
+fn missed(series: Series, subscribed: TopicKey, count: u64) -> Delivery {
+    let parent = Some(subscribed).filter(|&parent| parent != series.topic);
+    Delivery::Missed { from: series.from, topic: TopicId::received(series.topic, parent.into_iter()), count }
 }

@@ -6,7 +6,7 @@ use swim_core::{Epoch, Instant, MemberId, StreamId};
 
 use super::dial::{DialInput, DialState};
 use super::in_flight::Tally;
-use super::queue::{Lane, LaneKey};
+use super::lanes::{Lane, LaneKey};
 use super::send::{Announce, Command, WriteState};
 use super::state::{DELIVERED_AFTER, Ending, Input, Loss};
 use super::transport::{Transport, Wire};
@@ -32,8 +32,11 @@ impl<T: Transport> Links<T> {
         if !link.state.can_carry() {
             return;
         }
-        let is_needed =
-            link.write != WriteState::Idle || self.stalls_at(cx, stream).is_some() || owes(link.wire.peer());
+        let is_needed = link.write != WriteState::Idle
+            || self.stalls_at(cx, stream).is_some()
+            || self.awaits_grant(stream)
+            || link.incomplete.awaits_grant()
+            || owes(link.wire.peer());
         let since = if is_needed { cx.now } else { link.times.used };
         let due = since + cx.config.link_idle;
         if due <= cx.now {
@@ -67,7 +70,7 @@ impl<T: Transport> Links<T> {
     /// Moves the messages of a lane from a link that takes no more of them to another one.
     pub(super) fn move_lane(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, key: LaneKey) {
         if self.lanes.carrier(key) == Some(stream) {
-            self.lanes.restart_partial(key);
+            self.lanes.restart_partials(key);
             self.detach(stream, key);
             if self.lanes.carrier(key).is_some() {
                 self.on_new_carrier(cx.now, key);
@@ -152,11 +155,14 @@ impl<T: Transport> Links<T> {
         };
         // Rule "arrived means confirmed".
         self.lose_unconfirmed(cx.now, &mut link);
-        if link.reassembly.len() > 0 {
+        if link.incomplete.len() > 0 {
             count(&mut cx.stats.messages_cut);
         }
         self.deadlines.retain(|(_, deadline)| deadline.stream() != Some(stream));
-        self.incomplete -= link.reassembly.len();
+        self.incomplete -= link.incomplete.len();
+        if link.incomplete.count_long() > 0 {
+            self.grant_waiting(cx);
+        }
         self.detach(stream, link.lane_key());
     }
 }
@@ -178,7 +184,8 @@ impl<T: Transport> Links<T> {
                 count(&mut cx.stats.links_broken);
                 self.events.push_back(LinkEvent::Broken(key.0));
                 // Rule "at most once": a request that was partly sent is reported as lost, so it must not be sent again.
-                if let Some(cargo) = self.lanes.drop_partial(key) {
+                for cargo in self.lanes.drop_partials(key) {
+                    self.schedule_lane(key);
                     count(&mut cx.stats.messages_lost);
                     self.lose(key.0, Tally::of(cargo, 1));
                 }

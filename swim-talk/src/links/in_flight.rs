@@ -16,7 +16,8 @@ use core::mem;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId, StreamId};
 
-use super::queue::{Lane, Queued};
+use super::lanes::Lane;
+use super::queue::Queued;
 use super::receipts::Outbound;
 use super::state::{DELIVERED_AFTER, LinkState};
 use super::transport::{Transport, Wire};
@@ -150,16 +151,16 @@ impl<W: Wire> Link<W> {
     }
 }
 
-/// Returns whether the first of these messages that a flush waits for was queued by `last`.
+/// Returns whether one of these messages that a flush waits for was queued by `last`.
 fn starts_by<'a>(mut messages: impl Iterator<Item = &'a Queued>, last: Ticket) -> bool {
-    messages.find(|queued| queued.cargo() != Cargo::Control).is_some_and(|queued| queued.ticket <= last)
+    messages.any(|queued| queued.ticket <= last && queued.cargo() != Cargo::Control)
 }
 
 impl<T: Transport> Links<T> {
     /// Returns the members with a message in flight that was queued by `last`, some of them more than once.
     pub(crate) fn awaited(&self, last: Ticket) -> impl Iterator<Item = MemberId> {
         let written = self.links.values().filter(move |link| link.has_unconfirmed(last));
-        let queued = self.lanes.iter().filter(move |(_, lane)| starts_by(lane.messages().iter(), last));
+        let queued = self.lanes.iter().filter(move |(_, lane)| starts_by(lane.queue.messages(), last));
         written.map(|link| link.wire.peer()).chain(queued.map(|((member, _), _)| member))
     }
 
@@ -168,7 +169,17 @@ impl<T: Transport> Links<T> {
         let mut links = self.links.values().filter(|link| link.lane == Lane::Bulk);
         let mut lanes = self.lanes.iter().filter(|((_, lane), _)| *lane == Lane::Bulk);
         links.any(|link| starts_by(link.unconfirmed().1, last))
-            || lanes.any(|(_, lane)| starts_by(lane.messages().iter(), last))
+            || lanes.any(|(_, lane)| starts_by(lane.queue.messages(), last))
+    }
+
+    /// Returns the time of the last input from a member, while a message on [`Lane::Bulk`] that was queued by `last` is
+    /// on its way there.
+    pub(crate) fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant> {
+        let lane = self.lanes.get((member, Lane::Bulk))?;
+        let link = self.links.get(&lane.carrier?)?;
+        let last_input = link.receipts.as_ref()?.outbound.last_input();
+        let is_on_its_way = link.has_unconfirmed(last) || starts_by(lane.queue.messages(), last);
+        if is_on_its_way { Some(last_input) } else { None }
     }
 
     /// Counts the messages in flight that were queued by `last`, for each member.
@@ -184,10 +195,7 @@ impl<T: Transport> Links<T> {
         }
         for ((member, _), lane) in self.lanes.iter() {
             let tally = tallies.entry(member).or_default();
-            lane.messages()
-                .iter()
-                .filter(|queued| queued.ticket <= last)
-                .for_each(|queued| tally.add(queued));
+            lane.queue.messages().filter(|queued| queued.ticket <= last).for_each(|queued| tally.add(queued));
         }
         tallies
     }

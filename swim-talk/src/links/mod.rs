@@ -23,7 +23,7 @@
 //! * **Accepted first.** A dialler writes no message before the peer has accepted the link, so a refusal loses none.
 //!   Members of earlier releases do not confirm a link, and get messages at once.
 //! * **At most once.** No message arrives twice, also if its link is replaced. Calls rely on that.
-//! * **In order.** A message overtakes an earlier one of its lane only if the sender gets a [`LinkEvent`].
+//! * **In order.** A message overtakes an earlier one of its lane and topic only if the sender gets a [`LinkEvent`].
 //! * **No silent loss.** A message arrives, or is returned, or its sender gets a [`LinkEvent`] after it was written.
 //!   Without receipts there is one exception: a link that this end closes while its connection hangs.
 //! * **Arrived means confirmed.** A message of the program is [in flight](in_flight) until its peer has confirmed it,
@@ -41,8 +41,10 @@
 mod closing;
 mod dial;
 mod in_flight;
+mod lanes;
 mod opening;
 mod queue;
+mod reassembly;
 mod receipts;
 mod receive;
 mod replacement;
@@ -62,10 +64,12 @@ use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 use self::dial::DialInput;
 use self::in_flight::Unreceipted;
 pub(crate) use self::in_flight::{FIRST_BARRIER, Tally, Ticket};
-pub(crate) use self::queue::{Lane, QueueError};
-use self::queue::{LaneKey, LaneState, Lanes, Queued};
+pub(crate) use self::lanes::{Lane, QueueError};
+use self::lanes::{LaneKey, Lanes};
+use self::queue::{Framing, Queued};
+use self::reassembly::Incomplete;
 use self::receipts::{RECEIPTS_VERSION, Receipts};
-use self::receive::{Arrived, Buffers, FrameReader, Reassembly};
+use self::receive::{Arrived, Buffers, FrameReader};
 use self::send::{Announce, Command, Urgent, WriteState};
 use self::state::{Input, LinkState, Verdict};
 use self::transport::{Transport, Wire};
@@ -75,6 +79,8 @@ use crate::stats::{TalkStats, count};
 
 /// Maximum length of a message on [`Lane::Quick`], in bytes: one frame, so no call waits for longer than that takes.
 const QUICK_MAX: usize = 60 * 1024;
+/// First version of the protocol with [`Framing::Chunks`].
+const CHUNKS_VERSION: u16 = 3;
 
 /// All links, and the messages queued for them.
 pub(crate) struct Links<T: Transport = Node> {
@@ -164,7 +170,8 @@ struct Link<W> {
     /// `None` unless the peer has announced a version with receipts.
     receipts: Option<Receipts>,
     unreceipted: Unreceipted,
-    reassembly: Reassembly,
+    framing: Framing,
+    incomplete: Incomplete,
 }
 
 #[cfg_attr(test, derive(Clone, Hash))]
@@ -193,7 +200,8 @@ impl<W: Wire> Link<W> {
             urgent: Urgent::Nothing,
             receipts: None,
             unreceipted: Unreceipted::default(),
-            reassembly: Reassembly::None,
+            framing: Framing::Fragments,
+            incomplete: Incomplete::default(),
         }
     }
 
@@ -292,8 +300,8 @@ impl<T: Transport> Links<T> {
     pub(crate) fn pending(&self, key: LaneKey) -> impl Iterator<Item = &Payload> {
         let carrier = self.lanes.carrier(key).and_then(|stream| self.links.get(&stream));
         let written = carrier.and_then(|link| link.receipts.as_ref()).map(|it| it.outbound.messages());
-        let queued = self.lanes.get(key).map(LaneState::messages);
-        written.into_iter().chain(queued).flatten().filter_map(Queued::payload)
+        let queued = self.lanes.get(key).into_iter().flat_map(|lane| lane.queue.messages());
+        written.into_iter().flatten().chain(queued).filter_map(Queued::payload)
     }
 
     /// Returns a peer that matches, chosen by `random`.
@@ -360,10 +368,11 @@ impl<T: Transport> Links<T> {
         let mut reader = FrameReader {
             from: link.wire.peer(),
             is_proven: link.wire.is_proven(),
-            reassembly: &mut link.reassembly,
+            now: cx.now,
+            incomplete: &mut link.incomplete,
             buffers,
             received,
-            incomplete,
+            in_memory: incomplete,
             config: cx.config,
             stats: cx.stats,
             arrived: Arrived::default(),
@@ -403,6 +412,9 @@ impl<T: Transport> Links<T> {
             && open.version >= RECEIPTS_VERSION
         {
             link.receipts.get_or_insert_default();
+            if open.version >= CHUNKS_VERSION {
+                link.framing = Framing::Chunks;
+            }
         }
         let has_receipts = link.receipts.is_some();
         // Any frame after the handshake shows that the peer has accepted the link.
@@ -411,6 +423,12 @@ impl<T: Transport> Links<T> {
         }
         if has_receipts {
             self.record_input(cx.now, stream, len, &arrived);
+        }
+        for id in arrived.grants {
+            self.on_grant(stream, id);
+        }
+        if arrived.changes_grants {
+            self.grant_waiting(cx);
         }
     }
 

@@ -7,7 +7,7 @@ use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::{Addr, Instant, MemberId, State, StreamId};
 
 use super::dial::{DIAL_TIMEOUT, DialInput, DialVerdict, LaneView};
-use super::queue::{Lane, LaneKey};
+use super::lanes::{Lane, LaneKey};
 use super::receipts::GRACE_MAX;
 use super::replacement::Resume;
 use super::send::{Announce, Command, WriteState};
@@ -108,7 +108,8 @@ impl<T: Transport> Links<T> {
     fn return_late_requests(&mut self, now: Instant, key: LaneKey) {
         let Some(lane) = self.lanes.get(key) else { return };
         if lane.dial.is_too_slow_for_requests(now) {
-            for request in self.lanes.take_requests(key) {
+            for request in self.lanes.take_where(key, |payload| payload.request().is_some()) {
+                self.schedule_lane(key);
                 self.events.push_back(LinkEvent::Undelivered(key.0, request));
             }
         }
@@ -249,7 +250,10 @@ impl<T: Transport> Links<T> {
 
     fn is_evictable(&self, now: Instant, link: &Link<T::Wire>) -> bool {
         let has_messages = self.lanes.get(link.lane_key()).is_some_and(|lane| !lane.is_empty());
-        let is_busy = has_messages || link.write == WriteState::Writing || link.awaits_receipt();
+        let is_busy = has_messages
+            || link.write == WriteState::Writing
+            || link.awaits_receipt()
+            || link.incomplete.awaits_grant();
         link.state.is_established() && !is_busy && link.unused(now) >= EVICTABLE_AFTER
     }
 

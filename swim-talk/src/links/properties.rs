@@ -8,9 +8,11 @@ use sim::Rng;
 use swim_codec::LinkMessages;
 use swim_core::{Instant, Keyring};
 
+use super::lanes::{Lane, LaneKey, Lanes, QueueError};
 use super::model::end::{body_of, member, start_frame};
-use super::queue::{Lane, LaneKey, Lanes, QueueError, Queued};
-use super::receive::{Arrived, Buffers, FrameReader, Reassembly};
+use super::queue::{Framing, Queued};
+use super::reassembly::Incomplete;
+use super::receive::{Arrived, Buffers, FrameReader};
 use crate::config::TalkConfig;
 use crate::header::{Header, Ids, Payload};
 use crate::message::RunBuilder;
@@ -21,7 +23,7 @@ fn key() -> LaneKey {
     (member(1), Lane::Bulk)
 }
 
-/// Returns a request or a response with this number, whose length is of any magnitude up to `max`.
+/// Returns a request or a response with this number on one of some topics, whose length is of any magnitude up to `max`.
 fn message(rng: &mut Rng, call: u32, max: u64) -> Payload {
     let len = usize::try_from(rng.scaled(1..=max)).unwrap() - 1;
     let body: Bytes = (0..=250).cycle().skip(rng.index(250)).take(len).collect();
@@ -30,29 +32,41 @@ fn message(rng: &mut Rng, call: u32, max: u64) -> Payload {
     } else {
         Header::Response { call, last: true, load: 0 }
     };
-    Payload::new(header, body)
+    Payload::new(header, body).on_topic(rng.scaled(1..=12))
+}
+
+fn long_message(rng: &mut Rng, call: u32) -> Payload {
+    let like = message(rng, call, 1);
+    let body = alloc::vec![call.to_le_bytes()[0]; 60_000 + rng.index(140_000)];
+    Payload::new(like.header, body.into()).on_topic(like.topic)
 }
 
 /// The receiving end of a link.
-#[derive(Default)]
 struct Receiver {
-    reassembly: Reassembly,
-    incomplete: usize,
+    framing: Framing,
+    incomplete: Incomplete,
+    in_memory: usize,
     messages: Vec<Bytes>,
 }
 
 impl Receiver {
+    fn new(rng: &mut Rng) -> Self {
+        let framing = if rng.chance(0.5) { Framing::Chunks } else { Framing::Fragments };
+        Self { framing, incomplete: Incomplete::default(), in_memory: 0, messages: Vec::new() }
+    }
+
     /// Reads one frame of a drawn length from the queue. Returns the messages that the sender counts as written.
     fn receive(&mut self, rng: &mut Rng, lanes: &mut Lanes) -> VecDeque<Queued> {
         let (mut keyring, mut buf, mut written) = (Keyring::plain(), Vec::new(), VecDeque::new());
-        let mut frame = start_frame(&mut keyring, 5_000 + rng.index(57_000), &mut buf);
-        lanes.fill(key(), &mut frame, |queued| written.push_back(queued));
+        let mut frame = start_frame(&mut keyring, 5_000 + rng.index(60_000), &mut buf);
+        lanes.fill(key(), self.framing, &mut frame, |queued| written.push_back(queued));
         frame.seal();
         let mut received = VecDeque::new();
         let mut reader = FrameReader {
             from: member(0),
             is_proven: false,
-            reassembly: &mut self.reassembly,
+            now: Instant::ZERO,
+            in_memory: &mut self.in_memory,
             buffers: &mut Buffers::default(),
             received: &mut received,
             incomplete: &mut self.incomplete,
@@ -69,43 +83,45 @@ impl Receiver {
     }
 
     fn start_next_link(&mut self) {
-        self.reassembly = Reassembly::None;
-        self.incomplete = 0;
+        self.incomplete = Incomplete::default();
+        self.in_memory = 0;
     }
 }
 
 #[test]
-fn messages_of_any_length_arrive_whole_once_and_in_order_unless_they_are_withdrawn() {
+fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unless_they_are_withdrawn() {
     for_each_seed(50, |rng| {
-        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
         let mut expected: Vec<Payload> = Vec::new();
         lanes.get_or_insert(key());
         for call in 0..100 {
             match rng.below(12) {
                 0..=4 => {
-                    let payload = message(rng, call, 150_000);
+                    let payload =
+                        if rng.chance(0.3) { long_message(rng, call) } else { message(rng, call, 150_000) };
                     lanes.push(Instant::ZERO, key(), payload.clone()).map(drop).unwrap();
                     expected.push(payload);
                 }
                 5 => {
-                    let mut run = RunBuilder::default();
-                    for _ in 0..=rng.below(9) {
+                    let (mut run, topic) = (RunBuilder::default(), rng.scaled(1..=12));
+                    for index in 0..=u32::try_from(rng.below(9)).unwrap() {
+                        let header = Header::Ack { call: 10 * call + index };
                         let payload =
-                            Payload::new(Header::Ack { call }, message(rng, call, 200).body.clone());
+                            Payload::new(header, message(rng, call, 200).body.clone()).on_topic(topic);
                         run.push(&[], &payload.encode());
                         expected.push(payload);
                     }
-                    lanes.push_run(key(), run.finish());
+                    lanes.push_run(key(), topic, run.finish());
                 }
                 6 => {
                     // A recent call is cancelled.
                     let call = call.saturating_sub(u32::try_from(rng.below(6)).unwrap());
                     let was_queued = lanes.has_request(key().0, call);
-                    assert_eq!(lanes.remove_request(key().0, call), was_queued);
+                    assert_eq!(lanes.remove_request(key(), call), was_queued);
                     expected.retain(|payload| !was_queued || payload.request() != Some(call));
                 }
                 7 if rng.chance(0.3) => {
-                    for request in lanes.take_requests(key()) {
+                    for request in lanes.take_where(key(), |payload| payload.request().is_some()) {
                         let at = expected.iter().position(|payload| payload.request() == request.request());
                         expected.remove(at.unwrap());
                     }
@@ -116,20 +132,47 @@ fn messages_of_any_length_arrive_whole_once_and_in_order_unless_they_are_withdra
                     let lost = receiver.receive(rng, &mut lanes);
                     receiver.messages.truncate(arrived);
                     receiver.start_next_link();
-                    lanes.restart_partial(key());
+                    lanes.restart_partials(key());
                     lanes.requeue(key(), lost);
                 }
                 _ => drop(receiver.receive(rng, &mut lanes)),
             }
         }
         for _ in 0..10_000 {
-            if lanes.get(key()).unwrap().is_empty() {
+            if !lanes.get(key()).unwrap().queue.can_write(receiver.framing) {
                 break;
             }
             receiver.receive(rng, &mut lanes);
         }
-        assert!(receiver.messages == expected.iter().map(Payload::encode).collect::<Vec<_>>());
-        assert_eq!((lanes.queued, receiver.incomplete), (0, 0));
+        assert_eq!(receiver.messages.len(), expected.len());
+        for topic in 1..=12 {
+            let sent: Vec<Bytes> =
+                expected.iter().filter(|it| it.topic == topic).map(Payload::encode).collect();
+            assert!(receiver.messages.iter().filter(|it| sent.contains(it)).eq(&sent), "topic {topic}");
+        }
+        assert_eq!((lanes.queued, receiver.in_memory), (0, 0));
+    });
+}
+
+#[test]
+fn a_short_message_passes_the_backlogs_of_other_topics() {
+    let zeros = Bytes::from(alloc::vec![0; 900_000]);
+    for_each_seed(20, |rng| {
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+        for topic in 1..=rng.number(1..=3) {
+            let len = usize::try_from(rng.scaled(1_000..=900_000)).unwrap();
+            let long = Payload::new(Header::Ack { call: 0 }, zeros.slice(..len)).on_topic(topic);
+            while lanes.push(Instant::ZERO, key(), long.clone()).is_ok() {}
+        }
+        for _ in 0..rng.below(20) {
+            receiver.receive(rng, &mut lanes);
+        }
+        let short = Payload::new(Header::Ack { call: 1 }, Bytes::new()).on_topic(9);
+        lanes.push(Instant::ZERO, key(), short.clone()).map(drop).expect("room beside the others");
+        for _ in 0..4 {
+            receiver.receive(rng, &mut lanes);
+        }
+        assert!(receiver.messages.contains(&short.encode()));
     });
 }
 
@@ -144,8 +187,8 @@ fn a_queue_accepts_exactly_the_messages_for_which_it_has_room_and_returns_them()
         for call in 0..300 {
             let at = rng.index(keys.len());
             let len = usize::try_from(rng.scaled(1_000..=zeros.len() as u64)).unwrap();
-            let payload = Payload::new(Header::Ack { call }, zeros.slice(..len));
-            let has_room = lanes.has_room(keys[at], payload.size());
+            let payload = Payload::new(Header::Ack { call }, zeros.slice(..len)).on_topic(rng.below(3));
+            let has_room = lanes.has_room(keys[at], payload.topic, payload.size());
             match lanes.push(Instant::ZERO, keys[at], payload) {
                 Ok(_) if has_room => accepted[at].push(Header::Ack { call }),
                 Err(QueueError::Full) if !has_room => {}

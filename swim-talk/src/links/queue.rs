@@ -1,321 +1,127 @@
-//! Lanes: the queues of messages to each member, and how messages become frames.
+//! The queue of one lane: which message is written next, and how messages become frames.
+//!
+//! Messages are written in their order until there is a backlog. A topic with a large share of it then gets its own *flow*.
+//! The flows take turns with each other, and every second frame starts with the messages of all other topics:
+//!
+//! ```text
+//!  shared   tick · tick · call ──────────────┐
+//!  video    ████████████████████████████ ────┼─► │ tick tick call ▓▓ │ ██████ │ ▓▓▓▓▓▓ │ ██████ │
+//!  backup   ▓▓▓▓▓▓▓▓▓▓▓▓ ────────────────────┘
+//! ```
+//!
+//! All queued messages of a topic are in one flow, so they keep their order.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use core::{iter, mem};
 
 use bytes::Bytes;
-use swim_codec::{FrameWriter, PAYLOAD_OVERHEAD};
-use swim_core::{Epoch, Instant, MemberId, StreamId};
+use swim_codec::{CHUNK_OVERHEAD, FrameWriter, PAYLOAD_OVERHEAD};
+use swim_core::MemberId;
 
-use super::dial::DialState;
 use super::in_flight::Ticket;
+use super::reassembly::{INTERLEAVED_MAX, UNGRANTED_MAX};
 use crate::header::{Cargo, HEADER_MAX, Payload, Received};
 use crate::message::Run;
+use crate::topic::TopicKey;
 
-/// Maximum number of bytes queued on one lane.
-const LANE_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of bytes queued on all lanes together.
-const TOTAL_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of bytes of long messages on one lane, unless there is only one. They do not count for the other
-/// limits, so that they neither wait for short messages nor displace them.
-const LONG_BYTES_MAX: usize = 128 << 20;
-/// Length above which a message is long, with [`long_messages`](crate::TalkConfig::long_messages).
-const LONG: usize = 1 << 20;
+/// Number of queued bytes up to which all topics keep their common order: about what a socket buffers anyway.
+const BACKLOG: usize = 256 * 1024;
+/// Length of a message that fits an empty frame, in bytes. A topic that adds more to a backlog gets its own flow.
+const TURN: usize = 60 * 1024;
+/// Maximum number of topics with their own flow.
+const FLOWS_MAX: usize = 64;
+/// Maximum number of topics whose share of a backlog is counted.
+const SHARES_MAX: usize = 1_024;
 /// Messages shorter than this, in bytes, are not fragmented: they wait for the next frame.
 const FRAGMENTED_MIN: usize = 4 * 1024;
+/// Minimum room for a first fragment, in bytes. A receiver that discards the message needs its header and ids.
+const FIRST_FRAGMENT_MIN: usize = 512;
 
-/// One of the two links between two members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// How the peer of a link accepts messages that exceed a frame.
+#[derive(Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(test, derive(Hash))]
-pub(crate) enum Lane {
-    /// For calls and control messages.
-    Quick,
-    /// For published messages, and for calls that are long.
-    Bulk,
-}
-
-impl Lane {
-    pub(crate) const ALL: [Self; 2] = [Self::Quick, Self::Bulk];
-}
-
-pub(crate) type LaneKey = (MemberId, Lane);
-
-/// The error when queueing a message.
-#[derive(Debug)]
-pub(crate) enum QueueError {
-    Full,
-    /// All dials to the member have just failed. Returns the message, because another member may relay it.
-    Unreachable(Payload),
-}
-
-/// The lanes that are in use.
-#[derive(Default)]
-#[cfg_attr(test, derive(Clone, Hash))]
-pub(crate) struct Lanes {
-    all: BTreeMap<LaneKey, LaneState>,
-    /// Bytes queued on all lanes together.
-    pub(super) queued: usize,
-    /// Bytes allowed beyond [`TOTAL_BYTES_MAX`], for copies of one message, which share their memory.
-    pub(crate) extra_total: usize,
-    /// Bytes allowed beyond [`LANE_BYTES_MAX`], for the same reason.
-    pub(crate) extra_per_lane: usize,
-    /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
-    pub(crate) has_long_messages: bool,
-    /// Ticket of the last message that was queued.
-    pub(crate) last_ticket: Ticket,
+pub(super) enum Framing {
+    /// One at a time, to its end. Whole messages may pass between its fragments.
+    Fragments,
+    /// Several at a time. Each can be abandoned, and a long one needs a grant.
+    Chunks,
 }
 
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
-pub(super) struct LaneState {
-    queue: Queue,
-    /// The link that carries the queue.
-    pub(super) carrier: Option<StreamId>,
-    pub(super) dial: DialState,
-    /// Epoch of the member for which replies are queued.
-    pub(super) epoch: Option<Epoch>,
+pub(super) struct Queue {
+    /// The messages of all topics without their own flow.
+    shared: Flow,
+    /// In the order of their turns. None is empty.
+    flows: VecDeque<(TopicKey, Flow)>,
+    /// Bytes that each topic has added to `shared` during a backlog.
+    shares: BTreeMap<TopicKey, usize>,
+    is_shared_first: bool,
+    last_id: u32,
+    /// Ids of partly sent messages that were removed, until the peer is told.
+    abandoned: Vec<u32>,
 }
 
-impl LaneState {
-    /// Returns whether no message is queued.
-    pub(super) fn is_empty(&self) -> bool {
-        self.queue.messages.is_empty()
-    }
-
-    pub(super) fn messages(&self) -> &VecDeque<Queued> {
-        &self.queue.messages
-    }
-
-    /// Returns whether the first message is partly sent.
-    pub(super) fn has_partial(&self) -> bool {
-        self.queue.sent > 0
-    }
-
-    /// Returns whether a message fits. An empty queue accepts one of any length.
-    fn has_room(&self, size: usize, extra: usize) -> bool {
-        self.is_empty() || self.queue.bytes + size <= LANE_BYTES_MAX + extra
-    }
-
-    fn has_room_for_long(&self, size: usize) -> bool {
-        let long =
-            |queued: &Queued| if let Content::Long(payload) = &queued.content { payload.size() } else { 0 };
-        let queued: usize = self.queue.messages.iter().map(long).sum();
-        queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
-    }
-}
-
-impl Lanes {
-    /// Returns whether a message of this size, in bytes, is queued as a long one. One that could never fit otherwise is.
-    pub(crate) fn is_long(&self, size: usize) -> bool {
-        size > if self.has_long_messages { LONG } else { TOTAL_BYTES_MAX }
-    }
-
-    /// Returns whether a message of this size, in bytes, would be queued without
-    /// [`extra_per_lane`](Self::extra_per_lane).
-    pub(crate) fn has_room(&self, key: LaneKey, size: usize) -> bool {
-        match self.get(key) {
-            Some(lane) if self.is_long(size) => lane.has_room_for_long(size),
-            Some(lane) => size <= self.room() && lane.has_room(size, 0),
-            None => self.is_long(size) || size <= self.room(),
-        }
-    }
-
-    /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
-    pub(crate) fn room_on_link(&self, key: LaneKey, lanes: usize) -> Option<usize> {
-        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
-        Some(LANE_BYTES_MAX.saturating_sub(lane.queue.bytes).min(self.room() / lanes))
-    }
-
-    fn room(&self) -> usize {
-        (TOTAL_BYTES_MAX + self.extra_total).saturating_sub(self.queued)
-    }
-
-    /// Queues a message, and returns its lane, which may need a link.
-    pub(super) fn push(
-        &mut self,
-        now: Instant,
-        key: LaneKey,
-        payload: Payload,
-    ) -> Result<&LaneState, QueueError> {
-        let size = payload.size();
-        let room = self.room();
-        let is_long = self.is_long(size);
-        let lane = self.all.entry(key).or_default();
-        let fits = match is_long {
-            true => lane.has_room_for_long(size),
-            false => size <= room && lane.has_room(size, self.extra_per_lane),
-        };
-        if !fits {
-            return Err(QueueError::Full);
-        }
-        if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
-            return Err(QueueError::Unreachable(payload));
-        }
-        let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
-        let queued = Queued { content, ticket: self.last_ticket.next() };
-        self.queued += queued.size();
-        lane.queue.push(queued);
-        Ok(lane)
-    }
-
-    /// Queues encoded messages, and returns the link of their lane.
-    pub(super) fn push_run(&mut self, key: LaneKey, run: Run) -> Option<StreamId> {
-        let Some(lane) = self.all.get_mut(&key) else {
-            violated!("a burst ends before its lanes change");
-            return None;
-        };
-        let run = Queued { content: Content::Run(run), ticket: self.last_ticket.next() };
-        self.queued += run.size();
-        lane.queue.push(run);
-        lane.carrier
-    }
-
-    /// Queues a message before all others. Does nothing if no others are queued.
-    pub(crate) fn push_front(&mut self, key: LaneKey, payload: Payload) {
-        if self.get(key).is_some_and(|lane| !lane.is_empty()) {
-            self.update(key, |queue| queue.push_front(payload));
-        }
-    }
-
-    /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
-    pub(super) fn fill(&mut self, key: LaneKey, frame: &mut FrameWriter<'_>, written: impl FnMut(Queued)) {
-        self.update(key, |queue| queue.fill(frame, written));
-    }
-
-    /// Queues messages that were written but have not arrived, before all others.
-    pub(super) fn requeue(&mut self, key: LaneKey, messages: VecDeque<Queued>) {
-        self.update(key, |queue| {
-            for queued in messages.into_iter().rev() {
-                queue.bytes += queued.size();
-                queue.messages.push_front(queued);
-            }
-        });
-    }
-
-    /// Removes a request that is still queued. Returns whether it was.
-    pub(crate) fn remove_request(&mut self, to: MemberId, call: u32) -> bool {
-        Lane::ALL
-            .into_iter()
-            .any(|lane| self.update((to, lane), |queue| queue.remove_request(call)) == Some(true))
-    }
-
-    /// Returns whether no byte of a request has been sent yet.
-    pub(crate) fn has_request(&self, to: MemberId, call: u32) -> bool {
-        let mut lanes = Lane::ALL.into_iter().filter_map(|lane| self.get((to, lane)));
-        lanes.any(|lane| lane.queue.request_position(call).is_some())
-    }
-
-    pub(super) fn has_partial(&self, key: LaneKey) -> bool {
-        self.get(key).is_some_and(LaneState::has_partial)
-    }
-
-    /// Removes the first message if a part of it was sent, and returns what it carried.
-    pub(super) fn drop_partial(&mut self, key: LaneKey) -> Option<Cargo> {
-        let partial = self.update(key, |queue| if queue.sent > 0 { queue.pop() } else { None })?;
-        Some(partial?.cargo())
-    }
-
-    /// Removes the replies that were queued for a member before it restarted in this epoch.
-    pub(super) fn drop_replies_before(&mut self, key: LaneKey, epoch: Epoch) {
-        let Some(lane) = self.all.get_mut(&key) else { return };
-        if lane.epoch.is_some_and(|before| before < epoch) {
-            lane.epoch = Some(epoch);
-            self.update(key, |queue| queue.take_where(Payload::is_reply));
-        }
-    }
-
-    /// Sends the first message from its start again: the next link does not have the part that was sent.
-    pub(super) fn restart_partial(&mut self, key: LaneKey) {
-        self.update(key, |queue| queue.sent = 0);
-    }
-
-    /// Removes and returns the requests that are still queued.
-    pub(super) fn take_requests(&mut self, key: LaneKey) -> Vec<Payload> {
-        self.update(key, |queue| queue.take_where(|payload| payload.request().is_some())).unwrap_or_default()
-    }
-
-    /// Removes and returns all messages of a lane.
-    pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Payload> {
-        self.update(key, |queue| core::mem::take(queue).into_payloads(key.0)).unwrap_or_default()
-    }
-
-    /// Changes a queue, and updates the total number of queued bytes.
-    fn update<T>(&mut self, key: LaneKey, change: impl FnOnce(&mut Queue) -> T) -> Option<T> {
-        let queue = &mut self.all.get_mut(&key)?.queue;
-        let before = queue.bytes;
-        let result = change(queue);
-        self.queued = self.queued + queue.bytes - before;
-        Some(result)
-    }
-
-    pub(super) fn carrier(&self, key: LaneKey) -> Option<StreamId> {
-        self.get(key)?.carrier
-    }
-
-    /// Returns whether a link is the carrier of its lane, and messages are queued.
-    pub(super) fn has_messages_for(&self, key: LaneKey, stream: StreamId) -> bool {
-        self.get(key).is_some_and(|lane| lane.carrier == Some(stream) && !lane.is_empty())
-    }
-
-    pub(super) fn get(&self, key: LaneKey) -> Option<&LaneState> {
-        self.all.get(&key)
-    }
-
-    pub(super) fn get_mut(&mut self, key: LaneKey) -> Option<&mut LaneState> {
-        self.all.get_mut(&key)
-    }
-
-    pub(super) fn get_or_insert(&mut self, key: LaneKey) -> &mut LaneState {
-        self.all.entry(key).or_default()
-    }
-
-    /// Removes a lane, and returns the messages that were queued.
-    pub(super) fn remove(&mut self, key: LaneKey) -> Option<Vec<Payload>> {
-        let queued = self.update(key, |queue| core::mem::take(queue).into_payloads(key.0));
-        self.all.remove(&key);
-        queued
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (LaneKey, &LaneState)> {
-        self.all.iter().map(|(&key, lane)| (key, lane))
-    }
-
-    pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
-        self.all.keys().map(|&(member, _)| member)
-    }
-}
-
-/// The messages of one lane, first in, first out.
+/// Messages that are written first in, first out.
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
-struct Queue {
+struct Flow {
     messages: VecDeque<Queued>,
     bytes: usize,
-    /// Number of bytes of the first message that were sent as fragments.
+    /// Set while the first message is partly sent.
+    partial: Option<Partial>,
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
+struct Partial {
+    /// `None` with [`Framing::Fragments`].
+    id: Option<u32>,
     sent: usize,
+    /// Number of bytes that may be sent.
+    allowed: usize,
+}
+
+/// The messages that may still be started in parts, while a frame is filled.
+struct Starts<'a> {
+    framing: Framing,
+    left: usize,
+    last_id: &'a mut u32,
+}
+
+/// Why a flow has stopped to write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    Empty,
+    FrameFull,
+    /// It has completed a message in parts, so another flow may start one.
+    Yielded,
+    /// It waits for a grant, or until another flow has completed a message.
+    Blocked,
 }
 
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Queued {
-    content: Content,
+    pub(super) content: Content,
     pub(super) ticket: Ticket,
 }
 
 #[cfg_attr(test, derive(Clone, Hash))]
-enum Content {
+pub(super) enum Content {
     One(Payload),
     Long(Payload),
     /// Encoded messages that are written in one frame.
-    Run(Run),
+    Run(TopicKey, Run),
 }
 
 impl Queued {
     /// Returns at least the length on the wire, in bytes. A long message has its own limit, and counts only its header.
-    fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         match &self.content {
             Content::One(payload) => payload.size(),
             Content::Long(_) => HEADER_MAX,
-            Content::Run(run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
+            Content::Run(_, run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
         }
     }
 
@@ -323,7 +129,7 @@ impl Queued {
     pub(super) fn count_and_len(&self) -> (u64, usize) {
         match &self.content {
             Content::One(payload) | Content::Long(payload) => (1, payload.size()),
-            Content::Run(run) => (run.len() as u64, run.total_len()),
+            Content::Run(_, run) => (run.len() as u64, run.total_len()),
         }
     }
 
@@ -336,109 +142,346 @@ impl Queued {
         self.payload().map_or(Cargo::Message, |payload| payload.cargo)
     }
 
-    fn request(&self) -> Option<u32> {
-        self.payload()?.request()
+    fn topic(&self) -> TopicKey {
+        match &self.content {
+            Content::One(payload) | Content::Long(payload) => payload.topic,
+            Content::Run(topic, _) => *topic,
+        }
     }
 }
 
+/// Queries.
 impl Queue {
-    fn push(&mut self, queued: Queued) {
-        self.bytes += queued.size();
-        self.messages.push_back(queued);
+    pub(super) fn is_empty(&self) -> bool {
+        self.shared.messages.is_empty() && self.flows.is_empty()
     }
 
-    /// Returns the messages one by one. `peer` is their receiver.
-    fn into_payloads(self, peer: MemberId) -> Vec<Payload> {
+    pub(super) fn bytes(&self) -> usize {
+        self.shared.bytes + self.flows.iter().map(|(_, flow)| flow.bytes).sum::<usize>()
+    }
+
+    /// Returns the bytes that count against a message on this topic: all but the largest flow of another topic.
+    pub(super) fn bytes_for(&self, topic: TopicKey) -> usize {
+        let others = self.flows.iter().filter(|(other, _)| *other != topic);
+        self.bytes() - others.map(|(_, flow)| flow.bytes).max().unwrap_or(0)
+    }
+
+    /// Returns whether a message is accepted whatever the flows of other topics hold.
+    pub(super) fn has_reserve(&self, topic: TopicKey, size: usize) -> bool {
+        self.shared.bytes + size <= BACKLOG && self.flows.iter().all(|(other, _)| *other != topic)
+    }
+
+    /// Returns the messages, those of each topic in their order.
+    pub(super) fn messages(&self) -> impl Iterator<Item = &Queued> {
+        self.all().flat_map(|flow| &flow.messages)
+    }
+
+    pub(super) fn has_partial(&self) -> bool {
+        self.all().any(|flow| flow.partial.is_some())
+    }
+
+    pub(super) fn awaits_grant(&self) -> bool {
+        self.all().any(|flow| flow.partial.is_some_and(|partial| partial.sent == partial.allowed))
+    }
+
+    pub(super) fn has_request(&self, call: u32) -> bool {
+        self.all().any(|flow| flow.request_position(call).is_some())
+    }
+
+    /// Returns whether [`fill`](Self::fill) would write anything to an empty frame.
+    pub(super) fn can_write(&self, framing: Framing) -> bool {
+        let can_write = |flow: &Flow| match (flow.partial, flow.messages.front()) {
+            (Some(partial), _) => partial.sent < partial.allowed,
+            (None, Some(first)) => first.count_and_len().1 <= TURN || self.starts_left(framing) > 0,
+            (None, None) => false,
+        };
+        self.all().any(can_write) || !self.abandoned.is_empty()
+    }
+
+    fn starts_left(&self, framing: Framing) -> usize {
+        let max = if framing == Framing::Chunks { INTERLEAVED_MAX } else { 1 };
+        max.saturating_sub(self.all().filter(|flow| flow.partial.is_some()).count())
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Flow> {
+        iter::once(&self.shared).chain(self.flows.iter().map(|(_, flow)| flow))
+    }
+}
+
+/// Adding and removing messages.
+impl Queue {
+    pub(super) fn push(&mut self, queued: Queued) {
+        let len = queued.count_and_len().1;
+        if self.flows.is_empty() && self.shared.bytes + len <= BACKLOG {
+            return self.shared.push_back(queued);
+        }
+        let topic = queued.topic();
+        if let Some((_, flow)) = self.flows.iter_mut().find(|(other, _)| *other == topic) {
+            return flow.push_back(queued);
+        }
+        self.shared.push_back(queued);
+        if self.shares.len() >= SHARES_MAX {
+            self.shares.clear();
+        }
+        let share = self.shares.entry(topic).or_default();
+        *share = share.saturating_add(len);
+        if *share > TURN && self.flows.len() < FLOWS_MAX {
+            self.flows.push_back((topic, self.shared.split_off(topic)));
+        }
+    }
+
+    /// Does nothing while the first message of its flow is partly sent.
+    pub(super) fn push_front(&mut self, payload: Payload) {
+        let flow = self.flow_of(payload.topic);
+        if flow.partial.is_none() {
+            flow.push_front(Queued { content: Content::One(payload), ticket: Ticket::default() });
+        }
+    }
+
+    pub(super) fn requeue(&mut self, messages: VecDeque<Queued>) {
+        for queued in messages.into_iter().rev() {
+            self.flow_of(queued.topic()).push_front(queued);
+        }
+    }
+
+    fn flow_of(&mut self, topic: TopicKey) -> &mut Flow {
+        match self.flows.iter_mut().find(|(other, _)| *other == topic) {
+            Some((_, flow)) => flow,
+            None => &mut self.shared,
+        }
+    }
+
+    pub(super) fn remove_request(&mut self, call: u32) -> bool {
+        let mut is_removed = false;
+        self.update_flows(|flow, abandoned| {
+            if let Some(at) = flow.request_position(call) {
+                is_removed = flow.remove(at, abandoned).is_some();
+            }
+        });
+        is_removed
+    }
+
+    /// Removes and returns the messages that match, unless the rest of one must be sent.
+    pub(super) fn take_where(&mut self, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
+        let is_match = |queued: &Queued| queued.payload().is_some_and(&matches);
+        let mut taken = Vec::new();
+        self.update_flows(|flow, abandoned| {
+            if !flow.is_committed() && flow.messages.front().is_some_and(is_match) {
+                taken.extend(flow.remove(0, abandoned));
+            }
+            let unsent = flow.messages.split_off(usize::from(flow.partial.is_some()));
+            for queued in unsent {
+                if is_match(&queued) {
+                    flow.bytes -= queued.size();
+                    taken.push(queued);
+                } else {
+                    flow.messages.push_back(queued);
+                }
+            }
+        });
+        taken.iter().filter_map(Queued::payload).cloned().collect()
+    }
+
+    pub(super) fn drop_partials(&mut self) -> Vec<Cargo> {
+        let mut dropped = Vec::new();
+        self.update_flows(|flow, abandoned| {
+            if flow.partial.is_some() {
+                dropped.extend(flow.remove(0, abandoned).map(|queued| queued.cargo()));
+            }
+        });
+        dropped
+    }
+
+    pub(super) fn restart_partials(&mut self) {
+        self.update_flows(|flow, _| flow.partial = None);
+        self.abandoned.clear();
+    }
+
+    /// Allows the rest of a long message.
+    pub(super) fn on_grant(&mut self, id: u32) {
+        self.update_flows(|flow, _| {
+            if let Some(partial) = flow.partial.as_mut().filter(|partial| partial.id == Some(id)) {
+                partial.allowed = usize::MAX;
+            }
+        });
+    }
+
+    fn update_flows(&mut self, mut update: impl FnMut(&mut Flow, &mut Vec<u32>)) {
+        update(&mut self.shared, &mut self.abandoned);
+        self.flows.retain_mut(|(_, flow)| {
+            update(flow, &mut self.abandoned);
+            !flow.messages.is_empty()
+        });
+    }
+
+    /// Returns the messages one by one, in the order in which they were queued. `peer` is their receiver.
+    pub(super) fn into_payloads(self, peer: MemberId) -> Vec<Payload> {
         let decode = |bytes: &[u8]| {
             let received = Received::decode(peer, bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]));
             received.map(|received| received.to_payload())
         };
+        let mut all = Vec::from(self.shared.messages);
+        all.extend(self.flows.into_iter().flat_map(|(_, flow)| flow.messages));
+        all.sort_by_key(|queued| queued.ticket);
         let mut payloads = Vec::new();
-        for queued in self.messages {
+        for queued in all {
             match queued.content {
                 Content::One(payload) | Content::Long(payload) => payloads.push(payload),
-                Content::Run(run) => payloads.extend(run.iter().filter_map(decode)),
+                Content::Run(_, run) => payloads.extend(run.iter().filter_map(decode)),
             }
         }
         payloads
     }
+}
 
-    /// Does nothing while the first message is partly sent: its fragments must not be interrupted.
-    fn push_front(&mut self, payload: Payload) {
-        if self.sent == 0 {
-            self.bytes += payload.size();
-            self.messages.push_front(Queued { content: Content::One(payload), ticket: Ticket::default() });
+/// Frames.
+impl Queue {
+    /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
+    pub(super) fn fill(
+        &mut self,
+        framing: Framing,
+        frame: &mut FrameWriter<'_>,
+        written: &mut impl FnMut(Queued),
+    ) {
+        // First, so that the peer has room for the messages that take their place.
+        while let Some(id) = self.abandoned.pop() {
+            let _fits = frame.push_abandon(id);
         }
+        let left = self.starts_left(framing);
+        let Self { shared, flows, last_id, is_shared_first, .. } = self;
+        let starts = &mut Starts { framing, left, last_id };
+        *is_shared_first = !*is_shared_first && !flows.is_empty();
+        let mut is_full = *is_shared_first && shared.fill(starts, frame, written) == Stop::FrameFull;
+        let mut blocked = 0;
+        while !is_full
+            && blocked < flows.len()
+            && let Some((topic, mut flow)) = flows.pop_front()
+        {
+            let stop = flow.fill(starts, frame, written);
+            is_full = stop == Stop::FrameFull;
+            blocked = if stop == Stop::Blocked { blocked + 1 } else { 0 };
+            if !flow.messages.is_empty() {
+                flows.push_back((topic, flow));
+            }
+        }
+        while !is_full && shared.fill(starts, frame, written) == Stop::Yielded {}
+        if self.shared.messages.is_empty() && !self.shares.is_empty() {
+            self.shares.clear();
+        }
+    }
+}
+
+impl Starts<'_> {
+    fn next(&mut self) -> Option<Partial> {
+        self.left = self.left.checked_sub(1)?;
+        if self.framing == Framing::Fragments {
+            return Some(Partial { id: None, sent: 0, allowed: usize::MAX });
+        }
+        *self.last_id = self.last_id.wrapping_add(1);
+        Some(Partial { id: Some(*self.last_id), sent: 0, allowed: UNGRANTED_MAX })
+    }
+}
+
+impl Flow {
+    fn push_back(&mut self, queued: Queued) {
+        self.bytes += queued.size();
+        self.messages.push_back(queued);
+    }
+
+    fn push_front(&mut self, queued: Queued) {
+        self.bytes += queued.size();
+        self.messages.push_front(queued);
     }
 
     fn pop(&mut self) -> Option<Queued> {
-        self.sent = 0;
+        self.partial = None;
         let queued = self.messages.pop_front()?;
         self.bytes -= queued.size();
         Some(queued)
     }
 
-    /// Number of messages at the front that are partly sent: 0 or 1.
-    fn partial(&self) -> usize {
-        usize::from(self.sent > 0)
+    fn remove(&mut self, at: usize, abandoned: &mut Vec<u32>) -> Option<Queued> {
+        if at == 0 {
+            abandoned.extend(self.partial.take().and_then(|partial| partial.id));
+        }
+        let queued = self.messages.remove(at)?;
+        self.bytes -= queued.size();
+        Some(queued)
+    }
+
+    /// Moves the messages of a topic to a new flow.
+    fn split_off(&mut self, topic: TopicKey) -> Self {
+        let mut own = Self::default();
+        if self.messages.front().is_some_and(|first| first.topic() == topic) {
+            own.partial = self.partial.take();
+        }
+        for queued in mem::take(&mut self.messages) {
+            if queued.topic() == topic { own.push_back(queued) } else { self.messages.push_back(queued) }
+        }
+        self.bytes -= own.bytes;
+        own
+    }
+
+    /// Returns whether the rest of the first message must be sent.
+    fn is_committed(&self) -> bool {
+        self.partial.is_some_and(|partial| partial.id.is_none())
     }
 
     fn request_position(&self, call: u32) -> Option<usize> {
-        let mut unsent = self.messages.iter().enumerate().skip(self.partial());
-        unsent.find(|(_, queued)| queued.request() == Some(call)).map(|(at, _)| at)
+        let mut removable = self.messages.iter().enumerate().skip(self.is_committed().into());
+        let is_request = |queued: &Queued| queued.payload().and_then(Payload::request) == Some(call);
+        removable.find(|(_, queued)| is_request(queued)).map(|(at, _)| at)
     }
 
-    fn remove_request(&mut self, call: u32) -> bool {
-        let request = self.request_position(call).and_then(|at| self.messages.remove(at));
-        self.bytes -= request.as_ref().map_or(0, Queued::size);
-        request.is_some()
-    }
-
-    /// Removes and returns the messages that match, except for one that is partly sent.
-    fn take_where(&mut self, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
-        let mut taken = Vec::new();
-        for queued in self.messages.split_off(self.partial().min(self.messages.len())) {
-            match queued.payload() {
-                Some(payload) if matches(payload) => taken.push(payload.clone()),
-                _ => self.messages.push_back(queued),
-            }
-        }
-        self.bytes = self.messages.iter().map(Queued::size).sum();
-        taken
-    }
-
-    fn fill(&mut self, frame: &mut FrameWriter<'_>, mut written: impl FnMut(Queued)) {
+    fn fill(
+        &mut self,
+        starts: &mut Starts<'_>,
+        frame: &mut FrameWriter<'_>,
+        written: &mut impl FnMut(Queued),
+    ) -> Stop {
         while let Some(first) = self.messages.front() {
             let parts = match &first.content {
                 Content::One(payload) | Content::Long(payload) => payload.encoded_parts(),
-                Content::Run(_) if first.size() > frame.remaining() => return,
-                Content::Run(run) => {
+                Content::Run(..) if first.size() > frame.remaining() => return Stop::FrameFull,
+                Content::Run(_, run) => {
                     for message in run.iter() {
                         let _fits = frame.push_payload(&[message]);
                     }
-                    self.pop().map(&mut written);
+                    self.pop().map(&mut *written);
                     continue;
                 }
             };
-            if self.sent == 0 && frame.push_payload(&parts) {
-                self.pop().map(&mut written);
+            if self.partial.is_none() && frame.push_payload(&parts) {
+                self.pop().map(&mut *written);
                 continue;
             }
             let total = parts.iter().map(|part| part.len()).sum::<usize>();
-            let room = frame.remaining().saturating_sub(PAYLOAD_OVERHEAD);
-            if room == 0 || (self.sent == 0 && total < FRAGMENTED_MIN) {
-                return;
-            }
-            let (from, to) = (self.sent, total.min(self.sent + room));
+            let room = frame.remaining().saturating_sub(CHUNK_OVERHEAD);
+            let partial = match self.partial {
+                Some(partial) if partial.sent == partial.allowed => return Stop::Blocked,
+                Some(_) if room == 0 => return Stop::FrameFull,
+                Some(partial) => partial,
+                None if total < FRAGMENTED_MIN || room < FIRST_FRAGMENT_MIN => return Stop::FrameFull,
+                None => match starts.next() {
+                    Some(partial) => partial,
+                    None => return Stop::Blocked,
+                },
+            };
+            let to = total.min(partial.allowed).min(partial.sent + room);
             let left = u32::try_from(total - to).unwrap_or(u32::MAX);
-            if !frame.push_fragment(left, &slice_parts(parts, from, to)) {
-                return;
-            }
-            self.sent = to;
+            let bytes = slice_parts(parts, partial.sent, to);
+            let _fits = match partial.id {
+                Some(id) => frame.push_chunk(id, left, &bytes),
+                None => frame.push_fragment(left, &bytes),
+            };
+            self.partial = Some(Partial { sent: to, ..partial });
             if left == 0 {
-                self.pop().map(&mut written);
+                starts.left += 1;
+                self.pop().map(&mut *written);
+                return Stop::Yielded;
             }
         }
+        Stop::Empty
     }
 }
 

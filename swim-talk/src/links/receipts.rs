@@ -1,20 +1,20 @@
 //! Receipts: each end confirms all data that arrives, and the sender keeps its messages until then.
 //!
-//! Any byte is progress, and even a part of a frame gets a receipt, so a slow link does not look stalled. An idle link
+//! Any byte is progress, and even a segment of a frame gets a receipt, so a slow link does not look stalled. An idle link
 //! has no timer for receipts, and sends nothing. `replacement` has the diagram.
 
 use alloc::collections::VecDeque;
 use core::mem;
 use core::time::Duration;
 
-use swim_core::{Instant, StreamId};
+use swim_core::{Instant, MemberId, StreamId};
 
 use super::in_flight::Tally;
 use super::queue::Queued;
 use super::receive::Arrived;
 use super::send::Urgent;
 use super::transport::Transport;
-use super::{LinkDeadline, Links};
+use super::{Link, LinkDeadline, Links};
 
 /// First version of the protocol with receipts.
 pub(super) const RECEIPTS_VERSION: u16 = 2;
@@ -22,6 +22,9 @@ pub(super) const RECEIPTS_VERSION: u16 = 2;
 const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 /// Number of bytes after which a receipt is sent at once, so that the sender can free its messages.
 const RECEIPT_BYTES: usize = 1 << 20;
+/// Number of bytes from which a part of a frame gets a receipt. Any path carries that in one segment, so smaller parts
+/// show a busy receiver, and receipts would add to its work.
+const PART_MIN: usize = 512;
 /// Maximum time by which a stall is detected later for a member whose handshake or receipts were late.
 pub(super) const GRACE_MAX: Duration = Duration::from_secs(4);
 /// Time that each prompt input takes off that.
@@ -188,7 +191,7 @@ impl Inbound {
         self.bytes = self.bytes.saturating_add(len);
         self.unconfirmed = if self.unconfirmed == Unconfirmed::Data || arrived.has_data() {
             Unconfirmed::Data
-        } else if arrived.frames == 0 {
+        } else if arrived.frames == 0 && self.bytes >= PART_MIN {
             // Rule "replaced only by a working link": on a slow path, one frame takes longer than a stall.
             Unconfirmed::PartOfFrame
         } else {
@@ -268,6 +271,17 @@ impl<T: Transport> Links<T> {
         // Otherwise a frame with messages has carried the receipt.
         if inbound.unconfirmed != Unconfirmed::Nothing {
             link.urgent = link.urgent.max(Urgent::Receipt);
+            self.schedule_write(stream);
+        }
+    }
+
+    /// Writes a receipt on each link to a member that matches, unless it was used within `silence`. That needs no reply.
+    pub(crate) fn keep_alive(&mut self, now: Instant, silence: Duration, matches: impl Fn(MemberId) -> bool) {
+        let is_silent = |link: &Link<T::Wire>| link.state.can_carry() && link.unused(now) >= silence;
+        for stream in self.streams_where(|link| is_silent(link) && matches(link.lane_key().0)) {
+            if let Some(link) = self.links.get_mut(&stream) {
+                link.urgent = link.urgent.max(Urgent::Receipt);
+            }
             self.schedule_write(stream);
         }
     }

@@ -1,4 +1,4 @@
-//! Received frames: their messages, and the reassembly of fragmented ones.
+//! Received frames, and the messages in them.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -6,18 +6,14 @@ use core::iter::Peekable;
 
 use bytes::{Bytes, BytesMut};
 use swim_codec::{LinkMessage, LinkMessages, LinkOpen};
-use swim_core::MemberId;
+use swim_core::{Instant, MemberId};
 
+use super::reassembly::{Incomplete, Reassembled};
 use super::replacement::Resume;
 use crate::config::TalkConfig;
 use crate::header::{Prefix, Received};
 use crate::message::RunBuilder;
 use crate::stats::{TalkStats, count};
-
-/// Maximum number of bytes of incomplete messages, over all links, unless four messages may be longer.
-const INCOMPLETE_MAX: usize = 64 << 20;
-/// Maximum number of bytes of a message besides its body: the header, and the ids of receivers.
-const OVERHEAD_MAX: usize = 64 * 1024;
 
 /// Length of the buffers that short messages share, in bytes. A program that keeps one of them keeps the whole buffer.
 const SHARED_LEN: usize = 1024;
@@ -53,11 +49,12 @@ pub(super) struct FrameReader<'a> {
     pub(super) from: MemberId,
     /// Whether the frames are sealed for this pair of members.
     pub(super) is_proven: bool,
-    pub(super) reassembly: &'a mut Reassembly,
+    pub(super) now: Instant,
+    pub(super) incomplete: &'a mut Incomplete,
     pub(super) buffers: &'a mut Buffers,
     pub(super) received: &'a mut VecDeque<Received>,
     /// Number of bytes of incomplete messages, over all links.
-    pub(super) incomplete: &'a mut usize,
+    pub(super) in_memory: &'a mut usize,
     pub(super) config: &'a TalkConfig,
     pub(super) stats: &'a mut TalkStats,
     pub(super) arrived: Arrived,
@@ -75,6 +72,10 @@ pub(super) struct Arrived {
     pub(super) receipt: Option<u64>,
     pub(super) is_probe: bool,
     pub(super) resume: Option<Resume>,
+    /// Ids of the messages whose rest may be sent.
+    pub(super) grants: Vec<u32>,
+    /// Set if a message that needs a grant has begun or ended.
+    pub(super) changes_grants: bool,
 }
 
 impl Arrived {
@@ -101,32 +102,21 @@ impl FrameReader<'_> {
                     self.push(received);
                 }
                 Ok(LinkMessage::Fragment { left, bytes }) => {
-                    self.arrived.has_fragments = true;
-                    self.arrived.messages += u64::from(left == 0);
-                    let before = self.reassembly.len();
-                    let max = INCOMPLETE_MAX.max(self.config.max_message.saturating_mul(4));
-                    let room = max.saturating_add(before).saturating_sub(*self.incomplete);
-                    let limit = room.min(self.config.max_message + OVERHEAD_MAX);
-                    let reassembled = self.reassembly.add(bytes, left, limit);
-                    *self.incomplete = *self.incomplete + self.reassembly.len() - before;
-                    match reassembled {
-                        Reassembled::Incomplete => {}
-                        Reassembled::Complete(message) => {
-                            self.push(Received::decode(self.from, &message, |from, to| {
-                                message.slice(from..to)
-                            }));
-                        }
-                        Reassembled::TooLong => {
-                            count(&mut self.stats.messages_too_long);
-                            // The first fragment contains the header, which is enough to report the loss in its place.
-                            let start = Received::decode(self.from, bytes, |from, to| {
-                                Bytes::copy_from_slice(&bytes[from..to])
-                            });
-                            self.received.extend(start.map(|start| Received { is_too_long: true, ..start }));
-                        }
-                        Reassembled::Invalid => return false,
+                    let (config, in_memory) = (self.config, *self.in_memory);
+                    let added = self.update(|it| it.add_fragment(config, in_memory, bytes, left));
+                    if !self.on_part(added, bytes, left) {
+                        return false;
                     }
                 }
+                Ok(LinkMessage::Chunk { id, left, bytes }) => {
+                    let (config, now) = (self.config, self.now);
+                    let added = self.update(|it| it.add_chunk(config, now, id, bytes, left));
+                    if !self.on_part(added, bytes, left) {
+                        return false;
+                    }
+                }
+                Ok(LinkMessage::Abandon { id }) => self.update(|it| it.abandon(id)),
+                Ok(LinkMessage::Grant { id }) => self.arrived.grants.push(id),
                 // It may have a later version. That member also supports this one.
                 Ok(LinkMessage::Open(open)) => self.arrived.open = Some(open),
                 Ok(LinkMessage::Receipt { received, is_probe }) => {
@@ -139,6 +129,36 @@ impl FrameReader<'_> {
                 Ok(_) => {}
                 Err(_) => return false,
             }
+        }
+        true
+    }
+
+    /// Changes the incomplete messages of the link, and updates what depends on them.
+    fn update<T>(&mut self, change: impl FnOnce(&mut Incomplete) -> T) -> T {
+        let (len, long) = (self.incomplete.len(), self.incomplete.count_long());
+        let result = change(self.incomplete);
+        *self.in_memory = *self.in_memory + self.incomplete.len() - len;
+        self.arrived.has_fragments = true;
+        self.arrived.changes_grants |= self.incomplete.count_long() != long;
+        result
+    }
+
+    /// Handles the result of a fragment or a chunk. Returns `false` if it is invalid.
+    fn on_part(&mut self, added: Reassembled, bytes: &[u8], left: u32) -> bool {
+        self.arrived.messages += u64::from(left == 0);
+        match added {
+            Reassembled::Incomplete => {}
+            Reassembled::Complete(message) => {
+                self.push(Received::decode(self.from, &message, |from, to| message.slice(from..to)));
+            }
+            Reassembled::TooLong => {
+                count(&mut self.stats.messages_too_long);
+                // The first part contains the header, which is enough to report the loss in its place.
+                let start =
+                    Received::decode(self.from, bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]));
+                self.received.extend(start.map(|start| Received { is_too_long: true, ..start }));
+            }
+            Reassembled::Invalid => return false,
         }
         true
     }
@@ -169,90 +189,5 @@ impl FrameReader<'_> {
             Some(received) => self.received.push_back(Received { is_proven: self.is_proven, ..received }),
             None => count(&mut self.stats.headers_unknown),
         }
-    }
-}
-
-/// The fragmented message that is being received on a link.
-#[derive(Default)]
-#[cfg_attr(test, derive(Clone, Hash))]
-pub(super) enum Reassembly {
-    #[default]
-    None,
-    Joining {
-        bytes: Vec<u8>,
-        left: u32,
-    },
-    /// The message exceeds the limit, and its remaining fragments are discarded.
-    Skipping {
-        left: u32,
-    },
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Reassembled {
-    Incomplete,
-    Complete(Bytes),
-    /// The message exceeds the limit. Returned once, for its first fragment.
-    TooLong,
-    /// The fragment does not continue the previous one.
-    Invalid,
-}
-
-impl Reassembly {
-    /// Returns the number of bytes in memory.
-    pub(super) fn len(&self) -> usize {
-        if let Self::Joining { bytes, .. } = self { bytes.len() } else { 0 }
-    }
-
-    /// Adds a fragment that is followed by `left` more bytes, to a message of at most `limit` bytes.
-    fn add(&mut self, fragment: &[u8], left: u32, limit: usize) -> Reassembled {
-        let continues =
-            |before: u32| before.checked_sub(left).is_some_and(|len| len as usize == fragment.len());
-        let skip = if left > 0 { Self::Skipping { left } } else { Self::None };
-        let mut bytes = match core::mem::take(self) {
-            Self::None if fragment.len().saturating_add(left as usize) > limit => {
-                *self = skip;
-                return Reassembled::TooLong;
-            }
-            // No capacity for `left` bytes: memory grows with the data received, not with the length announced.
-            Self::None => Vec::new(),
-            Self::Joining { bytes, left: before } if continues(before) => bytes,
-            Self::Skipping { left: before } if continues(before) => {
-                *self = skip;
-                return Reassembled::Incomplete;
-            }
-            Self::Joining { .. } | Self::Skipping { .. } => return Reassembled::Invalid,
-        };
-        bytes.extend_from_slice(fragment);
-        if left == 0 {
-            return Reassembled::Complete(bytes.into());
-        }
-        *self = Self::Joining { bytes, left };
-        Reassembled::Incomplete
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fragments_are_joined_or_rejected() {
-        let mut reassembly = Reassembly::default();
-        assert_eq!(reassembly.add(b"ab", 3, 5), Reassembled::Incomplete);
-        assert_eq!(reassembly.add(b"c", 2, 5), Reassembled::Incomplete);
-        assert_eq!(reassembly.add(b"de", 0, 5), Reassembled::Complete(Bytes::from_static(b"abcde")));
-        assert_eq!(reassembly.add(b"ab", 3, 5), Reassembled::Incomplete);
-        assert_eq!(reassembly.add(b"c", 3, 5), Reassembled::Invalid);
-    }
-
-    #[test]
-    fn a_message_over_the_limit_is_skipped_to_its_end() {
-        let mut reassembly = Reassembly::default();
-        assert_eq!(reassembly.add(b"ab", 4, 5), Reassembled::TooLong);
-        assert_eq!((reassembly.len(), reassembly.add(b"cdef", 0, 5)), (0, Reassembled::Incomplete));
-        assert_eq!(reassembly.add(b"a", 0, 5), Reassembled::Complete(Bytes::from_static(b"a")));
-        assert_eq!(reassembly.add(b"abcdefg", 0, 5), Reassembled::TooLong);
-        assert_eq!(reassembly.add(b"a", 0, 5), Reassembled::Complete(Bytes::from_static(b"a")));
     }
 }

@@ -26,7 +26,7 @@ use core::time::Duration;
 use swim_core::{Instant, State, StreamId};
 
 use super::dial::DialInput;
-use super::queue::LaneKey;
+use super::lanes::LaneKey;
 use super::receipts::Outbound;
 use super::send::WriteState;
 use super::state::{Carrier, Input, LinkState};
@@ -137,17 +137,23 @@ impl<T: Transport> Links<T> {
             return None;
         }
         // Fragments are not kept, so the write of one shows that more is expected.
-        let is_sending_fragment = lane.has_partial() && link.write == WriteState::Writing;
+        let is_sending_fragment = lane.queue.has_partial() && link.write == WriteState::Writing;
         if !receipts.outbound.is_waiting() && !is_sending_fragment {
             return None;
         }
         let timeout = match stream {
             StreamId::Accepted(_) if !receipts.inbound.has_second_input() => STALLED_AFTER_IF_NEW,
-            _ if lane.has_partial() => STALLED_AFTER_IF_PARTIAL,
+            _ if lane.queue.has_partial() => STALLED_AFTER_IF_PARTIAL,
             _ => STALLED_AFTER,
         };
         let round_trip = cx.node.round_trip(link.wire.peer()).unwrap_or_default();
         Some(receipts.outbound.progress() + timeout + (4 * round_trip).max(link.times.grace))
+    }
+
+    /// Returns whether a link carries a message whose rest the peer has not granted yet.
+    pub(super) fn awaits_grant(&self, stream: StreamId) -> bool {
+        let lane = self.links.get(&stream).and_then(|link| self.lanes.get(link.lane_key()));
+        lane.is_some_and(|lane| lane.carrier == Some(stream) && lane.queue.awaits_grant())
     }
 
     /// Returns the condition of the link that carries a lane.
@@ -170,6 +176,10 @@ impl<T: Transport> Links<T> {
             StallVerdict::StopTimer => {
                 if let Some(receipts) = &mut link.receipts {
                     receipts.outbound.stop_timer();
+                }
+                // Rule "a stall loses nothing": only a write shows whether the grant can still arrive.
+                if self.awaits_grant(stream) {
+                    self.probe(stream);
                 }
             }
             StallVerdict::CheckAt(at) => {
@@ -282,13 +292,14 @@ impl<T: Transport> Links<T> {
             None => (Outbound::default(), 0),
         };
         // The next link repeats a message that was partly received.
-        self.incomplete -= mem::take(&mut link.reassembly).len();
+        self.incomplete -= mem::take(&mut link.incomplete).len();
         let own = Resume { link: link.wire.id(), received };
+        self.grant_waiting(cx);
         let was_carrier = self.lanes.carrier(key) == Some(stream);
         if was_carrier {
             // Rule "in order": no other link takes queued messages ahead of those that are sent again.
             self.lanes.get_or_insert(key).carrier = Some(next);
-            self.lanes.restart_partial(key);
+            self.lanes.restart_partials(key);
         }
         Some(Box::new(Handover { stream, own, outbound, was_carrier }))
     }

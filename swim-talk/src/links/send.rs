@@ -7,7 +7,7 @@ use swim_codec::LinkOpen;
 use swim_core::{Addr, MemberId, StreamId, Transmit};
 
 use super::dial::DialInput;
-use super::queue::{Lane, LaneKey, QueueError};
+use super::lanes::{Lane, LaneKey, QueueError};
 use super::replacement::{Resume, STALLED_AFTER};
 use super::state::{Input, LinkState};
 use super::transport::Transport;
@@ -15,6 +15,7 @@ use super::{LinkContext, LinkDeadline, Links};
 use crate::header::{Payload, VERSION};
 use crate::message::Run;
 use crate::stats::{TalkStats, count};
+use crate::topic::TopicKey;
 
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) enum Command {
@@ -99,9 +100,47 @@ impl<T: Transport> Links<T> {
     }
 
     /// Queues encoded messages on a lane with a link and [room](super::Lanes::room_on_link) for them.
-    pub(crate) fn push_run(&mut self, stats: &mut TalkStats, key: LaneKey, run: Run) {
+    pub(crate) fn push_run(&mut self, stats: &mut TalkStats, key: LaneKey, topic: TopicKey, run: Run) {
         stats.messages_sent = stats.messages_sent.saturating_add(run.len() as u64);
-        if let Some(stream) = self.lanes.push_run(key, run) {
+        if let Some(stream) = self.lanes.push_run(key, topic, run) {
+            self.schedule_write(stream);
+        }
+    }
+
+    /// Removes a request that has not left this member completely, so that it never starts. Returns whether there was one.
+    pub(crate) fn withdraw_request(&mut self, to: MemberId, call: u32) -> bool {
+        for lane in Lane::ALL {
+            if self.lanes.remove_request((to, lane), call) {
+                self.schedule_lane((to, lane));
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Removes the queued replies to a call that was cancelled.
+    pub(crate) fn withdraw_replies(&mut self, to: MemberId, call: u32) {
+        for lane in Lane::ALL {
+            if !self.lanes.take_where((to, lane), |payload| payload.reply() == Some(call)).is_empty() {
+                self.schedule_lane((to, lane));
+            }
+        }
+    }
+
+    /// Continues a long message after the peer has granted it on this link.
+    pub(super) fn on_grant(&mut self, stream: StreamId, id: u32) {
+        if let Some(link) = self.links.get(&stream)
+            && let Some(lane) = self.lanes.get_mut(link.lane_key())
+            && lane.carrier == Some(stream)
+        {
+            lane.queue.on_grant(id);
+            self.schedule_write(stream);
+        }
+    }
+
+    /// Lets the carrier of a lane write, after messages that held up others were removed.
+    pub(super) fn schedule_lane(&mut self, key: LaneKey) {
+        if let Some(stream) = self.lanes.carrier(key) {
             self.schedule_write(stream);
         }
     }
@@ -167,7 +206,7 @@ impl<T: Transport> Links<T> {
             // The dialler sends no receipt before it has the whole first frame, so that stays short.
             (Announce::Now { .. }, StreamId::Accepted(_)) => false,
             // Rule "in order": only the carrier takes messages.
-            _ => link.state.can_carry() && self.lanes.has_messages_for(key, stream),
+            _ => link.state.can_carry() && self.lanes.has_messages_for(key, stream, link.framing),
         };
         let must_announce = matches!(link.announce, Announce::Now { .. } | Announce::Again);
         let urgent = mem::replace(&mut link.urgent, Urgent::Nothing);
@@ -215,11 +254,14 @@ impl<T: Transport> Links<T> {
         if is_owed || is_probe || urgent != Urgent::Nothing {
             let _fits = frame.push_receipt(received, is_probe);
         }
+        link.incomplete.take_grants(|id| {
+            let _fits = frame.push_grant(id);
+        });
         if let Some(barrier) = barrier {
             let _fits = frame.push_payload(&barrier.encoded_parts());
         }
         if has_messages {
-            self.lanes.fill(key, &mut frame, |written| {
+            self.lanes.fill(key, link.framing, &mut frame, |written| {
                 // Rule "a stall loses nothing": a message is kept until a receipt covers it.
                 match &mut link.receipts {
                     Some(receipts) => receipts.outbound.push(written),

@@ -36,7 +36,7 @@ use crate::header::{Cargo, HEADER_MAX, Header, Payload, Prefix, SeqNo, decode_to
 use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
 use crate::names;
-use crate::publish::windows::Windows;
+use crate::publish::windows::{Opened, Windows};
 use crate::schema::Schema;
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
@@ -122,6 +122,8 @@ struct SeriesKey {
 
 #[derive(Default)]
 struct SentSeries {
+    /// [`Publisher::first`] when the series started.
+    base: u64,
     /// Sequence number of the last message.
     last: u64,
     last_sent: Instant,
@@ -173,8 +175,9 @@ impl Publisher {
         body: Bytes,
     ) -> Result<(), SendError> {
         let series = SeriesKey { topic: topic.raw(), to: Some(member) };
-        let number = self.next_seq_no(series);
-        let payload = Payload::to_member(topic, name, SeqNo::new(cx.node.local().epoch(), number), body);
+        let (base, number) = self.next_seq_no(series);
+        let seq_no = SeqNo::new(cx.node.local().epoch(), number);
+        let payload = Payload::to_member(topic, name, seq_no, body).with_base(base);
         let parents = payload.ids.clone();
         cx.send(member, Lane::Bulk, self.with_start_seq_if_needed(cx, member, payload))?;
         self.record_sent(cx, series, number, parents, None);
@@ -223,10 +226,10 @@ impl Publisher {
     ) -> Result<(usize, Payload), SendError> {
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
         let series = SeriesKey { topic: topic.raw(), to: None };
-        let number = self.next_seq_no(series);
+        let (base, number) = self.next_seq_no(series);
         let name = if receivers.parents.is_empty() { "" } else { name };
         let size = body.len() + OVERHEAD + name.len();
-        let has_room = |member| cx.has_room(member, Lane::Bulk, size);
+        let has_room = |member| cx.has_room(member, Lane::Bulk, topic.raw(), size);
         let is_long = cx.links.lanes.is_long(size);
         // A program produces long messages faster than any network carries them, however fast its subscribers read.
         if is_long {
@@ -240,15 +243,15 @@ impl Publisher {
                 }
             }
         }
-        let skipped =
-            self.windows.admit(cx.now, topic.raw(), number, body.len(), &receivers.members, has_room);
+        let skipped = self.windows.admit(cx, topic.raw(), number, body.len(), &receivers.members, has_room);
         let skipped = skipped.ok_or(SendError::Full)?;
 
         let schema = topic.schema().map(|schema| schema.hash().to_id(topic.raw()));
         let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(schema).collect();
         parents.extend(names::ids(topic.raw(), name));
         let epoch = cx.node.local().epoch();
-        let payload = Payload::to_subscribers(topic.raw(), &parents, SeqNo::new(epoch, number), body);
+        let payload =
+            Payload::to_subscribers(topic.raw(), &parents, SeqNo::new(epoch, number), body).with_base(base);
         self.record_sent(cx, series, number, payload.ids.clone(), Some(&receivers));
 
         // A forwarder may not accept a long message.
@@ -340,7 +343,11 @@ impl Publisher {
             } else if id == cx.id {
                 is_subscriber = true;
             } else {
-                room = room.min(cx.links.lanes.room_on_link((id, Lane::Bulk), receivers.members.len())?);
+                room = room.min(cx.links.lanes.room_on_link(
+                    (id, Lane::Bulk),
+                    topic.raw(),
+                    receivers.members.len(),
+                )?);
             }
         }
         let [header, ids, _] = first.encoded_parts();
@@ -374,7 +381,7 @@ impl Publisher {
         if self.has_output() {
             let run = self.run.finish();
             for receiver in receivers.members.iter().filter(|receiver| receiver.id != cx.id) {
-                cx.links.push_run(&mut cx.stats, (receiver.id, Lane::Bulk), run.clone());
+                cx.links.push_run(&mut cx.stats, (receiver.id, Lane::Bulk), topic.raw(), run.clone());
             }
         }
     }
@@ -382,13 +389,18 @@ impl Publisher {
 
 /// Sequence numbers.
 impl Publisher {
-    fn next_seq_no(&mut self, series: SeriesKey) -> u64 {
+    /// Returns the number after which a series has started, and that of its next message.
+    fn next_seq_no(&mut self, series: SeriesKey) -> (u64, u64) {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
-            self.first = self.series.values().map(|series| series.last).fold(self.first, u64::max);
-            self.series.clear();
+            let mut by_age: Vec<_> =
+                self.series.iter().map(|(&key, series)| (series.last_sent, key)).collect();
+            by_age.sort_unstable();
+            for (_, key) in by_age.into_iter().take(SERIES_MAX / 2) {
+                self.first = self.first.max(self.series.remove(&key).map_or(0, |series| series.last));
+            }
             self.long_waits.clear();
         }
-        self.series.get(&series).map_or(self.first, |series| series.last) + 1
+        self.series.get(&series).map_or((self.first, self.first + 1), |series| (series.base, series.last + 1))
     }
 
     fn record_sent(
@@ -399,7 +411,10 @@ impl Publisher {
         parents: Bytes,
         receivers: Option<&Arc<Receivers>>,
     ) {
-        let series = self.series.entry(key).or_default();
+        let series = self
+            .series
+            .entry(key)
+            .or_insert_with(|| SentSeries { base: self.first, ..SentSeries::default() });
         series.last = number;
         series.last_sent = cx.now;
         series.parents = parents;
@@ -499,11 +514,13 @@ impl Publisher {
 
     /// Lets the programs that wait for a topic try again, after a subscriber has read enough.
     pub(crate) fn on_read(&mut self, cx: &mut Context, from: MemberId, topic: TopicKey, number: u64) {
-        if self.windows.on_read(cx.now, from, topic, number) {
-            let (ready, waiting): (Vec<_>, Vec<_>) =
-                core::mem::take(&mut self.waiting).into_iter().partition(|&(waiting, _)| waiting == topic);
-            self.waiting = waiting;
-            cx.ready.extend(ready.into_iter().map(|(_, id)| id));
+        match self.windows.on_read(cx.now, from, topic, number) {
+            Opened::None => {}
+            Opened::Topic => {
+                let ready = self.waiting.extract_if(.., |&mut (waiting, _)| waiting == topic);
+                cx.ready.extend(ready.map(|(_, id)| id));
+            }
+            Opened::Parent => self.wake_all(cx),
         }
     }
 
@@ -572,6 +589,7 @@ impl Publisher {
         if self.series.is_empty() {
             return;
         }
+        self.windows.on_members_changed(cx);
         for member in cx.node.departed() {
             self.mark_unconfirmed(cx.now, Readers::One(member.name().id()), RETRY);
         }

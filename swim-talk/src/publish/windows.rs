@@ -3,14 +3,19 @@
 //! Subscribers report the last message that they have read, not a number of bytes. So a message that is lost with a
 //! link needs no correction: the next report covers it. A message is always allowed if nothing is unread, whatever its
 //! length.
+//!
+//! A subscriber of a parent topic has one window for all topics below it. Otherwise a sender with a topic for each message
+//! would never wait.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::{Instant, MemberId};
+use swim_core::{Epoch, Instant, MemberId};
 
+use crate::context::Context;
 use crate::inbox::{READ_INTERVAL, WINDOW};
+use crate::links::Ticket;
 use crate::subscriptions::Receiver;
 use crate::topic::TopicKey;
 
@@ -23,7 +28,10 @@ const MESSAGE_OVERHEAD: u64 = 64;
 /// The windows of all topics with backpressure.
 #[derive(Default)]
 pub(crate) struct Windows {
+    /// Topics with a message that some subscriber has not read.
     topics: BTreeMap<TopicKey, TopicWindows>,
+    /// By subscriber and parent topic.
+    shared: BTreeMap<(MemberId, TopicKey), SharedWindow>,
 }
 
 #[derive(Default)]
@@ -31,28 +39,75 @@ struct TopicWindows {
     /// Numbers of the messages that some subscriber has not read, each with the total number of bytes sent up to it.
     sent: VecDeque<(u64, u64)>,
     total: u64,
-    readers: BTreeMap<MemberId, ReaderWindow>,
+    readers: BTreeMap<MemberId, Reader>,
 }
 
 #[derive(Clone, Copy)]
-struct ReaderWindow {
+struct Reader {
     /// Part of [`TopicWindows::total`] that was read.
     read: u64,
-    /// Time since which the window is full without a report.
-    full_since: Option<Instant>,
+    window: Window,
 }
 
-impl ReaderWindow {
-    fn is_full(self, total: u64, size: u64) -> bool {
-        // Reports follow after half a window, so a subscriber that has read everything can seem to be that far behind.
-        let unread = total - self.read;
-        // A long message does not count itself, so that it is sent while the subscriber reads the one before it.
-        let size = if size > WINDOW / 2 { 0 } else { size };
-        unread >= WINDOW / 2 && unread + size > WINDOW
+#[derive(Clone, Copy)]
+enum Window {
+    Own(Wait),
+    /// That of this parent topic.
+    Shared(TopicKey),
+}
+
+struct SharedWindow {
+    /// Sum of the unread bytes of all its topics.
+    unread: u64,
+    wait: Wait,
+    epoch: Option<Epoch>,
+}
+
+/// Whether the sender waits for a subscriber.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    No,
+    Since {
+        /// Time of the last sign that the subscriber gets or reads messages.
+        progress: Instant,
+        /// The last message that was queued before the wait.
+        queued: Ticket,
+    },
+}
+
+/// Returns whether a message of this size must wait for a subscriber with so many unread bytes.
+fn is_full(unread: u64, size: u64) -> bool {
+    // A long message does not count itself, so that it is sent while the subscriber reads the one before it.
+    let size = if size > WINDOW / 2 { 0 } else { size };
+    // Reports follow after half a window, so a subscriber that has read everything can seem to be that far behind.
+    unread >= WINDOW / 2 && unread + size > WINDOW
+}
+
+impl Wait {
+    fn is_skipped(self, now: Instant) -> bool {
+        matches!(self, Self::Since { progress, .. } if now.since(progress) >= SKIP_AFTER)
     }
 
-    fn is_skipped(self, now: Instant) -> bool {
-        self.full_since.is_some_and(|since| now.since(since) >= SKIP_AFTER)
+    /// Starts or continues to wait for a member.
+    fn extend(&mut self, cx: &Context, member: MemberId) {
+        match self {
+            Self::No => *self = Self::Since { progress: cx.now, queued: cx.links.lanes.last_ticket },
+            // It cannot read what is still on its way, however long that takes on a slow link.
+            Self::Since { progress, queued } => {
+                if let Some(last) = cx.links.last_progress_of(member, *queued) {
+                    *progress = last.max(*progress);
+                }
+            }
+        }
+    }
+}
+
+impl TopicWindows {
+    fn is_idle(&self) -> bool {
+        let is_idle = |reader: &Reader| {
+            reader.read == self.total && !matches!(reader.window, Window::Own(Wait::Since { .. }))
+        };
+        self.readers.values().all(is_idle)
     }
 }
 
@@ -63,93 +118,188 @@ impl Windows {
     /// `has_room` returns whether the message can be queued for a receiver.
     pub(crate) fn admit(
         &mut self,
-        now: Instant,
+        cx: &Context,
         topic: TopicKey,
         number: u64,
         len: usize,
         receivers: &[Receiver],
         has_room: impl Fn(MemberId) -> bool,
     ) -> Option<Vec<MemberId>> {
-        let members =
-            || receivers.iter().filter(|receiver| receiver.backpressure).map(|receiver| receiver.id);
-        if members().next().is_none() {
-            self.topics.remove(&topic);
+        let members = || receivers.iter().filter(|receiver| receiver.backpressure);
+        if members().next().is_none() && !self.topics.contains_key(&topic) {
             return Some(Vec::new());
         }
         let size = len as u64 + MESSAGE_OVERHEAD;
         let windows = self.topics.entry(topic).or_default();
         let total = windows.total;
-        let (mut is_full, mut skipped, mut count) = (false, Vec::new(), 0);
-        for member in members() {
+        let (mut must_wait, mut skipped, mut count) = (false, Vec::new(), 0);
+        for &Receiver { id: member, shared_window, .. } in members() {
             count += 1;
-            let new = ReaderWindow { read: total, full_since: None };
-            let reader = windows.readers.entry(member).or_insert(new);
-            if !reader.is_full(total, size) && has_room(member) {
-                reader.full_since = None;
+            let window = shared_window.map_or(Window::Own(Wait::No), Window::Shared);
+            let reader = windows.readers.entry(member).or_insert(Reader { read: total, window });
+            let (unread, wait) = match &mut reader.window {
+                Window::Own(wait) => (total - reader.read, wait),
+                Window::Shared(parent) => {
+                    let new = || SharedWindow { unread: 0, wait: Wait::No, epoch: cx.epoch_of(member) };
+                    let shared = self.shared.entry((member, *parent)).or_insert_with(new);
+                    (shared.unread, &mut shared.wait)
+                }
+            };
+            if !is_full(unread, size) && has_room(member) {
+                *wait = Wait::No;
                 continue;
             }
-            reader.full_since.get_or_insert(now);
-            if reader.is_skipped(now) { skipped.push(member) } else { is_full = true }
+            wait.extend(cx, member);
+            if wait.is_skipped(cx.now) { skipped.push(member) } else { must_wait = true }
         }
         if windows.readers.len() > count {
-            windows.readers.retain(|reader, _| members().any(|member| member == *reader));
+            windows.readers.retain(|&member, reader| {
+                let is_subscriber = members().any(|receiver| receiver.id == member);
+                if !is_subscriber {
+                    advance(&mut self.shared, member, reader, total);
+                }
+                is_subscriber
+            });
         }
-        if is_full {
-            return None;
+        if !must_wait {
+            windows.total += size;
+            windows.sent.push_back((number, windows.total));
+            let mut read_by_all = windows.total;
+            for (member, reader) in &mut windows.readers {
+                match reader.window {
+                    // Messages that all others have read are not needed to evaluate reports.
+                    Window::Own(wait) if wait.is_skipped(cx.now) => continue,
+                    Window::Own(_) => {}
+                    Window::Shared(_) if skipped.contains(member) => reader.read += size,
+                    Window::Shared(parent) => add_unread(&mut self.shared, (*member, parent), size),
+                }
+                read_by_all = read_by_all.min(reader.read);
+            }
+            while windows.sent.get(1).is_some_and(|&(_, total)| total <= read_by_all) {
+                windows.sent.pop_front();
+            }
         }
-        windows.total += size;
-        windows.sent.push_back((number, windows.total));
-        // Messages that all others have read are not needed to evaluate reports.
-        let active = windows.readers.values().filter(|reader| !reader.is_skipped(now));
-        let read = active.map(|reader| reader.read).min().unwrap_or(windows.total);
-        while windows.sent.len() > 1 && windows.sent.get(1).is_some_and(|&(_, total)| total <= read) {
-            windows.sent.pop_front();
+        if windows.is_idle() {
+            self.topics.remove(&topic);
         }
-        Some(skipped)
+        if must_wait { None } else { Some(skipped) }
     }
 
     /// Returns how many more bytes all subscribers accept, in messages with their overhead.
     pub(crate) fn room(&self, topic: TopicKey) -> usize {
         let Some(windows) = self.topics.get(&topic) else { return usize::MAX };
-        let room = |reader: &ReaderWindow| match reader.full_since {
-            None => WINDOW.saturating_sub(windows.total - reader.read),
-            Some(_) => 0,
+        let room = |(&member, reader): (&MemberId, &Reader)| {
+            let state = match reader.window {
+                Window::Own(wait) => Some((windows.total - reader.read, wait)),
+                Window::Shared(parent) => self.shared.get(&(member, parent)).map(|it| (it.unread, it.wait)),
+            };
+            if let Some((unread, Wait::No)) = state { WINDOW.saturating_sub(unread) } else { 0 }
         };
-        windows.readers.values().map(room).min().and_then(|room| room.try_into().ok()).unwrap_or(usize::MAX)
+        windows.readers.iter().map(room).min().and_then(|room| room.try_into().ok()).unwrap_or(usize::MAX)
     }
 
     /// Records a message for which all subscribers have [room](Self::room).
     pub(crate) fn record(&mut self, topic: TopicKey, number: u64, len: usize) {
-        if let Some(windows) = self.topics.get_mut(&topic) {
-            windows.total += len as u64 + MESSAGE_OVERHEAD;
-            windows.sent.push_back((number, windows.total));
+        let Some(windows) = self.topics.get_mut(&topic) else { return };
+        let size = len as u64 + MESSAGE_OVERHEAD;
+        windows.total += size;
+        windows.sent.push_back((number, windows.total));
+        // The check avoids a loop for each message.
+        if !self.shared.is_empty() {
+            for (&member, reader) in &windows.readers {
+                if let Window::Shared(parent) = reader.window {
+                    add_unread(&mut self.shared, (member, parent), size);
+                }
+            }
         }
     }
 
-    /// Handles a report of the last message that a subscriber has read. Returns whether senders may try again.
-    pub(crate) fn on_read(&mut self, now: Instant, from: MemberId, topic: TopicKey, number: u64) -> bool {
-        let Some(windows) = self.topics.get_mut(&topic) else { return false };
-        let Some(reader) = windows.readers.get_mut(&from) else { return false };
+    /// Handles a report of the last message that a subscriber has read. Returns which senders may try again.
+    pub(crate) fn on_read(&mut self, now: Instant, from: MemberId, topic: TopicKey, number: u64) -> Opened {
+        let Some(windows) = self.topics.get_mut(&topic).filter(|it| it.readers.contains_key(&from)) else {
+            // A skipped subscriber has read up to a message that it has missed, so nothing else is left to report.
+            let mut shared = self.shared.range((from, 0)..=(from, TopicKey::MAX));
+            if shared.any(|(_, window)| window.wait.is_skipped(now)) {
+                self.on_lost(from);
+            }
+            return Opened::None;
+        };
+        let Some(reader) = windows.readers.get_mut(&from) else { return Opened::None };
         let after = windows.sent.partition_point(|&(sent, _)| sent <= number);
         let last = after.checked_sub(1).and_then(|last| windows.sent.get(last));
-        let read = if reader.is_skipped(now) {
-            // It gets the next message again. Those that it was skipped for were never sent.
-            windows.total
-        } else {
-            last.map_or(0, |&(_, total)| total)
+        let mut read = last.map_or(0, |&(_, total)| total);
+        let opened = match &mut reader.window {
+            Window::Own(wait) => {
+                if core::mem::replace(wait, Wait::No).is_skipped(now) {
+                    // It gets the next message again. Those that it was skipped for were never sent.
+                    read = windows.total;
+                }
+                Opened::Topic
+            }
+            Window::Shared(parent) => {
+                if let Some(shared) = self.shared.get_mut(&(from, *parent)) {
+                    shared.wait = Wait::No;
+                }
+                Opened::Parent
+            }
         };
         let has_read_more = reader.read < read;
-        *reader = ReaderWindow { read: reader.read.max(read), full_since: None };
-        has_read_more
+        advance(&mut self.shared, from, reader, read);
+        if windows.is_idle() {
+            self.topics.remove(&topic);
+        }
+        if has_read_more { opened } else { Opened::None }
     }
 
     /// Opens the windows of a subscriber after a link broke: messages in flight are lost, and will not be read.
     pub(crate) fn on_lost(&mut self, to: MemberId) {
-        for windows in self.topics.values_mut() {
-            if let Some(reader) = windows.readers.get_mut(&to) {
-                *reader = ReaderWindow { read: windows.total, full_since: None };
-            }
+        self.shared.retain(|&(member, _), _| member != to);
+        self.topics.retain(|_, windows| windows.readers.remove(&to).is_none() || !windows.is_idle());
+    }
+
+    /// Opens the shared windows of subscribers that have restarted or are gone. They would never report those topics.
+    pub(crate) fn on_members_changed(&mut self, cx: &Context) {
+        let is_gone = |member, epoch| !cx.is_live(member) || cx.epoch_of(member) != epoch;
+        while let Some((&(member, _), _)) =
+            self.shared.iter().find(|((member, _), it)| is_gone(*member, it.epoch))
+        {
+            self.on_lost(member);
         }
+    }
+}
+
+/// The window that a report has opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Opened {
+    None,
+    Topic,
+    /// That of all topics below a parent topic.
+    Parent,
+}
+
+fn add_unread(
+    shared: &mut BTreeMap<(MemberId, TopicKey), SharedWindow>,
+    key: (MemberId, TopicKey),
+    size: u64,
+) {
+    if let Some(window) = shared.get_mut(&key) {
+        window.unread += size;
+    }
+}
+
+/// Records that a subscriber has read a topic up to this total.
+fn advance(
+    shared: &mut BTreeMap<(MemberId, TopicKey), SharedWindow>,
+    member: MemberId,
+    reader: &mut Reader,
+    read: u64,
+) {
+    let more = read.saturating_sub(reader.read);
+    reader.read += more;
+    if let Window::Shared(parent) = reader.window
+        && let Some(window) = shared.get_mut(&(member, parent))
+    {
+        window.unread = window.unread.saturating_sub(more);
     }
 }
 
@@ -159,12 +309,11 @@ mod tests {
 
     #[test]
     fn a_long_message_is_sent_while_the_one_before_it_is_read() {
-        let is_full = |read: u64, size: u64| ReaderWindow { read, full_since: None }.is_full(WINDOW, size);
         let long = WINDOW - 1;
-        assert!(!is_full(0, long));
+        assert!(!is_full(WINDOW, long));
         assert!(!is_full(WINDOW / 2, 100));
-        assert!(is_full(0, 100));
+        assert!(is_full(WINDOW, 100));
         // Two of them are unread.
-        assert!(ReaderWindow { read: 0, full_since: None }.is_full(2 * long, long));
+        assert!(is_full(2 * long, long));
     }
 }

@@ -23,6 +23,8 @@ const SEND_TIME: Duration = Duration::from_secs(8);
 const STALL_TIME: Duration = Duration::from_secs(4);
 /// Time for which tasks of the program may go on sending when no request is open.
 const GRACE: Duration = Duration::from_secs(1);
+/// Time before the end of a leave at which requests that have not started are rejected, so that the errors still arrive.
+const REJECT_AHEAD: Duration = Duration::from_millis(100);
 /// Number of times that readers are sent a farewell. Datagrams share a full link with the messages.
 const FAREWELLS: u8 = 3;
 /// Maximum number of readers that get one.
@@ -36,12 +38,20 @@ pub(super) struct Leave {
     /// End of the time for open requests.
     serve_until: Instant,
     until: Instant,
+    /// Set once the requests that had not started were rejected.
+    has_rejected: bool,
     patience: Patience,
     goal: Goal,
     /// Set if all had arrived when the node began to leave.
     pub(super) is_complete: bool,
     farewells: u8,
     next_deadline: Option<Instant>,
+}
+
+impl Leave {
+    fn rejects_at(&self) -> Instant {
+        self.serve_until.min(self.until - REJECT_AHEAD.min(self.until.since(self.since) / 4))
+    }
 }
 
 /// How long a leave waits for receivers.
@@ -57,7 +67,8 @@ impl Talk {
     /// Leaves the cluster without losing a message or a call.
     ///
     /// Removes all topics, and rejects new requests as `Busy`, so that callers ask other members. Open requests are
-    /// answered for up to [`leave_time`](crate::TalkConfig::leave_time). Then it waits like a [flush](Self::flush), as long
+    /// answered for up to [`leave_time`](crate::TalkConfig::leave_time); those that have not started by then are
+    /// rejected, too. Then it waits like a [flush](Self::flush), as long
     /// as bytes make progress and for up to 8 s, and leaves like [`Node::leave`](swim_core::Node::leave). In the end,
     /// [`undelivered`](Self::undelivered) returns what has not arrived.
     pub fn leave(&mut self, now: Instant) {
@@ -97,6 +108,7 @@ impl Talk {
                     was_held: false,
                     serve_until,
                     until,
+                    has_rejected: false,
                     patience,
                     goal: Goal { write: self.recent_write(), ..Goal::default() },
                     is_complete: false,
@@ -118,6 +130,16 @@ impl Talk {
         };
         let mut goal = leave.goal;
         !self.has_reached(&mut goal)
+    }
+
+    /// Returns `true` once, when requests that have not started must be rejected.
+    pub(super) fn take_due_rejection(&mut self) -> bool {
+        match &mut self.leave {
+            Some(leave) if leave.rejects_at() <= self.cx.now => {
+                !core::mem::replace(&mut leave.has_rejected, true)
+            }
+            _ => false,
+        }
     }
 
     /// Takes the next step of a leave. Returns whether the node has begun to leave.
@@ -181,7 +203,8 @@ impl Talk {
             let stalls_at = progress.fold(leave.progress, Instant::max) + STALL_TIME;
             gives_up_at = gives_up_at.min(stalls_at.max(leave.serve_until));
         }
-        let steps = [leave.since + GRACE, leave.serve_until].into_iter().filter(|&at| at > now);
+        let steps = [leave.since + GRACE, leave.rejects_at(), leave.serve_until];
+        let steps = steps.into_iter().filter(|&at| at > now);
         leave.next_deadline = Some(steps.fold(gives_up_at, Instant::min));
         gives_up_at <= now
     }

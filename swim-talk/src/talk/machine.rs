@@ -21,6 +21,9 @@ use crate::store::Services;
 
 /// Maximum number of receivers of a forwarded message.
 const RECEIVERS_MAX: usize = 4_096;
+/// Interval of keepalives on the links to a member that waits for a response. With the silence before the first one, a
+/// link is idle for at most 3 s. Load balancers close idle connections, some after a few seconds.
+const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// Effects of commands and inputs.
 impl Talk {
@@ -49,6 +52,9 @@ impl Talk {
         self.responder.send_unsent(&mut self.cx);
         self.follow_join();
         self.dispatch();
+        if self.next_keepalive.is_none() && (!self.responder.is_idle() || self.calls.is_forwarding()) {
+            self.next_keepalive = Some(self.cx.now + KEEPALIVE);
+        }
         if !self.cx.links.lost.is_empty() {
             self.flushes.collect_losses(&mut self.cx);
         }
@@ -65,6 +71,8 @@ impl Talk {
                 self.on_link_event(event);
             } else if let Some(received) = self.cx.links.received.pop_front() {
                 self.on_received(received);
+            } else if self.calls.bind_waiting(&mut self.cx) {
+                // It may have sent requests to this member itself.
             } else if let Some(store) = &mut self.store {
                 let Self { cx, publisher, calls, responder, .. } = self;
                 store.process(&mut Services { cx, publisher, calls, responder });
@@ -81,6 +89,10 @@ impl Talk {
     /// Advances the flushes and the leave.
     #[cold]
     fn process_flushes(&mut self, now: Instant) {
+        if self.take_due_rejection() {
+            self.responder.reject_queued(&mut self.cx);
+            self.dispatch();
+        }
         self.await_copies();
         self.advance_flushes();
         if self.flushes.is_idle() && self.leave.is_none() {
@@ -201,6 +213,9 @@ impl Talk {
             // Either a request to this member, or one that it has forwarded.
             Header::Cancel { call } if responder.on_cancel(cx, peer, call) => {}
             Header::Cancel { call } => calls.on_cancel(cx, peer, call),
+            Header::Returned { call } => calls.on_returned(cx, &received, call),
+            Header::Slots { topic, free, total } => calls.on_slots(cx, peer, topic, free, total),
+            Header::Decline { topic } => responder.on_decline(cx, peer, topic),
             Header::Ack { call } => calls.on_ack(cx, &received, call),
             Header::Response { call, last: is_last, load } => {
                 calls.on_response(cx, &received, call, None, is_last.then_some(load));
@@ -318,6 +333,10 @@ impl Machine for Talk {
         self.cx.node.handle_timeout(now);
         let (links, mut cx) = self.cx.split_links();
         links.handle_timeout(&mut cx, |member| self.responder.owes(member));
+        if self.next_keepalive.take_if(|at| *at <= self.cx.now).is_some() {
+            let waits = |member| self.responder.owes(member) || self.calls.is_forwarding_for(member);
+            self.cx.links.keep_alive(self.cx.now, KEEPALIVE / 2, waits);
+        }
         self.calls.handle_timeout(&mut self.cx);
         self.responder.handle_timeout(&mut self.cx);
         self.publisher.handle_timeout(&mut self.cx);
@@ -373,6 +392,7 @@ impl Machine for Talk {
             self.flushes.next_deadline(),
             self.next_leave_deadline(),
             self.held.next_deadline(),
+            self.next_keepalive,
         ];
         Some(messages.into_iter().flatten().fold(node, Instant::min))
     }

@@ -61,6 +61,8 @@ pub struct Talk {
     /// Set from the command to leave on.
     leave: Option<Leave>,
     held: HeldNumbers,
+    /// Set while other members may wait for a response.
+    next_keepalive: Option<Instant>,
     /// [`Node::version`] when the members were last processed.
     members_version: u64,
     /// [`Node::heard_deaths`] when the links were last replaced.
@@ -105,6 +107,7 @@ impl Talk {
             flushes: Flushes::default(),
             leave: None,
             held: HeldNumbers::default(),
+            next_keepalive: None,
             members_version: 0,
             heard_deaths: 0,
             cx: Context::new(node, TalkConfig::default()),
@@ -395,7 +398,7 @@ impl Talk {
     /// Sends a request. Its responses are returned by [`next_reply`](Self::next_reply).
     ///
     /// Every call ends exactly once, at the latest at its timeout. If a member does not accept the request, another one
-    /// gets it, as far as the destination allows.
+    /// gets it, as far as the destination allows. A call to [`Dest::Any`] waits here until a member is free.
     ///
     /// # Errors
     ///
@@ -549,7 +552,7 @@ impl Talk {
     /// answered.
     pub fn close(&mut self, now: Instant, inbox: InboxId) {
         self.begin(now);
-        let (topics, usage) = self.cx.inboxes.close(inbox.0);
+        let (topics, usage) = self.cx.close_inbox(inbox.0);
         for topic in topics {
             self.cx.subscriptions.remove(&mut self.cx.node, self.cx.now, topic.raw(), usage);
         }
@@ -757,7 +760,7 @@ mod tests {
             let mut bytes: Vec<u8> = (0..random() % 80).map(|_| random()).collect();
             // Half of them start with a known header, and contain an existing topic or member, or a large number.
             if round % 2 == 0 {
-                let kind = random() % 17;
+                let kind = random() % 27;
                 bytes.insert(0, kind);
                 let at = usize::from(random()) % bytes.len();
                 let largest = [255, 255, 255, 255, 255, 255, 255, 255, 255, 1];

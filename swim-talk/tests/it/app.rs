@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use sim::{Cluster, NodeId};
+use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{
     Addr, ClusterId, Config, Epoch, Event, Instant, Key, Keyring, Local, Machine, MemberId, Name, Node,
     StreamId, StreamInput, Transmit,
@@ -28,6 +28,8 @@ pub(crate) struct App {
     pub(crate) replies: BTreeMap<CallId, Vec<(Instant, CallEvent)>>,
     /// Time that the handler takes.
     pub(crate) handling: Duration,
+    /// Returns the time for a request, if that depends on its body.
+    pub(crate) handling_of: Option<fn(&Bytes) -> Duration>,
     /// Body of all responses, instead of an echo.
     pub(crate) response: Option<Bytes>,
     /// Why the handler rejects all requests.
@@ -56,6 +58,7 @@ impl App {
             delivered: Vec::new(),
             replies: BTreeMap::new(),
             handling: Duration::ZERO,
+            handling_of: None,
             response: None,
             busy: None,
             reads: true,
@@ -163,7 +166,8 @@ impl App {
             };
             let local = self.talk.node().local().name().id();
             *self.runs.borrow_mut().entry((body.clone(), local)).or_default() += 1;
-            self.running.insert((now + self.handling, request), body);
+            let handling = self.handling_of.map_or(self.handling, |handling_of| handling_of(&body));
+            self.running.insert((now + handling, request), body);
         }
         progress
     }
@@ -404,4 +408,12 @@ pub(crate) fn run_until_whole(cluster: &mut Cluster<App>, size: usize) {
 
 pub(crate) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
+}
+
+/// Runs a test once for each of so many seeds. The last one that it has printed is the one that failed.
+pub(crate) fn for_each_seed(count: u64, test: impl Fn(u64, &mut Rng)) {
+    for seed in 0..count {
+        println!("seed {seed}");
+        test(seed, &mut Rng::new(Seed::from(seed)));
+    }
 }

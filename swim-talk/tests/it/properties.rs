@@ -2,19 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use sim::{Cluster, NodeId, Rng, Seed};
+use sim::{Cluster, NodeId, Rng};
 use swim_talk::{
     Bytes, CallEvent, CallOptions, Delivery, Dest, StoreConfig, StoreWrite, SubscribeOptions, TopicId,
 };
 
-use crate::app::{App, Apps as _, ECHO, NEWS, cluster, forwarding, id, ms, run, run_until_whole};
-
-fn for_each_seed(count: u64, test: impl Fn(u64, &mut Rng)) {
-    for seed in 0..count {
-        println!("seed {seed}");
-        test(seed, &mut Rng::new(Seed::from(seed)));
-    }
-}
+use crate::app::{
+    App, Apps as _, ECHO, NEWS, cluster, for_each_seed, forwarding, id, ms, run, run_until_whole,
+};
 
 /// Returns a body that starts with its number. Its length is of any magnitude up to several frames.
 fn body(rng: &mut Rng, number: u8) -> Bytes {

@@ -551,8 +551,11 @@ impl World {
         let socket = self.connections[&id].sockets[side];
         assert!(socket.state == SocketState::Link && !socket.has_sent_fin, "a closed stream is written");
         for message in LinkMessages::new(body) {
-            let Ok(LinkMessage::Payload([.., number]) | LinkMessage::Fragment { bytes: [.., number], .. }) =
-                message
+            let Ok(
+                LinkMessage::Payload([.., number])
+                | LinkMessage::Fragment { bytes: [.., number], .. }
+                | LinkMessage::Chunk { bytes: [.., number], .. },
+            ) = message
             else {
                 continue;
             };

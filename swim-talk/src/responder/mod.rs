@@ -1,11 +1,12 @@
 //! Incoming requests, and the responses of the program.
 //!
-//! This module rejects a request as `Busy` or `NoHandler` only while the program has not taken it. Callers rely on that when
-//! they try another member.
+//! This module returns a request, or rejects it as `Busy` or `NoHandler`, only while the program has not taken it. Callers
+//! rely on that when they try another member.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString as _;
+use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
 use core::time::Duration;
@@ -13,19 +14,23 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use self::callers::Callers;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Compatibility, Context};
 use crate::dest::SendError;
 use crate::header::{Cargo, Header, Payload, Received};
 use crate::links::{Lane, lane_for};
-use crate::message::{Delivery, InboxId, RequestId, TraceContext};
+use crate::message::{Delivery, InboxId, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
-use crate::requests::{OpenRequest, Requests};
+use crate::requests::{Late, OpenRequest, Requests};
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
-/// Message of a `Busy` error.
+mod callers;
+
+/// Messages of `Busy` errors.
 const OVERLOADED: &str = "its queue is full";
+const LEAVING: &str = "it is leaving the cluster";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Maximum number of traces whose requests have not been received.
@@ -48,13 +53,14 @@ pub enum RawResponse {
 #[derive(Default)]
 pub(crate) struct Responder {
     requests: Requests,
+    callers: Callers,
     /// Traces that were received ahead of their requests.
     traces: BTreeMap<(MemberId, u32), TraceContext>,
     /// Numbers for `poll_ready`, of parts that wait for room in a queue.
     waiting: VecDeque<u64>,
-    /// Whole responses that wait for room in a queue, by caller, lane and request. Their requests stay active, so
+    /// Whole responses that wait for room in a queue, by caller, lane, topic and request. Their requests stay active, so
     /// [`max_active`](crate::SubscribeOptions::max_active) bounds their number.
-    unsent: BTreeMap<(MemberId, Lane, u64), Payload>,
+    unsent: BTreeMap<(MemberId, Lane, TopicKey, u64), Payload>,
 }
 
 /// The program's side.
@@ -64,9 +70,19 @@ impl Responder {
             Some(message) => Delivery::Message(message),
             None => {
                 let queue = cx.inboxes.get_mut(inbox.0)?;
-                let delivery = queue.next(&mut self.requests);
+                let delivery = queue.next(cx.now, &mut self.requests);
+                let runs_messages = queue.runs_messages();
                 cx.report_due_reads(inbox.0);
-                delivery?
+                match delivery {
+                    Some(Delivery::Message(message)) if runs_messages => {
+                        self.run_message(cx, inbox.0, message)
+                    }
+                    Some(delivery) => delivery,
+                    None => {
+                        self.offer_free_slots(cx, inbox.0);
+                        return None;
+                    }
+                }
             }
         };
         let Delivery::Message(message) = delivery else { return Some(delivery) };
@@ -86,6 +102,37 @@ impl Responder {
         }
     }
 
+    /// Turns a message into a request whose response is dropped. Requests and broadcasts stay as they are.
+    fn run_message(&mut self, cx: &mut Context, inbox: u64, message: Message) -> Delivery {
+        if message.request.is_some() || message.stamp.is_some() {
+            return Delivery::Message(message);
+        }
+        let Message { from, is_proven, topic, schema, .. } = message;
+        let id = cx.next_id();
+        let open = OpenRequest {
+            from,
+            is_proven,
+            peer: from,
+            call: None,
+            topic,
+            schema,
+            body: Bytes::new(),
+            deadline: cx.now + TIMEOUT_MAX,
+            trace: None,
+            inbox,
+            is_active: false,
+            has_response: false,
+            parts: SentParts::default(),
+            late: None,
+        };
+        self.requests.add(id, open);
+        if let Some(queue) = cx.inboxes.get_mut(inbox) {
+            queue.on_started(cx.now, from);
+        }
+        let request = self.requests.start(id).and_then(|started| started.request);
+        Delivery::Message(Message { request, ..message })
+    }
+
     pub(crate) fn answer(
         &mut self,
         cx: &mut Context,
@@ -93,12 +140,19 @@ impl Responder {
         answer: RawResponse,
     ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
-        let Some(&OpenRequest { peer, call, inbox, ref parts, has_response: false, .. }) =
+        let Some(&OpenRequest { peer, call, inbox, ref topic, ref parts, has_response: false, .. }) =
             self.requests.get(request.0)
         else {
             return Err(ResponseError::Closed);
         };
         let is_last = !matches!(answer, RawResponse::Part(_));
+        let Some(call) = call else {
+            if is_last {
+                self.end_request(cx, request.0);
+            }
+            return Ok(());
+        };
+        let topic = topic.raw();
         let number = parts.next_number();
         let is_in_parts = !is_last || !parts.is_empty();
         let payload = match answer {
@@ -119,6 +173,7 @@ impl Responder {
             },
             RawResponse::Fault(error) => Payload::error(call, &error),
         };
+        let payload = payload.on_topic(topic);
         let payload = if Some(inbox) == cx.served_while_leaving { payload.into_control() } else { payload };
         let size = part_size(&payload.body);
         // Parts stay on one lane, so that none overtakes another.
@@ -133,7 +188,7 @@ impl Responder {
             Err(SendError::Full) if !is_in_parts => {
                 if let Some(open) = self.requests.get_mut(request.0) {
                     open.has_response = true;
-                    self.unsent.insert((peer, lane, request.0), payload);
+                    self.unsent.insert((peer, lane, topic, request.0), payload);
                 }
                 return Ok(());
             }
@@ -143,25 +198,28 @@ impl Responder {
         sent.map_err(ResponseError::Send)
     }
 
-    /// Queues the responses that have waited for room, the oldest request of each lane first.
+    /// Queues the responses that have waited for room, the oldest request of each lane and topic first.
     pub(crate) fn send_unsent(&mut self, cx: &mut Context) {
         let mut after = Bound::Unbounded;
-        while let Some((&(peer, lane, id), payload)) = self.unsent.range((after, Bound::Unbounded)).next() {
-            if cx.links.lanes.has_room((peer, lane), payload.size()) {
+        while let Some((&(peer, lane, topic, id), payload)) =
+            self.unsent.range((after, Bound::Unbounded)).next()
+        {
+            if cx.links.lanes.has_room((peer, lane), topic, payload.size()) {
                 let sent = cx.send(peer, lane, payload.clone());
                 self.complete(cx, id, sent);
-                after = Bound::Excluded((peer, lane, id));
+                after = Bound::Excluded((peer, lane, topic, id));
             } else {
-                after = Bound::Excluded((peer, lane, u64::MAX));
+                after = Bound::Excluded((peer, lane, topic, u64::MAX));
             }
         }
     }
 
     /// Ends a request after its last response. If that was not sent, the caller receives an error.
     fn complete(&mut self, cx: &mut Context, id: u64, sent: Result<(), SendError>) {
-        if let (Some(request), Err(error)) = (self.end_request(cx, id), sent) {
-            let _sent =
-                cx.send(request.peer, Lane::Quick, Payload::error(request.call, &CallError::unsent(error)));
+        if let (Some(request), Err(error)) = (self.end_request(cx, id), sent)
+            && let Some(call) = request.call
+        {
+            let _sent = cx.send(request.peer, Lane::Quick, Payload::error(call, &CallError::unsent(error)));
         }
     }
 
@@ -194,11 +252,29 @@ impl Responder {
         if let Some(request) = cx.schemas.take_held(inbox.0).and_then(|held| held.request) {
             let _answered = self.answer(cx, request.id, RawResponse::Fault(CallErrorKind::NoHandler.into()));
         }
-        for id in self.requests.queued_in(inbox.0) {
-            if let Some(request) = self.requests.remove(id) {
-                reject(cx, request.peer, request.call, &CallErrorKind::NoHandler.into());
-            }
+        for (peer, call) in self.end_queued(cx, |other| other == inbox.0) {
+            reject(cx, peer, call, &CallErrorKind::NoHandler.into());
         }
+        self.close_line(cx, inbox.0);
+    }
+
+    /// Rejects the requests that were not delivered, because this member leaves. The leave waits for these errors: without
+    /// them, callers could not know that their requests have not run.
+    pub(crate) fn reject_queued(&mut self, cx: &mut Context) {
+        let store = cx.served_while_leaving;
+        let error = CallError::new(CallErrorKind::Busy, LEAVING);
+        for (peer, call) in self.end_queued(cx, |inbox| Some(inbox) != store) {
+            count(&mut cx.stats.requests_refused);
+            let _sent = cx.send(peer, Lane::Quick, Payload::error(call, &error));
+        }
+    }
+
+    /// Ends the requests that were not delivered, in the inboxes that match. Returns their peers and numbers.
+    fn end_queued(&mut self, cx: &mut Context, matches: impl Fn(u64) -> bool) -> Vec<(MemberId, u32)> {
+        let queued = self.requests.queued().filter(|(_, request)| matches(request.inbox));
+        let ids: Vec<u64> = queued.map(|(id, _)| id).collect();
+        let ended = ids.into_iter().filter_map(|id| self.end_request(cx, id));
+        ended.filter_map(|request| Some((request.peer, request.call?))).collect()
     }
 
     pub(crate) fn is_open(&self, request: RequestId) -> bool {
@@ -221,7 +297,7 @@ impl Responder {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.requests.next_deadline()
+        self.requests.next_deadline().into_iter().chain(self.callers.next_deadline()).min()
     }
 }
 
@@ -241,22 +317,42 @@ impl Responder {
         let busy = |why| CallError::new(CallErrorKind::Busy, why);
         let inbox = cx.inboxes.serving(core::iter::once(topic).chain(received.parents()));
         if !cx.is_running() && (inbox.is_none() || inbox != cx.served_while_leaving) {
-            return reject(cx, peer, call, &busy("it is leaving the cluster"));
+            return reject(cx, peer, call, &busy(LEAVING));
         }
         let Some(inbox) = inbox else { return reject(cx, peer, call, &CallErrorKind::NoHandler.into()) };
         if !self.requests.has_room(peer, inbox, call) {
             return reject(cx, peer, call, &busy(OVERLOADED));
         }
-        let id = cx.next_id();
-        let queued = cx.inboxes.get_mut(inbox).and_then(|queue| queue.push_request(id, received.body.len()));
-        let Some(is_awaited) = queued else { return reject(cx, peer, call, &busy(OVERLOADED)) };
+        let terms = received.late_binding();
+        let caller = (peer, topic);
+        let was_offered = terms.is_some() && self.callers.end_offers(cx, inbox, |to, _| to == caller);
+        let (now, id) = (cx.now, cx.next_id());
+        // No handler has ended for as long as the request would wait.
+        if let Some(terms) = terms
+            && cx.inboxes.get_mut(inbox).is_some_and(|queue| queue.is_full_since(now - terms.patience))
+            && self.send_back(cx, inbox, caller, call, terms.patience)
+        {
+            return;
+        }
+        let Some(queue) = cx.inboxes.get_mut(inbox) else { return violated!("a serving inbox is open") };
+        let has_slot = queue.is_awaited() && queue.can_start() && queue.may_start(from);
+        // A caller that has waited in the line keeps its place.
+        let Some(is_awaited) = queue.push_request(id, received.body.len(), was_offered) else {
+            return reject(cx, peer, call, &busy(OVERLOADED));
+        };
+        if let Some(terms) = terms {
+            self.on_late_request(cx, inbox, caller, terms);
+            if !has_slot {
+                self.callers.check_by(now + terms.patience);
+            }
+        }
         let schema = received.schema(topic);
         cx.request_schema(from, schema);
         let request = OpenRequest {
             from,
             is_proven,
             peer,
-            call,
+            call: Some(call),
             topic: TopicId::received(topic, received.parents()),
             schema,
             body: received.body.clone(),
@@ -266,13 +362,15 @@ impl Responder {
             is_active: false,
             has_response: false,
             parts: SentParts::default(),
+            late: terms.map(|terms| Late { received: now, patience: terms.patience, has_slot }),
         };
         self.requests.add(id, request);
         if is_awaited {
             cx.ready.push_back(inbox);
         }
         if acks {
-            let _sent = cx.send(peer, Lane::Quick, Payload::new(Header::Ack { call }, Bytes::new()));
+            let ack = Payload::new(Header::Ack { call }, Bytes::new()).on_topic(topic);
+            let _sent = cx.send(peer, Lane::Quick, ack);
         }
     }
 
@@ -293,8 +391,9 @@ impl Responder {
         }
     }
 
-    /// Cancels a request of a member. Returns `false` if it is unknown.
+    /// Cancels a request of a member, and its replies that are not sent yet. Returns `false` if it is unknown.
     pub(crate) fn on_cancel(&mut self, cx: &mut Context, peer: MemberId, call: u32) -> bool {
+        cx.links.withdraw_replies(peer, call);
         let Some(id) = self.requests.find(peer, call) else { return false };
         self.cancel_request(cx, id);
         true
@@ -302,6 +401,7 @@ impl Responder {
 
     /// Cancels the requests of a member after a link to it broke: it no longer expects responses.
     pub(crate) fn on_broken(&mut self, cx: &mut Context, member: MemberId) {
+        self.remove_caller(cx, member);
         for id in self.requests.of_member(member) {
             self.cancel_request(cx, id);
         }
@@ -311,6 +411,7 @@ impl Responder {
         while let Some(id) = self.requests.next_expired(cx.now) {
             self.cancel_request(cx, id);
         }
+        self.check_callers(cx);
     }
 
     /// Ends a request without a response, and wakes its handler, if it has one.
@@ -327,14 +428,17 @@ impl Responder {
         cx.ready.extend(request.parts.waiting.take());
         if request.has_response {
             for lane in Lane::ALL {
-                self.unsent.remove(&(request.peer, lane, id));
+                self.unsent.remove(&(request.peer, lane, request.topic.raw(), id));
             }
         }
         if let Some(inbox) = cx.inboxes.get_mut(request.inbox) {
             if !request.is_active {
                 inbox.on_cancelled(request.body.len(), &self.requests);
-            } else if inbox.on_answered(request.from) {
-                cx.ready.push_back(request.inbox);
+            } else {
+                if inbox.on_answered(request.from) {
+                    cx.ready.push_back(request.inbox);
+                }
+                self.pass_slot_on(cx, &request);
             }
         }
         Some(request)

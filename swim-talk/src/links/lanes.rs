@@ -1,0 +1,275 @@
+//! Lanes: the queues of messages to each member, and their limits.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use swim_codec::FrameWriter;
+use swim_core::{Epoch, Instant, MemberId, StreamId};
+
+use super::dial::DialState;
+use super::in_flight::Ticket;
+use super::queue::{Content, Framing, Queue, Queued};
+use crate::header::{Cargo, Payload};
+use crate::message::Run;
+use crate::topic::TopicKey;
+
+/// Maximum number of bytes queued on one lane, besides the backlog of one other topic.
+const LANE_BYTES_MAX: usize = 4 << 20;
+/// Maximum number of bytes queued on all lanes together.
+const TOTAL_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of bytes of long messages on one lane, unless there is only one. They do not count for the other
+/// limits, so that they neither wait for short messages nor displace them.
+const LONG_BYTES_MAX: usize = 128 << 20;
+/// Length above which a message is long, with [`long_messages`](crate::TalkConfig::long_messages).
+const LONG: usize = 1 << 20;
+
+/// One of the two links between two members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(Hash))]
+pub(crate) enum Lane {
+    /// For calls and control messages.
+    Quick,
+    /// For published messages, and for calls that are long.
+    Bulk,
+}
+
+impl Lane {
+    pub(crate) const ALL: [Self; 2] = [Self::Quick, Self::Bulk];
+}
+
+pub(crate) type LaneKey = (MemberId, Lane);
+
+/// The error when queueing a message.
+#[derive(Debug)]
+pub(crate) enum QueueError {
+    Full,
+    /// All dials to the member have just failed. Returns the message, because another member may relay it.
+    Unreachable(Payload),
+}
+
+/// The lanes that are in use.
+#[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
+pub(crate) struct Lanes {
+    all: BTreeMap<LaneKey, LaneState>,
+    /// Bytes queued on all lanes together.
+    pub(super) queued: usize,
+    /// Bytes allowed beyond [`TOTAL_BYTES_MAX`], for copies of one message, which share their memory.
+    pub(crate) extra_total: usize,
+    /// Bytes allowed beyond [`LANE_BYTES_MAX`], for the same reason.
+    pub(crate) extra_per_lane: usize,
+    /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
+    pub(crate) has_long_messages: bool,
+    /// Ticket of the last message that was queued.
+    pub(crate) last_ticket: Ticket,
+}
+
+#[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
+pub(super) struct LaneState {
+    pub(super) queue: Queue,
+    /// The link that carries the queue.
+    pub(super) carrier: Option<StreamId>,
+    pub(super) dial: DialState,
+    /// Epoch of the member for which replies are queued.
+    pub(super) epoch: Option<Epoch>,
+}
+
+impl LaneState {
+    /// Returns whether no message is queued.
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Returns whether a message fits. An empty queue accepts one of any length.
+    fn has_room(&self, topic: TopicKey, size: usize, extra: usize) -> bool {
+        let queued = self.queue.bytes_for(topic);
+        queued == 0 || queued + size <= LANE_BYTES_MAX + extra || self.queue.has_reserve(topic, size)
+    }
+
+    fn has_room_for_long(&self, size: usize) -> bool {
+        let long =
+            |queued: &Queued| if let Content::Long(payload) = &queued.content { payload.size() } else { 0 };
+        let queued: usize = self.queue.messages().map(long).sum();
+        queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
+    }
+}
+
+impl Lanes {
+    /// Returns whether a message of this size, in bytes, is queued as a long one. One that could never fit otherwise is.
+    pub(crate) fn is_long(&self, size: usize) -> bool {
+        size > if self.has_long_messages { LONG } else { TOTAL_BYTES_MAX }
+    }
+
+    /// Returns whether a message of this size, in bytes, would be queued without
+    /// [`extra_per_lane`](Self::extra_per_lane).
+    pub(crate) fn has_room(&self, key: LaneKey, topic: TopicKey, size: usize) -> bool {
+        match self.get(key) {
+            Some(lane) if self.is_long(size) => lane.has_room_for_long(size),
+            Some(lane) => size <= self.room() && lane.has_room(topic, size, 0),
+            None => self.is_long(size) || size <= self.room(),
+        }
+    }
+
+    /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
+    pub(crate) fn room_on_link(&self, key: LaneKey, topic: TopicKey, lanes: usize) -> Option<usize> {
+        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
+        Some(LANE_BYTES_MAX.saturating_sub(lane.queue.bytes_for(topic)).min(self.room() / lanes))
+    }
+
+    fn room(&self) -> usize {
+        (TOTAL_BYTES_MAX + self.extra_total).saturating_sub(self.queued)
+    }
+
+    /// Queues a message, and returns its lane, which may need a link.
+    pub(super) fn push(
+        &mut self,
+        now: Instant,
+        key: LaneKey,
+        payload: Payload,
+    ) -> Result<&LaneState, QueueError> {
+        let size = payload.size();
+        let room = self.room();
+        let is_long = self.is_long(size);
+        let lane = self.all.entry(key).or_default();
+        let fits = match is_long {
+            true => lane.has_room_for_long(size),
+            false => size <= room && lane.has_room(payload.topic, size, self.extra_per_lane),
+        };
+        if !fits {
+            return Err(QueueError::Full);
+        }
+        if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
+            return Err(QueueError::Unreachable(payload));
+        }
+        let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
+        let queued = Queued { content, ticket: self.last_ticket.next() };
+        self.queued += queued.size();
+        lane.queue.push(queued);
+        Ok(lane)
+    }
+
+    /// Queues encoded messages, and returns the link of their lane.
+    pub(super) fn push_run(&mut self, key: LaneKey, topic: TopicKey, run: Run) -> Option<StreamId> {
+        let Some(lane) = self.all.get_mut(&key) else {
+            violated!("a burst ends before its lanes change");
+            return None;
+        };
+        let run = Queued { content: Content::Run(topic, run), ticket: self.last_ticket.next() };
+        self.queued += run.size();
+        lane.queue.push(run);
+        lane.carrier
+    }
+
+    /// Queues a message before the others of its topic. Does nothing if no others are queued.
+    pub(crate) fn push_front(&mut self, key: LaneKey, payload: Payload) {
+        if self.get(key).is_some_and(|lane| !lane.is_empty()) {
+            self.update(key, |queue| queue.push_front(payload));
+        }
+    }
+
+    /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
+    pub(super) fn fill(
+        &mut self,
+        key: LaneKey,
+        framing: Framing,
+        frame: &mut FrameWriter<'_>,
+        mut written: impl FnMut(Queued),
+    ) {
+        self.update(key, |queue| queue.fill(framing, frame, &mut written));
+    }
+
+    /// Queues messages that were written but have not arrived, before the others of their topics.
+    pub(super) fn requeue(&mut self, key: LaneKey, messages: VecDeque<Queued>) {
+        self.update(key, |queue| queue.requeue(messages));
+    }
+
+    /// Removes a request of which the member will never have all. Returns whether there was one.
+    pub(super) fn remove_request(&mut self, key: LaneKey, call: u32) -> bool {
+        self.update(key, |queue| queue.remove_request(call)) == Some(true)
+    }
+
+    /// Returns whether a request can still be [removed](Self::remove_request).
+    pub(crate) fn has_request(&self, to: MemberId, call: u32) -> bool {
+        let mut lanes = Lane::ALL.into_iter().filter_map(|lane| self.get((to, lane)));
+        lanes.any(|lane| lane.queue.has_request(call))
+    }
+
+    pub(super) fn has_partial(&self, key: LaneKey) -> bool {
+        self.get(key).is_some_and(|lane| lane.queue.has_partial())
+    }
+
+    /// Removes the messages of which a part was sent, and returns what they carried.
+    pub(super) fn drop_partials(&mut self, key: LaneKey) -> Vec<Cargo> {
+        self.update(key, Queue::drop_partials).unwrap_or_default()
+    }
+
+    /// Removes the replies that were queued for a member before it restarted in this epoch.
+    pub(super) fn drop_replies_before(&mut self, key: LaneKey, epoch: Epoch) {
+        let Some(lane) = self.all.get_mut(&key) else { return };
+        if lane.epoch.is_some_and(|before| before < epoch) {
+            lane.epoch = Some(epoch);
+            self.take_where(key, |payload| payload.reply().is_some());
+        }
+    }
+
+    /// Sends the partly sent messages from their start again: the next link does not have their parts.
+    pub(super) fn restart_partials(&mut self, key: LaneKey) {
+        self.update(key, Queue::restart_partials);
+    }
+
+    /// Removes and returns the messages that match, unless the rest of one must be sent.
+    pub(super) fn take_where(&mut self, key: LaneKey, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
+        self.update(key, |queue| queue.take_where(matches)).unwrap_or_default()
+    }
+
+    /// Removes and returns all messages of a lane.
+    pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Payload> {
+        self.update(key, |queue| core::mem::take(queue).into_payloads(key.0)).unwrap_or_default()
+    }
+
+    /// Changes a queue, and updates the total number of queued bytes.
+    fn update<T>(&mut self, key: LaneKey, change: impl FnOnce(&mut Queue) -> T) -> Option<T> {
+        let queue = &mut self.all.get_mut(&key)?.queue;
+        let before = queue.bytes();
+        let result = change(queue);
+        self.queued = self.queued + queue.bytes() - before;
+        Some(result)
+    }
+
+    pub(super) fn carrier(&self, key: LaneKey) -> Option<StreamId> {
+        self.get(key)?.carrier
+    }
+
+    /// Returns whether a link is the carrier of its lane, and has something to write.
+    pub(super) fn has_messages_for(&self, key: LaneKey, stream: StreamId, framing: Framing) -> bool {
+        self.get(key).is_some_and(|lane| lane.carrier == Some(stream) && lane.queue.can_write(framing))
+    }
+
+    pub(super) fn get(&self, key: LaneKey) -> Option<&LaneState> {
+        self.all.get(&key)
+    }
+
+    pub(super) fn get_mut(&mut self, key: LaneKey) -> Option<&mut LaneState> {
+        self.all.get_mut(&key)
+    }
+
+    pub(super) fn get_or_insert(&mut self, key: LaneKey) -> &mut LaneState {
+        self.all.entry(key).or_default()
+    }
+
+    /// Removes a lane, and returns the messages that were queued.
+    pub(super) fn remove(&mut self, key: LaneKey) -> Option<Vec<Payload>> {
+        let queued = self.update(key, |queue| core::mem::take(queue).into_payloads(key.0));
+        self.all.remove(&key);
+        queued
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (LaneKey, &LaneState)> {
+        self.all.iter().map(|(&key, lane)| (key, lane))
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
+        self.all.keys().map(|&(member, _)| member)
+    }
+}

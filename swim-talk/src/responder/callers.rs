@@ -1,0 +1,279 @@
+//! Callers that wait for a free slot, and requests that go back to them. `calls::any` has the protocol.
+//!
+//! * A request with [`LateBinding`] is returned once it has waited for busy handlers for its patience.
+//! * A caller that has used up its slots, and has fewer than all, waits in the *line* of the inbox.
+//! * Each slot that becomes free is offered to the first caller in the line. After a slow handler it is kept for that caller
+//!   until it responds, so that a nearer one cannot take all slots.
+//! * While others wait, a caller gives up the slot of a slow request, and goes to the end of the line.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use swim_core::{Instant, MemberId};
+
+use super::Responder;
+use crate::context::Context;
+use crate::header::{Header, LateBinding, Payload};
+use crate::links::Lane;
+use crate::requests::{Late, OpenRequest};
+use crate::stats::count;
+use crate::topic::TopicKey;
+
+/// Maximum number of callers in a line. Others ask again after a few seconds.
+const LINE_MAX: usize = 4_096;
+/// Minimum interval between two searches for requests to return.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub(super) struct Callers {
+    /// By inbox. No line is empty.
+    lines: BTreeMap<u64, Line>,
+    /// No request is returned, and no offer expires, before this time.
+    next_check: Option<Instant>,
+}
+
+struct Line {
+    waiting: VecDeque<Waiting>,
+    offers: Vec<Offer>,
+    /// Maximum number of slots in the next offer: 1 after a request was returned, and doubled by each offer. A program may
+    /// handle fewer requests at a time than its inbox allows.
+    step: u16,
+}
+
+/// A member that calls on a topic.
+pub(super) type Caller = (MemberId, TopicKey);
+
+#[derive(Clone, Copy)]
+struct Waiting {
+    caller: Caller,
+    patience: Duration,
+    /// Requests with a larger id have arrived after the caller began to wait.
+    since: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Offer {
+    caller: Caller,
+    until: Instant,
+    keeps_slot: bool,
+}
+
+impl Callers {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.next_check
+    }
+
+    pub(super) fn check_by(&mut self, at: Instant) {
+        self.next_check = Some(self.next_check.map_or(at, |next| next.min(at)));
+    }
+
+    /// Adds a caller to the line of an inbox, unless it has a place there.
+    fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration) -> &mut Line {
+        let new = || Line { waiting: VecDeque::new(), offers: Vec::new(), step: u16::MAX };
+        let line = self.lines.entry(inbox).or_insert_with(new);
+        if line.waiting.len() < LINE_MAX && line.waiting.iter().all(|waiting| waiting.caller != caller) {
+            line.waiting.push_back(Waiting { caller, patience, since: cx.next_id() });
+        }
+        line
+    }
+
+    /// Ends the offers of an inbox that match, and frees their slots. Returns whether there were any.
+    pub(super) fn end_offers(
+        &mut self,
+        cx: &mut Context,
+        inbox: u64,
+        matches: impl Fn(Caller, Instant) -> bool,
+    ) -> bool {
+        let Some(line) = self.lines.get_mut(&inbox) else { return false };
+        let before = line.offers.len();
+        line.offers.retain(|offer| !matches(offer.caller, offer.until));
+        let kept = line.offers.iter().filter(|offer| offer.keeps_slot).count();
+        if cx.inboxes.get_mut(inbox).is_some_and(|queue| queue.keep_slots(kept)) {
+            cx.ready.push_back(inbox);
+        }
+        line.offers.len() < before
+    }
+}
+
+fn send_slots(cx: &mut Context, (member, topic): Caller, free: u16, total: u16) {
+    // If it is lost, the caller asks again.
+    let _sent =
+        cx.send(member, Lane::Quick, Payload::new(Header::Slots { topic, free, total }, Bytes::new()));
+}
+
+/// Requests.
+impl Responder {
+    /// Lets a caller wait for more slots if this request takes its last one.
+    pub(super) fn on_late_request(
+        &mut self,
+        cx: &mut Context,
+        inbox: u64,
+        caller: Caller,
+        terms: LateBinding,
+    ) {
+        if cx.inboxes.get_mut(inbox).is_some_and(|queue| terms.exhausts < queue.slots_per_member()) {
+            self.callers.add(cx, inbox, caller, terms.patience);
+        }
+    }
+
+    /// Tells a caller that its request will not start. Returns `false` if that cannot be sent, so the request must stay.
+    pub(super) fn send_back(
+        &mut self,
+        cx: &mut Context,
+        inbox: u64,
+        caller: Caller,
+        call: u32,
+        patience: Duration,
+    ) -> bool {
+        let returned = Payload::new(Header::Returned { call }, Bytes::new());
+        let is_sent = cx.send(caller.0, Lane::Quick, returned).is_ok();
+        if is_sent {
+            count(&mut cx.stats.requests_returned);
+            self.callers.add(cx, inbox, caller, patience).step = 1;
+        }
+        is_sent
+    }
+
+    /// Returns the requests whose patience is over, and ends the offers without a response.
+    pub(super) fn check_callers(&mut self, cx: &mut Context) {
+        let now = cx.now;
+        if self.callers.next_check.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let mut overdue = Vec::new();
+        for (id, request) in self.requests.queued() {
+            let (Some(call), Some(Late { received, patience, has_slot: false })) =
+                (request.call, request.late)
+            else {
+                continue;
+            };
+            if received + patience > now {
+                self.callers.check_by((received + patience).max(now + CHECK_INTERVAL));
+            } else if cx.inboxes.get_mut(request.inbox).is_some_and(|queue| queue.has_active()) {
+                overdue.push((id, request.inbox, (request.peer, request.topic.raw()), call, patience));
+            } else {
+                // The program is only late, and may take all requests at once.
+                self.callers.check_by(now + patience);
+            }
+        }
+        for (id, inbox, caller, call, patience) in overdue {
+            if self.send_back(cx, inbox, caller, call, patience) {
+                self.end_request(cx, id);
+            }
+        }
+        self.end_offers(cx, |_, until| until <= now);
+        let offers = self.callers.lines.values().flat_map(|line| &line.offers);
+        if let Some(until) = offers.map(|offer| offer.until).min() {
+            self.callers.check_by(until);
+        }
+    }
+}
+
+/// Offers.
+impl Responder {
+    /// Offers the slots of an inbox whose program waits for a request.
+    #[inline]
+    pub(super) fn offer_free_slots(&mut self, cx: &mut Context, inbox: u64) {
+        if !self.callers.lines.is_empty() {
+            self.offer_while_free(cx, inbox);
+        }
+    }
+
+    fn offer_while_free(&mut self, cx: &mut Context, inbox: u64) {
+        while let Some(line) = self.callers.lines.get(&inbox)
+            && let Some(queue) = cx.inboxes.get_mut(inbox)
+            && queue.is_awaited()
+            && queue.free_slots() > line.offers.len()
+            && let Some(first) = line.waiting.iter().position(|it| queue.may_start(it.caller.0))
+        {
+            self.offer(cx, inbox, first, false);
+        }
+        if self
+            .callers
+            .lines
+            .get(&inbox)
+            .is_some_and(|line| line.waiting.is_empty() && line.offers.is_empty())
+        {
+            self.callers.lines.remove(&inbox);
+        }
+    }
+
+    /// Passes the slot of a request that has ended on to the caller that has waited longest.
+    pub(super) fn pass_slot_on(&mut self, cx: &mut Context, ended: &OpenRequest) {
+        let inbox = ended.inbox;
+        let (Some(line), Some(queue)) = (self.callers.lines.get(&inbox), cx.inboxes.get_mut(inbox)) else {
+            return;
+        };
+        let Some(at) = line.waiting.iter().position(|it| queue.may_start(it.caller.0)) else { return };
+        let first = line.waiting[at];
+        let next = queue.first_request(&self.requests).and_then(|id| Some((id, self.requests.get(id)?)));
+        // Requests that cannot be returned keep their place, and so does the one that this caller has sent ahead.
+        let is_behind = next.is_some_and(|(id, next)| match next.late {
+            Some(_) => next.peer == first.caller.0,
+            None => id < first.since,
+        });
+        if is_behind {
+            return;
+        }
+        let keeps_slot = cx.now.since(queue.last_start()) > first.patience;
+        let (caller, total) = ((ended.peer, ended.topic.raw()), queue.slots_per_member());
+        if let Some(Late { received, patience, .. }) = ended.late
+            && cx.now.since(received) > patience / 2
+            && caller != first.caller
+        {
+            send_slots(cx, caller, 0, total);
+            self.callers.add(cx, inbox, caller, patience);
+        }
+        self.offer(cx, inbox, at, keeps_slot);
+    }
+
+    /// Offers the free slots, and at least one, to the caller at this position in the line.
+    fn offer(&mut self, cx: &mut Context, inbox: u64, at: usize, keeps_slot: bool) {
+        let is_running = cx.is_running();
+        let (Some(line), Some(queue)) = (self.callers.lines.get_mut(&inbox), cx.inboxes.get_mut(inbox))
+        else {
+            return violated!("a caller waits in the line of an open inbox");
+        };
+        let Some(Waiting { caller, patience, .. }) = line.waiting.remove(at).filter(|_| is_running) else {
+            return;
+        };
+        let free = queue.free_slots().saturating_sub(line.offers.len());
+        let free = u16::try_from(free).unwrap_or(u16::MAX).clamp(1, line.step);
+        line.step = line.step.saturating_mul(2);
+        let until = cx.now + patience;
+        line.offers.push(Offer { caller, until, keeps_slot });
+        queue.keep_slots(line.offers.iter().filter(|offer| offer.keeps_slot).count());
+        let total = queue.slots_per_member();
+        send_slots(cx, caller, free, total);
+        self.callers.check_by(until);
+    }
+
+    pub(crate) fn on_decline(&mut self, cx: &mut Context, from: MemberId, topic: TopicKey) {
+        self.end_offers(cx, |caller, _| caller == (from, topic));
+    }
+
+    /// Removes a member from all lines, after a link to it broke.
+    pub(super) fn remove_caller(&mut self, cx: &mut Context, member: MemberId) {
+        for line in self.callers.lines.values_mut() {
+            line.waiting.retain(|waiting| waiting.caller.0 != member);
+        }
+        self.end_offers(cx, |caller, _| caller.0 == member);
+    }
+
+    /// Lets the callers of a closed inbox ask again: another one may serve the topic.
+    pub(super) fn close_line(&mut self, cx: &mut Context, inbox: u64) {
+        for waiting in self.callers.lines.remove(&inbox).into_iter().flat_map(|line| line.waiting) {
+            send_slots(cx, waiting.caller, 1, 1);
+        }
+    }
+
+    /// Ends the offers that match, and makes the next ones.
+    fn end_offers(&mut self, cx: &mut Context, matches: impl Fn(Caller, Instant) -> bool) {
+        for inbox in self.callers.lines.keys().copied().collect::<Vec<_>>() {
+            self.callers.end_offers(cx, inbox, &matches);
+            self.offer_while_free(cx, inbox);
+        }
+    }
+}

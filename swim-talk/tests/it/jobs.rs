@@ -1,0 +1,308 @@
+//! Job queues: calls to any member, whose workers handle few at a time.
+
+use std::time::Duration;
+
+use sim::{Cluster, Kernel, Link, NodeId};
+use swim_core::Instant;
+use swim_talk::{Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions, TopicId};
+
+use crate::app::{App, Apps as _, ECHO, Runs, cluster, for_each_seed, id, ms, run};
+
+const JOBS: TopicId = TopicId::new("test/jobs", "raw");
+
+struct Queue {
+    cluster: Cluster<App>,
+    nodes: Vec<NodeId>,
+    runs: Runs,
+    calls: Vec<(usize, CallId, Bytes)>,
+}
+
+impl Queue {
+    /// Starts members, of which the last ones are workers with so many slots.
+    fn new(seed: u64, callers: usize, workers: usize, slots: usize) -> Self {
+        let (cluster, nodes, runs) = cluster(seed, callers + workers);
+        let mut queue = Self { cluster, nodes, runs, calls: Vec::new() };
+        for worker in callers..callers + workers {
+            queue.serve(worker, SubscribeOptions::new().max_active(slots));
+        }
+        queue.run(2_000);
+        queue
+    }
+
+    fn serve(&mut self, worker: usize, options: SubscribeOptions) {
+        let micros = |body: &Bytes| Duration::from_micros(u64::from_be_bytes(*body.first_chunk().unwrap()));
+        self.cluster.with(self.nodes[worker], |app, _| app.handling_of = Some(micros));
+        self.cluster.open(self.nodes[worker], &[JOBS], options);
+    }
+
+    fn submit_to(&mut self, caller: usize, to: Dest<'_>, time: Duration) {
+        let words = [u64::try_from(time.as_micros()).unwrap(), self.calls.len() as u64];
+        let body = Bytes::from(words.map(u64::to_be_bytes).concat());
+        let options = CallOptions::new().timeout(ms(120_000));
+        let call = self.cluster.ask(self.nodes[caller], to, JOBS, body.clone(), options);
+        self.calls.push((caller, call, body));
+    }
+
+    fn submit(&mut self, caller: usize, count: usize, time: Duration) {
+        for _ in 0..count {
+            self.submit_to(caller, Dest::Any, time);
+        }
+    }
+
+    fn run(&mut self, millis: u64) {
+        run(&mut self.cluster, ms(millis));
+    }
+
+    /// Returns the time of each response, in the order of the calls; `None` for a call without one.
+    fn answered(&self) -> Vec<Option<Instant>> {
+        let answered =
+            |&(caller, call, _): &(usize, CallId, Bytes)| match self.cluster.app(self.nodes[caller]).replies
+                [&call]
+                .as_slice()
+            {
+                [(at, CallEvent::Answer { .. })] => Some(*at),
+                _ => None,
+            };
+        self.calls.iter().map(answered).collect()
+    }
+
+    /// Returns the time at which all calls had their response. Panics if one has none, or has run twice.
+    fn end(&self) -> Instant {
+        assert_eq!(self.runs.borrow().values().sum::<u32>() as usize, self.calls.len());
+        self.answered().into_iter().map(|at| at.expect("a response")).max().unwrap()
+    }
+
+    /// Returns the number of calls without a response whose handlers have not begun.
+    fn lost_before_their_start(&self) -> usize {
+        let has_begun = |body: &Bytes| self.runs.borrow().keys().any(|(begun, _)| begun == body);
+        let calls = self.calls.iter().zip(self.answered());
+        calls.filter(|((.., body), answered)| answered.is_none() && !has_begun(body)).count()
+    }
+}
+
+#[test]
+fn short_jobs_pass_a_long_one_at_the_worker_that_is_free() {
+    let mut queue = Queue::new(1, 1, 2, 1);
+    let start = queue.cluster.now();
+    queue.submit(0, 1, ms(8_000));
+    queue.submit(0, 10, ms(100));
+    queue.run(9_000);
+    assert!(queue.answered()[1..].iter().all(|at| at.is_some_and(|at| at.since(start) < ms(1_200))));
+    queue.end();
+}
+
+#[test]
+fn a_worker_that_starts_later_shares_the_queue() {
+    let mut queue = Queue::new(2, 2, 1, 1);
+    let start = queue.cluster.now();
+    queue.submit(0, 20, ms(1_000));
+    queue.run(1_000);
+    queue.serve(1, SubscribeOptions::new().max_active(1));
+    queue.run(20_000);
+    assert!(queue.end().since(start) < ms(12_000));
+}
+
+#[test]
+fn jobs_of_any_lengths_take_hardly_longer_than_with_one_central_queue() {
+    for_each_seed(12, |seed, rng| {
+        let (callers, workers, slots) = (1 + rng.index(4), 1 + rng.index(5), 1 + rng.index(3));
+        let mut queue = Queue::new(seed, callers, workers, slots);
+        let start = queue.cluster.now();
+        let jobs: Vec<Duration> = (0..120).map(|_| ms(rng.scaled(1..=1_000))).collect();
+        for &job in &jobs {
+            queue.submit(rng.index(callers), 1, job);
+        }
+        queue.run(40_000);
+        // Graham's bound for list scheduling, with two round trips for each job.
+        let work = jobs.iter().sum::<Duration>() + ms(6) * 120;
+        let bound = work / u32::try_from(workers * slots).unwrap() + ms(1_000);
+        let time = queue.end().since(start);
+        assert!(time < bound, "{callers} callers, {workers} × {slots}: {time:?} of {bound:?}");
+    });
+}
+
+#[test]
+fn callers_take_turns_at_a_worker_however_far_they_are() {
+    let mut queue = Queue::new(3, 3, 1, 1);
+    for (from, to) in [(2, 3), (3, 2)] {
+        queue.cluster.network.set_link(
+            queue.nodes[from],
+            queue.nodes[to],
+            Link { latency: ms(10)..=ms(10), loss: 0.0 },
+        );
+    }
+    queue.run(20_000);
+    for caller in 0..3 {
+        queue.submit(caller, 30, ms(300));
+    }
+    queue.run(10_000);
+    let shares: Vec<usize> =
+        queue.answered().chunks(30).map(|calls| calls.iter().flatten().count()).collect();
+    assert!(shares.iter().all(|&share| share >= 9), "{shares:?}");
+}
+
+#[test]
+fn calls_to_one_worker_do_not_starve_those_to_any() {
+    let mut queue = Queue::new(4, 2, 1, 1);
+    for round in 0..100 {
+        queue.submit_to(0, Dest::One(id(2)), ms(100));
+        if round == 10 {
+            queue.submit(1, 1, ms(100));
+        }
+        queue.run(80);
+    }
+    assert!(queue.answered()[11].is_some());
+}
+
+#[test]
+fn quick_handlers_keep_their_pipeline() {
+    for (callers, slots, latency) in [(1, 1, 1), (1, 1, 20), (1, 16, 20), (8, 1, 1), (8, 16, 1)] {
+        let mut queue = Queue::new(5, callers, 1, slots);
+        queue.cluster.network.set_links(Link { latency: ms(latency)..=ms(latency), loss: 0.0 });
+        queue.run(30_000);
+        let (start, job) = (queue.cluster.now(), Duration::from_micros(200) * u32::try_from(slots).unwrap());
+        for caller in 0..callers {
+            queue.submit(caller, 800 / callers, job);
+        }
+        queue.run(5_000);
+        // 160 ms of work, and the round trips to connect and to double the pipeline.
+        let time = queue.end().since(start);
+        let returned = queue.cluster.app(queue.nodes[callers]).talk.stats().requests_returned;
+        println!("{callers} callers, {slots} slots, {latency} ms: {time:?}, {returned} returned");
+        assert!(time < ms(200 + 2 * latency * 14) && returned < 200);
+    }
+}
+
+#[test]
+fn a_worker_that_leaves_loses_only_jobs_that_have_begun() {
+    for_each_seed(10, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 3, 1 + rng.index(3));
+        let job = ms(rng.scaled(20..=3_000));
+        queue.submit(0, 30, job);
+        for _ in 0..rng.below(2) * 8 {
+            queue.submit_to(0, Dest::One(id(1)), job);
+        }
+        queue.run(rng.scaled(10..=1_000));
+        queue.cluster.with(queue.nodes[1], |app, now| app.talk.leave(now));
+        queue.run(130_000);
+        for (_, call, body) in &queue.calls {
+            if let Some(CallEvent::Fault(_, error)) = queue.cluster.app(queue.nodes[0]).reply(*call) {
+                let has_begun = queue.runs.borrow().contains_key(&(body.clone(), id(1)));
+                assert_eq!(error.kind().may_have_run(), has_begun, "{error}");
+            }
+        }
+        assert!(job > ms(400) || queue.answered()[..30].iter().all(Option::is_some));
+    });
+}
+
+#[test]
+fn a_worker_that_crashes_takes_at_most_its_slots_with_it() {
+    for_each_seed(10, |seed, rng| {
+        let slots = 1 + rng.index(3);
+        let mut queue = Queue::new(seed, 1, 3, slots);
+        queue.cluster.network.set_kernel(Kernel::Linux);
+        queue.submit(0, 30, ms(rng.scaled(50..=1_000)));
+        queue.run(rng.scaled(10..=20_000));
+        if rng.chance(0.5) {
+            queue.cluster.crash(queue.nodes[1]);
+        } else {
+            queue.cluster.vanish(queue.nodes[1]);
+        }
+        queue.submit(0, 30, ms(100));
+        queue.run(60_000);
+        assert!(queue.lost_before_their_start() <= slots);
+        assert!(queue.answered().iter().filter(|at| at.is_none()).count() <= slots);
+    });
+}
+
+#[test]
+fn a_call_that_finds_no_free_worker_in_time_has_not_run() {
+    let mut queue = Queue::new(6, 1, 1, 1);
+    queue.submit(0, 1, ms(10_000));
+    let call = queue.cluster.ask(queue.nodes[0], Dest::Any, JOBS, vec![0; 8], CallOptions::new());
+    queue.run(20_000);
+    let reply = queue.cluster.app(queue.nodes[0]).reply(call);
+    assert!(
+        matches!(reply, Some(CallEvent::Fault(_, error)) if error.kind() == CallErrorKind::Busy),
+        "{reply:?}"
+    );
+    queue.end();
+}
+
+#[test]
+fn a_worker_that_reads_its_inbox_seldom_gets_all_jobs() {
+    let mut queue = Queue::new(7, 1, 1, 4);
+    queue.submit(0, 1, ms(60_000));
+    queue.submit(0, 10, ms(1));
+    for _ in 0..40 {
+        queue.cluster.with(queue.nodes[1], |app, _| app.reads = false);
+        queue.run(100);
+        queue.cluster.read(queue.nodes[1]);
+    }
+    assert!(queue.answered()[1..].iter().all(Option::is_some));
+}
+
+#[test]
+fn messages_to_a_served_topic_run_in_its_slots_unless_they_have_a_subscriber() {
+    let mut queue = Queue::new(8, 2, 0, 0);
+    queue.serve(1, SubscribeOptions::new().max_active(2).messages_as_requests());
+    queue.run(2_000);
+    let tell = |queue: &mut Queue, to| {
+        let job = Bytes::copy_from_slice(&1_000_000_u64.to_be_bytes());
+        assert_eq!(queue.cluster.tell(queue.nodes[0], to, JOBS, job), Ok(1));
+    };
+    for to in [Dest::Any, Dest::All, Dest::All, Dest::One(id(1)), Dest::All] {
+        tell(&mut queue, to);
+    }
+    let served = [(); 3].map(|()| {
+        queue.run(1_100);
+        queue.cluster.app(queue.nodes[1]).served
+    });
+    assert_eq!(served, [2, 4, 5]);
+    queue.cluster.open(queue.nodes[1], &[JOBS], SubscribeOptions::new().messages_only());
+    tell(&mut queue, Dest::All);
+    queue.run(2_000);
+    let worker = queue.cluster.app(queue.nodes[1]);
+    assert_eq!((worker.served, worker.bodies().len()), (5, 1));
+}
+
+#[test]
+fn a_member_that_needs_5_ms_for_each_input_answers_39_callers_in_time() {
+    let (mut cluster, nodes, _) = cluster(9, 40);
+    cluster.set_service_time(nodes[1], ms(5));
+    let mut calls = Vec::new();
+    for &caller in nodes.iter().filter(|&&node| node != nodes[1]) {
+        for _ in 0..3 {
+            calls.push((
+                caller,
+                cluster.ask(caller, Dest::One(id(1)), ECHO, vec![7; 100], CallOptions::new()),
+            ));
+        }
+    }
+    run(&mut cluster, ms(6_000));
+    let is_answered =
+        |&&(caller, call): &&_| matches!(cluster.app(caller).reply(call), Some(CallEvent::Answer { .. }));
+    assert_eq!(calls.iter().filter(is_answered).count(), 117);
+}
+
+#[test]
+fn a_connection_with_an_open_call_is_never_silent_for_four_seconds() {
+    let mut queue = Queue::new(10, 1, 1, 1);
+    let writes = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
+    let seen = std::rc::Rc::clone(&writes);
+    queue.cluster.watch(move |step: &sim::Step<'_, App>| {
+        let is_write = |sent: &sim::Sent| match sent.transmit {
+            swim_core::Transmit::Write { stream } => step.machine.talk.carries_messages(stream),
+            _ => false,
+        };
+        if step.sent.iter().any(is_write) {
+            seen.borrow_mut().push(step.now);
+        }
+        Ok(())
+    });
+    queue.submit(0, 1, ms(30_000));
+    queue.run(50_000);
+    let writes = writes.borrow();
+    assert!(writes.windows(2).all(|pair| pair[1].since(pair[0]) <= ms(3_100)), "{writes:?}");
+    assert!(writes.last().unwrap().since(queue.end()) < ms(1_000), "keepalives go on after the call");
+}
