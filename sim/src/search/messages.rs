@@ -3,6 +3,7 @@
 //! After all faults, every member must have received all messages to it, or know how many it missed. Members run programs that
 //! send, receive, call and respond, and record [`Note`]s. Laws compare these with the guarantees in docs/messaging.md.
 
+mod queues;
 mod scripts;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,8 @@ const LARGE_MODULUS: u64 = 8;
 const STORES: u64 = 3;
 /// Seeds with this remainder have members that live for a second.
 const SCRIPTS: u64 = 5;
+/// Seeds with this remainder have a job queue, or long messages on slow links.
+const QUEUES: u64 = 7;
 /// Number of commands, with pauses.
 const STEPS: usize = 12;
 /// Maximum number of bytes that one command sends to all receivers together.
@@ -61,6 +64,7 @@ pub fn text(seed: u64) -> String {
     let settings = match seed % LARGE_MODULUS {
         LARGE => draw.large_cluster(),
         SCRIPTS => draw.scripts(),
+        QUEUES => draw.queues(),
         STORES => draw.changing_cluster(),
         _ => draw.small_cluster(),
     };

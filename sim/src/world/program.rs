@@ -71,6 +71,8 @@ pub(crate) struct ProgramConfig {
     pub(crate) inboxes: Vec<Reader>,
     /// Maximum number of receivers without relays, if it differs from the default.
     pub(crate) max_direct: Option<u32>,
+    /// Number of requests that a member handles at a time, if that is limited.
+    pub(crate) handlers: Option<u32>,
     /// Whether members publish key-values.
     pub(crate) have_stores: bool,
     pub(crate) store_limits: StoreConfig,
@@ -202,7 +204,8 @@ impl Program {
         let published = open(&TOPICS[..usize::from(PUBLISHED)], reader.inbox());
         let others =
             open(&TOPICS[usize::from(TOLD)..usize::from(JOBS)], SubscribeOptions::new().messages_only());
-        let jobs = open(&[TOPICS[usize::from(JOBS)]], SubscribeOptions::new().max_active(10_000));
+        let handlers = programs.handlers.unwrap_or(10_000) as usize;
+        let jobs = open(&[TOPICS[usize::from(JOBS)]], SubscribeOptions::new().max_active(handlers));
         let mut program = Self {
             talk,
             run,
@@ -223,6 +226,9 @@ impl Program {
             rests: false,
             now,
         };
+        if let Some(count) = programs.handlers {
+            program.note(Note::Handlers { count });
+        }
         if programs.have_stores {
             program.open_store(now, programs.store_limits);
         }
@@ -252,7 +258,12 @@ impl Program {
             ProgramCommand::Flush(within) => self.flush(now, within),
             ProgramCommand::AwaitStores => self.await_stores(now),
             ProgramCommand::Finish(within) => self.finish(now, within),
-            ProgramCommand::RejectRequests => self.talk.close(now, self.inboxes.jobs()),
+            ProgramCommand::RejectRequests => {
+                self.talk.close(now, self.inboxes.jobs());
+                if self.notes.iter().any(|note| matches!(note, Note::Handlers { .. })) {
+                    self.note(Note::Handlers { count: 0 });
+                }
+            }
             ProgramCommand::Settle => self.note(Note::Settled),
             ProgramCommand::Rest => self.rests = true,
             ProgramCommand::HasRested { streams } => {

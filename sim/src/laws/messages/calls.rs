@@ -104,7 +104,8 @@ pub(super) fn answered(calls: &mut ByCall<(Instant, Instant)>, step: &MessageSte
                 _ => SLACK,
             };
             let due = asked.ready + slack;
-            if step.healthy_for() >= RECOVERY && due < asked.deadline {
+            // Otherwise the law `free` says how long a request may wait.
+            if step.healthy_for() >= RECOVERY && due < asked.deadline && !step.has_few_handlers {
                 calls.insert((step.by, asked.number), (step.now, due));
             }
         }

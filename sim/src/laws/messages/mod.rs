@@ -7,6 +7,7 @@ mod calls;
 mod delivery;
 mod lifetime;
 mod links;
+mod queues;
 mod stores;
 
 use std::cell::Cell;
@@ -118,6 +119,10 @@ pub enum Note {
     AwaitsStores,
     /// That wait ended.
     StoresReady { error: Option<String> },
+    /// The program handles this many requests at a time. Only noted if the scenario limits that.
+    Handlers { count: u32 },
+    /// The next message has this length, which is more than 1 KiB.
+    Large { bytes: u64 },
 }
 
 /// Result of a flush or a leave.
@@ -146,6 +151,8 @@ pub struct Asked {
     pub may_repeat: bool,
     /// Whether the request goes to several members.
     pub is_many: bool,
+    /// Whether any member may handle the request.
+    pub is_any: bool,
 }
 
 /// Result of a call.
@@ -221,6 +228,8 @@ impl fmt::Display for Note {
             Self::AwaitsStores => f.write_str("waits for the copies of key-values"),
             Self::StoresReady { error: None } => f.write_str("has the copies of key-values"),
             Self::StoresReady { error: Some(error) } => write!(f, "lacks copies of key-values: {error}"),
+            Self::Handlers { count } => write!(f, "handles {count} requests at a time"),
+            Self::Large { bytes } => write!(f, "prepares a message of {bytes} bytes"),
             Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
@@ -305,6 +314,8 @@ struct MessageStep<'a> {
     faults: u32,
     streams: StreamHealth,
     running: &'a BTreeSet<MemberRun>,
+    /// Requests may wait for a handler.
+    has_few_handlers: bool,
     /// Members relay messages that go to many receivers.
     has_relays: bool,
     store_limits: StoreConfig,
@@ -313,6 +324,11 @@ struct MessageStep<'a> {
 impl MessageStep<'_> {
     fn healthy_for(&self) -> Duration {
         self.now.since(self.healthy_since)
+    }
+
+    /// Returns the time at which the last fault is so long ago. Joins and leaves are no faults.
+    fn recovered_at(&self, recovery: Duration) -> Instant {
+        if self.faults == 0 { Instant::ZERO } else { self.repaired + recovery }
     }
 }
 
@@ -330,6 +346,9 @@ fn laws() -> Vec<MessageLaw> {
         ("truth", with_memory(calls::truth)),
         ("answered", with_memory(calls::answered)),
         ("leave", with_memory(calls::leave)),
+        ("free", with_memory(queues::free)),
+        ("begun", with_memory(queues::begun)),
+        ("share", with_memory(queues::share)),
         ("store", with_memory(stores::store)),
         ("lease", with_memory(stores::lease)),
         ("room", with_memory(stores::room)),
@@ -359,6 +378,7 @@ pub(crate) struct MessageJudge {
     left: BTreeSet<u32>,
     notes: NoteReader,
     ledger: Ledger,
+    has_few_handlers: bool,
     has_relays: bool,
     store_limits: StoreConfig,
     laws: Vec<MessageLaw>,
@@ -374,6 +394,7 @@ impl MessageJudge {
             left: BTreeSet::new(),
             notes,
             ledger: Ledger::default(),
+            has_few_handlers: false,
             has_relays,
             store_limits,
             laws: laws(),
@@ -389,6 +410,7 @@ impl MessageJudge {
         if let Note::Left(Done { unsent: 0, .. }) = note {
             self.left.insert(by.member);
         }
+        self.has_few_handlers |= matches!(note, Note::Handlers { .. });
         let gaps = self.ledger.record(now, by, note, &self.running);
         let step = MessageStep {
             now,
@@ -400,6 +422,7 @@ impl MessageJudge {
             faults: self.trouble.faults.get(),
             streams: self.trouble.streams.get(),
             running: &self.running,
+            has_few_handlers: self.has_few_handlers,
             has_relays: self.has_relays,
             store_limits: self.store_limits,
         };
@@ -478,7 +501,7 @@ mod tests {
 
     fn asked(ready: u64) -> (u64, MemberRun, Note) {
         let (deadline, ready) = (at(25_000), at(ready));
-        let asked = Asked { number: 1, deadline, ready, may_repeat: false, is_many: false };
+        let asked = Asked { number: 1, deadline, ready, may_repeat: false, is_many: false, is_any: true };
         (20_000, A, Note::Asked(asked))
     }
 
@@ -564,7 +587,7 @@ mod tests {
         assert_eq!(violated([asked(22_000), ended(23_100, Ended::Answered)]), Some("answered"));
         assert_eq!(violated([asked(22_000), ended(20_100, failed(true))]), Some("answered"));
         let early = (5_000, A, asked(22_000).2);
-        assert_eq!(violated([early, ended(20_100, failed(true))]), None);
+        assert_eq!(violated([early, started(20_001), ended(20_100, failed(true))]), None);
     }
 
     #[test]
@@ -574,6 +597,42 @@ mod tests {
         let run = |ready| [asked(26_000), started(ready), leaves.clone(), ended(21_000, failed(true))];
         assert_eq!(violated(run(23_000)), Some("leave"));
         assert_eq!(violated(run(26_000)), None);
+    }
+
+    #[test]
+    fn without_faults_only_a_request_that_has_begun_is_lost() {
+        assert_eq!(violated([asked(26_000), ended(21_000, failed(true))]), Some("begun"));
+        assert_eq!(violated([asked(26_000), ended(21_000, failed(false))]), None);
+        assert_eq!(violated([asked(26_000), ended(25_000, failed(true))]), None);
+    }
+
+    #[test]
+    fn no_call_to_any_member_waits_while_one_is_free() {
+        let starts = |busy_until, at_ms| {
+            let other = (19_000, B, Note::Started { caller: A, number: 9, ready: at(busy_until) });
+            let own = (at_ms, B, started(at_ms).2);
+            violated([(0, B, Note::Handlers { count: 1 }), other, asked(20_000), own])
+        };
+        assert_eq!([starts(19_500, 20_100), starts(23_000, 23_100)], [None, None]);
+        assert_eq!([starts(19_500, 21_000), starts(23_000, 24_000)], [Some("free"); 2]);
+    }
+
+    #[test]
+    fn a_short_message_does_not_wait_for_a_long_one_on_another_topic() {
+        let large = (20_000, A, Note::Large { bytes: 16_000_000 });
+        let long = |note| match note {
+            Note::Sent { number, to, .. } => {
+                Note::Sent { topic: 1, number, to, is_certain: true, is_for_all: true }
+            }
+            _ => Note::Read { from: A, topic: 1, number: 1, rules: Rules::Drops },
+        };
+        let start = [large, (20_000, A, long(sent(1).2)), sent(2)];
+        let end = (28_000, B, long(read(1).2));
+        let with = |short: &[u64]| {
+            let short = short.iter().map(|&ms| (ms, B, read(2).2));
+            violated(start.iter().cloned().chain(short).chain([end.clone()]))
+        };
+        assert_eq!([with(&[20_500]), with(&[27_000]), with(&[])], [None, Some("share"), Some("share")]);
     }
 
     #[test]

@@ -101,10 +101,11 @@ impl Scenario {
     /// Whether its members exchange messages.
     #[must_use]
     pub fn has_messages(&self) -> bool {
-        let Setup { inboxes, max_direct, identities, .. } = &self.settings.setup;
+        let Setup { inboxes, max_direct, handlers, identities, .. } = &self.settings.setup;
         *identities
             || !inboxes.is_empty()
             || max_direct.is_some()
+            || handlers.is_some()
             || self.parsed().any(Command::is_about_messages)
     }
 

@@ -94,6 +94,7 @@ impl Scenario {
         let mut programs =
             ProgramConfig::new((0..self.nodes()).map(|node| names.name_of(node)), inboxes, max_direct);
         programs.store_limits = store_limits;
+        programs.handlers = self.settings.setup.handlers;
         programs.have_stores = self.parsed().any(|command| {
             let Some(Act::Perform { commands, .. }) = command.act() else { return false };
             commands.iter().any(|command| matches!(command, ProgramCommand::Store { .. }))

@@ -38,6 +38,8 @@ pub(super) struct Setup {
     pub(super) inboxes: Vec<Reader>,
     /// Number of receivers up to which members send directly.
     pub(super) max_direct: Option<u32>,
+    /// Number of requests that a member handles at a time.
+    pub(super) handlers: Option<u32>,
     pub(super) store_limits: StoreConfig,
     pub(super) addresses: Addresses,
     /// Number of members, from the first one, that share an IP address.
@@ -70,6 +72,7 @@ enum Setting {
     Seed,
     Inbox,
     MaxDirect,
+    Handlers,
     Addresses,
     OnOneHost,
     NameBytes,
@@ -104,6 +107,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("seed", Setting::Seed),
     ("inbox", Setting::Inbox),
     ("max_direct", Setting::MaxDirect),
+    ("handlers", Setting::Handlers),
     ("store_limit", Setting::StoreLimit(|limits| &mut limits.max_total_bytes)),
     ("store_member_limit", Setting::StoreLimit(|limits| &mut limits.max_bytes)),
     ("store_departed_limit", Setting::StoreLimit(|limits| &mut limits.max_departed_bytes)),
@@ -190,6 +194,7 @@ impl Settings {
                 Setting::Seed => setup.seed = Some(words.whole()?),
                 Setting::Inbox => setup.inboxes.push(words.one_of(Reader::NAMED)?),
                 Setting::MaxDirect => setup.max_direct = Some(words.number_in(2..=1_024)?),
+                Setting::Handlers => setup.handlers = Some(words.number_in(1..=1_024)?),
                 Setting::Addresses => setup.addresses = words.one_of(Addresses::NAMED)?,
                 Setting::OnOneHost => setup.on_one_host = words.whole()?,
                 Setting::NameBytes => setup.name_bytes = words.whole()?,

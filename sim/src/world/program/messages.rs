@@ -139,6 +139,7 @@ impl Program {
             To::One(member) => self.run_of_member(member).into_iter().collect(),
             _ => known.get_or_insert_with(|| self.receivers(now, topic, &filter)).clone(),
         };
+        let bytes = body.len() as u64;
         let reached = self.talk.tell(now, self.dest(to, &filter), id, body)?;
         self.last = number;
         let is_for_others = to != To::Any && to != To::One(self.run.member);
@@ -152,6 +153,9 @@ impl Program {
         let is_certain = to != To::Any && topic != UNCOUNTED && reached == receivers.len();
         // Behind others that wait for the join, it may go to a member that is not known yet.
         let is_for_all = to == To::All || to == To::Any && self.talk.is_joining();
+        if bytes > 1_024 {
+            self.note(Note::Large { bytes });
+        }
         self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all });
         Ok(())
     }
