@@ -52,8 +52,6 @@ pub(crate) struct OpenRequest {
 pub(crate) struct Late {
     pub(crate) received: Instant,
     pub(crate) patience: Duration,
-    /// Set if a slot was free for the request. It then stays, however late the program takes it.
-    pub(crate) has_slot: bool,
 }
 
 impl Requests {

@@ -95,7 +95,9 @@ impl Slots {
         if handling > patience {
             self.pipeline /= 2;
         } else if handling <= patience / 2 && has_backlog && !self.is_closed(now) {
-            self.pipeline = PER_MEMBER_MAX.min(self.pipeline + 1);
+            // It doubles in each round trip, and grows twice as fast while there is hardly any wait.
+            let step = if handling <= patience / 8 && self.pipeline > 0 { 3 } else { 1 };
+            self.pipeline = PER_MEMBER_MAX.min(self.pipeline + step);
         }
     }
 

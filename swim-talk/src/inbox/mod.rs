@@ -7,7 +7,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
 use crate::header::{Header, Received, SeqNo};
-use crate::inbox::queue::{InboxQueue, Read};
+use crate::inbox::queue::Read;
 use crate::message::{Run, Stamp};
 use crate::schema::{Schema, SchemaHash};
 use crate::subscriptions::Usage;
@@ -16,7 +16,7 @@ use crate::topic::{TopicId, TopicKey};
 mod progress;
 mod queue;
 
-pub(crate) use self::queue::{READ_INTERVAL, WINDOW};
+pub(crate) use self::queue::{InboxQueue, READ_INTERVAL, WINDOW};
 
 /// Number of messages after which no more are taken from an inbox at once.
 const BATCH_MAX: usize = 64;
@@ -92,7 +92,8 @@ impl SubscribeOptions {
         Self { when_full, ..self }
     }
 
-    /// Sets the maximum number of delivered requests without a response; at least 1.
+    /// Sets the maximum number of delivered requests without a response; at least 1. Calls to any member go to one
+    /// that has fewer, so set it to the number that the program really handles at a time.
     #[must_use]
     pub fn max_active(self, max_active: usize) -> Self {
         Self { max_active: max_active.max(1), ..self }

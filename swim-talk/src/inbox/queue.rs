@@ -294,7 +294,8 @@ impl InboxQueue {
     pub(crate) fn free_slots(&self) -> usize {
         // With one request of each member at a time, those that are queued may not be able to start.
         let queued = if self.options.one_per_member { 0 } else { self.requests.len() - self.cancelled };
-        self.options.max_active.saturating_sub(self.active.len() + queued)
+        let messages = if self.options.runs_messages { self.queued } else { 0 };
+        self.options.max_active.saturating_sub(self.active.len() + queued + messages)
     }
 
     /// Returns whether another request can become active.
@@ -307,8 +308,9 @@ impl InboxQueue {
         !self.options.one_per_member || !self.active.contains(&member)
     }
 
-    pub(crate) fn has_active(&self) -> bool {
-        !self.active.is_empty()
+    /// Returns whether a new request is certain to start as soon as the program reads it.
+    pub(crate) fn has_slot(&self) -> bool {
+        !self.options.one_per_member && self.free_slots() > self.kept
     }
 
     /// Returns whether all slots have been taken by the same requests since this time.
@@ -318,11 +320,6 @@ impl InboxQueue {
 
     pub(crate) fn last_start(&self) -> Instant {
         self.last_start
-    }
-
-    /// Returns whether the program has found nothing to read, and was not woken since.
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.is_awaited
     }
 
     pub(crate) fn runs_messages(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Callers that wait for a free slot, and requests that go back to them. `calls::any` has the protocol.
 //!
-//! * A request with [`LateBinding`] is returned once it has waited for busy handlers for its patience.
+//! * A request with [`LateBinding`] is returned once it has waited for a slot for its patience.
 //! * A caller that has used up its slots, and has fewer than all, waits in the *line* of the inbox.
 //! * Each slot that becomes free is offered to the first caller in the line. After a slow handler it is kept for that caller
 //!   until it responds, so that a nearer one cannot take all slots.
@@ -16,6 +16,7 @@ use swim_core::{Instant, MemberId};
 use super::Responder;
 use crate::context::Context;
 use crate::header::{Header, LateBinding, Payload};
+use crate::inbox::InboxQueue;
 use crate::links::Lane;
 use crate::requests::{Late, OpenRequest};
 use crate::stats::count;
@@ -34,12 +35,10 @@ pub(super) struct Callers {
     next_check: Option<Instant>,
 }
 
+#[derive(Default)]
 struct Line {
     waiting: VecDeque<Waiting>,
     offers: Vec<Offer>,
-    /// Maximum number of slots in the next offer: 1 after a request was returned, and doubled by each offer. A program may
-    /// handle fewer requests at a time than its inbox allows.
-    step: u16,
 }
 
 /// A member that calls on a topic.
@@ -70,13 +69,11 @@ impl Callers {
     }
 
     /// Adds a caller to the line of an inbox, unless it has a place there.
-    fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration) -> &mut Line {
-        let new = || Line { waiting: VecDeque::new(), offers: Vec::new(), step: u16::MAX };
-        let line = self.lines.entry(inbox).or_insert_with(new);
+    fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration) {
+        let line = self.lines.entry(inbox).or_default();
         if line.waiting.len() < LINE_MAX && line.waiting.iter().all(|waiting| waiting.caller != caller) {
             line.waiting.push_back(Waiting { caller, patience, since: cx.next_id() });
         }
-        line
     }
 
     /// Ends the offers of an inbox that match, and frees their slots. Returns whether there were any.
@@ -131,7 +128,7 @@ impl Responder {
         let is_sent = cx.send(caller.0, Lane::Quick, returned).is_ok();
         if is_sent {
             count(&mut cx.stats.requests_returned);
-            self.callers.add(cx, inbox, caller, patience).step = 1;
+            self.callers.add(cx, inbox, caller, patience);
         }
         is_sent
     }
@@ -144,17 +141,16 @@ impl Responder {
         }
         let mut overdue = Vec::new();
         for (id, request) in self.requests.queued() {
-            let (Some(call), Some(Late { received, patience, has_slot: false })) =
-                (request.call, request.late)
-            else {
+            let (Some(call), Some(Late { received, patience })) = (request.call, request.late) else {
                 continue;
             };
+            let is_busy = |queue: &mut InboxQueue| !queue.can_start() || !queue.may_start(request.from);
             if received + patience > now {
                 self.callers.check_by((received + patience).max(now + CHECK_INTERVAL));
-            } else if cx.inboxes.get_mut(request.inbox).is_some_and(|queue| queue.has_active()) {
+            } else if cx.inboxes.get_mut(request.inbox).is_some_and(is_busy) {
                 overdue.push((id, request.inbox, (request.peer, request.topic.raw()), call, patience));
             } else {
-                // The program is only late, and may take all requests at once.
+                // A slot is free, and the program is only late.
                 self.callers.check_by(now + patience);
             }
         }
@@ -173,7 +169,7 @@ impl Responder {
 
 /// Offers.
 impl Responder {
-    /// Offers the slots of an inbox whose program waits for a request.
+    /// Offers the free slots of an inbox to the callers that wait.
     #[inline]
     pub(super) fn offer_free_slots(&mut self, cx: &mut Context, inbox: u64) {
         if !self.callers.lines.is_empty() {
@@ -184,7 +180,6 @@ impl Responder {
     fn offer_while_free(&mut self, cx: &mut Context, inbox: u64) {
         while let Some(line) = self.callers.lines.get(&inbox)
             && let Some(queue) = cx.inboxes.get_mut(inbox)
-            && queue.is_awaited()
             && queue.free_slots() > line.offers.len()
             && let Some(first) = line.waiting.iter().position(|it| queue.may_start(it.caller.0))
         {
@@ -240,8 +235,7 @@ impl Responder {
             return;
         };
         let free = queue.free_slots().saturating_sub(line.offers.len());
-        let free = u16::try_from(free).unwrap_or(u16::MAX).clamp(1, line.step);
-        line.step = line.step.saturating_mul(2);
+        let free = u16::try_from(free).unwrap_or(u16::MAX).max(1);
         let until = cx.now + patience;
         line.offers.push(Offer { caller, until, keeps_slot });
         queue.keep_slots(line.offers.iter().filter(|offer| offer.keeps_slot).count());

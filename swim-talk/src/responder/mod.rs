@@ -73,15 +73,9 @@ impl Responder {
                 let delivery = queue.next(cx.now, &mut self.requests);
                 let runs_messages = queue.runs_messages();
                 cx.report_due_reads(inbox.0);
-                match delivery {
-                    Some(Delivery::Message(message)) if runs_messages => {
-                        self.run_message(cx, inbox.0, message)
-                    }
-                    Some(delivery) => delivery,
-                    None => {
-                        self.offer_free_slots(cx, inbox.0);
-                        return None;
-                    }
+                match delivery? {
+                    Delivery::Message(message) if runs_messages => self.run_message(cx, inbox.0, message),
+                    delivery => delivery,
                 }
             }
         };
@@ -335,7 +329,7 @@ impl Responder {
             return;
         }
         let Some(queue) = cx.inboxes.get_mut(inbox) else { return violated!("a serving inbox is open") };
-        let has_slot = queue.is_awaited() && queue.can_start() && queue.may_start(from);
+        let has_slot = queue.has_slot();
         // A caller that has waited in the line keeps its place.
         let Some(is_awaited) = queue.push_request(id, received.body.len(), was_offered) else {
             return reject(cx, peer, call, &busy(OVERLOADED));
@@ -362,9 +356,10 @@ impl Responder {
             is_active: false,
             has_response: false,
             parts: SentParts::default(),
-            late: terms.map(|terms| Late { received: now, patience: terms.patience, has_slot }),
+            late: terms.map(|terms| Late { received: now, patience: terms.patience }),
         };
         self.requests.add(id, request);
+        self.offer_free_slots(cx, inbox);
         if is_awaited {
             cx.ready.push_back(inbox);
         }
@@ -440,6 +435,7 @@ impl Responder {
                 }
                 self.pass_slot_on(cx, &request);
             }
+            self.offer_free_slots(cx, request.inbox);
         }
         Some(request)
     }

@@ -44,8 +44,10 @@ pub(crate) struct App {
     pub(crate) inboxes: Vec<InboxId>,
     runs: Runs,
     running: BTreeMap<(Instant, RequestId), Bytes>,
-    /// Open calls, and whether they are to many members.
-    open: BTreeMap<CallId, bool>,
+    /// Open calls by their numbers, and whether they are to many members.
+    open: BTreeMap<u64, (CallId, bool)>,
+    /// Numbers that were not found empty since `poll_ready` has returned them.
+    woken: BTreeSet<u64>,
     /// Inboxes and calls that were found empty. `poll_ready` must return them before they have another item.
     awaited: BTreeSet<u64>,
     pub(crate) named: BTreeSet<u64>,
@@ -69,6 +71,7 @@ impl App {
             runs,
             running: BTreeMap::new(),
             open: BTreeMap::new(),
+            woken: BTreeSet::new(),
             awaited: BTreeSet::new(),
             named: BTreeSet::new(),
         }
@@ -91,7 +94,8 @@ impl App {
         let is_many = to.is_many();
         let call = self.talk.ask(now, to, topic, body.into(), ask).expect("a call");
         self.replies.insert(call, Vec::new());
-        self.open.insert(call, is_many);
+        self.open.insert(call.number(), (call, is_many));
+        self.woken.insert(call.number());
         self.step(now);
         call
     }
@@ -112,10 +116,15 @@ impl App {
         }
     }
 
-    fn record_ready(&mut self, number: u64, found: bool) {
+    fn collect_ready(&mut self) {
         while let Some(ready) = self.talk.poll_ready() {
             self.named.insert(ready);
+            self.woken.insert(ready);
         }
+    }
+
+    fn record_ready(&mut self, number: u64, found: bool) {
+        self.collect_ready();
         if found && self.awaited.remove(&number) {
             assert!(
                 self.named.remove(&number),
@@ -174,11 +183,22 @@ impl App {
 
     fn read_replies(&mut self, now: Instant) -> bool {
         let mut progress = false;
-        for (call, is_many) in self.open.clone() {
+        if self.open.is_empty() {
+            return false;
+        }
+        self.collect_ready();
+        // A few calls are all read, which shows a reply without a wake. For thousands, that would take minutes.
+        let woken = std::mem::take(&mut self.woken);
+        let calls: Vec<(CallId, bool)> = match self.open.len() {
+            ..=100 => self.open.values().copied().collect(),
+            _ => woken.iter().filter_map(|number| self.open.get(number).copied()).collect(),
+        };
+        for (call, is_many) in calls {
             let reply = self.talk.next_reply(now, call);
             self.record_ready(call.number(), reply.is_some());
             let Some(reply) = reply else { continue };
             progress = true;
+            self.woken.insert(call.number());
             let has_ended = match reply {
                 CallEvent::Done { .. } => true,
                 CallEvent::Answer { last, .. } => last && !is_many,
@@ -186,7 +206,7 @@ impl App {
                 _ => false,
             };
             if has_ended {
-                self.open.remove(&call);
+                self.open.remove(&call.number());
                 assert_eq!(self.talk.next_reply(now, call), None, "a reply after the last one");
             }
             let replies = self.replies.get_mut(&call).unwrap();

@@ -158,6 +158,7 @@ fn calls_to_one_worker_do_not_starve_those_to_any() {
 fn quick_handlers_keep_their_pipeline() {
     for (callers, slots, latency) in [(1, 1, 1), (1, 1, 20), (1, 16, 20), (8, 1, 1), (8, 16, 1)] {
         let mut queue = Queue::new(5, callers, 1, slots);
+        queue.cluster.network.set_kernel(Kernel::Linux);
         queue.cluster.network.set_links(Link { latency: ms(latency)..=ms(latency), loss: 0.0 });
         queue.run(30_000);
         let (start, job) = (queue.cluster.now(), Duration::from_micros(200) * u32::try_from(slots).unwrap());
