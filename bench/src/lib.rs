@@ -156,6 +156,8 @@ pub(crate) enum Part {
     /// Messages between members, compared with bare TCP, the Debian package nats-server, and what bench/peers/build
     /// builds
     Talk,
+    /// A job queue with eight workers, compared with the broker and the library `zeromq` as for `talk`; takes three minutes
+    Jobs,
     /// Key-values of eleven members, compared with chitchat
     Stores,
     /// Idle clusters of two hundred nodes on real sockets, also of other libraries; needs `unshare` and `ip`
@@ -189,6 +191,7 @@ impl Part {
                 | Self::Flood
                 | Self::Streams
                 | Self::Talk
+                | Self::Jobs
                 | Self::Stores
                 | Self::Real
                 | Self::Exits
@@ -210,6 +213,7 @@ impl Part {
             Self::Flood => Table::or_missing("flood", attacks::measure_flood(effort)).into(),
             Self::Streams => Table::or_missing("streams", attacks::measure_streams(effort)).into(),
             Self::Talk => talk::measure(effort).into(),
+            Self::Jobs => talk::jobs::measure(effort).into(),
             Self::Stores => stores::measure(effort).into(),
             Self::Real => processes::measure(effort).into(),
             Self::Exits => exits::measure(effort).into(),

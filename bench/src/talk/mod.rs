@@ -1,5 +1,6 @@
 //! Messages and calls between members, compared with a bare TCP connection, a broker and other libraries.
 
+pub(crate) mod jobs;
 mod nats;
 mod swim;
 
@@ -190,14 +191,19 @@ fn run_peer(name: &str, work: Work, count: usize) -> io::Result<Figures> {
         Work::Calls => ("call", AT_ONCE),
     };
     let numbers = [work.size(), parallel, count].map(|number| number.to_string());
-    let output = Command::new(format!("{PEERS}/{name}")).arg(kind).args(numbers).output();
-    let output = output
-        .map_err(|error| io::Error::other(format!("{name}: not built: run bench/peers/build: {error}")))?;
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = output_of(name, kind, numbers)?;
     match text.split_whitespace().map(str::parse).collect::<Result<Vec<f64>, _>>().as_deref() {
         Ok(&[speed, cpu]) => Ok(Figures { speed: work.speed(speed), cpu }),
         _ => Err(io::Error::other(format!("{name}: the program did not print two numbers"))),
     }
+}
+
+/// Runs a program in `bench/peers/talk`, and returns what it prints.
+fn output_of(name: &str, kind: &str, numbers: impl IntoIterator<Item = String>) -> io::Result<String> {
+    let output = Command::new(format!("{PEERS}/{name}")).arg(kind).args(numbers).output();
+    let output = output
+        .map_err(|error| io::Error::other(format!("{name}: not built: run bench/peers/build: {error}")))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 const BUFFER: usize = 64 * 1024;

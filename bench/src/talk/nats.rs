@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant as Clock};
 
+use super::jobs::WORKERS;
 use super::{AT_ONCE, Figures, MEMBERS, Meter, SMALL, Work, discard};
 use crate::figures::median;
 
@@ -28,6 +29,37 @@ pub(super) fn run(work: Work, count: usize) -> io::Result<Figures> {
         Work::Call => server.call(work, count, 1),
         Work::Calls => server.call(work, count, AT_ONCE),
     }
+}
+
+/// Runs jobs on the members of a queue group. The body of a job is its time in µs.
+#[allow(clippy::disallowed_methods, reason = "measures time, and a job is a sleep")]
+pub(super) fn run_jobs(jobs: &[Duration]) -> io::Result<Duration> {
+    let server = Server::start()?;
+    for _ in 0..WORKERS {
+        let worker = server.client(&["q workers"])?;
+        thread::spawn(move || -> io::Result<()> {
+            for line in BufReader::new(&worker).lines() {
+                if let Ok(micros) = line?.parse() {
+                    thread::sleep(Duration::from_micros(micros));
+                    (&worker).write_all(&encode("PUB a", 1))?;
+                }
+            }
+            Ok(())
+        });
+    }
+    let mut submitter = server.client(&["a"])?;
+    let start = Clock::now();
+    for job in jobs {
+        let micros = job.as_micros().to_string();
+        submitter.write_all(format!("PUB q a {}\r\n{micros}\r\n", micros.len()).as_bytes())?;
+    }
+    // The server also sends pings.
+    let results =
+        BufReader::new(submitter).lines().map_while(Result::ok).filter(|line| line.starts_with("MSG"));
+    if results.take(jobs.len()).count() < jobs.len() {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(start.elapsed())
 }
 
 impl Server {

@@ -5,12 +5,13 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant as Clock};
 
 use adapter_tokio::talk::{
-    Bytes, CallError, Dest, Raw, SubscribeOptions, Talk, Topic, TypedDelivery, WhenFull, member,
+    Bytes, CallError, CallOptions, Dest, Raw, SubscribeOptions, Talk, Topic, TypedDelivery, WhenFull, member,
 };
 use adapter_tokio::{Config, Handle, Keyring};
 use swim_codec::Suite;
 use tokio::runtime::{Builder, Runtime};
 
+use super::jobs::WORKERS;
 use super::{AT_ONCE, MEMBERS, Work};
 use super::{Figures, Meter};
 use crate::figures::median;
@@ -35,6 +36,36 @@ pub(super) fn run(suite: Option<Suite>, work: Work, count: usize) -> io::Result<
         Work::Call | Work::Calls => call(&sender, &receivers, work, count),
         Work::Small | Work::Large | Work::Events => publish(&sender, &receivers, work, count),
     }
+}
+
+/// Runs jobs on members with one handler each.
+#[allow(clippy::disallowed_methods, reason = "measures time, and a job is a sleep")]
+pub(super) fn run_jobs(jobs: &[Duration]) -> io::Result<Duration> {
+    const JOB: Topic<Duration> = Topic::new("bench/job");
+    let submitter = Side::start("s", 1, Some(Suite::Aes256Gcm), None)?;
+    let workers = Side::start("w", WORKERS, Some(Suite::Aes256Gcm), Some(&submitter))?;
+    for worker in &workers.members {
+        // In a thread, like the peers: the timers of tokio round up to milliseconds.
+        let serving = worker.serve(&JOB, 1, |time, _| async move {
+            tokio::task::spawn_blocking(move || std::thread::sleep(time)).await.map_err(CallError::because)
+        });
+        drop(serving.map_err(io::Error::other)?);
+    }
+    let (caller, start) = (submitter.members[0].clone(), Clock::now());
+    while caller.serving(&JOB).len() < WORKERS && start.elapsed() < TIMEOUT {
+        std::thread::sleep(PAUSE);
+    }
+    // Until the choice of members has seen the last one, too.
+    std::thread::sleep(Duration::from_millis(200));
+    let (jobs, start) = (jobs.to_vec(), Clock::now());
+    submitter.runtime.block_on(submitter.runtime.spawn(async move {
+        let options = CallOptions::new().timeout(TIMEOUT);
+        for call in jobs.iter().map(|job| caller.ask_with(Dest::Any, &JOB, job, options)).collect::<Vec<_>>()
+        {
+            call.await.map_err(io::Error::other)?;
+        }
+        Ok(start.elapsed())
+    }))?
 }
 
 impl Side {

@@ -1,13 +1,19 @@
 //! Messages and calls over TCP with ZeroMQ. The sender and the receivers have a context each, with its own thread for
 //! IO.
+//!
+//! `zeromq jobs WORKERS MICROS…` runs a job queue instead, and prints the µs until all jobs are done.
 
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use talk::{Meter, Task};
 use zmq::{Context, Socket, SocketType};
 
 fn main() -> zmq::Result<()> {
+    if std::env::args().nth(1).is_some_and(|work| work == "jobs") {
+        let numbers: Vec<u64> = std::env::args().skip(2).map(|text| text.parse().expect("a number")).collect();
+        return run_jobs(numbers[0], &numbers[1..]);
+    }
     let task = Task::from_args();
     if task.is_call { call(&task) } else { send(&task) }
 }
@@ -74,4 +80,34 @@ fn call(task: &Task) -> zmq::Result<()> {
     }
     meter.print(task, times);
     Ok(())
+}
+
+/// The load-balancing pattern: a worker asks for a job when it is ready, and the one that has waited longest gets the next.
+fn run_jobs(workers: u64, jobs: &[u64]) -> zmq::Result<()> {
+    let submitter = Context::new().socket(SocketType::ROUTER)?;
+    let (addr, context) = (bind(&submitter)?, Context::new());
+    for _ in 0..workers {
+        let worker = context.socket(SocketType::REQ)?;
+        worker.connect(&addr)?;
+        thread::spawn(move || -> zmq::Result<()> {
+            loop {
+                worker.send("ready", 0)?;
+                let micros = worker.recv_bytes(0)?.try_into().map(u64::from_be_bytes).expect("a job");
+                thread::sleep(Duration::from_micros(micros));
+            }
+        });
+    }
+    let next_worker = || submitter.recv_multipart(0).map(|mut parts| parts.swap_remove(0));
+    let mut ready = (0..workers).map(|_| next_worker()).collect::<zmq::Result<Vec<_>>>()?;
+    let start = Instant::now();
+    for job in jobs {
+        let worker = ready.pop().map_or_else(next_worker, Ok)?;
+        submitter.send_multipart([&worker[..], &[], &job.to_be_bytes()], 0)?;
+    }
+    for _ in ready.len() as u64..workers {
+        next_worker()?;
+    }
+    println!("{}", start.elapsed().as_micros());
+    // The workers wait for a job, and would keep their context open.
+    std::process::exit(0)
 }
