@@ -18,12 +18,12 @@ import uvloop
 import swim
 
 SHAPES = {}
-"""The main function of each shape, with its exit status and its sorted output."""
+"""The function that plays each shape on an event loop, with its exit status and its sorted output."""
 
 
-def shape(*lines, status=143):
+def shape(*lines, status=143, run=lambda loop, main: loop.run(main)):
     def register(main):
-        SHAPES[main.__name__] = main, [status, sorted(lines)]
+        SHAPES[main.__name__] = lambda loop: run(loop, main()), [status, sorted(lines)]
         return main
 
     return register
@@ -200,8 +200,46 @@ async def block_in_group_of_anyio():
         print("main")
 
 
-@shape("written")
-async def cleanup_of_task_needs_background():
+async def anyio_group_around_block():
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(forever)
+        await block()
+
+
+@shape("main")
+async def block_in_body_of_anyio_group():
+    await closing("main", anyio_group_around_block)
+
+
+@shape("main")
+async def block_in_body_of_anyio_group_in_task():
+    spawn(anyio_group_around_block())
+    await closing("main")
+
+
+@shape(*WORKERS, "main")
+async def block_in_body_of_group():
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(group(*workers()))
+            await block()
+    finally:
+        await close("main")
+
+
+@shape("main", "background")
+async def main_cancels_background_at_its_end():
+    task = spawn(closing("background"))
+    try:
+        await asyncio.gather(block())
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+        print("main")
+
+
+def writer_and_user():
+    """Return a worker, and a block whose cleanup needs that worker for a while."""
     queue = asyncio.Queue()
 
     async def write():
@@ -212,11 +250,105 @@ async def cleanup_of_task_needs_background():
         try:
             await block()
         finally:
+            await asyncio.sleep(0.01)
             queue.put_nowait("written")
             await queue.join()
 
-    spawn(write())
-    await spawn(run())
+    return write(), run()
+
+
+@shape("written")
+async def cleanup_of_task_needs_background():
+    write, run = writer_and_user()
+    spawn(write)
+    await spawn(run)
+
+
+@shape("written")
+async def cleanup_of_task_needs_its_group():
+    await group(*writer_and_user())
+
+
+@shape("written")
+async def cleanup_of_task_needs_its_gather():
+    await asyncio.gather(*writer_and_user())
+
+
+@shape("written")
+async def cleanup_of_task_needs_main():
+    write, run = writer_and_user()
+    spawn(run)
+    await write
+    await forever()
+
+
+@shape("written", *WORKERS)
+async def cleanup_of_main_needs_group_beside_it():
+    write, run = writer_and_user()
+    spawn(group(write, *workers()))
+    await run
+
+
+@shape("task", "between", "main")
+async def block_in_chain_of_tasks():
+    await closing("main", lambda: spawn(closing("between", lambda: spawn(closing("task", block)))))
+
+
+@shape("main")
+async def cleanup_of_main_starts_task():
+    try:
+        await spawn(block())
+    finally:
+        await spawn(close("main"))
+
+
+@shape("task")
+async def background_times_out_during_cleanup():
+    async def poll():
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(0.002):
+                    await forever()
+
+    spawn(poll())
+    await spawn(closing("task", block))
+
+
+def block_and_late_work(work):
+    """Return a block, and a coroutine that calls `work` while the cleanup of that block waits for it."""
+    is_closing, has_started = asyncio.Event(), asyncio.Event()
+
+    async def run():
+        try:
+            await block()
+        finally:
+            is_closing.set()
+            await has_started.wait()
+            await asyncio.sleep(0.005)
+
+    async def start_late():
+        await is_closing.wait()
+        has_started.set()
+        await work()
+
+    return run(), start_late()
+
+
+@shape("late")
+async def task_starts_during_cleanup_of_task():
+    async def work():
+        spawn(closing("late"))
+
+    run, late = block_and_late_work(work)
+    spawn(late)
+    await spawn(run)
+
+
+@shape(*WORKERS)
+async def group_starts_during_cleanup_of_main():
+    run, late = block_and_late_work(lambda: group(*workers()))
+    spawn(late)
+    await run
 
 
 @shape("timed out")
@@ -281,22 +413,168 @@ async def task_discards_cancellation_and_sleeps():
     await group(run())
 
 
-def play(name, loop, seconds):
-    """Play a shape in a forked process, which saves the start of an interpreter. Returns its status and output."""
-    with tempfile.TemporaryFile("w+") as output:
-        child = os.fork()
-        if not child:
-            os.dup2(output.fileno(), 1)
-            os.dup2(output.fileno(), 2)
-            signal.alarm(seconds)
-            {"asyncio": asyncio, "uvloop": uvloop}[loop].run(SHAPES[name][0]())
-            sys.exit()
-        status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-        output.seek(0)
-        return [status, sorted(output.read().splitlines())]
+@shape("main", status=0)
+async def task_chooses_status():
+    async def run():
+        try:
+            await block()
+        except SystemExit:
+            sys.exit(0)
+
+    spawn(run())
+    await closing("main")
+
+
+@shape()
+async def task_catches_cancellation_and_sleeps():
+    async def run():
+        try:
+            await block()
+        except asyncio.CancelledError:
+            await forever()
+
+    await spawn(run())
+
+
+@shape("task", "other task", *WORKERS, "main")
+async def two_blocks_with_cleanups_in_group():
+    other = closing("other task", lambda: block("b", forever), steps=9)
+    await closing("main", lambda: group(closing("task", block), other, *workers()))
+
+
+@shape("inside", "main")
+async def block_beside_block_with_cleanup():
+    spawn(block("b", forever))
+    await closing("main", lambda: block(work=lambda: closing("inside", terminated, steps=20)))
+
+
+@shape()
+async def main_around_blocks_catches_cancellation_and_sleeps():
+    try:
+        await block(work=lambda: group(block("b", forever), block("c")))
+    except asyncio.CancelledError:
+        await forever()
+
+
+@shape("main")
+async def main_around_awaited_block_catches_cancellation_and_sleeps():
+    try:
+        await block(work=lambda: spawn(block("b")))
+    except asyncio.CancelledError:
+        await forever()
+    finally:
+        await close("main")
+
+
+@shape()
+async def second_block_discards_cancellation_and_sleeps():
+    spawn(block("b", forever))
+    with suppress(asyncio.CancelledError):
+        try:
+            await block()
+        finally:
+            await asyncio.wait(background)
+    await forever()
+
+
+@shape("background", status=0)
+async def main_discards_exit():
+    spawn(closing("background"))
+    with suppress(SystemExit):
+        await block()
+
+
+@shape("main")
+async def task_discards_exit():
+    async def run():
+        with suppress(SystemExit):
+            await block()
+
+    spawn(run())
+    await closing("main")
+
+
+@shape("main")
+async def main_passes_member_on():
+    await start().__aenter__()
+    await closing("main", terminated)
+
+
+def ignoring_cancellation(loop, main):
+    with suppress(asyncio.CancelledError):
+        loop.run(main)
+
+
+@shape("background", run=ignoring_cancellation)
+async def program_ignores_cancellation():
+    spawn(closing("background"))
+    await block()
+
+
+def without_runner(loop, main):
+    with suppress(asyncio.CancelledError):
+        loop.new_event_loop().run_until_complete(main)
+
+
+@shape("main", run=without_runner)
+async def block_in_own_loop():
+    await closing("main", block)
+
+
+def cancelling_twice(loop, main):
+    loop = loop.new_event_loop()
+    try:
+        loop.run_until_complete(main)
+    finally:
+        for timeout in (0.01, None):
+            for task in background:
+                task.cancel()
+            loop.run_until_complete(asyncio.wait(background, timeout=timeout))
+
+
+@shape(run=cancelling_twice)
+async def own_loop_ends_stuck_cleanup():
+    async def stuck():
+        try:
+            await forever()
+        finally:
+            await forever()
+
+    spawn(stuck())
+    await block()
+
+
+def begin(name, loop, seconds):
+    """Play a shape in a forked process, which saves the start of an interpreter. Returns its id and its output."""
+    output = tempfile.TemporaryFile("w+")  # noqa: SIM115 - `play_all` closes it
+    child = os.fork()
+    if not child:
+        os.dup2(output.fileno(), 1)
+        os.dup2(output.fileno(), 2)
+        signal.alarm(seconds)
+        SHAPES[name][0]({"asyncio": asyncio, "uvloop": uvloop}[loop])
+        sys.exit()
+    return child, output
+
+
+def play_all(loop, seconds):
+    """Return the status and the output of each shape, beside the expected ones."""
+    waiting, running, ended = list(SHAPES), {}, {}
+    while waiting or running:
+        if waiting and len(running) < 8:  # they mostly sleep
+            name = waiting.pop(0)
+            child, output = begin(name, loop, seconds)
+            running[child] = name, output
+            continue
+        child, status = os.wait()
+        name, output = running.pop(child)
+        with output:
+            output.seek(0)
+            ended[name] = [os.waitstatus_to_exitcode(status), sorted(output.read().splitlines())]
+    return {name: [ended[name], SHAPES[name][1]] for name in SHAPES}
 
 
 if __name__ == "__main__":
+    anyio.run(anyio.sleep, 0)  # imports its backend once
     gc.freeze()  # so that each process exits without a collection of the imported modules
-    bound = int(sys.argv[2]) if len(sys.argv) > 2 else 60
-    print(json.dumps({name: [play(name, sys.argv[1], bound), SHAPES[name][1]] for name in SHAPES}))
+    print(json.dumps(play_all(sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 60)))

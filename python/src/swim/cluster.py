@@ -180,7 +180,7 @@ class Start:
                 await _finish(self._running._leave_block())
             finally:
                 if self._running._is_terminated:
-                    await unwinding.end_block(main_follows=self._running._main_follows())
+                    raise self._running._ending().end_block()
 
 
 class Cluster(Running):
@@ -333,9 +333,12 @@ class Cluster(Running):
         """
         if self._process != os.getpid():  # a forked process has no member
             return False
+        return await asyncio.shield(self._begin_leave(within))  # it continues if the waiting task is cancelled
+
+    def _begin_leave(self, within: float | None = None) -> asyncio.Task[bool]:
         if self._leaving is None:
             self._leaving = self._loop.create_task(self._leave(within))
-        return await asyncio.shield(self._leaving)  # it continues if the waiting task is cancelled
+        return self._leaving
 
     async def _leave(self, within: float | None) -> bool:
         try:
@@ -366,32 +369,18 @@ class Cluster(Running):
 
     def _end(self) -> None:
         if self._block is None or self._block.done():
-            self._exit()
-        else:
-            self._block.add_done_callback(self._exit_after_block)  # it may have passed the member on
-            self._block.cancel()
+            self._begin_leave()
+        members = self, *self._siblings()
+        self._ending().cancel_blocks(member._block for member in members if member._block is not None)
 
     async def _leave_block(self) -> None:
         await self.leave()
-        if self._is_terminated and not self._main_follows():
+        if self._is_terminated and self._ending().is_last(self._block):
             # The event loop may end with this block. Members of enclosing blocks leave at the end of those.
             await asyncio.gather(*(other.leave() for other in self._siblings() if other._block is not self._block))
 
-    def _main_follows(self) -> bool:
-        """Return whether the main task is in the block of another member, at whose end it exits."""
-        main = unwinding.main_task()
-        return main not in (None, self._block) and any(other._block is main for other in self._siblings())
-
-    def _exit_after_block(self, _: object) -> None:
-        if not self._main_follows():
-            self._exit()
-
-    def _exit(self) -> None:
-        """Exit when all members of this event loop have left."""
-        if staying := self._siblings():
-            asyncio.gather(*(other.leave() for other in staying)).add_done_callback(unwinding.exit_once)
-        else:
-            unwinding.exit_once()
+    def _ending(self) -> unwinding.Ending:
+        return unwinding.ending(lambda: asyncio.gather(*(member.leave() for member in self._siblings())))
 
     def _siblings(self) -> list["Cluster"]:
         return [other for other in signals.running() if isinstance(other, Cluster) and other._loop is self._loop]

@@ -12,15 +12,26 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import NoReturn, Protocol
+from typing import Any, NoReturn, Protocol
 from weakref import WeakSet
 
 STATUS = 128 + signal.SIGTERM
 """Exit status after the signal."""
 
 
-class Terminated(asyncio.CancelledError, SystemExit):
-    """Ends a block outside the main task. For asyncio it is a cancellation, which no task group reports as an error."""
+class Exit(SystemExit):
+    """Ends the block of a member. `except CancelledError` does not catch it, but `isinstance` takes it for one.
+
+    The task groups of anyio would otherwise wrap it in an exception group, which exits with a traceback.
+    """
+
+    def __getattribute__(self, name: str) -> Any:
+        """Return an attribute. `isinstance` also reads `__class__`."""
+        return Terminated if name == "__class__" else super().__getattribute__(name)
+
+
+class Terminated(asyncio.CancelledError, Exit):
+    """An `Exit` that does not stop the event loop. For asyncio it is a cancellation."""
 
 
 class Running(Protocol):

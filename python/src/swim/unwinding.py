@@ -1,20 +1,27 @@
-"""Ends the tasks of the main thread after SIGTERM, so that each is cancelled once and completes its cleanup.
+"""Ends the tasks of an event loop after SIGTERM, so that each is cancelled once and completes its cleanup.
 
-`SystemExit` stops the event loop, and `asyncio.run` then cancels all tasks and waits for them. That has two hazards:
+The block of a member ends with `SystemExit`, in any task, and all other tasks run on while that task cleans up. Its end
+stops the event loop. `asyncio.run` then cancels all tasks and waits for them, which has two hazards:
 
-* A `SystemExit` in a task other than the main one is raised again by `gather` or a task group, and ends the waiting.
-  Such a task therefore waits for its cancellation, while a callback stops the event loop.
-* A task group cancels its tasks a second time, during their cleanup. `_Cancellation` merges both requests.
+* The owner of the task, such as `gather`, raises the same `SystemExit` again, and that ends the waiting. So the
+  exception is also a `CancelledError` for as long as tasks remain.
+* A task group cancels its tasks a second time, during their cleanup. asyncio does not tell which tasks belong to a
+  group, and `asyncio.run` has no hook. So the public method `cancel` of each task is wrapped, to merge both requests.
 """
 
 import asyncio
 import inspect
+import traceback
 import weakref
-from collections.abc import Callable
-from contextlib import suppress
-from typing import Any, NoReturn
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any
 
 from swim import signals
+
+Task = asyncio.Task[Any]
+
+_STOP_DELAY = 0.1
+"""Seconds to wait whether the event loop stops by itself. It does so within two iterations."""
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -25,110 +32,205 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-def main_task() -> asyncio.Task[Any] | None:
-    """Return the task of the coroutine that was passed to `asyncio.run`, or `None` if the loop runs in another way."""
-    frame = inspect.currentframe()
-    while frame is not None and frame.f_code is not asyncio.Runner.run.__code__:
-        frame = frame.f_back
-    coroutine = None if frame is None else frame.f_locals.get("coro")  # the documented parameter
-    return next((task for task in asyncio.all_tasks() if task.get_coro() is coroutine), None)
+class Ending:
+    """The tasks of one event loop, from the signal to the exit."""
 
-
-async def end_block(*, main_follows: bool) -> NoReturn:
-    """Raise the exception that ends the block of a member. `main_follows`: the main task is in a block, too."""
-    task, main = asyncio.current_task(), main_task()
-    assert task is not None
-    if signals.is_exiting():
-        if task in _exiting:  # from an inner block
-            signals.exit_program()
-    elif main is None or main is task:
-        _exiting.add(task)
-        _Cancellation(first=[])
-        signals.exit_program()
-    elif not main_follows:
-        loop = asyncio.get_running_loop()
-        loop.call_soon(exit_once)
-        _waiting.add(task)
-        with suppress(asyncio.CancelledError):
-            await loop.create_future()
-    raise _terminated(task)
-
-
-def exit_once(_: object = None) -> None:
-    """Exit from a callback, unless that has begun: a second exception would interrupt the cleanup of the tasks."""
-    if not signals.is_exiting():
-        _Cancellation(first=list(_waiting))
-        signals.exit_program()
-
-
-_exiting = weakref.WeakSet[asyncio.Task[Any]]()
-"""The task that has raised `SystemExit`."""
-
-_waiting = weakref.WeakSet[asyncio.Task[Any]]()
-"""Tasks that wait at the end of a block for their cancellation."""
-
-
-def _terminated(task: asyncio.Task[Any]) -> signals.Terminated:
-    """Create the exception for a task. If the task discards it and continues, it is cancelled again."""
-
-    def cancel() -> None:
-        if not task.done() and not task.get_loop().is_closed():
-            task.get_loop().call_soon_threadsafe(task.cancel)
-
-    error = signals.Terminated(signals.STATUS)
-    weakref.finalize(error, cancel)
-    return error
-
-
-class _Cancellation:
-    """Takes over the cancellation of all tasks from `asyncio.run`, by wrapping their method `cancel`.
-
-    The tasks in `first` and the main task are cancelled first. The others follow when those in `first` have ended,
-    because their cleanup may need them.
-    """
-
-    def __init__(self, first: list[asyncio.Task[Any]]) -> None:
+    def __init__(self, leave_all: Callable[[], Awaitable[object]]) -> None:
+        """Begin in the running event loop. `leave_all` makes all its members leave."""
         self._loop = asyncio.get_running_loop()
-        self._first = first
-        self._main = main_task()
-        self._has_begun = False
-        self._pending = set[asyncio.Task[Any]]()
-        """Tasks that `asyncio.run` has asked to cancel, and that have not been cancelled since."""
-        self._cancelled = set[asyncio.Task[Any]]()
-        """Tasks that were cancelled here, and not yet by their owner."""
-        for task in asyncio.all_tasks():
-            task.cancel = self._wrap(task, task.cancel)  # type: ignore[method-assign]
+        self._leave_all = leave_all
+        self._blocks = set[Task]()
+        """Tasks that were in the block of a member at the signal, until `_on_block_done`."""
+        self._wrapped = weakref.WeakSet[Task]()
+        self._cancelled = set[Task]()
+        """Tasks that were cancelled for the exit. The next request of their owner is merged with that."""
+        self._owned = set[Task]()
+        """Tasks whose owner has cancelled them, too."""
+        self._exits = weakref.WeakKeyDictionary[signals.Exit, Task]()
+        """The exceptions that have ended blocks, with their tasks."""
+        self._exited = set[Task]()
+        """Those tasks, also after they have discarded their exception."""
+        self._unwinding = set[Task]()
+        """Tasks that were already cleaning up when the event loop stopped."""
+        self._swept = set[Task]()
+        """Tasks that were cancelled since the event loop last ran."""
+        self._is_cancelling = False
+        """Set while `cancel_blocks` cancels."""
+        self._is_exiting = signals.is_exiting()
+        """Set once the event loop stops, after which no task may raise a `SystemExit`."""
+        self._is_prepared = False
+        self._leaving: Task | None = None
+        self._owes_exit = False
+        """Set while the program needs a `SystemExit` from a callback."""
+        self._wrap_new_tasks()
 
-    def _wrap(self, task: asyncio.Task[Any], cancel: Callable[[Any], bool]) -> Callable[..., bool]:
-        def cancel_once(msg: Any = None) -> bool:
-            if task.done():
-                return False
-            if running_loop() is None:  # `asyncio.run` has stopped the event loop, and will run it again
-                self._pending.add(task)
-                if not self._has_begun:
-                    self._has_begun = True
-                    self._loop.call_soon(self._begin)
-                return True
-            # A timeout cancels from a callback, and must still interrupt a cleanup.
-            if task in self._cancelled and asyncio.current_task() not in (None, task):
-                self._cancelled.remove(task)
-                return True
-            self._pending.discard(task)
-            return cancel(msg)
+    def cancel_blocks(self, tasks: Iterable[Task]) -> None:
+        """Cancel the tasks that are in the block of a member. Without any, exit when the members have left."""
+        added = {task for task in tasks if not task.done()} - self._blocks
+        for task in added:
+            self._add_block(task)
+        self._is_cancelling = True
+        for task in added:
+            type(task).cancel(task)
+        self._is_cancelling = False
+        if not self._blocks:
+            self._exit_after_leave(is_caught=False)
 
-        return cancel_once
+    def is_last(self, task: Task | None) -> bool:
+        """Return whether the end of this task may stop the event loop. Not if its owner is in a block, too."""
+        return task not in self._owned or self._blocks <= self._owned
 
-    def _begin(self) -> None:
-        if self._first:
-            self._cancel(self._pending & {self._main, *self._first})
-            asyncio.gather(*self._first, return_exceptions=True).add_done_callback(self._finish)
-        else:
-            self._finish()
+    def end_block(self) -> BaseException:
+        """Return the exception that ends a block in the current task."""
+        task = asyncio.current_task()
+        assert task is not None
+        self._add_block(task)
+        self._wrap_new_tasks()
+        if self._is_exiting or not self.is_last(task):
+            terminated = signals.Terminated(signals.STATUS)
+            weakref.finalize(terminated, _cancel_again, task)
+            return terminated
+        error = signals.Exit(signals.STATUS)
+        self._exits[error] = task
+        self._exited.add(task)
+        return error
 
-    def _finish(self, _: object = None) -> None:
-        self._cancel(set(self._pending))
+    def _add_block(self, task: Task) -> None:
+        if task not in self._blocks:
+            self._blocks.add(task)
+            self._cancelled.add(task)
+            task.add_done_callback(self._on_block_done)
 
-    def _cancel(self, tasks: set[asyncio.Task[Any]]) -> None:
-        for task in tasks:
-            task.cancel()
-        self._cancelled |= tasks
+    def _on_block_done(self, task: Task) -> None:
+        self._blocks.remove(task)
+        if not task.cancelled() and isinstance(task.exception(), SystemExit):
+            self._is_exiting = True
+            self._wrap_new_tasks()
+            self._loop.call_soon(self._on_stop)  # for a program that cancels its tasks in a coroutine
+        elif not self._blocks:
+            self._exit_after_leave(is_caught=task in self._exited)
+
+    def _exit_after_leave(self, *, is_caught: bool) -> None:
+        """Exit from a callback, because no block does. `is_caught`: a task has ended without its `SystemExit`."""
+
+        async def leave() -> None:
+            await self._leave_all()
+            if is_caught:  # if that was the main task, its result is that of the program
+                await asyncio.sleep(_STOP_DELAY)
+            self._loop.call_soon(self._exit)
+
+        if self._leaving is None and not self._is_exiting:
+            self._leaving = self._loop.create_task(leave())
+            self._owes_exit = not is_caught
+
+    def _exit(self) -> None:
+        if not self._is_exiting:  # a second exception would end the waiting of `asyncio.run`
+            self._wrap_new_tasks()
+            self._is_exiting = True
+            self._owes_exit = False
+            signals.exit_program()
+
+    def _on_stop(self) -> None:
+        """Prepare for the cancellation of all tasks."""
+        if self._is_prepared:
+            return
+        self._is_prepared = self._is_exiting = True
+        self._wrap_new_tasks()
+        remaining = asyncio.all_tasks(self._loop)
+        # uvloop runs one more iteration after a `SystemExit`, in which a task that awaits the block's task resumes.
+        self._unwinding = {task for task in remaining if task in self._blocks or _is_handling(task, self._exits)}
+        if self._owes_exit and self._leaving in remaining:
+            self._unwinding.add(self._leaving)
+        self._cancelled |= self._unwinding
+        self._swept |= self._unwinding
+        self._loop.call_soon(self._swept.clear)
+
+        def on_done(task: Task) -> None:
+            remaining.remove(task)
+            if remaining:
+                return
+            for error in self._exits:  # code around `asyncio.run` must not take the exit for a cancellation
+                error.__class__ = signals.Exit
+            if self._owes_exit:  # the main task has ended before the members had left
+                signals.exit_program()
+
+        if remaining:
+            for error, task in self._exits.items():
+                error.__class__ = signals.Terminated
+                weakref.finalize(error, _cancel_again, task)
+            for task in remaining:
+                task.add_done_callback(on_done)
+
+    def _wrap_new_tasks(self) -> None:
+        for task in asyncio.all_tasks(self._loop):
+            if task not in self._wrapped:
+                self._wrapped.add(task)
+                task.cancel = lambda msg=None, task=task: self._cancel(task, msg)  # type: ignore[method-assign, misc]
+                if self._is_exiting and task.cancelling():  # by `asyncio.run`
+                    self._cancelled.add(task)
+
+    def _cancel(self, task: Task, message: Any) -> bool:
+        """Handle a call of `task.cancel`."""
+        if task.done():
+            return False
+        if running_loop() is None:  # by `asyncio.run`, which will run the event loop again
+            return self._sweep(task, message)
+        if task in self._blocks and self._is_cancelling:  # through a task that awaits it
+            self._owned.add(task)
+            return True
+        if task in self._blocks and any(block.done() for block in self._blocks):  # by the group of both
+            return True
+        # A timeout cancels from a callback, and must still interrupt a cleanup.
+        if task in self._cancelled and asyncio.current_task() not in (None, task):
+            self._cancelled.remove(task)
+            self._owned.add(task)
+            return True
+        return type(task).cancel(task, message)
+
+    def _sweep(self, task: Task, message: Any) -> bool:
+        """Cancel a task for the exit, unless it is already cleaning up."""
+        self._on_stop()
+        if task in self._swept:
+            return True
+        self._swept.add(task)
+        self._loop.call_soon(self._swept.discard, task)  # a program may cancel it again after a timeout
+        unwinding = [each for each in self._unwinding if not each.done()]
+        if unwinding and _is_new(task):  # probably a part of their cleanup
+            asyncio.gather(*unwinding, return_exceptions=True).add_done_callback(lambda _: task.cancel(message))
+            return True
+        self._cancelled.add(task)
+        return type(task).cancel(task, message)
+
+
+_endings = dict[asyncio.AbstractEventLoop, Ending]()
+
+
+def ending(leave_all: Callable[[], Awaitable[object]]) -> Ending:
+    """Return the ending of the running event loop, and begin it if there is none."""
+    loop = asyncio.get_running_loop()
+    if loop not in _endings:
+        _endings[loop] = Ending(leave_all)
+    return _endings[loop]
+
+
+def _cancel_again(task: Task) -> None:
+    """Cancel a task that has discarded its `Terminated` and continues."""
+    if not task.done() and not task.get_loop().is_closed():
+        task.get_loop().call_soon_threadsafe(task.cancel)
+
+
+def _is_new(task: Task) -> bool:
+    """Return whether a task has not run yet."""
+    coroutine = task.get_coro()
+    return inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+
+
+def _is_handling(task: Task, errors: Iterable[BaseException]) -> bool:
+    """Return whether one of these exceptions has reached a coroutine in which the task waits."""
+    reached = {frame for error in errors for frame, _ in traceback.walk_tb(error.__traceback__)}
+    coroutine: Any = task.get_coro()
+    while inspect.iscoroutine(coroutine):
+        if coroutine.cr_frame in reached:
+            return True
+        coroutine = coroutine.cr_await
+    return False
