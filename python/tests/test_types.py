@@ -229,6 +229,7 @@ def test_a_value_arrives_equal_or_is_refused_by_its_sender(names):
 
     with installed(names):
         check()
+    print(f"{len(equal)} of {drawn.max_examples} equal")
     assert len(equal) > 30
 
 
@@ -511,6 +512,18 @@ CONFIGS = {
     "val_temporal_unit": ["seconds", "milliseconds"],
     "validate_default": [True],
     "coerce_numbers_to_str": [True],
+    "allow_inf_nan": [False],
+    "arbitrary_types_allowed": [True],
+    "cache_strings": [False],
+    "from_attributes": [True],
+    "json_encoders": [{float: round, timedelta: str}],
+    "polymorphic_serialization": [True],
+    "str_max_length": [4],
+    "str_min_length": [1],
+    "str_to_lower": [True],
+    "url_preserve_empty_path": [True],
+    "validate_assignment": [True],
+    "validate_by_name": [True],
 }
 FIELD_OPTIONS = [
     pydantic.Field(),
@@ -519,12 +532,20 @@ FIELD_OPTIONS = [
     pydantic.Field(validation_alias=pydantic.AliasPath("b", 0)),
     pydantic.Field(validation_alias=pydantic.AliasChoices("other", "b")),
     pydantic.Field(exclude_if=lambda each: not each),
+    *(pydantic.Field(**{option: True}) for option in ("frozen", "validate_default")),
+    pydantic.Field(alias="other", alias_priority=1),
+    pydantic.SerializeAsAny(),
+    pydantic.SkipValidation(),
+    pydantic.BeforeValidator(lambda each: each[1:] if type(each) is str else each),
+    pydantic.WrapSerializer(lambda each, write: [write(each)], when_used="json-unless-none"),
     pydantic.PlainSerializer(str),
     pydantic.AfterValidator(lambda each: each + each if type(each) is str else each),
 ]
 STRUCT_OPTIONS = {
     **{name: [True] for name in ("array_like", "forbid_unknown_fields", "frozen", "kw_only", "omit_defaults", "tag")},
-    "rename": ["upper", {"a": "b", "b": "a"}],
+    **{name: [True] for name in ("dict", "order", "repr_omit_defaults", "weakref")},
+    "tag_field": ["kind"],
+    "rename": ["upper", "pascal", {"a": "b", "b": "a"}],
 }
 floats = st.floats(allow_nan=False)
 FIELDS = [
@@ -541,6 +562,7 @@ MODEL_FIELDS = [
     (date | str, st.dates() | texts),
     (re.Pattern, st.builds(re.compile, st.just("a"), st.sampled_from([0, re.IGNORECASE]))),
     (pydantic.SecretStr, st.builds(pydantic.SecretStr, texts)),
+    (pydantic.AnyUrl, st.sampled_from(["http://a.example", "http://a.example/b?c"]).map(pydantic.AnyUrl)),
     (list[Job], st.lists(st.builds(Job) | st.builds(Job, dryRun=st.booleans()), max_size=2)),
 ]
 
@@ -579,7 +601,7 @@ def is_restored_by_its_library(value):
         return False
 
 
-@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings", "ignore:`json_encoders` is deprecated")
 @pytest.mark.parametrize("pairs", [models(), structs()], ids=["pydantic", "msgspec"])
 def test_with_any_options_of_its_library_a_value_arrives_equal_or_is_refused(pairs):
     outcomes = Counter()
