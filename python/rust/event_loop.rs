@@ -35,7 +35,7 @@ const TIME_SLICE: Duration = Duration::from_millis(1);
 static NOTIFIERS: Mutex<Vec<ForkGuard<Weak<Waiters>>>> = Mutex::new(Vec::new());
 
 #[allow(clippy::disallowed_methods, reason = "this measures the time of Python's tasks, not of a machine")]
-fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }
 

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
+use std::thread;
+use std::time::Duration;
 
 use adapter_std::talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, OwnedDest, Postcard,
-    Raw, Received, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
+    Raw, Received, SendError, SubscribeOptions, Talk, TellError, Topic, TopicId, TypedCallEvent, WhenFull,
 };
 use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
@@ -18,7 +20,7 @@ use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
 
 use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered};
-use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock};
+use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock, now};
 use crate::fork::ForkGuard;
 use crate::member::{Octets, duration};
 use crate::stream::Source;
@@ -32,6 +34,16 @@ pub(crate) const OTHER_FORMAT: &[u8] = b"\xffswim\x03other format";
 
 /// Maximum number of bytes that wait for a subscriber or a handler: several long values.
 const INBOX_BYTES: usize = 128 << 20;
+
+/// Length above which a message is queued as a long one.
+const LONG: usize = 1 << 20;
+
+/// Maximum time for which a long message waits for room: as long as release 0.4.0 kept a value for its receiver.
+const ROOM_WAIT: Duration = Duration::from_secs(60);
+
+/// Interval between its attempts, because a handle reports room only to publishers. A full queue takes much longer to
+/// drain, so the link does not become idle.
+const ROOM_INTERVAL: Duration = Duration::from_millis(5);
 
 fn topic(name: &str, is_json: bool) -> Body {
     Topic::from_id(TopicId::new(name, if is_json { Json::NAME } else { Raw::NAME }))
@@ -180,9 +192,19 @@ impl Messages {
     }
 
     /// Sends a message to members by name. Returns how many of them are known to subscribe to its topic.
-    fn tell(&self, name: &str, is_json: bool, body: PyBackedBytes, to: Vec<String>) -> PyResult<usize> {
+    fn tell(
+        &self,
+        py: Python<'_>,
+        name: &str,
+        is_json: bool,
+        body: PyBackedBytes,
+        to: Vec<String>,
+    ) -> PyResult<usize> {
         let (topic, body) = (named(name, is_json), shared(body));
         let handle = self.handle.get()?;
+        if body.len() > LONG {
+            return tell_long(py, handle, &topic, &body, &to);
+        }
         if let [one] = to.as_slice()
             && handle.with(|talk, _| talk.is_joining())
         {
@@ -241,7 +263,7 @@ impl Messages {
                 Some(name) => TopicName::Known(name.to_string()),
                 None => TopicName::Id(received.topic.raw()),
             };
-            delivered(&handle, received.topic.is_under(json), topic, received)
+            Some(delivered(&handle, received.topic.is_under(json), topic, received))
         };
         Ok(Source::new(&self.event_loop, Receiving(both), convert))
     }
@@ -269,18 +291,68 @@ impl Messages {
     }
 }
 
-fn delivered(
+/// Sends a long message to members by name, and blocks while their queues are full. A program produces such messages
+/// faster than any network carries them.
+fn tell_long(
+    py: Python<'_>,
     handle: &Handle<Talk>,
-    is_json: bool,
-    topic: TopicName,
-    received: Received<Bytes>,
-) -> Option<Delivered> {
+    topic: &Body,
+    body: &Bytes,
+    to: &[String],
+) -> PyResult<usize> {
+    let deadline = now() + ROOM_WAIT;
+    // Returns whether the message is to be sent again.
+    let wait = |sent: &Result<usize, TellError>| -> PyResult<bool> {
+        if !matches!(sent, Err(TellError::Send(SendError::Full))) || now() >= deadline {
+            return Ok(false);
+        }
+        #[allow(clippy::disallowed_methods, reason = "no event reports room for one member")]
+        py.detach(|| thread::sleep(ROOM_INTERVAL));
+        py.check_signals()?;
+        Ok(true)
+    };
+    let tell_one = |name: &str| -> PyResult<Result<usize, TellError>> {
+        loop {
+            let sent = handle.tell(Dest::One(id(name)?), topic, body);
+            if !wait(&sent)? {
+                return Ok(sent);
+            }
+        }
+    };
+    let tell_many = |names: &[String]| handle.tell(OwnedDest::Where(among(names)).dest(), topic, body);
+    let subscribers =
+        || names_of(handle, receivers(handle, topic)).into_iter().filter(|name| to.contains(name));
+
+    if let [one] = to {
+        tell_one(one)?.map_err(|error| send_error_to(&error, one))?;
+        return Ok(subscribers().count());
+    }
+    while handle.with(|talk, _| talk.is_joining()) {
+        let sent = tell_many(to);
+        if !wait(&sent)? {
+            return sent.map_err(|error| send_error(&error));
+        }
+    }
+    // One at a time, because a message to many skips the members without room.
+    let mut count = 0;
+    let mut skipped = Vec::new();
+    for name in subscribers() {
+        match tell_one(&name)? {
+            Ok(_) => count += 1,
+            Err(_) => skipped.push(name),
+        }
+    }
+    // This records their loss for `flush`, and fails if this member has left.
+    Ok(count + tell_many(&skipped).map_err(|error| send_error(&error))?)
+}
+
+fn delivered(handle: &Handle<Talk>, is_json: bool, topic: TopicName, received: Received<Bytes>) -> Delivered {
     let (body, missed) = match received.value {
         Ok(body) => (Some(Octets(body)), 0),
         Err(Loss::Missed(count)) => (None, count),
-        Err(_) => return None,
+        Err(_) => (None, 1), // a message that cannot be read
     };
-    Some((name_of(handle, received.from), received.is_proven, is_json, body, topic, missed))
+    (name_of(handle, received.from), received.is_proven, is_json, body, topic, missed)
 }
 
 /// The parameters of a call, for its errors.

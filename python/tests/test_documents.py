@@ -141,6 +141,8 @@ async def use(cluster: swim.Cluster) -> None:
     item: Item = await cluster.ask(FIND, "tea")
     async for message in cluster.subscribe(NEWS):
         print(message.value.name, message.topic, number, is_reset, tile, item)
+    async for each in cluster.subscribe(NEWS, losses=True):
+        print(each.missed if isinstance(each, swim.Missed) else each.value.name)
 
 
 def wait(cluster: swim.blocking.Cluster) -> None:
@@ -153,6 +155,7 @@ REFUSED = [
     '(await cluster.ask(FIND, "tea")).price',
     '(await cluster.ask(TILE, {1: "a"})).name',
     'cluster.ask(TILE, {"a": "a"})',
+    "(await anext(cluster.subscribe(NEWS, losses=True))).value",
     'swim.member("shop")',
 ]
 

@@ -3,6 +3,7 @@
 import asyncio
 import signal
 import sys
+import threading
 
 import pytest
 
@@ -10,7 +11,8 @@ import swim
 import swim.testing
 
 MIB = 1 << 20
-sizes = pytest.mark.parametrize("size", [100, 2_000_000, 20_000_000])
+SIZES = [100, 2_000_000, 20_000_000]
+sizes = pytest.mark.parametrize("size", SIZES)
 
 
 def value(number, size):
@@ -58,24 +60,55 @@ async def test_a_subscriber_with_backpressure_misses_nothing(size):
         assert await reading == [("models", number, size, 0) for number in range(4)]
 
 
-@sizes
-async def test_a_message_that_is_lost_in_a_partition_is_counted_although_none_follows(size, caplog):
+READER = """
+import swim.blocking
+with swim.blocking.member("tests", "bob", key=None, bind="127.0.0.1:0") as bob:
+    large, models = bob.subscribe("large"), bob.subscribe("models")
+    print(bob.address, flush=True)
+    for message in map(next, [models, large, models]):
+        print(message.value[0], len(message.value), message.missed, flush=True)
+"""
+
+
+@pytest.mark.parametrize("to", [["bob"], ["bob", "carol"]], ids=["one", "many"])
+@pytest.mark.parametrize("has_joined", [True, False], ids=["joined", "joining"])
+async def test_a_long_message_waits_for_room_in_the_queue_to_its_member(process, to, has_joined):
+    async with process(sys.executable, "-c", READER) as bob:
+        if not has_joined:
+            bob.process.send_signal(signal.SIGSTOP)
+        async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0", join=bob.address) as alice:
+            if has_joined:
+                await asyncio.gather(alice.reading("large"), alice.reading("models"))
+                bob.process.send_signal(signal.SIGSTOP)
+            alice.tell("models", value(1, 2 * MIB), to=to)
+            alice.tell("large", value(2, 125 * MIB), to=to)
+            threading.Timer(0.05, bob.process.send_signal, [signal.SIGCONT]).start()
+            assert alice.tell("models", value(3, 2 * MIB), to=to) == 1 or not has_joined
+            assert [await bob.read() for _ in range(3)] == [f"1 {2 * MIB} 0", f"2 {125 * MIB} 0", f"3 {2 * MIB} 0"]
+            await alice.flush()
+
+
+async def test_a_message_that_is_lost_in_a_partition_is_reported_although_none_follows(caplog):
     async with swim.testing.Network() as network:
         alice, bob = await network.start("alice", "bob")
-        stream = alice.subscribe("models/")
-        await bob.reading("models/")
+        streams = {size: (alice.subscribe(f"{size}/"), alice.subscribe(f"{size}/", losses=True)) for size in SIZES}
+        await asyncio.gather(*(bob.reading(f"{size}/") for size in SIZES))
         network.split("bob")
         while not bob.failed():
             await asyncio.sleep(0.05)
-        assert await bob.publish("models/a", value(1, size)) == 0
+        for size in SIZES:
+            assert await bob.publish(f"{size}/a", value(1, size)) == 0
         network.heal()
         bob.join(alice.address)
-        reading = asyncio.create_task(read(stream, 1))
-        while not stream.missed:
-            await asyncio.sleep(0.05)
-        assert "Messages of 'bob' to 'models/' were lost: 1" in caplog.text
-        await bob.publish("models/b", value(2, size))
-        assert await reading == [("models/b", 2, size, 1)]
+        for size, (stream, losses) in streams.items():
+            reading = asyncio.create_task(read(stream, 1))
+            assert await anext(losses) == swim.Missed(1, "bob", f"{size}/")
+            while not stream.missed:
+                await asyncio.sleep(0.05)
+            assert f"Messages of 'bob' to '{size}/' were lost: 1" in caplog.text
+            await bob.publish(f"{size}/b", value(2, size))
+            assert await reading == [(f"{size}/b", 2, size, 1)]
+            assert await read(losses, 1) == [(f"{size}/b", 2, size, 0)]
 
 
 @sizes

@@ -192,6 +192,18 @@ async def test_a_message_that_does_not_fit_is_logged_once_for_its_sender_and_top
     assert logged[0].startswith("'bob' sends values to 'price' that do not fit swim.Topic('price', int, None): ")
 
 
+async def test_a_message_that_does_not_fit_wakes_a_reader_of_losses(member):
+    async with member("alice") as alice:
+        prices = alice.subscribe(swim.Topic("price/", int), losses=True)
+        await alice.publish("price/tea", "a")
+        loss = await anext(prices)
+        assert isinstance(loss, swim.Missed)
+        assert loss == (1, "alice", "price/tea")
+        await alice.publish("price/tea", 4)
+        assert await anext(prices) == (4, "alice", 0)
+        assert prices.missed == 1
+
+
 async def test_a_damaged_or_deeply_nested_value_ends_neither_the_service_nor_the_reader(member, caplog):
     damaged = [
         b"\xffswim\x01",

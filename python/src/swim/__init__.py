@@ -18,7 +18,7 @@ from swim.cluster import Cluster, member
 from swim.faults import Fault, Refused, TimedOut, Unanswered
 from swim.serving import Caller, caller
 from swim.stores import Store, StoreChange
-from swim.streams import Answer, Event, Member, Message, Stream
+from swim.streams import Answer, Event, Member, Message, Missed, Stream
 from swim.topics import Topic
 
 __all__ = [
@@ -29,6 +29,7 @@ __all__ = [
     "Fault",
     "Member",
     "Message",
+    "Missed",
     "Refused",
     "Store",
     "StoreChange",

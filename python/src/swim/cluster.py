@@ -17,7 +17,7 @@ from swim.faults import Fault, Refused, Unanswered
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
-from swim.streams import Answer, Event, Member, Message, Stream
+from swim.streams import Answer, Event, Member, Message, Missed, Stream
 from swim.topics import Topic, topic_of
 from swim.unwinding import running_loop
 from swim.values import REFERENCE, decode_register
@@ -516,21 +516,53 @@ class Cluster(Running):
 
     @overload
     def subscribe(
-        self, topic: Topic[Q, Any], *, wait: bool = False, coalesce: bool = False, replay: bool = False
+        self,
+        topic: Topic[Q, Any],
+        *,
+        wait: bool = False,
+        coalesce: bool = False,
+        replay: bool = False,
+        losses: Literal[False] = False,
     ) -> Stream[Message[Q]]: ...
 
     @overload
     def subscribe(
-        self, topic: str, *, wait: bool = False, coalesce: bool = False, replay: bool = False
+        self,
+        topic: str,
+        *,
+        wait: bool = False,
+        coalesce: bool = False,
+        replay: bool = False,
+        losses: Literal[False] = False,
     ) -> Stream[Message]: ...
 
+    @overload
     def subscribe(
-        self, topic: str | Topic[Any, Any], *, wait: bool = False, coalesce: bool = False, replay: bool = False
-    ) -> Stream[Message]:
+        self,
+        topic: str | Topic[Q, Any],
+        *,
+        wait: bool = False,
+        coalesce: bool = False,
+        replay: bool = False,
+        losses: bool,
+    ) -> Stream[Message[Q] | Missed]: ...
+
+    def subscribe(
+        self,
+        topic: str | Topic[Any, Any],
+        *,
+        wait: bool = False,
+        coalesce: bool = False,
+        replay: bool = False,
+        losses: bool = False,
+    ) -> Stream[Any]:
         """Subscribe to a topic, or to all topics below it if it ends in `/`. Dropping the stream ends the subscription.
 
         A slow reader loses its oldest messages. With `wait`, publishers wait for it instead. `coalesce` keeps only the
         latest message of each sender. `replay` starts with the broadcasts of the last ten minutes.
+
+        Lost messages are counted in `missed` of the next one. With `losses`, each loss is an item instead, a
+        `swim.Missed`, so the reader also wakes if no message follows.
         """
         typed, missed = topic_of(topic), 0
         unfit = streams.Unfit()
@@ -550,7 +582,7 @@ class Cluster(Running):
                     body, lost = None, lost + 1
             return sender, is_proven, is_json, body, name, lost
 
-        def messages(delivery: _Delivery) -> Iterable[Message]:
+        def messages(delivery: _Delivery) -> Iterable[Message | Missed]:
             nonlocal missed
             sender, is_proven, is_json, body, name, lost = delivery
             missed += lost
@@ -560,8 +592,11 @@ class Cluster(Running):
                 except Exception as error:  # of any kind, because programs can have their own `read`
                     missed += 1
                     unfit.note(sender, str(name), typed, error)
-                    return
-                yield Message(value, sender, missed, is_proven=is_proven, topic=str(name))
+                else:
+                    yield Message(value, sender, missed, is_proven=is_proven, topic=str(name))
+                    missed = 0
+            if losses and missed:
+                yield Missed(missed, sender, str(name))
                 missed = 0
 
         stream = Stream(self._messages.subscribe(typed.name, wait, coalesce, replay), messages, complete)

@@ -162,6 +162,9 @@ class Running:
         """Send a message to members by name. Returns how many of them are known to subscribe to its topic.
 
         Before the join none is known, and the message waits for it.
+
+        While 128 MiB of values over 1 MiB are queued for a member, the next such value blocks this thread, for up to a
+        minute. To keep an event loop running, call `await cluster.flush()` between them, or use `asyncio.to_thread`.
         """
         topic, names = topic_of(topic), names_of(to)
         self._bulk.remember(topic.name)

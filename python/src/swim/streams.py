@@ -234,6 +234,17 @@ class Message(_Message[T]):
         return message
 
 
+class Missed(NamedTuple):
+    """A loss of messages, in a subscription with `losses=True`."""
+
+    missed: int
+    """Number of lost messages."""
+    sender: str | None
+    """Name of their sender, or `None` if it is not known."""
+    topic: str
+    """Their topic if that is known, otherwise the subscribed one, such as `room/`."""
+
+
 class Answer(NamedTuple, Generic[T]):
     """The response of a member to `ask_many`."""
 
