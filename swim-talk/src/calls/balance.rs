@@ -118,6 +118,10 @@ impl Balance {
     ) -> Option<LateBinding> {
         if self.handlers.len() >= HANDLERS_MAX {
             self.handlers.retain(|_, handler| handler.open > 0);
+            // Otherwise each request would search again.
+            if self.handlers.len() > HANDLERS_MAX / 2 {
+                self.handlers.clear();
+            }
         }
         let handler = self.handlers.entry((topic, member)).or_default();
         if handler.open == 0 {
