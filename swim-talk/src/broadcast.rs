@@ -25,7 +25,7 @@ use crate::inbox::{Audience, Incoming, Series};
 use crate::links::Lane;
 use crate::message::{Run, Stamp};
 use crate::names;
-use crate::schema::SchemaHash;
+use crate::schema::SenderSchema;
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
@@ -231,7 +231,7 @@ fn incoming(stored: &Stored) -> Incoming {
         // Any member may have forwarded, and changed, it.
         is_proven: false,
         parents: stored.ids.clone(),
-        schema: SchemaHash::find(topic, stored.topics()),
+        schema: SenderSchema::find(topic, stored.topics()),
         stamp: Some(Stamp(stamp)),
         body: stored.body.clone(),
         run: Run::default(),

@@ -20,7 +20,7 @@ use crate::message::{Run, TraceContext};
 use crate::names;
 use crate::owners::mix;
 use crate::parts::PartNumber;
-use crate::schema::SchemaHash;
+use crate::schema::{SchemaHash, SenderSchema};
 use crate::topic::{TopicId, TopicKey};
 
 /// Version of this protocol: 2 has receipts, 3 chunks. A new header does not change it, because receivers skip unknown headers.
@@ -674,9 +674,9 @@ impl Received {
         decode_topics(&self.ids)
     }
 
-    /// Returns the hash of the schema of the value, if its sender has added one.
-    pub(crate) fn schema(&self, topic: TopicKey) -> Option<SchemaHash> {
-        SchemaHash::find(topic, self.parents())
+    /// Returns the schema of the value, if its sender has added one.
+    pub(crate) fn schema(&self, topic: TopicKey) -> Option<SenderSchema> {
+        SenderSchema::find(topic, self.parents())
     }
 
     /// Returns how many earlier messages of the series were sent to this member, if the message says so; see

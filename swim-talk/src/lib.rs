@@ -81,7 +81,7 @@ pub use message::{
 };
 pub use owners::ShardKey;
 pub use responder::{RawResponse, ResponseError};
-pub use schema::Schema;
+pub use schema::{Schema, SenderSchema};
 pub use stats::TalkStats;
 pub use store::{
     StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,

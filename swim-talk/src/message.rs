@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, MemberId};
 
-use crate::schema::SchemaHash;
+use crate::schema::SenderSchema;
 use crate::topic::{CodecError, TopicId};
 
 /// An item of an inbox, returned by [`Talk::next_delivery`](crate::Talk::next_delivery).
@@ -50,7 +50,7 @@ pub struct Message {
     pub(crate) topic_name: Option<Arc<str>>,
     pub(crate) body: Bytes,
     /// Sent along with the message if its topic has a schema.
-    pub(crate) schema: Option<SchemaHash>,
+    pub(crate) schema: Option<SenderSchema>,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) request: Option<Request>,
 }
@@ -98,6 +98,13 @@ impl Message {
         self.body
     }
 
+    /// Returns the type of the value as its sender states it, for [`Format::decode_message`](crate::Format::decode_message).
+    /// `None` if the topic of the sender has no [schema](TopicId::with_schema).
+    #[must_use]
+    pub fn sender_schema(&self) -> Option<&SenderSchema> {
+        self.schema.as_ref()
+    }
+
     /// Returns the time of a broadcast; `None` for other messages.
     #[must_use]
     pub fn stamp(&self) -> Option<Stamp> {
@@ -130,6 +137,7 @@ impl Iterator for Deliveries {
             return Some(Delivery::Message(Message {
                 body,
                 topic_name: message.topic_name.clone(),
+                schema: message.schema.clone(),
                 ..*message
             }));
         }

@@ -10,7 +10,7 @@ use swim_core::{Instant, MemberId};
 
 use crate::message::{Message, Request, RequestId, TraceContext};
 use crate::parts::SentParts;
-use crate::schema::SchemaHash;
+use crate::schema::SenderSchema;
 use crate::topic::TopicId;
 
 /// Maximum number of open requests from one member in one inbox, so that a busy topic blocks no other.
@@ -34,7 +34,7 @@ pub(crate) struct OpenRequest {
     /// Number chosen by the peer; `None` for a message that is handled like a request, and gets no response.
     pub(crate) call: Option<u32>,
     pub(crate) topic: TopicId,
-    pub(crate) schema: Option<SchemaHash>,
+    pub(crate) schema: Option<SenderSchema>,
     pub(crate) body: Bytes,
     pub(crate) deadline: Instant,
     pub(crate) trace: Option<TraceContext>,
@@ -88,7 +88,8 @@ impl Requests {
     pub(crate) fn start(&mut self, id: u64) -> Option<Message> {
         let open = self.get_mut(id)?;
         open.is_active = true;
-        let &mut OpenRequest { from, is_proven, topic, schema, deadline, trace, .. } = open;
+        let &mut OpenRequest { from, is_proven, topic, deadline, trace, .. } = open;
+        let schema = open.schema.take();
         let accepts_any_format = topic.has_any_format();
         let request = Request { id: RequestId(id), from, is_proven, deadline, trace, accepts_any_format };
         let body = core::mem::take(&mut open.body);

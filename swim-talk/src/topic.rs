@@ -9,11 +9,15 @@ use core::marker::PhantomData;
 use bytes::Bytes;
 
 use crate::call_error::{CallError, CallErrorKind};
-use crate::schema::Schema;
+use crate::schema::{Schema, SenderSchema};
+#[cfg(feature = "postcard")]
+use crate::schema::{ShapeId, check};
 use crate::sha256::first_bits;
 
 /// Maximum number of levels of a name that have their own id: `a/b/c` has three.
 const LEVELS_MAX: usize = 8;
+/// Maximum number of ids of a topic: its parents, a schema, a shape, and [`ANY_FORMAT`].
+const IDS_MAX: usize = LEVELS_MAX - 1 + 3;
 /// Maximum length of a name that travels with its messages, in bytes.
 pub(crate) const NAME_MAX: usize = 255;
 /// The id with which a caller accepts a response in another format. It is no hash, so no member subscribes to it.
@@ -27,10 +31,12 @@ const ANY_FORMAT: TopicKey = u64::from_be_bytes(*b"any form");
 #[derive(Clone, Copy)]
 pub struct TopicId {
     key: TopicKey,
-    /// Parent topics, followed by the hash of the schema.
-    parents: [TopicKey; LEVELS_MAX],
+    /// Parent topics, followed by the ids of the schema and of the shape of a value.
+    parents: [TopicKey; IDS_MAX],
     /// Number of `parents` in use.
     levels: u8,
+    /// Index of the schema in `parents`.
+    schema_at: u8,
     schema: Option<&'static Schema>,
 }
 
@@ -57,7 +63,7 @@ impl TopicId {
     /// Returns the id for a number that another system has assigned. Such a topic has no parents.
     #[must_use]
     pub const fn from_raw(key: u64) -> Self {
-        Self { key, parents: [0; LEVELS_MAX], levels: 0, schema: None }
+        Self { key, parents: [0; IDS_MAX], levels: 0, schema_at: 0, schema: None }
     }
 
     /// Returns the number on the wire.
@@ -80,17 +86,34 @@ impl TopicId {
         let mut id = self;
         if let Some(hash) = id.parents.get_mut(usize::from(id.levels)).filter(|_| self.schema.is_none()) {
             *hash = schema.hash().to_id(self.key);
-            (id.levels, id.schema) = (id.levels + 1, Some(schema));
+            id.schema = Some(schema);
+            id.schema_at = id.levels;
+            id.levels += 1;
         }
         id
     }
 
-    /// Marks requests whose caller [accepts](crate::Request::accepts_any_format) a response in another format. Has no
-    /// effect on a topic with eight levels and a schema.
+    /// Adds the shape of a value, in place of that of an earlier one.
+    #[cfg(feature = "postcard")]
+    fn set_shape(&mut self, shape: ShapeId) {
+        let earlier = self.schema_ids().iter().skip(1).position(|&id| ShapeId::from_id(id).is_some());
+        let at = earlier.map_or(usize::from(self.levels), |at| usize::from(self.schema_at) + 1 + at);
+        if let Some(place) = self.parents.get_mut(at) {
+            *place = shape.to_id();
+            self.levels += u8::from(earlier.is_none());
+        }
+    }
+
+    /// Returns the id of the schema, and those that were added after it.
+    pub(crate) fn schema_ids(&self) -> &[TopicKey] {
+        if self.schema.is_some() { &self.parents()[usize::from(self.schema_at)..] } else { &[] }
+    }
+
+    /// Marks requests whose caller [accepts](crate::Request::accepts_any_format) a response in another format.
     #[must_use]
     pub fn with_any_format(self) -> Self {
         let mut id = self;
-        if let Some(place) = id.parents.get_mut(usize::from(id.levels)) {
+        if let Some(place) = id.parents.get_mut(usize::from(id.levels)).filter(|_| !self.has_any_format()) {
             *place = ANY_FORMAT;
             id.levels += 1;
         }
@@ -287,6 +310,44 @@ pub trait Format<T>: FormatName {
     fn encode_checked(value: &T, _schema: &Schema) -> Result<Bytes, CodecError> {
         Self::encode(value)
     }
+
+    /// Encodes a message or a request for a topic that may have a [schema](TopicId::with_schema). Adds to the topic
+    /// whatever [`decode_message`](Self::decode_message) needs to check this value.
+    ///
+    /// # Errors
+    ///
+    /// See [`encode_checked`](Self::encode_checked).
+    fn encode_message(value: &T, topic: &mut TopicId) -> Result<Bytes, CodecError> {
+        topic.schema().map_or_else(|| Self::encode(value), |schema| Self::encode_checked(value, schema))
+    }
+
+    /// Decodes a message or a request whose sender has [stated its type](crate::Message::sender_schema).
+    ///
+    /// # Errors
+    ///
+    /// Those of [`decode`](Self::decode), and [`CodecError`] if the sender has encoded another value.
+    fn decode_message(bytes: Bytes, _sender: &SenderSchema) -> Result<T, CodecError> {
+        Self::decode(bytes)
+    }
+
+    /// Encodes a response whose type has this [schema](Self::form), for a caller that has
+    /// [stated its types](crate::Message::sender_schema).
+    ///
+    /// # Errors
+    ///
+    /// Those of [`encode_checked`](Self::encode_checked), and [`CodecError`] if the caller would decode another value.
+    fn encode_response(value: &T, schema: &Schema, _caller: &SenderSchema) -> Result<Bytes, CodecError> {
+        Self::encode_checked(value, schema)
+    }
+
+    /// Decodes the response to a request from [`encode_message`](Self::encode_message), whose topic has this schema.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`decode`](Self::decode), and [`CodecError`] if the server has encoded another value.
+    fn decode_response(bytes: Bytes, _schema: &Schema) -> Result<T, CodecError> {
+        Self::decode(bytes)
+    }
 }
 
 /// Bytes, sent as they are and received without a copy.
@@ -334,11 +395,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     }
 
     fn decode(bytes: Bytes) -> Result<T, CodecError> {
-        match postcard::take_from_bytes(&bytes) {
-            Ok((value, [])) => Ok(value),
-            Ok(_) => Err(CodecError::new(&"trailing bytes after the value")),
-            Err(error) => Err(CodecError::new(&error)),
-        }
+        check::decode(&bytes).map_err(CodecError)
     }
 
     fn form() -> Option<Schema> {
@@ -346,20 +403,27 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     }
 
     fn encode_checked(value: &T, schema: &Schema) -> Result<Bytes, CodecError> {
-        let bytes = Self::encode(value)?;
-        let Some(skip) = schema.find_skip(value) else { return Ok(bytes) };
-        // Two enums may have the same name, and a field may be skipped in both directions.
-        match <Self as Format<T>>::decode(bytes.clone()).and_then(|decoded| Self::encode(&decoded)) {
-            Ok(again) if again.len() == bytes.len() && sum(&again) == sum(&bytes) => Ok(bytes),
-            _ => Err(CodecError::new(&skip)),
-        }
+        check::encode_message(value, schema).map(|(bytes, _)| bytes.into()).map_err(CodecError)
     }
-}
 
-/// Returns a checksum that does not depend on the order of the entries of a hash map.
-#[cfg(feature = "postcard")]
-fn sum(bytes: &[u8]) -> u64 {
-    bytes.iter().map(|&byte| u64::from(byte)).sum()
+    fn encode_message(value: &T, topic: &mut TopicId) -> Result<Bytes, CodecError> {
+        let Some(schema) = topic.schema() else { return Self::encode(value) };
+        let (bytes, shape) = check::encode_message(value, schema).map_err(CodecError)?;
+        topic.set_shape(shape);
+        Ok(bytes.into())
+    }
+
+    fn decode_message(bytes: Bytes, sender: &SenderSchema) -> Result<T, CodecError> {
+        check::decode_message(&bytes, sender).map_err(CodecError)
+    }
+
+    fn encode_response(value: &T, schema: &Schema, caller: &SenderSchema) -> Result<Bytes, CodecError> {
+        check::encode_response(value, schema, caller).map(Bytes::from).map_err(CodecError)
+    }
+
+    fn decode_response(bytes: Bytes, schema: &Schema) -> Result<T, CodecError> {
+        check::decode_response(&bytes, schema).map_err(CodecError)
+    }
 }
 
 /// JSON, for programs in other languages, and for types that change.

@@ -9,9 +9,9 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use swim_core::MemberId;
-use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, Format, Postcard, Talk};
+use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, Format, Postcard, Schema, Talk};
 
-use super::decode;
+use super::schemas::decode_response;
 use crate::handle::Handle;
 use crate::state::Shared;
 
@@ -66,19 +66,26 @@ pub enum TypedCallEvent<A> {
 }
 
 /// A call of the machine, until its last reply.
-struct OpenCall {
+pub(super) struct OpenCall {
     /// `None` if the call has ended or was not started.
     call: Option<(Arc<Shared<Talk>>, CallId)>,
     topic: &'static str,
+    /// Schema of the request and the response.
+    schema: Option<&'static Schema>,
     /// Set if the call could not be started.
     fault: Option<CallError>,
 }
 
 impl OpenCall {
-    fn new(handle: &Handle<Talk>, topic: &'static str, call: Result<CallId, CallError>) -> Self {
+    pub(super) fn new(
+        handle: &Handle<Talk>,
+        topic: &'static str,
+        schema: Option<&'static Schema>,
+        call: Result<CallId, CallError>,
+    ) -> Self {
         match call {
-            Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), topic, fault: None },
-            Err(fault) => Self { call: None, topic, fault: Some(fault) },
+            Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), topic, schema, fault: None },
+            Err(fault) => Self { call: None, topic, schema, fault: Some(fault) },
         }
     }
 
@@ -109,8 +116,8 @@ impl Drop for OpenCall {
 }
 
 impl<A, F> Call<A, F> {
-    pub(super) fn new(handle: &Handle<Talk>, topic: &'static str, call: Result<CallId, CallError>) -> Self {
-        Self { open: OpenCall::new(handle, topic, call), types: PhantomData }
+    pub(super) fn new(open: OpenCall) -> Self {
+        Self { open, types: PhantomData }
     }
 }
 
@@ -128,10 +135,12 @@ impl<A, F: Format<A>> Call<A, F> {
         loop {
             let Poll::Ready(reply) = self.open.poll_next(cx) else { return Poll::Pending };
             let answer = match reply {
-                Some(CallEvent::Answer { from, body, last: true }) => match decode::<A, F>(body) {
-                    Ok(value) => Ok(Response { from, value }),
-                    Err(error) => Err(CallError::from(error).of(from)),
-                },
+                Some(CallEvent::Answer { from, body, last: true }) => {
+                    match decode_response::<A, F>(body, self.open.schema) {
+                        Ok(value) => Ok(Response { from, value }),
+                        Err(error) => Err(CallError::from(error).of(from)),
+                    }
+                }
                 Some(CallEvent::Fault(_, fault)) => Err(fault),
                 Some(CallEvent::Done { unanswered }) if unanswered.is_empty() => {
                     Err(CallErrorKind::NoHandler.into())
@@ -150,13 +159,8 @@ impl<A, F: Format<A>> Call<A, F> {
 }
 
 impl<A, F> Responses<A, F> {
-    pub(super) fn new(
-        handle: &Handle<Talk>,
-        topic: &'static str,
-        call: Result<CallId, CallError>,
-        is_one: bool,
-    ) -> Self {
-        Self { open: OpenCall::new(handle, topic, call), is_one, types: PhantomData }
+    pub(super) fn new(open: OpenCall, is_one: bool) -> Self {
+        Self { open, is_one, types: PhantomData }
     }
 }
 
@@ -183,7 +187,7 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
         Poll::Ready(reply.map(|reply| match reply {
             CallEvent::Ack(member) => TypedCallEvent::Ack(member),
             CallEvent::End(member) => TypedCallEvent::End(member),
-            CallEvent::Answer { from, body, .. } => match decode::<A, F>(body) {
+            CallEvent::Answer { from, body, .. } => match decode_response::<A, F>(body, self.open.schema) {
                 Ok(value) => TypedCallEvent::Answer { from, value },
                 Err(error) => TypedCallEvent::Fault(Some(from), CallError::from(error).of(from)),
             },

@@ -9,7 +9,6 @@ mod serve;
 mod store;
 mod subscription;
 
-use std::any::type_name;
 use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,8 +17,8 @@ use std::time::Duration;
 
 use swim_core::{Fact, Instant, Machine, MemberId, Name, RegisterError};
 use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallId, CallOptions, CodecError, Dest, FlushError, FlushId, Format,
-    FormatName, InboxId, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
+    Bytes, CallError, CallErrorKind, CallOptions, CodecError, Dest, FlushError, FlushId, Format, FormatName,
+    InboxId, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
@@ -41,7 +40,8 @@ pub use self::call::TypedCallEvent as TypedReply;
 #[deprecated(note = "use `ResponseSender`")]
 pub use self::serve::ResponseSender as Answers;
 
-use self::schemas::{encode_for, message_topic, request_topic};
+use self::call::OpenCall;
+use self::schemas::{message_topic, request_topic};
 use crate::Error;
 use crate::handle::{Handle, unexpected_end};
 use crate::limits::{Limits, Options};
@@ -89,8 +89,8 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Result<usize, TellError> {
-        let id = message_topic(topic);
-        let body = encode_for::<Q, F>(id.schema(), value).map_err(TellError::Codec)?;
+        let mut id = message_topic(topic);
+        let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent =
             self.shared().send(|state, now| state.machine.tell_named(now, to, id, topic.as_str(), body));
@@ -113,8 +113,8 @@ impl Handle<Talk> {
             "" => Cow::Owned(topic.as_str().into()),
             name => Cow::Borrowed(name),
         };
-        let (shared, name, topic) = (Arc::clone(self.shared()), topic.name(), message_topic(topic));
-        let body = encode_for::<Q, F>(topic.schema(), value);
+        let (shared, name, mut topic) = (Arc::clone(self.shared()), topic.name(), message_topic(topic));
+        let body = F::encode_message(value, &mut topic);
         async move {
             let body = body.map_err(TellError::Codec)?;
             trace_message(name, &body);
@@ -135,8 +135,8 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Result<Stamp, TellError> {
-        let id = message_topic(topic);
-        let body = encode_for::<Q, F>(id.schema(), value).map_err(TellError::Codec)?;
+        let mut id = message_topic(topic);
+        let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent =
             self.shared().send(|state, now| state.machine.broadcast_named(now, id, topic.as_str(), body));
@@ -211,7 +211,7 @@ impl Handle<Talk> {
         value: &Q,
         ask: CallOptions,
     ) -> Call<A, F> {
-        Call::new(self, topic.name(), self.start_call(to, topic, value, ask))
+        Call::new(self.start_call(to, topic, value, ask))
     }
 
     /// Like [`ask_with`](Self::ask_with), but also returns which member has responded. After an error,
@@ -259,7 +259,7 @@ impl Handle<Talk> {
         ask: CallOptions,
     ) -> Responses<A, F> {
         let is_one = !to.is_many();
-        Responses::new(self, topic.name(), self.start_call(to, topic, value, ask.in_parts()), is_one)
+        Responses::new(self.start_call(to, topic, value, ask.in_parts()), is_one)
     }
 
     fn start_call<Q, A, F: Format<Q> + Format<A>>(
@@ -268,12 +268,14 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
         ask: CallOptions,
-    ) -> Result<CallId, CallError> {
-        let (name, topic) = (topic.name(), request_topic(topic));
-        let body = encode_for::<Q, F>(topic.schema(), value)?;
-        trace_message(name, &body);
-        let call = self.shared().send(|state, now| state.machine.ask(now, to, topic, body, ask));
-        call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())
+    ) -> OpenCall {
+        let (name, mut topic) = (topic.name(), request_topic(topic));
+        let call = F::encode_message(value, &mut topic).map_err(CallError::from).and_then(|body| {
+            trace_message(name, &body);
+            let call = self.shared().send(|state, now| state.machine.ask(now, to, topic, body, ask));
+            call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())
+        });
+        OpenCall::new(self, name, topic.schema(), call)
     }
 
     /// Returns the members that currently serve requests on a topic, including this one, sorted by id.
@@ -540,15 +542,4 @@ fn trace_message(topic: &str, body: &[u8]) {
             .fold(body.len() as u64, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
     };
     tracing::trace!(target: "swim::said", topic, len = body.len(), digest = digest());
-}
-
-/// Decodes a value. The error describes what a program can do about it.
-fn decode<T, F: Format<T>>(body: Bytes) -> Result<T, CodecError> {
-    F::decode(body).map_err(|error| {
-        let expected = type_name::<T>();
-        CodecError::new(&format_args!(
-            "expected {expected}: {error}. All programs must use the same types for a topic; give other types a topic of \
-             another name"
-        ))
-    })
 }

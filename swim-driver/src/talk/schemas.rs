@@ -1,9 +1,10 @@
 //! The schemas of the types that this program sends and receives, which other members compare with their own.
 
+use std::any::type_name;
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
-use swim_talk::{Bytes, CodecError, Format, Schema, Topic, TopicId};
+use swim_talk::{Bytes, CodecError, Format, Message, Schema, SenderSchema, Topic, TopicId};
 
 /// Returns the schema of a type, which describes how its values are encoded.
 type SchemaOf = fn() -> Option<Schema>;
@@ -23,14 +24,46 @@ pub(super) fn request_topic<Q, A, F: Format<Q> + Format<A>>(topic: &Topic<Q, A, 
     schema.map_or(topic.id(), |schema| topic.id().with_schema(schema))
 }
 
-/// Encodes a value, unless it would be decoded as another one.
-pub(super) fn encode<T, F: Format<T>>(value: &T) -> Result<Bytes, CodecError> {
-    encode_for::<T, F>(find(F::form, None), value)
+/// Encodes a response, unless it would be decoded as another value.
+pub(super) fn encode_response<A, F: Format<A>>(
+    value: &A,
+    caller: Option<&SenderSchema>,
+) -> Result<Bytes, CodecError> {
+    match (find(F::form, None), caller) {
+        (Some(schema), Some(caller)) => F::encode_response(value, schema, caller),
+        (Some(schema), None) => F::encode_checked(value, schema),
+        (None, _) => F::encode(value),
+    }
 }
 
-/// Like [`encode`], with the schema of a topic for such values, which saves a search.
-pub(super) fn encode_for<T, F: Format<T>>(schema: Option<&Schema>, value: &T) -> Result<Bytes, CodecError> {
-    schema.map_or_else(|| F::encode(value), |schema| F::encode_checked(value, schema))
+/// Decodes a message or a request.
+#[inline]
+pub(super) fn decode_message<Q, F: Format<Q>>(message: Message) -> Result<Q, CodecError> {
+    let decoded = match message.sender_schema().cloned() {
+        Some(sender) => F::decode_message(message.into_body(), &sender),
+        None => F::decode(message.into_body()),
+    };
+    decoded.map_err(|error| with_advice(type_name::<Q>(), &error))
+}
+
+/// Decodes the response to a request whose topic has this schema.
+pub(super) fn decode_response<A, F: Format<A>>(
+    body: Bytes,
+    schema: Option<&Schema>,
+) -> Result<A, CodecError> {
+    let decoded = match schema {
+        Some(schema) => F::decode_response(body, schema),
+        None => F::decode(body),
+    };
+    decoded.map_err(|error| with_advice(type_name::<A>(), &error))
+}
+
+/// Adds the expected type to an error, and what a program can do about it.
+fn with_advice(expected: &str, error: &CodecError) -> CodecError {
+    CodecError::new(&format_args!(
+        "expected {expected}: {error}. All programs must use the same types for a topic; give other types a topic of \
+         another name"
+    ))
 }
 
 fn find(request: SchemaOf, response: Option<SchemaOf>) -> Option<&'static Schema> {
@@ -38,28 +71,10 @@ fn find(request: SchemaOf, response: Option<SchemaOf>) -> Option<&'static Schema
     if let Some(&known) = SCHEMAS.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
         return known;
     }
-    let (schema, is_reported) = match response.and_then(|response| find(response, None)) {
-        Some(response) => {
-            let request = find(request, None)?;
-            (request.with_answer(response), !request.is_complete() || !response.is_complete())
-        }
-        None => (request(), response.is_some()),
+    let schema = match response.and_then(|response| find(response, None)) {
+        Some(response) => find(request, None)?.with_answer(response),
+        None => request(),
     };
-    // A generic function can have several addresses.
-    let is_reported = is_reported
-        || SCHEMAS
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .values()
-            .any(|known| *known == schema.as_ref());
-    if let Some(schema) = schema.as_ref().filter(|schema| !schema.is_complete() && !is_reported) {
-        tracing::warn!(
-            "parts of {} are not compared with the types of other members, shown as ? or _ in {schema:.300}: use structs \
-             with named fields in place of tuples, and remove aliases after an upgrade; see \"Types that change\" in \
-             docs/messaging.md",
-            schema.name()
-        );
-    }
     // Leaked once for each type.
     let schema = schema.map(|schema| &*Box::leak(Box::new(schema)));
     *SCHEMAS.write().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert(schema)

@@ -10,12 +10,12 @@ use std::task::{Context, Poll};
 use swim_core::{MemberId, RegisterError};
 use swim_talk::{
     CallError, CallErrorKind, CodecError, Delivery, Format, InboxId, Postcard, RawResponse, Request,
-    ResponseError, SubscribeOptions, Talk, Topic,
+    ResponseError, SenderSchema, SubscribeOptions, Talk, Topic,
 };
 
-use super::schemas::encode;
+use super::schemas::{decode_message, encode_response};
 use super::subscription::OpenInbox;
-use super::{decode, trace_message};
+use super::trace_message;
 use crate::handle::Handle;
 use crate::state::Shared;
 use crate::tasks::Task;
@@ -170,10 +170,12 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
             };
             let (from, Some(request)) = (message.from(), message.request()) else { continue };
             let shared = &self.open.shared;
-            match decode::<Q, F>(message.into_body()) {
+            let caller = message.sender_schema().cloned();
+            match decode_message::<Q, F>(message) {
                 Ok(value) => {
                     let shared = Arc::clone(shared);
-                    let pending = PendingRequest { shared, request, is_answered: false, types: PhantomData };
+                    let pending =
+                        PendingRequest { shared, request, caller, is_answered: false, types: PhantomData };
                     return Some(Incoming { from, value, pending });
                 }
                 Err(error) => shared.answer(request, RawResponse::Fault(error.into())),
@@ -212,6 +214,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
         ResponseSender {
             shared: Arc::clone(&self.pending.shared),
             request: self.pending.request,
+            caller: self.pending.caller.clone(),
             types: PhantomData,
         }
     }
@@ -274,13 +277,15 @@ fn mark_started(fault: CallError) -> CallError {
 struct PendingRequest<A, F> {
     shared: Arc<Shared<Talk>>,
     request: Request,
+    caller: Option<SenderSchema>,
     is_answered: bool,
     types: PhantomData<fn(F) -> A>,
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
     fn answer(&mut self, answer: Result<A, CallError>) {
-        let answer = answer.and_then(|value| encode::<A, F>(&value).map_err(CallError::from));
+        let answer = answer
+            .and_then(|value| encode_response::<A, F>(&value, self.caller.as_ref()).map_err(CallError::from));
         if let Ok(body) = &answer {
             trace_message("a response", body);
         }
@@ -328,6 +333,7 @@ impl<A, F> Drop for PendingRequest<A, F> {
 pub struct ResponseSender<A, F = Postcard> {
     shared: Arc<Shared<Talk>>,
     request: Request,
+    caller: Option<SenderSchema>,
     types: PhantomData<fn(F) -> A>,
 }
 
@@ -346,7 +352,7 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
     ///
     /// [`CallError`], if the caller no longer waits or the response cannot be sent. The handler should return then.
     pub async fn send(&mut self, value: &A) -> Result<(), CallError> {
-        let body = encode::<A, F>(value)?;
+        let body = encode_response::<A, F>(value, self.caller.as_ref())?;
         trace_message("a response", &body);
         let part = RawResponse::Part(body);
         self.shared.answer_when_read(self.request, &part).await

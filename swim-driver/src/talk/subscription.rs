@@ -12,7 +12,7 @@ use futures_core::Stream;
 use swim_core::{Instant, MemberId};
 use swim_talk::{CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId};
 
-use super::decode;
+use super::schemas::decode_message;
 use crate::handle::Handle;
 use crate::state::Shared;
 
@@ -166,7 +166,7 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
                     topic: message.topic(),
                     topic_name: message.topic_name().cloned(),
                     stamp: message.stamp(),
-                    value: decode::<Q, F>(message.into_body()).map_err(Loss::Unreadable),
+                    value: decode_message::<Q, F>(message).map_err(Loss::Unreadable),
                 },
                 Delivery::Missed { from, topic, count } => lost(from, topic, Loss::Missed(count)),
                 Delivery::Misfit { from, topic, why } => lost(from, topic, Loss::Unreadable(why)),

@@ -41,8 +41,8 @@ pub(crate) trait Check {
     fn differs<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>);
     /// The reader accepts all values.
     fn fits<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>);
-    /// The change is in a part that cannot be compared, which the log reports.
-    fn is_logged<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>);
+    /// The reader refuses all values, although the change is in a part that the schemas leave out.
+    fn is_refused<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>);
 }
 
 macro_rules! cases {
@@ -106,29 +106,29 @@ cases! {
     order: Order<u32> = [order()], differs Order<i32>;
     swapped_fields: Size = [Size { width: 1, height: 2 }], differs SwappedSize, fits (u32, u32);
     newtype: Id<u32> = [Id(5)], differs Id<i32>, fits u32;
-    tuple_struct: Pair<Id<u8>, u32> = [Pair(Id(1), 5)], is_logged Pair<Id<u8>, i32>;
-    unit_struct: (Ping, u32) = [(Ping, 5)], is_logged (Ping, i32);
+    tuple_struct: Pair<Id<u8>, u32> = [Pair(Id(1), 5)], is_refused Pair<Id<u8>, i32>;
+    unit_struct: (Ping, u32) = [(Ping, 5)], is_refused (Ping, i32);
     nested_generics: Pair<Pair<u8, u32>, u8> = [Pair(Pair(1, 5), 2)], differs Pair<Pair<u8, i32>, u8>;
     unit_variants: Command = [Command::Run, Command::Stop], differs PauseBefore, fits PauseAfter;
     all_kinds_of_variants: State<u32> = [State::Open, State::Paid(1), State::Moved(1, 2), State::Sent { by: Some(5) }],
         differs State<i32>;
-    variant_without_values: (Result<Never, u8>, u32) = [(Err(1), 5)], is_logged (Result<Never, u8>, i32);
+    variant_without_values: (Result<Never, u8>, u32) = [(Err(1), 5)], is_refused (Result<Never, u8>, i32);
     deeply_nested: Deep<u32> = [Deep::default()], differs Deep<i32>;
 
     // Recursion.
     linked_list: Link<u32> = [Link { next: Some(Box::new(Link { next: None, value: 6 })), value: 5 }], differs Link<i32>;
     tree: Tree<u32> = [Tree { children: vec![Tree { children: vec![], value: 6 }], value: 5 }], differs Tree<i32>;
     folder: Folder<u32> = [Folder { folders: [("a".into(), Folder::default())].into(), size: 5 }], differs Folder<i32>;
-    trie: Trie<u32> = [Trie([('a', Trie(HashMap::new(), 6))].into(), 5)], is_logged Trie<i32>;
+    trie: Trie<u32> = [Trie([('a', Trie(HashMap::new(), 6))].into(), 5)], is_refused Trie<i32>;
     map_of_itself: Nest<u32> = [Nest([(5, Nest(BTreeMap::new()))].into())], differs Nest<i32>;
     json: Json<u32> = [Json::Object([("a".into(), Json::Array(vec![Json::Number(5), Json::Null]))].into())],
         differs Json<i32>;
-    recursion_first: Term<u32> = [Term::Sum(Box::new(Term::Zero), Box::new(Term::Zero), 5)], is_logged Term<i32>;
+    recursion_first: Term<u32> = [Term::Sum(Box::new(Term::Zero), Box::new(Term::Zero), 5)], is_refused Term<i32>;
     array_of_itself: Quad<u32> = [Quad::Split(Box::new([1, 2, 3, 4].map(Quad::Leaf)))], differs Quad<i32>;
-    mutual: Statement<u32> = [Statement::If(Expression::Block(Box::new(Statement::Break)), 5)], is_logged Statement<i32>;
+    mutual: Statement<u32> = [Statement::If(Expression::Block(Box::new(Statement::Break)), 5)], is_refused Statement<i32>;
     mutual_through_maps: Team<u32> = [Team { people: [(ID, Person { teams: BTreeMap::new(), age: 5 })].into() }],
         differs Team<i32>;
-    shared_recursion: Chain<u32> = [Chain::More(Arc::new(Chain::End), 5)], is_logged Chain<i32>;
+    shared_recursion: Chain<u32> = [Chain::More(Arc::new(Chain::End), 5)], is_refused Chain<i32>;
     syntax_tree: N0<u32> = [N0::Leaf(1), N0::Other(Box::new(N1::Leaf(2)))], differs N0<i32>;
 
     // Large types.
@@ -137,24 +137,24 @@ cases! {
     fifty_variants_with_common_parts: Large<u32, u32> = [Large::SetStock(5)], differs Large<u32, i32>;
     inside_fifty_variants: Large<u32, u32> = [Large::E9(Box::new(Wide::of(order)))], differs Large<i32, u32>;
     behind_fifty_variants: (Large<u8, u8>, Order<u32>) = [(Large::SetStock(1), order())],
-        is_logged (Large<u8, u8>, Order<i32>);
+        is_refused (Large<u8, u8>, Order<i32>);
     large_array: Box<[[[u32; 32]; 32]; 8]> = [Box::new([[[5; 32]; 32]; 8])], differs Box<[[[i32; 32]; 32]; 8]>;
 
     // Attributes of serde.
     from_and_into: Celsius<u32> = [Celsius(5)], differs Celsius<i32>;
     try_from: Account<u32> = [Account { email: email(), key: key(), age: 5 }], differs Account<i32>;
     try_from_as_key: BTreeMap<Key, u32> = [[(key(), 5)].into()], differs BTreeMap<Key, i32>;
-    try_from_in_tuple: (Email, u32) = [(email(), 5)], is_logged (Email, i32);
-    try_from_of_tuple: (Span, u32) = [(Span(1, 2), 5)], is_logged (Span, i32);
-    list_that_is_not_empty: (NonEmpty, u32) = [(NonEmpty(vec![1]), 5)], is_logged (NonEmpty, i32);
-    after_a_type_that_rejects_all: (Key, u32) = [(key(), 5)], is_logged (Key, i32);
+    try_from_in_tuple: (Email, u32) = [(email(), 5)], is_refused (Email, i32);
+    try_from_of_tuple: (Span, u32) = [(Span(1, 2), 5)], is_refused (Span, i32);
+    list_that_is_not_empty: (NonEmpty, u32) = [(NonEmpty(vec![1]), 5)], is_refused (NonEmpty, i32);
+    after_a_type_that_rejects_all: (Key, u32) = [(key(), 5)], is_refused (Key, i32);
     with: Hex<u32> = [Hex { mask: 255, flags: 1, count: 5 }], differs Hex<i32>;
     remote: Located<u32> = [Located { at: Point { x: 1, y: 5 } }], differs Located<i32>;
     alias_of_field: Renamed = [Renamed { name: 1, width: 2, height: 3 }], differs RenamedAndSwapped, fits Original;
     alias_of_variant: Aliased = [Aliased::Start, Aliased::Stop], differs AliasedPauseBefore, fits Command;
     alias_of_last_variant: LastAliased = [LastAliased::Halt], differs LastAliasedPauseBefore, fits PauseAfter;
-    alias_before_try_from: Login<u32> = [Login { key: key(), tries: 5 }], is_logged Login<i32>;
-    two_aliases: Both = [Both { a: 1, b: 2 }], is_logged BothSwapped;
+    alias_before_try_from: Login<u32> = [Login { key: key(), tries: 5 }], is_refused Login<i32>;
+    two_aliases: Both = [Both { a: 1, b: 2 }], is_refused BothSwapped;
     other: Open<u32> = [Open::Set(5), Open::Unknown], differs Open<i32>;
     other_and_alias: OpenAliased<u32> = [OpenAliased::Set(5), OpenAliased::Unknown], differs OpenAliased<i32>;
     default: Settings<u32> = [Settings { key: Some(key()), retries: 5 }], differs Settings<i32>;
@@ -163,32 +163,47 @@ cases! {
     rename: Styled<u32> = [Styled { first_name: "a".into(), kind: 5 }], differs Styled<i32>;
     rename_to_symbols: Operator = [Operator::Add], differs SwappedOperator;
 
+    // Parts behind a type of the program, which only values show.
+    behind_own_type: Stock<u32> = [Stock::Set(key(), 5), Stock::Set(key(), 6), Stock::Set(key(), 7)],
+        is_refused Stock<i32>, fits Stock<u64>, fits NamedStock<u32>, is_refused NamedStock<i32>;
+    struct_for_tuple: NamedStock<u32> = [NamedStock::Set { key: key(), count: 5 }], is_refused Stock<i32>, fits Stock<u32>;
+    swapped_behind_own_type: Vec<(Key, Size)> = [vec![(key(), Size { width: 1, height: 2 })]],
+        is_refused Vec<(Key, SwappedSize)>, fits BTreeMap<Key, Size>;
+    variant_behind_own_type: (Key, Command) = [(key(), Command::Stop)], is_refused (Key, PauseBefore),
+        is_refused (Key, AliasedPauseBefore), fits (Key, PauseAfter), fits (Key, LastAliased);
+    renamed_behind_own_type: (Key, Renamed) = [(key(), Renamed { name: 1, width: 2, height: 3 })],
+        is_refused (Key, RenamedAndSwapped), fits (Key, Original);
+    before_a_rename: (Key, Original) = [(key(), Original { title: 1, width: 2, height: 3 })], fits (Key, Renamed);
+    many_aliases: (Key, Twins<Renamed>) = [(key(), Twins::of(Renamed { name: 1, width: 2, height: 3 }))],
+        is_refused (Key, Twins<RenamedAndSwapped>), fits (Key, Twins<Original>);
+    rename_for_writing: (Key, Outgoing) = [(key(), Outgoing { size: 5, names: [(1, 2)].into() })];
+
     // Own implementations, and panics.
     panic_in_from: Level = [Level::High], differs i8;
     beside_a_panic: Alarm<u32> = [Alarm { level: Level::Low, count: 5 }], differs Alarm<i32>;
-    panic_in_tuple: (Level, u32) = [(Level::Low, 5)], is_logged (Level, i32);
+    panic_in_tuple: (Level, u32) = [(Level::Low, 5)], is_refused (Level, i32);
     panic_in_key: BTreeMap<Level, u32> = [[(Level::High, 5)].into()], differs BTreeMap<Level, i32>;
-    unwrap_of_text: Pair<Port, u32> = [Pair(Port(80), 5)], is_logged Pair<Port, i32>;
-    unwrap_of_errors: Careless<u32> = [Careless(Pair(1, 5))], is_logged Careless<i32>;
-    own_visitor: Manual<u32> = [Manual(1, 5)], is_logged Manual<i32>;
+    unwrap_of_text: Pair<Port, u32> = [Pair(Port(80), 5)], is_refused Pair<Port, i32>;
+    unwrap_of_errors: Careless<u32> = [Careless(Pair(1, 5))], is_refused Careless<i32>;
+    own_visitor: Manual<u32> = [Manual(1, 5)], is_refused Manual<i32>;
 
     // Other crates.
     chrono_date_time: Event<DateTime<Utc>, u32> = [Event { at: parse(NOON), value: 5 }], differs Event<DateTime<Utc>, i32>;
     chrono_date: BTreeMap<NaiveDate, u32> = [[(parse("2024-05-06"), 5)].into()], differs BTreeMap<NaiveDate, i32>;
-    chrono_naive: (NaiveDateTime, u32) = [(parse("2024-05-06T12:00:00"), 5)], is_logged (NaiveDateTime, i32);
-    chrono_weekday: (Weekday, u32) = [(Weekday::Fri, 5)], is_logged (Weekday, i32);
+    chrono_naive: (NaiveDateTime, u32) = [(parse("2024-05-06T12:00:00"), 5)], is_refused (NaiveDateTime, i32);
+    chrono_weekday: (Weekday, u32) = [(Weekday::Fri, 5)], is_refused (Weekday, i32);
     chrono_seconds: Seconds = [Seconds { at: parse(NOON) }], differs Id<u64>;
-    jiff_timestamp: (Timestamp, u32) = [(parse(NOON), 5)], is_logged (Timestamp, i32);
-    jiff_zoned: (ZonedDateTime, u32) = [(parse("2024-05-06T12:00:00+02:00[+02:00]"), 5)], is_logged (ZonedDateTime, i32);
+    jiff_timestamp: (Timestamp, u32) = [(parse(NOON), 5)], is_refused (Timestamp, i32);
+    jiff_zoned: (ZonedDateTime, u32) = [(parse("2024-05-06T12:00:00+02:00[+02:00]"), 5)], is_refused (ZonedDateTime, i32);
     jiff_civil: (civil::Date, civil::Time, u32) = [(civil::date(2024, 5, 6), civil::Time::MAX, 5)],
-        is_logged (civil::Date, civil::Time, i32);
-    jiff_duration: (SignedDuration, u32) = [(SignedDuration::from_secs(-9), 5)], is_logged (SignedDuration, i32);
+        is_refused (civil::Date, civil::Time, i32);
+    jiff_duration: (SignedDuration, u32) = [(SignedDuration::from_secs(-9), 5)], is_refused (SignedDuration, i32);
     uuid: Uuid = [ID], differs Vec<i8>;
     uuid_and_time: (Event<Timestamp, Uuid>, u32) = [(Event { at: parse(NOON), value: ID }, 5)],
-        is_logged (Event<Timestamp, Uuid>, i32);
+        is_refused (Event<Timestamp, Uuid>, i32);
     heapless_list: heapless::Vec<u32, 2> = [[5, 6].into()], differs heapless::Vec<i32, 2>, fits Vec<u32>;
-    heapless_text: (heapless::String<4>, u32) = [(parse("tea"), 5)], is_logged (heapless::String<4>, i32);
-    smol_str: (SmolStr, u32) = [("tea".into(), 5)], is_logged (SmolStr, i32), fits (String, u32);
+    heapless_text: (heapless::String<4>, u32) = [(parse("tea"), 5)], is_refused (heapless::String<4>, i32);
+    smol_str: (SmolStr, u32) = [("tea".into(), 5)], is_refused (SmolStr, i32), fits (String, u32);
     bytes: Bytes = [Bytes::from_static(b"tea")], differs Vec<i8>, fits Vec<u8>;
 }
 
@@ -326,6 +341,25 @@ derived! {
     struct Styled<N> { first_name: String, #[serde(rename = "@type: {é}")] kind: N }
     enum Operator { #[serde(rename = "+")] Add, #[serde(rename = "*")] Multiply }
     enum SwappedOperator { #[serde(rename = "*")] Multiply, #[serde(rename = "+")] Add }
+}
+
+// Parts behind a type of the program.
+derived! {
+    enum Stock<N> { Set(Key, N) }
+    enum NamedStock<N> { Set { key: Key, count: N } }
+    struct Outgoing { #[serde(rename(serialize = "length"))] size: u32, names: HashMap<u8, u8> }
+    /// Has more combinations of aliases than a reader tries.
+    struct Twins<T> {
+        #[serde(alias = "A")] a: u8, #[serde(alias = "B")] b: u8, #[serde(alias = "C")] c: u8, #[serde(alias = "D")] d: u8,
+        #[serde(alias = "E")] e: u8, #[serde(alias = "F")] f: u8, #[serde(alias = "gg")] g: u8, #[serde(alias = "hh")] h: u8,
+        #[serde(alias = "ii")] i: u8, #[serde(alias = "jj")] j: u8, #[serde(alias = "kk")] k: u8, last: T,
+    }
+}
+
+impl<T> Twins<T> {
+    fn of(last: T) -> Self {
+        Self { a: 1, b: 2, c: 3, d: 4, e: 5, f: 6, g: 7, h: 8, i: 9, j: 10, k: 11, last }
+    }
 }
 
 #[derive(Debug)]

@@ -1,39 +1,17 @@
 //! A member publishes values of many types, and another one reads them with the same type or a changed one.
 
+mod calls;
 mod cases;
 
 use std::cell::RefCell;
-use std::io::{self, Write};
 use std::rc::Rc;
-use std::sync::Mutex;
 use std::time::Duration;
 use std::{any, future};
 
 use adapter_sim::talk::{Dest, SubscribeOptions, Talk, Topic, TypedDelivery};
 use adapter_sim::{Cluster, Handle};
-use tracing_subscriber::util::SubscriberInitExt;
 
 use self::cases::{Check, Value};
-
-static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-
-struct Log;
-
-impl Write for Log {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        LOG.lock().unwrap().write(line)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Returns how often the log reports that a type is not compared completely.
-fn reports<T>() -> usize {
-    let report = format!("parts of {} are not compared", any::type_name::<T>());
-    String::from_utf8_lossy(&LOG.lock().unwrap()).matches(&report).count()
-}
 
 /// A printed value, or the reason why it is unreadable.
 type Read = Result<String, String>;
@@ -110,8 +88,8 @@ impl Check for Members {
 
     fn differs<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
         let read = exchange(publish(values), subscribe::<U>);
-        let refused =
-            read.iter().filter(|read| read.as_ref().is_err_and(|why| why.contains("its sender has")));
+        let names_both = |why: &String| why.contains("its sender has") && why.contains(", and its reader");
+        let refused = read.iter().filter(|read| read.as_ref().is_err_and(names_both));
         self.expect(name, "differs", refused.count() == values().len(), &read);
     }
 
@@ -120,18 +98,19 @@ impl Check for Members {
         self.expect(name, "fits", read.iter().flatten().count() == values().len(), &read);
     }
 
-    fn is_logged<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
+    fn is_refused<T: Value, U: Value>(&mut self, name: &'static str, values: fn() -> Vec<T>) {
         let read = exchange(publish(values), subscribe::<U>);
-        self.expect(name, "is logged once", (reports::<T>(), reports::<U>()) == (1, 1), &read);
+        let names_the_type =
+            |why: &String| why.contains(any::type_name::<U>()) && why.contains("its sender has");
+        let refused = read.iter().filter(|read| read.as_ref().is_err_and(names_the_type));
+        self.expect(name, "is refused", refused.count() == values().len(), &read);
     }
 }
 
 #[test]
-fn values_arrive_and_changed_types_are_refused_or_logged() {
-    let _log = tracing_subscriber::fmt().with_writer(|| Log).set_default();
+fn values_arrive_and_changed_types_are_refused() {
     let mut members = Members::default();
     cases::all(&mut members);
     assert!(members.failures.is_empty(), "{}", members.failures.join("\n"));
-    assert_eq!(reports::<u32>(), 0);
     assert!(members.types >= 100, "{}", members.types);
 }

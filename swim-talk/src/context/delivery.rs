@@ -129,7 +129,7 @@ impl Context {
 
     pub(crate) fn deliver(&mut self, inboxes: &[u64], message: Incoming) {
         let Some((&last, others)) = inboxes.split_last() else { return };
-        self.request_schema(message.series.from, message.schema);
+        self.request_schema(message.series.from, message.schema.as_ref());
         for &inbox in others {
             self.push_message(inbox, message.clone());
         }

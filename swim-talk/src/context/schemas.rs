@@ -6,6 +6,8 @@
 //!  │ ◄──────────────────────── WantSchema ─ │  other hash: held back
 //!  │ Schema ──────────────────────────────► │  both schemas are compared, once
 //! ```
+//!
+//! If the schemas leave parts out, a message is delivered with both, so that its value is checked when it is decoded.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -20,11 +22,13 @@ use crate::context::Context;
 use crate::header::{Header, Payload};
 use crate::links::Lane;
 use crate::message::Message;
-use crate::schema::{Difference, SCHEMA_MAX, Schema, SchemaHash, compare};
+use crate::schema::{Difference, Parts, SCHEMA_MAX, Schema, SchemaHash, SenderSchema, compare};
 use crate::topic::{CodecError, TopicId, TopicKey};
 
 /// Maximum number of schemas of other members, and of requests for them.
 const KNOWN_MAX: usize = 1_024;
+/// Maximum number of parsed schemas of other members. One can take 30 times the memory of its text.
+const PARSED_MAX: usize = 64;
 /// Delay before a schema is requested again, doubled each time.
 const RETRY: Duration = Duration::from_secs(1);
 const REQUESTS_MAX: u32 = 3;
@@ -38,6 +42,8 @@ pub(crate) struct Schemas {
     own: BTreeMap<SchemaHash, &'static Schema>,
     /// Schemas of other members. Empty for a schema that was not sent correctly.
     remote: BTreeMap<SchemaHash, Arc<str>>,
+    /// Schemas of other members with which values were checked.
+    parsed: BTreeMap<SchemaHash, Arc<Parts>>,
     requested: BTreeMap<SchemaHash, SchemaRequest>,
     /// Results of comparisons between a remote and a local schema.
     compared: BTreeMap<(SchemaHash, SchemaHash), Result<(), CodecError>>,
@@ -72,6 +78,18 @@ impl Schemas {
         self.own.get(&hash).map(|schema| schema.text()).or_else(|| self.remote.get(&hash).map(|text| &**text))
     }
 
+    fn parts(&mut self, hash: SchemaHash) -> Option<Arc<Parts>> {
+        if let Some(parts) = self.parsed.get(&hash) {
+            return Some(Arc::clone(parts));
+        }
+        let parts = Arc::new(Parts::parse(self.text(hash)?)?);
+        if self.parsed.len() >= PARSED_MAX {
+            self.parsed.clear();
+        }
+        self.parsed.insert(hash, Arc::clone(&parts));
+        Some(parts)
+    }
+
     pub(crate) fn take_held(&mut self, inbox: u64) -> Option<Message> {
         // The check avoids a search for each message.
         if self.held.is_empty() { None } else { self.held.remove(&inbox) }
@@ -84,8 +102,8 @@ impl Schemas {
 
 impl Context {
     /// Requests the schema of a received message from its sender, unless it is known or was requested.
-    pub(crate) fn request_schema(&mut self, from: MemberId, schema: Option<SchemaHash>) {
-        let Some(hash) = schema else { return };
+    pub(crate) fn request_schema(&mut self, from: MemberId, schema: Option<&SenderSchema>) {
+        let Some(&SenderSchema { hash, .. }) = schema else { return };
         let Schemas { requested, .. } = &self.schemas;
         if self.schemas.text(hash).is_none() && !requested.contains_key(&hash) && requested.len() < KNOWN_MAX
         {
@@ -144,21 +162,31 @@ impl Context {
         }
     }
 
-    /// Compares the type of a message with the one that the inbox decodes.
-    pub(crate) fn check_schema(&mut self, inbox: u64, message: &Message) -> Compatibility {
-        let Some(remote) = message.schema else { return Compatibility::Compatible };
+    /// Compares the type of a message with the one that the inbox decodes, and prepares the check of its value.
+    pub(crate) fn check_schema(&mut self, inbox: u64, message: &mut Message) -> Compatibility {
+        let Some(SenderSchema { hash: remote, .. }) = message.schema else {
+            return Compatibility::Compatible;
+        };
         let Some(own) = self.inboxes.schema(inbox, message.topic.raw()) else {
             return Compatibility::Compatible;
         };
-        if remote == own.hash() {
-            return Compatibility::Compatible;
-        }
         let compared = match self.schemas.compared.get(&(remote, own.hash())) {
+            _ if remote == own.hash() => Ok(()),
             Some(compared) => compared.clone(),
             None if self.schemas.requested.contains_key(&remote) => return Compatibility::Unknown,
             None => self.compare_schemas(message, remote, own),
         };
-        compared.map_or_else(Compatibility::Incompatible, |()| Compatibility::Compatible)
+        if let Err(why) = compared {
+            return Compatibility::Incompatible(why);
+        }
+        if let Some(sender) = &mut message.schema
+            && sender.needs_check(own)
+        {
+            // A text is forgotten together with the results of its comparisons, so this finds it.
+            let parts = if remote == own.hash() { None } else { self.schemas.parts(remote) };
+            sender.set_check(own, parts);
+        }
+        Compatibility::Compatible
     }
 
     fn compare_schemas(

@@ -9,7 +9,7 @@ use swim_core::{Instant, MemberId};
 use crate::header::{Header, Received, SeqNo};
 use crate::inbox::queue::Read;
 use crate::message::{Run, Stamp};
-use crate::schema::{Schema, SchemaHash};
+use crate::schema::{Schema, SenderSchema};
 use crate::subscriptions::Usage;
 use crate::topic::{TopicId, TopicKey};
 
@@ -203,7 +203,7 @@ pub(crate) struct Incoming {
     pub(crate) is_proven: bool,
     /// Encoded parent topics.
     pub(crate) parents: Bytes,
-    pub(crate) schema: Option<SchemaHash>,
+    pub(crate) schema: Option<SenderSchema>,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) body: Bytes,
     /// Bodies of the messages with the next numbers.
@@ -214,7 +214,13 @@ impl Incoming {
     /// Removes and returns the first message, unless it is the only one.
     fn split_first(&mut self) -> Option<Self> {
         let body = core::mem::replace(&mut self.body, self.run.pop_front()?);
-        let first = Self { body, parents: self.parents.clone(), run: Run::default(), ..*self };
+        let first = Self {
+            body,
+            parents: self.parents.clone(),
+            schema: self.schema.clone(),
+            run: Run::default(),
+            ..*self
+        };
         self.number.count += 1;
         Some(first)
     }

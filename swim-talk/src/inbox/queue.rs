@@ -398,9 +398,20 @@ impl InboxQueue {
     /// the program can decode.
     pub(crate) fn next_run(&mut self, last: &Message, max: usize) -> Option<(Delivery, Run)> {
         let Incoming { series, schema, run, .. } = &self.messages.front()?.message;
-        let is_same_kind = series.topic == last.topic.raw() && *schema == last.schema;
+        let has_same_schema = match (schema, &last.schema) {
+            (Some(schema), Some(last)) => schema.is_same(last),
+            (schema, last) => schema.is_none() && last.is_none(),
+        };
         // Requests may have arrived before it.
-        if is_same_kind && run.len() < max && !self.has_work() { self.next_message(true) } else { None }
+        if series.topic != last.topic.raw() || !has_same_schema || run.len() >= max || self.has_work() {
+            return None;
+        }
+        let mut next = self.next_message(true)?;
+        if let Delivery::Message(message) = &mut next.0 {
+            // With the check that `last` has received at its delivery.
+            message.schema.clone_from(&last.schema);
+        }
+        Some(next)
     }
 
     /// Returns the next message, or first the number of those missing before it.

@@ -37,7 +37,6 @@ use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
 use crate::names;
 use crate::publish::windows::{Opened, Windows};
-use crate::schema::Schema;
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
 
@@ -246,8 +245,8 @@ impl Publisher {
         let skipped = self.windows.admit(cx, topic.raw(), number, body.len(), &receivers.members, has_room);
         let skipped = skipped.ok_or(SendError::Full)?;
 
-        let schema = topic.schema().map(|schema| schema.hash().to_id(topic.raw()));
-        let mut parents: Vec<TopicKey> = receivers.parents.iter().copied().chain(schema).collect();
+        let mut parents: Vec<TopicKey> =
+            receivers.parents.iter().chain(topic.schema_ids()).copied().collect();
         parents.extend(names::ids(topic.raw(), name));
         let epoch = cx.node.local().epoch();
         let payload =
@@ -297,9 +296,7 @@ impl Publisher {
     /// Adds a message to the burst, and returns the number of subscribers. Returns `None` if it has to be
     /// [published](Self::publish) alone.
     pub(crate) fn extend_burst(&mut self, cx: &mut Context, topic: &TopicId, body: &Bytes) -> Option<usize> {
-        let is_same = |other: &TopicId| {
-            other == topic && other.schema().map(Schema::hash) == topic.schema().map(Schema::hash)
-        };
+        let is_same = |other: &TopicId| other == topic && other.schema_ids() == topic.schema_ids();
         if let Burst::Possible(other, first) = &self.burst
             && is_same(other)
             && body.len() < BURST_MAX

@@ -79,8 +79,8 @@ impl Responder {
                 }
             }
         };
-        let Delivery::Message(message) = delivery else { return Some(delivery) };
-        match cx.check_schema(inbox.0, &message) {
+        let Delivery::Message(mut message) = delivery else { return Some(delivery) };
+        match cx.check_schema(inbox.0, &mut message) {
             Compatibility::Compatible => Some(Delivery::Message(message)),
             Compatibility::Unknown => {
                 cx.schemas.held.insert(inbox.0, message);
@@ -101,7 +101,8 @@ impl Responder {
         if message.request.is_some() || message.stamp.is_some() {
             return Delivery::Message(message);
         }
-        let Message { from, is_proven, topic, schema, .. } = message;
+        let Message { from, is_proven, topic, .. } = message;
+        let schema = message.schema.clone();
         let id = cx.next_id();
         let open = OpenRequest {
             from,
@@ -341,7 +342,7 @@ impl Responder {
             }
         }
         let schema = received.schema(topic);
-        cx.request_schema(from, schema);
+        cx.request_schema(from, schema.as_ref());
         let request = OpenRequest {
             from,
             is_proven,

@@ -1,23 +1,16 @@
-//! Parses the schemas of two members, and compares them.
+//! Compares the schemas of two members. An unknown part matches all others: the values are checked there.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
+
+use super::parse::{Kind, Parts};
 
 /// Maximum number of pairs of parts that are compared. Schemas that need more are incompatible.
 const PAIRS_MAX: usize = 20_000;
 /// Maximum depth of the comparison, beyond which schemas are incompatible: cycles can have different lengths.
 const DEPTH_MAX: usize = 200;
-/// Maximum nesting of a received schema.
-pub(super) const NESTING_MAX: usize = 100;
-/// Maximum length of a part in an error message, in characters.
-const EXCERPT_MAX: usize = 200;
-
-/// Postcard encodes these alike, and rejects a number that is too large for the reader. A single byte is encoded
-/// differently.
-const UNSIGNED: [&str; 4] = ["u16", "u32", "u64", "u128"];
-const SIGNED: [&str; 4] = ["i16", "i32", "i64", "i128"];
 
 /// The first difference between two schemas.
 #[derive(Debug)]
@@ -46,8 +39,8 @@ pub(crate) fn compare(sent: &str, read: &str) -> Result<(), Difference> {
 }
 
 struct Comparison<'c> {
-    sent: &'c Parts<'c>,
-    read: &'c Parts<'c>,
+    sent: &'c Parts,
+    read: &'c Parts,
     /// Names of the two members in an error message.
     sides: [&'static str; 2],
     /// Pairs that were compared. Recursive types would never end without it.
@@ -71,16 +64,14 @@ impl Comparison<'_> {
 
     fn compare_pair(&mut self, sent: usize, read: usize, place: &str) -> Result<(), String> {
         let (sent_parts, read_parts) = (self.sent, self.read);
-        let fits = match (&sent_parts.all[sent].kind, &read_parts.all[read].kind) {
+        let fits = match (sent_parts.kind(sent), read_parts.kind(read)) {
             (Kind::Unknown, _) | (_, Kind::Unknown) => true,
-            (Kind::Plain(a), Kind::Plain(b)) => {
-                a == b || [UNSIGNED, SIGNED].iter().any(|alike| alike.contains(a) && alike.contains(b))
-            }
-            (Kind::Plain("bytes"), Kind::List(part)) => read_parts.is_byte(*part),
-            (Kind::List(part), Kind::Plain("bytes")) => sent_parts.is_byte(*part),
+            (Kind::Plain(a), Kind::Plain(b)) => a == b,
             (Kind::Option(a), Kind::Option(b)) => return self.compare_parts(*a, *b, place),
             (Kind::List(a), Kind::List(b)) => return self.compare_parts(*a, *b, &format!("{place}[]")),
-            (Kind::Array(a, sent), Kind::Array(b, read)) if sent == read => {
+            (Kind::Array { element: a, len: sent }, Kind::Array { element: b, len: read })
+                if sent == read =>
+            {
                 return self.compare_parts(*a, *b, &format!("{place}[]"));
             }
             (Kind::Fields(a), Kind::Fields(b)) if a.len() == b.len() && have_same_names(a, b) => {
@@ -103,186 +94,34 @@ impl Comparison<'_> {
 
     fn compare_fields(
         &mut self,
-        sent: &[(&str, usize)],
-        read: &[(&str, usize)],
+        sent: &[(Box<str>, usize)],
+        read: &[(Box<str>, usize)],
         place: &str,
     ) -> Result<(), String> {
-        for (number, (&(name, a), &(_, b))) in sent.iter().zip(read).enumerate() {
+        for (number, ((name, a), (_, b))) in sent.iter().zip(read).enumerate() {
             let dot = if place.is_empty() { "" } else { "." };
-            let name = if name.is_empty() { format!("{number}") } else { name.into() };
-            self.compare_parts(a, b, &format!("{place}{dot}{name}"))?;
+            let name = if name.is_empty() { format!("{number}") } else { String::from(&**name) };
+            self.compare_parts(*a, *b, &format!("{place}{dot}{name}"))?;
         }
         Ok(())
     }
 }
 
 /// Compares the names of fields or variants. Those of a tuple are empty, and `_` is an unknown name.
-fn have_same_names(a: &[(&str, usize)], b: &[(&str, usize)]) -> bool {
+fn have_same_names(a: &[(Box<str>, usize)], b: &[(Box<str>, usize)]) -> bool {
     let is_any = |name: &str| name.is_empty() || name == "_";
     a.iter().zip(b).all(|((a, _), (b, _))| a == b || is_any(a) || is_any(b))
 }
 
 /// Returns whether a variant was inserted before one with aliases, whose name is unknown and so matches the new one:
 /// `<Run | _>` and `<Run | Pause | _>`.
-fn has_alias_moved(a: &[(&str, usize)], b: &[(&str, usize)]) -> bool {
+fn has_alias_moved(a: &[(Box<str>, usize)], b: &[(Box<str>, usize)]) -> bool {
     let (short, long) = if a.len() < b.len() { (a, b) } else { (b, a) };
-    let is_aliased = |variant: &(&str, usize)| variant.0 == "_";
+    let is_aliased = |variant: &(Box<str>, usize)| &*variant.0 == "_";
     // Earlier releases know no name of an enum with aliases.
     !short.iter().all(is_aliased)
         && short.iter().zip(long).any(|(short, long)| is_aliased(short) && !is_aliased(long))
         && long[short.len()..].iter().any(is_aliased)
-}
-
-/// A parsed schema: a graph, because types can be recursive.
-struct Parts<'a> {
-    text: &'a str,
-    all: Vec<Part<'a>>,
-    /// Indices of the types of the message, or the request, and of the response.
-    request: usize,
-    response: usize,
-}
-
-struct Part<'a> {
-    kind: Kind<'a>,
-    /// Range in the text.
-    from: usize,
-    to: usize,
-}
-
-/// The kind of a part, with the indices of those that it consists of.
-enum Kind<'a> {
-    Unknown,
-    Plain(&'a str),
-    Option(usize),
-    List(usize),
-    Array(usize, &'a str),
-    /// The names are empty in a tuple.
-    Fields(Vec<(&'a str, usize)>),
-    Variants(Vec<(&'a str, usize)>),
-}
-
-impl<'a> Parts<'a> {
-    /// Parses a text that another member may have written. Returns `None` if it is malformed.
-    fn parse(text: &'a str) -> Option<Self> {
-        let mut parser = Parser { text, at: 0, all: Vec::new(), enclosing: Vec::new() };
-        let request = parser.part()?;
-        // Without a response, its type is unknown.
-        let response = if parser.take(" -> ") { parser.part()? } else { parser.add() };
-        (parser.at == text.len()).then_some(Self { text, all: parser.all, request, response })
-    }
-
-    /// Returns the text of a part for an error message.
-    fn excerpt(&self, part: usize) -> String {
-        let text = &self.text[self.all[part].from..self.all[part].to];
-        match text.char_indices().nth(EXCERPT_MAX) {
-            Some((end, _)) => format!("{} …", &text[..end]),
-            None => text.into(),
-        }
-    }
-
-    fn is_byte(&self, part: usize) -> bool {
-        matches!(self.all[part].kind, Kind::Plain("u8") | Kind::Unknown)
-    }
-}
-
-struct Parser<'a> {
-    text: &'a str,
-    at: usize,
-    all: Vec<Part<'a>>,
-    /// The parts that are being parsed, the outermost first.
-    enclosing: Vec<usize>,
-}
-
-impl<'a> Parser<'a> {
-    fn add(&mut self) -> usize {
-        self.all.push(Part { kind: Kind::Unknown, from: self.at, to: self.at });
-        self.all.len() - 1
-    }
-
-    /// Skips a token if it is next.
-    fn take(&mut self, token: &str) -> bool {
-        let is_next = self.text[self.at..].starts_with(token);
-        self.at += if is_next { token.len() } else { 0 };
-        is_next
-    }
-
-    fn word(&mut self) -> Option<&'a str> {
-        let rest = &self.text[self.at..];
-        let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_' && c != '-').unwrap_or(rest.len());
-        self.at += end;
-        rest.get(..end).filter(|word| !word.is_empty())
-    }
-
-    fn part(&mut self) -> Option<usize> {
-        if self.take("^") {
-            let levels: usize = self.word()?.parse().ok()?;
-            // The reference itself does not count as a level.
-            return self.enclosing.iter().rev().nth(levels.checked_sub(1)?).copied();
-        }
-        if self.enclosing.len() >= NESTING_MAX {
-            return None;
-        }
-        let part = self.add();
-        self.enclosing.push(part);
-        let kind = self.kind()?;
-        self.enclosing.pop();
-        (self.all[part].kind, self.all[part].to) = (kind, self.at);
-        Some(part)
-    }
-
-    fn kind(&mut self) -> Option<Kind<'a>> {
-        if self.take("?") {
-            return Some(Kind::Unknown);
-        }
-        if self.take("Option<") {
-            let part = self.part()?;
-            return self.take(">").then_some(Kind::Option(part));
-        }
-        if self.take("[") {
-            let part = self.part()?;
-            let kind = if self.take("; ") { Kind::Array(part, self.word()?) } else { Kind::List(part) };
-            return self.take("]").then_some(kind);
-        }
-        if self.take("(") {
-            return self.fields(")", false).map(Kind::Fields);
-        }
-        if self.take("{") {
-            return self.fields("}", true).map(Kind::Fields);
-        }
-        if self.take("<") { self.variants().map(Kind::Variants) } else { self.word().map(Kind::Plain) }
-    }
-
-    fn fields(&mut self, end: &str, have_names: bool) -> Option<Vec<(&'a str, usize)>> {
-        let mut fields = Vec::new();
-        while !self.take(end) {
-            if !fields.is_empty() && !self.take(", ") {
-                return None;
-            }
-            let name = if have_names { self.word()? } else { "" };
-            if have_names && !self.take(": ") {
-                return None;
-            }
-            fields.push((name, self.part()?));
-        }
-        Some(fields)
-    }
-
-    fn variants(&mut self) -> Option<Vec<(&'a str, usize)>> {
-        let mut variants = Vec::new();
-        while !self.take(">") {
-            if !variants.is_empty() && !self.take(" | ") {
-                return None;
-            }
-            let name = self.word()?;
-            let has_value = self.text[self.at..].starts_with(['(', '{', '?']);
-            let part = if has_value { self.part()? } else { self.add() };
-            if !has_value {
-                self.all[part].kind = Kind::Fields(Vec::new());
-            }
-            variants.push((name, part));
-        }
-        Some(variants)
-    }
 }
 
 #[cfg(test)]

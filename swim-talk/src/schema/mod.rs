@@ -15,12 +15,14 @@
 //!
 //! Messages carry a hash of it, so members with the same types exchange nothing else.
 //!
-//! The schema comes from the type's `Deserialize`, so it costs nothing per message, is known before a value is decoded
-//! or a request runs, and can be compared with those of earlier releases. A hash of each serialized value has none of
-//! these properties. A self-describing format makes messages much longer, and earlier releases cannot read it.
+//! The schema comes from the type's `Deserialize`, so it is known before a value is decoded or a request runs, names the
+//! difference, and can be compared with those of earlier releases. [`check`] covers what it does not show.
 //! `serde-reflection` needs a call for each nested enum and a sample for each type that validates its values, and
 //! overflows the stack if the first variant of an enum is recursive.
 
+#![cfg_attr(not(feature = "postcard"), allow(dead_code, reason = "only that format checks values"))]
+
+use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::any::type_name;
@@ -32,14 +34,21 @@ use serde::{Deserialize, Serialize};
 use crate::owners::mix;
 use crate::sha256::first_bits;
 
+pub(crate) mod check;
 mod compare;
-#[cfg(feature = "postcard")]
-mod skips;
+mod parse;
+mod read;
+mod sender;
+mod shape;
 mod trace;
+mod write;
 
-use self::compare::NESTING_MAX;
 pub(crate) use self::compare::{Difference, compare};
-use self::trace::{Graph, Kind, Node};
+use self::parse::NESTING_MAX;
+pub(crate) use self::parse::Parts;
+pub use self::sender::SenderSchema;
+pub(crate) use self::sender::ShapeId;
+use self::trace::{Findings, Graph, Kind, Node};
 
 /// Maximum length of a schema, in bytes.
 pub(crate) const SCHEMA_MAX: usize = 16 << 10;
@@ -53,9 +62,24 @@ pub struct Schema {
     response_name: &'static str,
     /// Parts of the type, without those of the response.
     graph: Graph,
-    text: String,
+    parts: Parts,
     hash: SchemaHash,
     is_complete: bool,
+    /// Set if a tuple in the text may be a struct in a value.
+    hides_names: bool,
+    /// Coverage of the message or the request, and of the response.
+    request: Coverage,
+    response: Coverage,
+}
+
+/// How well the text of a schema describes the values of a type.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Coverage {
+    /// Set if it has each step and each name that the type's `Deserialize` can read.
+    is_exact: bool,
+    has_aliases: bool,
+    /// Set if the type's `Deserialize` has panicked at an error.
+    has_panicked: bool,
 }
 
 impl Schema {
@@ -71,9 +95,9 @@ impl Schema {
         Self::new([type_name::<T>(), ""], trace::trace::<T>(), None)
     }
 
-    /// Returns whether the schema has all parts of the type and their names, so that all differences are detected. It
-    /// lacks the names that have aliases, the elements of a tuple behind one that is not of the standard library, and
-    /// details that exceed 16 KiB.
+    /// Returns whether the schema has all parts of the type and their names. It lacks the names that have aliases, the
+    /// elements of a tuple behind one that is not of the standard library, and details that exceed 16 KiB. Members check
+    /// those parts in each value, which those before version 0.6 do not.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_complete
@@ -96,18 +120,23 @@ impl Schema {
             repeated_levels: 0,
             has_field_names: false,
         });
-        let (text, is_complete) =
-            [all].into_iter().chain(fewer_repeats).chain(fewer_levels).find_map(|detail| {
-                let (text, is_complete) = (String::new(), true);
-                let mut writer =
-                    Writer { text, is_complete, detail, enclosing: Vec::new(), is_written: Vec::new() };
-                writer.graph(&graph).ok()?;
-                if let Some(response) = response {
-                    writer.write_str(" -> ").and_then(|()| writer.graph(response)).ok()?;
-                }
-                Some((writer.text, writer.is_complete))
-            })?;
-        Some(Self { name, response_name, graph, hash: SchemaHash::of(&text), text, is_complete })
+        let write = |detail| {
+            let mut writer = Writer { detail, ..Writer::default() };
+            let request = writer.graph(&graph).ok()?;
+            let response = match response {
+                Some(response) => writer.write_str(" -> ").and_then(|()| writer.graph(response)).ok()?,
+                None => Coverage { is_exact: true, ..Coverage::default() },
+            };
+            Some((writer, request, response))
+        };
+        let written = [all].into_iter().chain(fewer_repeats).chain(fewer_levels).find_map(write);
+        // Even a schema that says nothing lets members check the values.
+        let unknown = || Writer { text: "?".into(), has_gaps: true, ..Writer::default() };
+        let (writer, request, response) =
+            written.unwrap_or_else(|| (unknown(), Coverage::default(), Coverage::default()));
+        let Writer { text, has_gaps, hides_names, .. } = writer;
+        let (parts, hash, is_complete) = (Parts::parse(&text)?, SchemaHash::of(&text), !has_gaps);
+        Some(Self { name, response_name, graph, parts, hash, is_complete, hides_names, request, response })
     }
 
     /// Returns the name of the type, which is not compared.
@@ -128,7 +157,7 @@ impl Schema {
     }
 
     pub(crate) fn text(&self) -> &str {
-        &self.text
+        &self.parts.text
     }
 
     pub(crate) fn hash(&self) -> SchemaHash {
@@ -138,18 +167,18 @@ impl Schema {
 
 impl fmt::Display for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.text)
+        f.pad(self.text())
     }
 }
 
 impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Schema").field("name", &self.name).field("text", &self.text).finish_non_exhaustive()
+        f.debug_struct("Schema").field("name", &self.name).field("text", &self.text()).finish_non_exhaustive()
     }
 }
 
 /// Limits that shorten a schema.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Detail {
     /// Maximum nesting of structs and enums. Deeper ones are unknown.
     levels: usize,
@@ -160,9 +189,14 @@ struct Detail {
 }
 
 /// Writes a schema, and fails when that exceeds [`SCHEMA_MAX`].
+#[derive(Default)]
 struct Writer {
     text: String,
-    is_complete: bool,
+    /// Set if a part or a name is missing.
+    has_gaps: bool,
+    /// Set if the current graph has such a gap, or a name that was escaped.
+    is_approximate: bool,
+    hides_names: bool,
     detail: Detail,
     /// The nodes that are being written, the outermost first.
     enclosing: Vec<usize>,
@@ -170,9 +204,18 @@ struct Writer {
 }
 
 impl Writer {
-    fn graph(&mut self, graph: &Graph) -> fmt::Result {
+    fn graph(&mut self, graph: &Graph) -> Result<Coverage, fmt::Error> {
+        let Findings { is_irregular, has_irregular_lists, has_aliases, has_panicked } = graph.findings;
         self.is_written = alloc::vec![false; graph.nodes.len()];
-        self.part(graph, graph.root, self.detail.levels)
+        self.is_approximate = false;
+        self.hides_names |= has_irregular_lists;
+        self.part(graph, graph.root, self.detail.levels)?;
+        Ok(Coverage { is_exact: !(self.is_approximate || is_irregular), has_aliases, has_panicked })
+    }
+
+    fn record_gap(&mut self) {
+        self.has_gaps = true;
+        self.is_approximate = true;
     }
 
     fn part(&mut self, graph: &Graph, node: usize, mut levels: usize) -> fmt::Result {
@@ -189,7 +232,7 @@ impl Writer {
         let kind = if has_room { *kind } else { Kind::Unknown };
         let (open, separator, close) = match kind {
             Kind::Unknown => {
-                self.is_complete = false;
+                self.record_gap();
                 return self.write_str("?");
             }
             Kind::Plain(name) => return self.write_str(name),
@@ -215,7 +258,10 @@ impl Writer {
                     self.name(name)?;
                     self.write_str(": ")?;
                 }
-                Kind::Struct => self.is_complete = false,
+                Kind::Struct => {
+                    self.record_gap();
+                    self.hides_names = true;
+                }
                 Kind::Enum => {
                     self.name(name)?;
                     let content = &graph.nodes[part];
@@ -234,20 +280,30 @@ impl Writer {
         self.write_str(close)
     }
 
-    /// Writes a name without the characters that have a meaning in a schema.
     fn name(&mut self, name: &str) -> fmt::Result {
-        let is_kept = |c: char| c.is_alphanumeric() || c == '-';
-        let mut chars = name.chars();
-        if let (Some(symbol), None) = (chars.next().filter(|&c| !is_kept(c)), chars.next()) {
-            // As `_`, it would match all names.
-            return write!(self, "U{:04X}", u32::from(symbol));
+        let escaped = escape(name);
+        if !escaped.contains(is_kept) {
+            self.record_gap();
         }
-        self.is_complete &= name.contains(is_kept);
-        if name.is_empty() {
-            return self.write_str("_");
-        }
-        name.chars().try_for_each(|c| self.write_char(if is_kept(c) { c } else { '_' }))
+        self.is_approximate |= escaped != name;
+        self.write_str(&escaped)
     }
+}
+
+/// Returns a name without the characters that have a meaning in a schema.
+fn escape(name: &str) -> Cow<'_, str> {
+    let mut chars = name.chars();
+    match (chars.next(), chars.next()) {
+        (None, _) => "_".into(),
+        // As `_`, it would match all names.
+        (Some(symbol), None) if !is_kept(symbol) => alloc::format!("U{:04X}", u32::from(symbol)).into(),
+        _ if name.chars().all(|c| is_kept(c) || c == '_') => name.into(),
+        _ => name.replace(|c| !is_kept(c), "_").into(),
+    }
+}
+
+fn is_kept(c: char) -> bool {
+    c.is_alphanumeric() || c == '-'
 }
 
 impl Write for Writer {

@@ -37,8 +37,18 @@ const UNKNOWN: usize = 0;
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     pub(super) root: usize,
-    /// The name of each enum, and those of its variants with their aliases.
-    pub(super) enums: Vec<(&'static str, &'static [&'static str])>,
+    pub(super) findings: Findings,
+}
+
+/// Properties of a type that its parts do not show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Findings {
+    /// Set if a value can take other steps: with a hand-written visitor, or a variant for all unknown ones.
+    pub(super) is_irregular: bool,
+    /// Set if a list or a map has a hand-written visitor, whose later elements can have other types.
+    pub(super) has_irregular_lists: bool,
+    pub(super) has_aliases: bool,
+    pub(super) has_panicked: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +76,7 @@ pub(super) fn trace<T: DeserializeOwned>() -> Graph {
     let nodes = vec![Node { kind: Kind::Unknown, parts: Vec::new() }];
     let mut trace = Trace {
         deserialize: |at| mem::forget(T::deserialize(at)),
-        graph: Graph { nodes, root: UNKNOWN, enums: Vec::new() },
+        graph: Graph { nodes, root: UNKNOWN, findings: Findings::default() },
         known: BTreeMap::new(),
         reads: 0,
         attempt: Attempt::default(),
@@ -74,7 +84,9 @@ pub(super) fn trace<T: DeserializeOwned>() -> Graph {
     // A type may unwrap the error that ends an attempt. The hook of the program reports that once, and the parts found
     // so far remain.
     #[cfg(feature = "std")]
-    let _panic = std::panic::catch_unwind(core::panic::AssertUnwindSafe(|| trace.explore()));
+    if std::panic::catch_unwind(core::panic::AssertUnwindSafe(|| trace.explore())).is_err() {
+        trace.graph.findings.has_panicked = true;
+    }
     #[cfg(not(feature = "std"))]
     trace.explore();
     trace.graph
@@ -132,6 +144,7 @@ impl Trace {
                 if identifier.is_some() && identifier == previous {
                     // Serde sorts a name among its aliases, and another member may have any of them.
                     parts.last_mut().into_iter().for_each(|(name, _)| *name = "");
+                    self.graph.findings.has_aliases = true;
                     continue;
                 }
                 previous = identifier;
@@ -140,12 +153,14 @@ impl Trace {
                     queue.push_back((part, route));
                 }
             }
+            let has_aliases = previous.is_some() && parts.len() < names.len();
+            let is_enum = self.graph.nodes[node].kind == Kind::Enum;
+            let has_no_end = (has_aliases || is_enum)
+                && self.follow(&[&route[..], &[names.len()]].concat()).outcome != Outcome::Absent;
+            self.graph.findings.is_irregular |= has_no_end;
             // Earlier releases notice aliases only when a struct accepts their samples, or an enum rejects a number.
             // Otherwise they take each alias for a part, and refuse a schema that does not.
-            if previous.is_some()
-                && parts.len() < names.len()
-                && self.follow(&[&route[..], &[names.len()]].concat()).outcome != Outcome::Absent
-            {
+            if has_aliases && has_no_end {
                 if self.graph.nodes[node].kind == Kind::Struct {
                     self.graph.nodes[node] = Node { kind: Kind::Unknown, parts: Vec::new() };
                     continue;
@@ -167,6 +182,11 @@ impl Trace {
         let new = self.graph.nodes.len();
         let node = visitor.map_or(new, |visitor| *self.known.entry((visitor, kind, names)).or_insert(new));
         if node == new {
+            // The visitor of an option gets no value before it chooses a type.
+            if kind != Kind::Option && visitor.is_some_and(is_hand_written) {
+                self.graph.findings.is_irregular = true;
+                self.graph.findings.has_irregular_lists |= matches!(kind, Kind::List | Kind::Map);
+            }
             let parts = match kind {
                 Kind::Unknown | Kind::Plain(_) => Vec::new(),
                 Kind::Option | Kind::List | Kind::Array(_) => vec![("", UNKNOWN)],
@@ -190,8 +210,18 @@ fn is_standard(name: &str) -> bool {
         })
 }
 
-fn is_derived<V>() -> bool {
-    type_name::<V>().contains("::__Visitor")
+pub(super) fn is_derived(visitor: &str) -> bool {
+    visitor.contains("::__Visitor")
+}
+
+pub(super) fn is_hand_written(visitor: &str) -> bool {
+    !(visitor.starts_with("serde::") || visitor.starts_with("serde_core::") || is_derived(visitor))
+}
+
+/// Returns whether a type is the derived enum that identifies a field or a variant.
+#[inline]
+pub(super) fn is_derived_identifier(name: &str) -> bool {
+    name.ends_with("::__Field")
 }
 
 /// Deserializer of one value.
@@ -254,8 +284,7 @@ struct Children<'t> {
 
 impl Children<'_> {
     fn visit_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, TraceError> {
-        let is_of_serde = ["serde::", "serde_core::"].iter().any(|root| type_name::<V>().starts_with(root));
-        self.takes_samples = is_of_serde || is_derived::<V>();
+        self.takes_samples = !is_hand_written(type_name::<V>());
         let value = visitor.visit_seq(&mut self)?;
         let Some(step) = self.step else { return Ok(value) };
         if self.route.is_empty() && self.next <= step {
@@ -290,7 +319,7 @@ impl Children<'_> {
         index: usize,
     ) -> Result<S::Value, TraceError> {
         match self.names.get(index) {
-            Some(name) if type_name::<S::Value>().ends_with("::__Field") => {
+            Some(name) if is_derived_identifier(type_name::<S::Value>()) => {
                 let field = seed.deserialize(BorrowedStrDeserializer::new(name))?;
                 if self.step.is_some() && self.route.is_empty() {
                     self.trace.attempt.identifier = Some(format!("{:?}", mem::discriminant(&field)));
@@ -404,7 +433,7 @@ impl VariantAccess<'static> for Tracer<'_> {
 fn visit_struct<V: Visitor<'static>>(fields: Children<'_>, visitor: V) -> Result<V::Value, TraceError> {
     // A derived struct is also a map, so each field is reached without samples of those before it. Other visitors may
     // only read sequences.
-    if is_derived::<V>() && fields.step.is_some_and(|step| step < fields.len) {
+    if is_derived(type_name::<V>()) && fields.step.is_some_and(|step| step < fields.len) {
         visitor.visit_map(fields)
     } else {
         fields.visit_seq(visitor)
@@ -538,14 +567,10 @@ impl Deserializer<'static> for Tracer<'_> {
 
     fn deserialize_enum<V: Visitor<'static>>(
         self,
-        name: &'static str,
+        _name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, TraceError> {
-        if self.route.is_some_and(<[usize]>::is_empty) && !self.trace.graph.enums.contains(&(name, variants))
-        {
-            self.trace.graph.enums.push((name, variants));
-        }
         visitor.visit_enum(self.enter(Some(type_name::<V>()), Kind::Enum, variants)?)
     }
 }

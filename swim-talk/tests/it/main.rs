@@ -21,3 +21,4 @@ mod properties;
 mod schemas;
 mod stores;
 mod turns;
+mod values;

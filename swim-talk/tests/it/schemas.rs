@@ -459,37 +459,3 @@ fn the_deepest_schema_is_found_with_a_small_stack() {
     let found = thread.spawn(schema::<Twelve<Twelve<Twelve<Twelve<u8>>>>>).unwrap().join().unwrap();
     assert_eq!(found, format!("{}?{}", "{inner: ".repeat(40), "}".repeat(40)));
 }
-
-#[test]
-fn a_value_that_an_attribute_of_serde_would_change_is_refused_by_its_sender() {
-    #[derive(Serialize, Deserialize)]
-    #[allow(dead_code, reason = "it only takes a number")]
-    enum Command {
-        Start,
-        #[serde(skip)]
-        Local,
-        Stop,
-        Wipe,
-    }
-    #[derive(Serialize, Deserialize)]
-    struct Job {
-        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
-        cache: Option<u8>,
-        commands: Vec<Command>,
-    }
-    #[derive(Serialize, Deserialize)]
-    struct Note {
-        #[serde(skip_serializing_if = "Option::is_none")]
-        text: Option<String>,
-    }
-    fn refusal<T: Serialize + DeserializeOwned>(value: &T) -> String {
-        let encoded = Postcard::encode_checked(value, &Schema::of::<T>().expect("a schema"));
-        encoded.err().map(|error| error.to_string()).unwrap_or_default()
-    }
-    assert_eq!(refusal(&Job { cache: None, commands: vec![Command::Start] }), "");
-    assert_eq!(refusal(&Note { text: Some("a".into()) }), "");
-    for command in [Command::Stop, Command::Wipe] {
-        assert!(refusal(&vec![Command::Start, command]).contains("#[serde(skip)]"));
-    }
-    assert!(refusal(&Note { text: None }).contains("text is left out by #[serde(skip_serializing_if)]"));
-}

@@ -1,0 +1,309 @@
+//! The shape of a value: the steps that serde takes to write or read it, such as "field `id`, an unsigned integer".
+//!
+//! Two members that take the same steps over the same bytes have the same value. Compatible changes take the same steps:
+//! a newtype has none, bytes are a list of `u8`, and a map is a list of pairs.
+//!
+//! Both members follow a [`Guide`]: the schema of the member that has sent the message or the request. The hash of a
+//! shape has the kinds of all steps, and the names that the guide does not have.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::{fmt, ptr, slice};
+
+use super::escape;
+use super::parse::{Kind, Parts, Plain, UNKNOWN};
+use crate::owners::mix;
+
+/// Number of bits of a [`ShapeHash`]: two of them and a tag fill an id.
+pub(super) const HASH_BITS: u32 = 28;
+/// Maximum number of combinations of aliases that are tried. Each adds a chance of 2⁻²⁷ that another shape matches.
+const CHOICES_MAX: usize = 1_024;
+/// An odd number without a pattern: 2⁶⁴ divided by the golden ratio.
+const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+
+#[derive(Clone, Copy)]
+pub(super) enum Step {
+    /// A value without parts, and the name of its type.
+    Plain(Plain, &'static str),
+    /// This number of bytes.
+    Bytes(usize),
+    Option,
+    List,
+    /// The field with this index follows, in a struct, a tuple or a variant.
+    Field(usize, Name),
+    /// The end of this number of fields. It is all that a unit has.
+    End(usize),
+    Variant(usize, Name),
+}
+
+/// The name of a field or a variant.
+#[derive(Clone, Copy)]
+pub(super) enum Name {
+    None,
+    One(&'static str),
+    /// A name among its aliases. `written` is the index of the one that `Serialize` uses, or 0 if that is unknown.
+    Aliased {
+        names: &'static [&'static str],
+        written: usize,
+    },
+}
+
+impl Name {
+    #[inline]
+    pub(super) fn all(&self) -> &[&'static str] {
+        match self {
+            Self::None => &[],
+            Self::One(name) => slice::from_ref(name),
+            Self::Aliased { names, .. } => names,
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Plain(_, name) => f.write_str(name),
+            Self::Bytes(_) => f.write_str("bytes"),
+            Self::Option => f.write_str("an option"),
+            Self::List => f.write_str("a list"),
+            Self::Field(index, Name::None) => write!(f, "a tuple with an element {index}"),
+            Self::Field(index, name) => write!(f, "{} as field {index}", name.all().join(" or ")),
+            Self::End(0) => f.write_str("no fields"),
+            Self::End(1) => f.write_str("1 field"),
+            Self::End(count) => write!(f, "{count} fields"),
+            Self::Variant(_, Name::None) => f.write_str("an enum"),
+            Self::Variant(index, name) => write!(f, "{} as variant {index}", name.all().join(" or ")),
+        }
+    }
+}
+
+/// The schema of a value, as both members know it.
+#[derive(Clone, Copy)]
+pub(super) struct Guide<'a> {
+    pub(super) parts: &'a Parts,
+    pub(super) root: usize,
+    /// Set if a tuple in the schema may be a struct in the value.
+    pub(super) hides_names: bool,
+    /// Set if its author sends no shapes, so that nothing corrects a schema that misdescribes a value.
+    pub(super) is_unverified: bool,
+}
+
+impl<'a> Guide<'a> {
+    /// Returns the part to which a step leads, and its name: empty in a tuple, and `_` if it is unknown. Returns `None`
+    /// if the schema has another kind of part.
+    #[inline(always)]
+    pub(super) fn follow(&self, at: usize, step: Step) -> Option<(usize, &'a str)> {
+        let named = |(name, part): &'a (_, usize)| (*part, AsRef::<str>::as_ref(name));
+        match (step, self.parts.kind(at)) {
+            (Step::Plain(plain, _), Kind::Plain(expected)) if plain == *expected => Some((UNKNOWN, "")),
+            (Step::Bytes(_), Kind::List(element)) => match self.parts.kind(*element) {
+                Kind::Plain(Plain::U8) | Kind::Unknown => Some((UNKNOWN, "")),
+                _ => None,
+            },
+            (Step::Option, Kind::Option(part)) | (Step::List, Kind::List(part)) => Some((*part, "")),
+            (Step::Field(index, _), Kind::Fields(fields)) => fields.get(index).map(named),
+            (Step::Field(..), Kind::Array { element, .. }) => Some((*element, "")),
+            (Step::End(count), Kind::Fields(fields)) if count == fields.len() => Some((UNKNOWN, "")),
+            (Step::End(count), Kind::Array { len, .. }) if count == *len => Some((UNKNOWN, "")),
+            // A variant that was added at the end. The side that does not know it rejects the value.
+            (Step::Variant(index, _), Kind::Variants(variants)) => {
+                Some(variants.get(index).map_or((UNKNOWN, "_"), named))
+            }
+            (_, Kind::Unknown) => Some((UNKNOWN, "_")),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the schema takes each of these names for a field or a variant, although some are aliases. Earlier
+    /// releases write that for some types, and fill the end with unknown parts.
+    pub(super) fn lists_aliases(&self, at: usize, names: &[&str]) -> bool {
+        let (Kind::Fields(parts) | Kind::Variants(parts)) = self.parts.kind(at) else { return false };
+        self.is_unverified
+            && parts.len() == names.len()
+            && parts.last().is_some_and(|(_, last)| *self.parts.kind(*last) == Kind::Unknown)
+            && parts.iter().zip(names).all(|((listed, _), name)| **listed == *escape(name))
+    }
+}
+
+/// The hashes of a shape. They are equal unless it has aliases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ShapeHash {
+    /// With the names that were written.
+    pub(super) current: u32,
+    /// With an alias in place of each name that has one, for a reader that predates the renames.
+    pub(super) former: u32,
+}
+
+/// The steps of a value so far.
+pub(super) struct Shape<'a> {
+    pub(super) guide: Guide<'a>,
+    /// Rolling hash of the kinds of all steps.
+    pub(super) kinds: u64,
+    /// Sum of the hashes of names, each multiplied by `kinds` at its step. In a sum, a name can be replaced by an alias
+    /// without reading the value again.
+    names: u64,
+    /// The terms of that sum that have several names.
+    aliased: Vec<Aliased>,
+    /// The first step that contradicts the guide, and the part there.
+    conflict: Option<(usize, Step)>,
+}
+
+struct Aliased {
+    names: &'static [&'static str],
+    /// Index of the name that `Serialize` uses.
+    written: usize,
+    /// Sum of the factors of all its occurrences.
+    factor: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Choice {
+    Current,
+    Former,
+}
+
+impl Aliased {
+    fn index(&self, choice: Choice) -> usize {
+        match choice {
+            Choice::Current => self.written,
+            // Serde sorts aliases, so their age is unknown. This is the first one.
+            Choice::Former => usize::from(self.written == 0),
+        }
+    }
+
+    fn term(&self, index: usize) -> u64 {
+        self.factor.wrapping_mul(hash_bytes(0, self.names[index].as_bytes()))
+    }
+}
+
+impl<'a> Shape<'a> {
+    pub(super) fn new(guide: Guide<'a>) -> Self {
+        Self { guide, kinds: GOLDEN, names: 0, aliased: Vec::new(), conflict: None }
+    }
+
+    /// Adds a step at a part of the guide, and returns the part to which it leads.
+    // Inlined, so that only the branches for one kind of step remain.
+    #[inline(always)]
+    pub(super) fn step(&mut self, at: usize, step: Step) -> usize {
+        // A byte is only added, so that many take one multiplication.
+        let add_bytes = |kinds: u64, count: usize| kinds.wrapping_add(GOLDEN.wrapping_mul(count as u64));
+        self.kinds = match step {
+            Step::Plain(Plain::U8, _) => add_bytes(self.kinds, 1),
+            Step::Plain(plain, _) => roll(self.kinds, plain as u64),
+            Step::Bytes(len) => add_bytes(roll(self.kinds, 10), len),
+            Step::List => roll(self.kinds, 10),
+            Step::Option => roll(self.kinds, 11),
+            Step::Field(..) => roll(self.kinds, 12),
+            Step::End(_) => roll(self.kinds, 13),
+            Step::Variant(..) => roll(self.kinds, 14),
+        };
+        let (next, expected) = self.guide.follow(at, step).unwrap_or_else(|| {
+            self.conflict.get_or_insert((at, step));
+            (UNKNOWN, "_")
+        });
+        if let Step::Field(_, name) | Step::Variant(_, name) = step {
+            match name {
+                Name::None => {}
+                // A tuple is compatible with a struct.
+                _ if expected.is_empty() && !self.guide.hides_names => {}
+                _ if expected != "_" && name.all().contains(&expected) => {}
+                _ => self.add_name(at, step, name, expected),
+            }
+        }
+        next
+    }
+
+    /// Adds a name in whose place the guide has `expected`.
+    fn add_name(&mut self, at: usize, step: Step, name: Name, expected: &str) {
+        let is_known = !matches!(expected, "" | "_");
+        if is_known && !name.all().iter().any(|name| escape(name) == expected) {
+            self.conflict.get_or_insert((at, step));
+        }
+        let factor = self.kinds | 1;
+        match name {
+            Name::None => {}
+            Name::One(name) => {
+                self.names = self.names.wrapping_add(factor.wrapping_mul(hash_bytes(0, name.as_bytes())));
+            }
+            Name::Aliased { names, written } => {
+                match self.aliased.iter_mut().find(|known| ptr::eq(known.names, names)) {
+                    Some(known) => known.factor = known.factor.wrapping_add(factor),
+                    None => self.aliased.push(Aliased { names, written, factor }),
+                }
+            }
+        }
+    }
+
+    /// Describes the first difference from the guide. The sides are the author of the guide, and this member.
+    pub(super) fn difference(&self, [one, other]: [&str; 2]) -> Option<String> {
+        let (at, step) = self.conflict?;
+        Some(format!("its {one} has {}, and its {other} {step}", self.guide.parts.excerpt(at)))
+    }
+
+    pub(super) fn hash(&self) -> ShapeHash {
+        let hash = |choice| {
+            let terms = self.aliased.iter().map(|aliased| aliased.term(aliased.index(choice)));
+            self.finish(terms.fold(self.names, u64::wrapping_add))
+        };
+        ShapeHash { current: hash(Choice::Current), former: hash(Choice::Former) }
+    }
+
+    fn finish(&self, names: u64) -> u32 {
+        (mix(self.kinds ^ mix(names)) >> (64 - HASH_BITS)) as u32
+    }
+
+    /// Returns the number of combinations of its names and aliases.
+    pub(super) fn choices(&self) -> usize {
+        self.aliased.iter().fold(1, |choices, aliased| choices.saturating_mul(aliased.names.len()))
+    }
+
+    /// Copies from the shape of the same value which names are written, and which are aliases.
+    pub(super) fn copy_written_names(&mut self, other: &Shape<'_>) {
+        for aliased in &mut self.aliased {
+            if let Some(known) = other.aliased.iter().find(|known| ptr::eq(known.names, aliased.names)) {
+                aliased.written = known.written;
+            }
+        }
+    }
+
+    /// Returns whether a combination of its names and aliases has one of the hashes.
+    pub(super) fn matches(&self, hash: ShapeHash) -> bool {
+        let search = |choice, changes| self.search(hash, &self.aliased, self.names, choice, changes);
+        // The likely ones first: the same type, the type before all renames, and those with one more rename.
+        [0, 1].into_iter().any(|changes| search(Choice::Current, changes) || search(Choice::Former, changes))
+            || (self.choices() <= CHOICES_MAX && search(Choice::Current, usize::MAX))
+    }
+
+    /// Tries the combinations for `aliased` that differ from `choice` in at most `changes` names.
+    fn search(&self, hash: ShapeHash, aliased: &[Aliased], sum: u64, choice: Choice, changes: usize) -> bool {
+        let Some((first, rest)) = aliased.split_first() else {
+            let own = self.finish(sum);
+            return own == hash.current || own == hash.former;
+        };
+        for index in 0..first.names.len() {
+            if let Some(changes) = changes.checked_sub(usize::from(index != first.index(choice)))
+                && self.search(hash, rest, sum.wrapping_add(first.term(index)), choice, changes)
+            {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Adds a word to a hash that depends on the order.
+#[inline]
+pub(super) fn roll(hash: u64, word: u64) -> u64 {
+    (hash ^ word).wrapping_mul(GOLDEN).rotate_left(26)
+}
+
+#[inline]
+pub(super) fn hash_bytes(seed: u64, bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks();
+    let mut hash = roll(seed, bytes.len() as u64);
+    for word in words {
+        hash = roll(hash, u64::from_be_bytes(*word));
+    }
+    roll(hash, rest.iter().fold(0, |word, &byte| word << 8 | u64::from(byte)))
+}

@@ -1,0 +1,400 @@
+//! Observes the steps of a value's `Serialize`.
+
+use alloc::vec::Vec;
+use core::fmt::Display;
+use core::mem;
+
+use postcard::{Error, Result};
+use serde::ser::{self, Serialize, Serializer};
+
+use super::parse::Plain;
+use super::shape::{Guide, Name, Shape, Step, hash_bytes, roll};
+use crate::owners::mix;
+
+/// Returns whether a value takes only the steps and has only the names that the guide has. Produces no output, so the
+/// compiler removes much of the work.
+pub(super) fn follows<T: Serialize>(value: &T, guide: Guide<'_>) -> bool {
+    let mut follower = Follower { guide, has_left: false };
+    // The encoding reports an error of the value itself.
+    let _error = value.serialize(Writer { observer: &mut follower, at: guide.root });
+    !follower.has_left
+}
+
+/// A value in postcard, with its steps. One pass finds both, because a value behind a lock can change between two.
+pub(super) struct Recording<'a> {
+    pub(super) bytes: Vec<u8>,
+    pub(super) shape: Shape<'a>,
+    /// Names of all fields and variants, in order.
+    pub(super) names: Vec<&'static str>,
+    /// The first field that `skip_serializing_if` has left out.
+    pub(super) skipped: Option<&'static str>,
+    /// Sum of the hashes of all plain values with their paths. A path has no index of a list, so the order of a hash map
+    /// does not matter.
+    content: u64,
+}
+
+impl<'a> Recording<'a> {
+    pub(super) fn of<T: Serialize>(value: &T, guide: Guide<'a>) -> Result<Self> {
+        let shape = Shape::new(guide);
+        let mut recording = Self { bytes: Vec::new(), shape, names: Vec::new(), skipped: None, content: 0 };
+        value.serialize(Writer { observer: &mut recording, at: Position { part: guide.root, path: 0 } })?;
+        Ok(recording)
+    }
+
+    /// Returns whether both have the same value, apart from the order in lists and maps.
+    pub(super) fn has_same_value(&self, other: &Self) -> bool {
+        let sorted_names = |recording: &Self| {
+            let mut names = recording.names.clone();
+            names.sort_unstable();
+            names
+        };
+        self.content == other.content && sorted_names(self) == sorted_names(other)
+    }
+}
+
+trait Observer {
+    /// A position in the value.
+    type At: Copy;
+
+    /// Takes a step, and returns the position to which it leads.
+    fn step(&mut self, at: Self::At, step: Step) -> Result<Self::At>;
+
+    /// Receives a plain value, a length or a discriminant.
+    fn write<T: Serialize + ?Sized>(&mut self, _at: Self::At, _value: &T) -> Result<()> {
+        Ok(())
+    }
+
+    fn skip(&mut self, _field: &'static str) {}
+}
+
+struct Follower<'a> {
+    guide: Guide<'a>,
+    has_left: bool,
+}
+
+impl Observer for Follower<'_> {
+    type At = usize;
+
+    #[inline(always)]
+    fn step(&mut self, at: usize, step: Step) -> Result<usize> {
+        match (self.guide.follow(at, step), step) {
+            (Some((_, expected)), Step::Field(_, Name::One(name)) | Step::Variant(_, Name::One(name)))
+                if name != expected => {}
+            (Some((next, _)), _) => return Ok(next),
+            (None, _) => {}
+        }
+        self.has_left = true;
+        Err(Error::SerdeSerCustom)
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Position {
+    /// Part of the guide.
+    part: usize,
+    /// Hash of the fields and variants that lead here.
+    path: u64,
+}
+
+impl Observer for Recording<'_> {
+    type At = Position;
+
+    #[inline(always)]
+    fn step(&mut self, at: Position, step: Step) -> Result<Position> {
+        let index = match step {
+            Step::Field(index, name) | Step::Variant(index, name) => {
+                if let Name::One(name) = name {
+                    self.names.push(name);
+                }
+                index as u64
+            }
+            _ => u64::MAX,
+        };
+        Ok(Position { part: self.shape.step(at.part, step), path: roll(!at.path, index) })
+    }
+
+    fn write<T: Serialize + ?Sized>(&mut self, at: Position, value: &T) -> Result<()> {
+        let start = self.bytes.len();
+        self.bytes = postcard::to_extend(value, mem::take(&mut self.bytes))?;
+        self.content = self.content.wrapping_add(mix(hash_bytes(at.path, &self.bytes[start..])));
+        Ok(())
+    }
+
+    fn skip(&mut self, field: &'static str) {
+        self.skipped.get_or_insert(field);
+    }
+}
+
+/// Serializer of one value.
+struct Writer<'o, O: Observer> {
+    observer: &'o mut O,
+    at: O::At,
+}
+
+/// Serializer of the fields, elements or entries of a value.
+struct Children<'o, O: Observer> {
+    observer: &'o mut O,
+    at: O::At,
+    /// Number of fields so far.
+    count: usize,
+}
+
+impl<'o, O: Observer> Writer<'o, O> {
+    /// Writes what a step encodes, and returns the serializer of what follows in it.
+    #[inline(always)]
+    fn enter<T: Serialize + ?Sized>(self, step: Step, value: &T) -> Result<Self> {
+        let at = self.observer.step(self.at, step)?;
+        self.observer.write(self.at, value)?;
+        Ok(Self { at, ..self })
+    }
+
+    #[inline(always)]
+    fn variant(self, index: u32, name: &'static str) -> Result<Children<'o, O>> {
+        self.enter(Step::Variant(index as usize, Name::One(name)), &index).map(Self::children)
+    }
+
+    #[inline]
+    fn children(self) -> Children<'o, O> {
+        Children { observer: self.observer, at: self.at, count: 0 }
+    }
+}
+
+impl<O: Observer> Children<'_, O> {
+    #[inline(always)]
+    fn field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Result<()> {
+        let at = self.observer.step(self.at, Step::Field(self.count, name))?;
+        self.count += 1;
+        value.serialize(Writer { observer: self.observer, at })
+    }
+
+    #[inline(always)]
+    fn end_fields(&mut self) -> Result<()> {
+        self.observer.step(self.at, Step::End(mem::take(&mut self.count))).map(drop)
+    }
+}
+
+/// Bytes that serialize as one value, and not as a list.
+struct RawBytes<'a>(&'a [u8]);
+
+impl Serialize for RawBytes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> core::result::Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+macro_rules! plain {
+    ($($method:ident $type:ident $plain:ident)*) => {$(
+        #[inline]
+        fn $method(self, value: $type) -> Result<()> {
+            self.enter(Step::Plain(Plain::$plain, stringify!($type)), &value).map(drop)
+        }
+    )*};
+}
+
+type Text = &'static str;
+
+impl<'o, O: Observer> Serializer for Writer<'o, O> {
+    type Ok = ();
+    type Error = Error;
+    type SerializeSeq = Children<'o, O>;
+    type SerializeTuple = Children<'o, O>;
+    type SerializeTupleStruct = Children<'o, O>;
+    type SerializeTupleVariant = Children<'o, O>;
+    type SerializeMap = Children<'o, O>;
+    type SerializeStruct = Children<'o, O>;
+    type SerializeStructVariant = Children<'o, O>;
+
+    plain! {
+        serialize_bool bool Bool
+        serialize_u8 u8 U8
+        serialize_u16 u16 Unsigned
+        serialize_u32 u32 Unsigned
+        serialize_u64 u64 Unsigned
+        serialize_u128 u128 Unsigned
+        serialize_i8 i8 I8
+        serialize_i16 i16 Signed
+        serialize_i32 i32 Signed
+        serialize_i64 i64 Signed
+        serialize_i128 i128 Signed
+        serialize_f32 f32 F32
+        serialize_f64 f64 F64
+        serialize_char char Char
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
+    #[inline]
+    fn serialize_str(self, value: &str) -> Result<()> {
+        self.enter(Step::Plain(Plain::Str, "str"), value).map(drop)
+    }
+
+    fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result<()> {
+        self.enter(Step::Plain(Plain::Str, "str"), &format_args!("{value}")).map(drop)
+    }
+
+    #[inline]
+    fn serialize_bytes(self, value: &[u8]) -> Result<()> {
+        self.enter(Step::Bytes(value.len()), &RawBytes(value)).map(drop)
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Result<()> {
+        self.enter(Step::Option, &false).map(drop)
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+        value.serialize(self.enter(Step::Option, &true)?)
+    }
+
+    #[inline]
+    fn serialize_unit(self) -> Result<()> {
+        self.children().end_fields()
+    }
+
+    #[inline]
+    fn serialize_unit_struct(self, _: Text) -> Result<()> {
+        self.serialize_unit()
+    }
+
+    #[inline]
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Text, value: &T) -> Result<()> {
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn serialize_seq(self, len: Option<usize>) -> Result<Children<'o, O>> {
+        self.enter(Step::List, &len.ok_or(Error::SerializeSeqLengthUnknown)?).map(Self::children)
+    }
+
+    #[inline]
+    fn serialize_map(self, len: Option<usize>) -> Result<Children<'o, O>> {
+        self.serialize_seq(len)
+    }
+
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<Children<'o, O>> {
+        Ok(self.children())
+    }
+
+    #[inline]
+    fn serialize_tuple_struct(self, _: Text, _: usize) -> Result<Children<'o, O>> {
+        Ok(self.children())
+    }
+
+    #[inline]
+    fn serialize_struct(self, _: Text, _: usize) -> Result<Children<'o, O>> {
+        Ok(self.children())
+    }
+
+    #[inline]
+    fn serialize_unit_variant(self, _: Text, index: u32, name: Text) -> Result<()> {
+        self.variant(index, name)?.end_fields()
+    }
+
+    #[inline]
+    fn serialize_newtype_variant<T>(self, _: Text, index: u32, name: Text, value: &T) -> Result<()>
+    where
+        T: Serialize + ?Sized,
+    {
+        let mut fields = self.variant(index, name)?;
+        fields.field(Name::None, value)?;
+        fields.end_fields()
+    }
+
+    #[inline]
+    fn serialize_tuple_variant(self, _: Text, index: u32, name: Text, _: usize) -> Result<Children<'o, O>> {
+        self.variant(index, name)
+    }
+
+    #[inline]
+    fn serialize_struct_variant(self, _: Text, index: u32, name: Text, _: usize) -> Result<Children<'o, O>> {
+        self.variant(index, name)
+    }
+}
+
+impl<O: Observer> ser::SerializeSeq for Children<'_, O> {
+    type Ok = ();
+    type Error = Error;
+
+    #[inline]
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        value.serialize(Writer { observer: self.observer, at: self.at })
+    }
+
+    #[inline]
+    fn end(self) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl<O: Observer> ser::SerializeMap for Children<'_, O> {
+    type Ok = ();
+    type Error = Error;
+
+    #[inline]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+        self.field(Name::None, key)
+    }
+
+    #[inline]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.field(Name::None, value)?;
+        self.end_fields()
+    }
+
+    #[inline]
+    fn end(self) -> Result<()> {
+        Ok(())
+    }
+}
+
+macro_rules! tuples {
+    ($($trait:ident $method:ident)*) => {$(
+        impl<O: Observer> ser::$trait for Children<'_, O> {
+            type Ok = ();
+            type Error = Error;
+
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+                self.field(Name::None, value)
+            }
+
+            #[inline]
+            fn end(mut self) -> Result<()> {
+                self.end_fields()
+            }
+        }
+    )*};
+}
+
+tuples! { SerializeTuple serialize_element SerializeTupleStruct serialize_field SerializeTupleVariant serialize_field }
+
+macro_rules! structs {
+    ($($trait:ident)*) => {$(
+        impl<O: Observer> ser::$trait for Children<'_, O> {
+            type Ok = ();
+            type Error = Error;
+
+            // Inlined, so that the name is compared as a constant.
+            #[inline(always)]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: Text, value: &T) -> Result<()> {
+                self.field(Name::One(name), value)
+            }
+
+            fn skip_field(&mut self, name: Text) -> Result<()> {
+                self.observer.skip(name);
+                Ok(())
+            }
+
+            #[inline]
+            fn end(mut self) -> Result<()> {
+                self.end_fields()
+            }
+        }
+    )*};
+}
+
+structs! { SerializeStruct SerializeStructVariant }
