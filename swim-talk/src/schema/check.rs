@@ -8,7 +8,8 @@
 //! | the sender's type reads what it writes | the value follows the schema | the sender decodes its own bytes |
 //! | the reader's type reads the same | the schemas were compared | the reader has the same [shape](super::shape) |
 //!
-//! A member of an earlier release sends no shape. Its value must follow the known parts of its schema.
+//! A shape that has passed is [remembered](super::cache). A member of an earlier release sends no shape: its value
+//! must follow the known parts of its schema.
 //!
 //! A self-describing format would need neither check, but makes messages much longer, and earlier releases cannot read
 //! it. Completing a schema from the values that were sent would make a reader fetch it even for the same type, from a
@@ -21,16 +22,17 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::any::type_name;
+use core::ptr;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::observers::{Encoding, Recording, address, fingerprint, follows};
 use super::parse::UNKNOWN;
 use super::read::Reading;
 use super::sender::{Check, SenderSchema, ShapeId, append_trailer, split_trailer};
-use super::shape::{Guide, Shape, ShapeHash, Step};
-use super::write::{Recording, follows};
-use super::{Coverage, Schema};
+use super::shape::{Guide, Shape, ShapeHash, Step, roll};
+use super::{Coverage, Schema, cache};
 
 /// Maximum number of combinations of aliases for which trying all is faster than finding out which names are written.
 const FEW_CHOICES: usize = 16;
@@ -50,15 +52,15 @@ pub(crate) fn encode_message<T>(value: &T, schema: &Schema) -> Result<(Vec<u8>, 
 where
     T: Serialize + DeserializeOwned,
 {
-    let guide = schema.guide(schema.parts.request);
+    let side = Side::new(schema, schema.request, schema.guide(schema.parts.request));
     if schema.request.is_exact && !schema.hides_names {
         let bytes = postcard::to_allocvec(value).map_err(|error| error.to_string())?;
-        if follows(value, guide) {
+        if side.follows(value) {
             return Ok((bytes, ShapeId::new(schema, None)));
         }
     }
-    let (bytes, shape) = round_trip(value, guide, schema.request)?;
-    Ok((bytes, ShapeId::new(schema, Some(shape.hash()))))
+    let (bytes, hash) = side.encode(value, Task::Encode)?;
+    Ok((bytes, ShapeId::new(schema, Some(hash))))
 }
 
 /// Decodes a message or a request, unless its sender has encoded another value.
@@ -71,8 +73,7 @@ where
     if hash.is_none() && check.own.request.is_exact {
         return decode(bytes);
     }
-    let guide = sender.guides(check)[0];
-    decode_shape(bytes, guide, hash, check.own.request, true)
+    Side::new(check.own, check.own.request, sender.guides(check)[0]).decode(bytes, hash, Task::DecodeMessage)
 }
 
 /// Encodes a response, unless the type of the caller or its own would decode it as another value. `schema` is that of the
@@ -86,12 +87,11 @@ where
         Some(check) if needs_trailer || !check.own.response.is_exact => check,
         _ => return encode_message(value, schema).map(|(bytes, _)| bytes),
     };
-    let (mut bytes, shape) = round_trip(value, caller.guides(check)[1], check.own.response)?;
+    let side = Side::new(check.own, check.own.response, caller.guides(check)[1]);
+    let (mut bytes, hash) =
+        side.encode(value, if needs_trailer { Task::Encode } else { Task::EncodeForGuide })?;
     if needs_trailer {
-        append_trailer(&mut bytes, shape.hash());
-    } else if let Some(difference) = shape.difference(["caller", "server"]) {
-        // The caller checks nothing: it relies on its schema.
-        return Err(format!("its response is no {}: {difference}", type_name::<T>()));
+        append_trailer(&mut bytes, hash);
     }
     Ok(bytes)
 }
@@ -106,13 +106,22 @@ where
     }
     // A server of an earlier release appends none.
     let Some((bytes, hash)) = split_trailer(bytes) else { return decode(bytes) };
-    let guide = schema.guide(schema.parts.response);
-    decode_shape(bytes, guide, Some(hash), schema.response, false)
+    Side::new(schema, schema.response, schema.guide(schema.parts.response)).decode(
+        bytes,
+        Some(hash),
+        Task::DecodeResponse,
+    )
 }
 
 impl Schema {
     fn guide(&self, root: usize) -> Guide<'_> {
-        Guide { parts: &self.parts, root, hides_names: self.hides_names, is_unverified: false }
+        Guide {
+            parts: &self.parts,
+            root,
+            hash: self.hash,
+            hides_names: self.hides_names,
+            is_unverified: false,
+        }
     }
 }
 
@@ -122,70 +131,165 @@ impl SenderSchema {
         let parts = check.remote.as_deref().unwrap_or(&check.own.parts);
         let hides_names = self.shape.is_some_and(ShapeId::hides_names);
         let is_unverified = self.shape.is_none();
-        [parts.request, parts.response].map(|root| Guide { parts, root, hides_names, is_unverified })
+        [parts.request, parts.response].map(|root| Guide {
+            parts,
+            root,
+            hash: self.hash,
+            hides_names,
+            is_unverified,
+        })
     }
 }
 
-/// Decodes a value whose shape must have this hash. Without one, the value must follow the guide. A difference from the
-/// guide explains an error if that is the schema of the sender.
-fn decode_shape<T: Serialize + DeserializeOwned>(
-    bytes: &[u8],
-    guide: Guide<'_>,
-    hash: Option<ShapeHash>,
+/// The type that this member has for a message or a response.
+#[derive(Clone, Copy)]
+struct Side<'a> {
+    schema: &'a Schema,
     coverage: Coverage,
-    is_guide_of_sender: bool,
-) -> Result<T, String> {
-    let Reading { value, has_trailing_bytes, mut shape, .. } =
-        Reading::<T>::of(bytes, guide, &[], coverage.has_aliases);
-    let difference = if is_guide_of_sender { shape.difference(["sender", "reader"]) } else { None };
-    let value = match value {
-        Ok(value) if !has_trailing_bytes => value,
-        Ok(_) => return Err(difference.unwrap_or_else(|| TRAILING_BYTES.into())),
-        Err(error) => return Err(difference.unwrap_or_else(|| error.to_string())),
-    };
-    let Some(hash) = hash else { return difference.map_or(Ok(value), Err) };
-    if shape.choices() > FEW_CHOICES
-        && let Ok((_, own)) = round_trip(&value, Guide { root: UNKNOWN, ..guide }, coverage)
-    {
-        shape.copy_written_names(&own);
-    }
-    if shape.matches(hash) {
-        return Ok(value);
-    }
-    Err(difference.unwrap_or_else(|| {
-        let schema = guide.parts.excerpt(guide.root);
-        format!("its sender has another type or name in a part that the schema {schema} does not show")
-    }))
+    guide: Guide<'a>,
 }
 
-/// Encodes a value, and decodes it again. Returns the shape that was read, which each member with the same type finds, too.
-fn round_trip<'a, T>(value: &T, guide: Guide<'a>, coverage: Coverage) -> Result<(Vec<u8>, Shape<'a>), String>
-where
-    T: Serialize + DeserializeOwned,
-{
-    let written = Recording::of(value, guide).map_err(|error| error.to_string())?;
-    let read = || Reading::<T>::of(&written.bytes, guide, &written.names, coverage.has_aliases);
-    // A type that is only sent may have no working `Deserialize`. Its readers compare what was written.
-    let reading = if coverage.has_panicked { None } else { catch_panic(read) };
-    let Some(Reading { value: decoded, has_trailing_bytes, shape, misread, has_all_names }) = reading else {
-        return Ok((written.bytes, written.shape));
-    };
-    let has_same_names = misread.is_none() && has_all_names;
-    let decoded = match decoded {
-        Ok(decoded) if !has_trailing_bytes => decoded,
-        // The type rejects the value, and that of a reader may accept it.
-        Err(_) if misread.is_none() && written.skipped.is_none() => {
-            return Ok((written.bytes, written.shape));
-        }
-        _ => return Err(explain::<T>(written.skipped, misread)),
-    };
-    if has_same_names && shape.kinds == written.shape.kinds {
-        return Ok((written.bytes, shape));
+#[derive(Clone, Copy, PartialEq)]
+enum Task {
+    Follow,
+    Encode,
+    /// Encode for a caller that checks nothing, because it relies on its schema.
+    EncodeForGuide,
+    DecodeMessage,
+    DecodeResponse,
+}
+
+/// The shape of a value that its own type does not change.
+struct Verified<'a> {
+    /// As the type reads it, so that each member with the same type finds it, too.
+    shape: Shape<'a>,
+    /// Set if that holds for all values with the same steps.
+    is_typical: bool,
+}
+
+impl<'a> Side<'a> {
+    fn new(schema: &'a Schema, coverage: Coverage, guide: Guide<'a>) -> Self {
+        Self { schema, coverage, guide }
     }
-    // Other steps can still give the same value, as with a name that is changed for writing only.
-    match Recording::of(&decoded, guide) {
-        Ok(again) if again.has_same_value(&written) => Ok((written.bytes, shape)),
-        _ => Err(explain::<T>(written.skipped, misread)),
+
+    /// Returns the key in the cache: a hash of all that the result of a task depends on.
+    #[inline]
+    fn key<T>(&self, task: Task, shape: u64) -> u64 {
+        let Guide { root, hash, hides_names, is_unverified, .. } = self.guide;
+        let flags = (task as u64) << 2 | u64::from(hides_names) << 1 | u64::from(is_unverified);
+        let guide = u64::from(hash.0) << 32 | (root as u64) << 8 | flags;
+        let schema = ptr::from_ref(self.schema).addr() as u64;
+        [address(type_name::<T>()), guide, shape].into_iter().fold(roll(0, schema), roll)
+    }
+
+    fn follows<T: Serialize>(&self, value: &T) -> bool {
+        let key = self.key::<T>(Task::Follow, fingerprint(value));
+        if cache::get(key).is_none() {
+            if !follows(value, self.guide) {
+                return false;
+            }
+            cache::insert(key, [0, 0]);
+        }
+        true
+    }
+
+    fn encode<T>(&self, value: &T, task: Task) -> Result<(Vec<u8>, ShapeHash), String>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let written = Encoding::of(value).map_err(|error| error.to_string())?;
+        let key = self.key::<T>(task, written.fingerprint());
+        if let Some([current, former]) = cache::get(key) {
+            return Ok((written.bytes, ShapeHash { current, former }));
+        }
+        let Verified { shape, is_typical } = self.round_trip(value, &written)?;
+        if task == Task::EncodeForGuide
+            && let Some(difference) = shape.difference(["caller", "server"])
+        {
+            return Err(format!("its response is no {}: {difference}", type_name::<T>()));
+        }
+        let hash = shape.hash();
+        if is_typical {
+            cache::insert(key, [hash.current, hash.former]);
+        }
+        Ok((written.bytes, hash))
+    }
+
+    /// Decodes what this member has encoded.
+    fn round_trip<T>(&self, value: &T, written: &Encoding) -> Result<Verified<'a>, String>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let record = || match Recording::of(value, self.guide) {
+            Ok(recording) if recording.bytes == written.bytes => Ok(recording),
+            _ => Err(format!("this {} cannot be checked: it changes while it is encoded", type_name::<T>())),
+        };
+        // If its own type cannot read a value, that of a reader may. It compares what was written.
+        let as_written = || record().map(|recording| Verified { shape: recording.shape, is_typical: false });
+        let read = || Reading::<T>::of(&written.bytes, self.guide, &written.names, self.coverage.has_aliases);
+        // A type that is only sent may have no working `Deserialize`, and the program would report each panic.
+        let reading = if self.coverage.has_panicked { None } else { catch_panic(read) };
+        let Some(Reading { value: decoded, has_trailing_bytes, shape, misread, has_all_names, .. }) = reading
+        else {
+            return as_written();
+        };
+        let decoded = match decoded {
+            Ok(decoded) if !has_trailing_bytes => decoded,
+            Err(_) if misread.is_none() && written.skipped.is_none() => return as_written(),
+            _ => return Err(explain::<T>(written.skipped, misread)),
+        };
+        if misread.is_none() && has_all_names && shape.kinds == written.kinds {
+            return Ok(Verified { shape, is_typical: true });
+        }
+        // Other steps can still give the same value, as with a name that is changed for writing only.
+        let original = record()?;
+        match Recording::of(&decoded, self.guide) {
+            Ok(again) if again.has_same_value(&original) => Ok(Verified { shape, is_typical: false }),
+            _ => Err(explain::<T>(written.skipped, misread)),
+        }
+    }
+
+    /// Decodes a value whose shape must have this hash. Without one, the value must follow the guide.
+    fn decode<T>(&self, bytes: &[u8], hash: Option<ShapeHash>, task: Task) -> Result<T, String>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let key =
+            hash.map(|hash| self.key::<T>(task, u64::from(hash.current) << 32 | u64::from(hash.former)));
+        if key.and_then(cache::get).is_some() {
+            return decode(bytes);
+        }
+        let Reading { value, has_trailing_bytes, mut shape, is_irregular, .. } =
+            Reading::<T>::of(bytes, self.guide, &[], self.coverage.has_aliases);
+        // The guide of a response is the schema of the caller, which says nothing of the server.
+        let difference =
+            if task == Task::DecodeMessage { shape.difference(["sender", "reader"]) } else { None };
+        let value = match value {
+            Ok(value) if !has_trailing_bytes => value,
+            Ok(_) => return Err(difference.unwrap_or_else(|| TRAILING_BYTES.into())),
+            Err(error) => return Err(difference.unwrap_or_else(|| error.to_string())),
+        };
+        let Some((hash, key)) = hash.zip(key) else { return difference.map_or(Ok(value), Err) };
+        if shape.choices() > FEW_CHOICES
+            && let Ok(written) = Encoding::of(&value)
+        {
+            // Only `Serialize` shows which of its names is no alias.
+            let own =
+                Reading::<T>::of(&written.bytes, Guide { root: UNKNOWN, ..self.guide }, &written.names, true);
+            shape.copy_written_names(&own.shape);
+        }
+        if !shape.matches(hash) {
+            return Err(difference.unwrap_or_else(|| {
+                let schema = self.guide.parts.excerpt(self.guide.root);
+                format!(
+                    "its sender has another type or name in a part that the schema {schema} does not show"
+                )
+            }));
+        }
+        if !is_irregular {
+            cache::insert(key, [0, 0]);
+        }
+        Ok(value)
     }
 }
 

@@ -34,8 +34,10 @@ use serde::{Deserialize, Serialize};
 use crate::owners::mix;
 use crate::sha256::first_bits;
 
+mod cache;
 pub(crate) mod check;
 mod compare;
+mod observers;
 mod parse;
 mod read;
 mod sender;

@@ -30,6 +30,8 @@ pub(super) struct Reading<'a, T> {
     pub(super) misread: Option<(&'static str, Step)>,
     /// Set if the type has read as many names as were written.
     pub(super) has_all_names: bool,
+    /// Set if a visitor was hand-written, so that it may take other steps for other bytes of the same shape.
+    pub(super) is_irregular: bool,
 }
 
 impl<'a, T: DeserializeOwned> Reading<'a, T> {
@@ -43,15 +45,23 @@ impl<'a, T: DeserializeOwned> Reading<'a, T> {
             written,
             names: 0,
             misread: None,
+            is_irregular: false,
             structs: if has_aliases { Structs::AsMaps } else { Structs::AsSequences },
         };
         let value = T::deserialize(Reader { input: &mut input, at: guide.root });
         if input.structs == Structs::NeedMaps {
             return Self::of(bytes, guide, written, true);
         }
-        let Input { postcard, shape, names, misread, .. } = input;
+        let Input { postcard, shape, names, misread, is_irregular, .. } = input;
         let has_trailing_bytes = !matches!(postcard.finalize(), Ok([]));
-        Self { value, has_trailing_bytes, shape, misread, has_all_names: names == written.len() }
+        Self {
+            value,
+            has_trailing_bytes,
+            shape,
+            misread,
+            has_all_names: names == written.len(),
+            is_irregular,
+        }
     }
 }
 
@@ -64,6 +74,7 @@ struct Input<'de, 'a> {
     /// Number of names so far.
     names: usize,
     misread: Option<(&'static str, Step)>,
+    is_irregular: bool,
     structs: Structs,
 }
 
@@ -125,21 +136,24 @@ struct Reader<'i, 'de, 'a> {
 }
 
 impl<'i, 'de, 'a> Reader<'i, 'de, 'a> {
-    /// Returns whether the guide may misdescribe what a visitor reads. It was found with one input, and a hand-written
-    /// visitor can choose a type by the values before it.
-    fn may_deviate<V>(&self) -> bool {
-        self.input.shape.guide.is_unverified && is_hand_written(type_name::<V>())
+    /// Begins the parts of a visitor. Returns whether the guide may misdescribe them: it was found with one input, and a
+    /// hand-written visitor can choose a type by the values before it.
+    fn begin<V>(&mut self) -> bool {
+        let is_hand_written = is_hand_written(type_name::<V>());
+        self.input.is_irregular |= is_hand_written;
+        is_hand_written && self.input.shape.guide.is_unverified
     }
 
-    fn elements<V>(self) -> Result<Elements<'i, 'de, 'a>> {
-        let may_deviate = self.may_deviate::<V>();
-        let at = self.input.shape.step(self.at, Step::List);
-        let left = self.input.take()?;
+    fn elements<V>(mut self) -> Result<Elements<'i, 'de, 'a>> {
+        let may_deviate = self.begin::<V>();
+        let len = self.input.take::<usize>();
+        let at = self.input.shape.step(self.at, Step::List(*len.as_ref().unwrap_or(&0)));
+        let left = len?;
         Ok(Elements { input: self.input, at, left, may_deviate, first_type: None })
     }
 
-    fn visit_fields<V: Visitor<'de>>(self, len: usize, names: Names, visitor: V) -> Result<V::Value> {
-        let may_deviate = self.may_deviate::<V>();
+    fn visit_fields<V: Visitor<'de>>(mut self, len: usize, names: Names, visitor: V) -> Result<V::Value> {
+        let may_deviate = self.begin::<V>();
         let lists_aliases = self.input.shape.guide.lists_aliases(self.at, names);
         let Self { input, at } = self;
         let is_map = !names.is_empty() && input.structs == Structs::AsMaps && is_derived(type_name::<V>());
@@ -447,8 +461,9 @@ impl<'de> Deserializer<'de> for Reader<'_, 'de, '_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let at = self.input.shape.step(self.at, Step::Option);
-        match self.input.take::<u8>()? {
+        let tag = self.input.take::<u8>();
+        let at = self.input.shape.step(self.at, Step::Option(tag == Ok(1)));
+        match tag? {
             0 => visitor.visit_none(),
             1 => visitor.visit_some(Self { at, ..self }),
             _ => Err(Error::DeserializeBadOption),

@@ -11,8 +11,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::{fmt, ptr, slice};
 
-use super::escape;
 use super::parse::{Kind, Parts, Plain, UNKNOWN};
+use super::{SchemaHash, escape};
 use crate::owners::mix;
 
 /// Number of bits of a [`ShapeHash`]: two of them and a tag fill an id.
@@ -20,7 +20,7 @@ pub(super) const HASH_BITS: u32 = 28;
 /// Maximum number of combinations of aliases that are tried. Each adds a chance of 2⁻²⁷ that another shape matches.
 const CHOICES_MAX: usize = 1_024;
 /// An odd number without a pattern: 2⁶⁴ divided by the golden ratio.
-const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(super) const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Clone, Copy)]
 pub(super) enum Step {
@@ -28,8 +28,10 @@ pub(super) enum Step {
     Plain(Plain, &'static str),
     /// This number of bytes.
     Bytes(usize),
-    Option,
-    List,
+    /// An option that has a value, or not.
+    Option(bool),
+    /// This number of elements follows.
+    List(usize),
     /// The field with this index follows, in a struct, a tuple or a variant.
     Field(usize, Name),
     /// The end of this number of fields. It is all that a unit has.
@@ -60,13 +62,39 @@ impl Name {
     }
 }
 
+impl Step {
+    /// Returns the hash of the kinds of earlier steps and this one. Values with the same hash have the same parts.
+    #[inline(always)]
+    pub(super) fn add_to(self, kinds: u64) -> u64 {
+        // A byte is only added, so that many take one multiplication.
+        let add_bytes = |kinds: u64, count: usize| kinds.wrapping_add(GOLDEN.wrapping_mul(count as u64));
+        match self {
+            Self::Plain(Plain::U8, _) => add_bytes(kinds, 1),
+            Self::Bytes(len) => add_bytes(roll(kinds, self.code()), len),
+            _ => roll(kinds, self.code()),
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn code(self) -> u64 {
+        match self {
+            Self::Plain(plain, _) => plain as u64,
+            Self::Bytes(len) | Self::List(len) => (len as u64) << 8 | 10,
+            Self::Option(is_some) => u64::from(is_some) << 8 | 11,
+            Self::Field(..) => 12,
+            Self::End(_) => 13,
+            Self::Variant(index, _) => (index as u64) << 8 | 14,
+        }
+    }
+}
+
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Plain(_, name) => f.write_str(name),
             Self::Bytes(_) => f.write_str("bytes"),
-            Self::Option => f.write_str("an option"),
-            Self::List => f.write_str("a list"),
+            Self::Option(_) => f.write_str("an option"),
+            Self::List(_) => f.write_str("a list"),
             Self::Field(index, Name::None) => write!(f, "a tuple with an element {index}"),
             Self::Field(index, name) => write!(f, "{} as field {index}", name.all().join(" or ")),
             Self::End(0) => f.write_str("no fields"),
@@ -83,6 +111,8 @@ impl fmt::Display for Step {
 pub(super) struct Guide<'a> {
     pub(super) parts: &'a Parts,
     pub(super) root: usize,
+    /// Hash of the whole schema.
+    pub(super) hash: SchemaHash,
     /// Set if a tuple in the schema may be a struct in the value.
     pub(super) hides_names: bool,
     /// Set if its author sends no shapes, so that nothing corrects a schema that misdescribes a value.
@@ -101,7 +131,7 @@ impl<'a> Guide<'a> {
                 Kind::Plain(Plain::U8) | Kind::Unknown => Some((UNKNOWN, "")),
                 _ => None,
             },
-            (Step::Option, Kind::Option(part)) | (Step::List, Kind::List(part)) => Some((*part, "")),
+            (Step::Option(_), Kind::Option(part)) | (Step::List(_), Kind::List(part)) => Some((*part, "")),
             (Step::Field(index, _), Kind::Fields(fields)) => fields.get(index).map(named),
             (Step::Field(..), Kind::Array { element, .. }) => Some((*element, "")),
             (Step::End(count), Kind::Fields(fields)) if count == fields.len() => Some((UNKNOWN, "")),
@@ -117,10 +147,13 @@ impl<'a> Guide<'a> {
 
     /// Returns whether the schema takes each of these names for a field or a variant, although some are aliases. Earlier
     /// releases write that for some types, and fill the end with unknown parts.
+    #[inline]
     pub(super) fn lists_aliases(&self, at: usize, names: &[&str]) -> bool {
+        if !self.is_unverified {
+            return false;
+        }
         let (Kind::Fields(parts) | Kind::Variants(parts)) = self.parts.kind(at) else { return false };
-        self.is_unverified
-            && parts.len() == names.len()
+        parts.len() == names.len()
             && parts.last().is_some_and(|(_, last)| *self.parts.kind(*last) == Kind::Unknown)
             && parts.iter().zip(names).all(|((listed, _), name)| **listed == *escape(name))
     }
@@ -186,18 +219,7 @@ impl<'a> Shape<'a> {
     // Inlined, so that only the branches for one kind of step remain.
     #[inline(always)]
     pub(super) fn step(&mut self, at: usize, step: Step) -> usize {
-        // A byte is only added, so that many take one multiplication.
-        let add_bytes = |kinds: u64, count: usize| kinds.wrapping_add(GOLDEN.wrapping_mul(count as u64));
-        self.kinds = match step {
-            Step::Plain(Plain::U8, _) => add_bytes(self.kinds, 1),
-            Step::Plain(plain, _) => roll(self.kinds, plain as u64),
-            Step::Bytes(len) => add_bytes(roll(self.kinds, 10), len),
-            Step::List => roll(self.kinds, 10),
-            Step::Option => roll(self.kinds, 11),
-            Step::Field(..) => roll(self.kinds, 12),
-            Step::End(_) => roll(self.kinds, 13),
-            Step::Variant(..) => roll(self.kinds, 14),
-        };
+        self.kinds = step.add_to(self.kinds);
         let (next, expected) = self.guide.follow(at, step).unwrap_or_else(|| {
             self.conflict.get_or_insert((at, step));
             (UNKNOWN, "_")

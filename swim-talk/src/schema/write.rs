@@ -1,6 +1,5 @@
-//! Observes the steps of a value's `Serialize`.
+//! A serializer that reports the steps of a value to an observer.
 
-use alloc::vec::Vec;
 use core::fmt::Display;
 use core::mem;
 
@@ -8,51 +7,15 @@ use postcard::{Error, Result};
 use serde::ser::{self, Serialize, Serializer};
 
 use super::parse::Plain;
-use super::shape::{Guide, Name, Shape, Step, hash_bytes, roll};
-use crate::owners::mix;
+use super::shape::{Name, Step};
 
-/// Returns whether a value takes only the steps and has only the names that the guide has. Produces no output, so the
-/// compiler removes much of the work.
-pub(super) fn follows<T: Serialize>(value: &T, guide: Guide<'_>) -> bool {
-    let mut follower = Follower { guide, has_left: false };
-    // The encoding reports an error of the value itself.
-    let _error = value.serialize(Writer { observer: &mut follower, at: guide.root });
-    !follower.has_left
+/// Runs the `Serialize` of a value, beginning at a position.
+#[inline]
+pub(super) fn observe<T: Serialize, O: Observer>(value: &T, observer: &mut O, at: O::At) -> Result<()> {
+    value.serialize(Writer { observer, at })
 }
 
-/// A value in postcard, with its steps. One pass finds both, because a value behind a lock can change between two.
-pub(super) struct Recording<'a> {
-    pub(super) bytes: Vec<u8>,
-    pub(super) shape: Shape<'a>,
-    /// Names of all fields and variants, in order.
-    pub(super) names: Vec<&'static str>,
-    /// The first field that `skip_serializing_if` has left out.
-    pub(super) skipped: Option<&'static str>,
-    /// Sum of the hashes of all plain values with their paths. A path has no index of a list, so the order of a hash map
-    /// does not matter.
-    content: u64,
-}
-
-impl<'a> Recording<'a> {
-    pub(super) fn of<T: Serialize>(value: &T, guide: Guide<'a>) -> Result<Self> {
-        let shape = Shape::new(guide);
-        let mut recording = Self { bytes: Vec::new(), shape, names: Vec::new(), skipped: None, content: 0 };
-        value.serialize(Writer { observer: &mut recording, at: Position { part: guide.root, path: 0 } })?;
-        Ok(recording)
-    }
-
-    /// Returns whether both have the same value, apart from the order in lists and maps.
-    pub(super) fn has_same_value(&self, other: &Self) -> bool {
-        let sorted_names = |recording: &Self| {
-            let mut names = recording.names.clone();
-            names.sort_unstable();
-            names
-        };
-        self.content == other.content && sorted_names(self) == sorted_names(other)
-    }
-}
-
-trait Observer {
+pub(super) trait Observer {
     /// A position in the value.
     type At: Copy;
 
@@ -65,64 +28,6 @@ trait Observer {
     }
 
     fn skip(&mut self, _field: &'static str) {}
-}
-
-struct Follower<'a> {
-    guide: Guide<'a>,
-    has_left: bool,
-}
-
-impl Observer for Follower<'_> {
-    type At = usize;
-
-    #[inline(always)]
-    fn step(&mut self, at: usize, step: Step) -> Result<usize> {
-        match (self.guide.follow(at, step), step) {
-            (Some((_, expected)), Step::Field(_, Name::One(name)) | Step::Variant(_, Name::One(name)))
-                if name != expected => {}
-            (Some((next, _)), _) => return Ok(next),
-            (None, _) => {}
-        }
-        self.has_left = true;
-        Err(Error::SerdeSerCustom)
-    }
-}
-
-#[derive(Clone, Copy)]
-struct Position {
-    /// Part of the guide.
-    part: usize,
-    /// Hash of the fields and variants that lead here.
-    path: u64,
-}
-
-impl Observer for Recording<'_> {
-    type At = Position;
-
-    #[inline(always)]
-    fn step(&mut self, at: Position, step: Step) -> Result<Position> {
-        let index = match step {
-            Step::Field(index, name) | Step::Variant(index, name) => {
-                if let Name::One(name) = name {
-                    self.names.push(name);
-                }
-                index as u64
-            }
-            _ => u64::MAX,
-        };
-        Ok(Position { part: self.shape.step(at.part, step), path: roll(!at.path, index) })
-    }
-
-    fn write<T: Serialize + ?Sized>(&mut self, at: Position, value: &T) -> Result<()> {
-        let start = self.bytes.len();
-        self.bytes = postcard::to_extend(value, mem::take(&mut self.bytes))?;
-        self.content = self.content.wrapping_add(mix(hash_bytes(at.path, &self.bytes[start..])));
-        Ok(())
-    }
-
-    fn skip(&mut self, field: &'static str) {
-        self.skipped.get_or_insert(field);
-    }
 }
 
 /// Serializer of one value.
@@ -241,12 +146,12 @@ impl<'o, O: Observer> Serializer for Writer<'o, O> {
 
     #[inline]
     fn serialize_none(self) -> Result<()> {
-        self.enter(Step::Option, &false).map(drop)
+        self.enter(Step::Option(false), &false).map(drop)
     }
 
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        value.serialize(self.enter(Step::Option, &true)?)
+        value.serialize(self.enter(Step::Option(true), &true)?)
     }
 
     #[inline]
@@ -266,7 +171,8 @@ impl<'o, O: Observer> Serializer for Writer<'o, O> {
 
     #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Children<'o, O>> {
-        self.enter(Step::List, &len.ok_or(Error::SerializeSeqLengthUnknown)?).map(Self::children)
+        let len = len.ok_or(Error::SerializeSeqLengthUnknown)?;
+        self.enter(Step::List(len), &len).map(Self::children)
     }
 
     #[inline]

@@ -177,6 +177,6 @@ fn shapes_keep_their_encoding() {
     let change = Change::Set { count: 5, on: Some(true) };
     assert_eq!(trailer(&change), [0_u8; 0]);
     let all = (Sku(1), change, vec![1_u8, 2], -1_i8, -1_i16, 1.0_f32, 1.0_f64, String::new(), ());
-    assert_eq!(trailer(&all), [2, 145, 69, 99, 66, 33, 35, 99]);
+    assert_eq!(trailer(&all), [1, 126, 49, 191, 78, 115, 183, 135]);
     assert_eq!(trailer(&Renamed { name: 'a' }), [13, 141, 199, 200, 128, 147, 231, 188, 180, 14, 31, 191]);
 }

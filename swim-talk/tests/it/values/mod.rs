@@ -19,8 +19,8 @@ use self::types::{Skip, Type};
 use crate::app::{cluster, id};
 
 const TOPIC: TopicId = TopicId::new("values", "postcard");
-/// Number of values for each pair of types.
-const VALUES: usize = 3;
+/// Number of values for each pair of types. The later ones often have a shape that was checked before.
+const VALUES: usize = 4;
 
 /// What a member uses for a topic: the same type for requests and responses.
 #[derive(Clone, Copy)]
