@@ -106,7 +106,8 @@
 //!   postcard.
 //! * `talk` (default): the module `talk` exchanges messages between members.
 //! * `json`: topics whose values are encoded as JSON, for programs in other languages.
-//! * `serde`: implements serde's traits for [`Config`], [`Name`] and [`MemberId`].
+//! * `serde`: implements serde's traits for [`Config`], [`Name`] and [`MemberId`]. `Config` gains fields with releases,
+//!   so it needs a format with names, such as JSON or TOML, and not postcard.
 //!
 //! # Scope
 //!

@@ -126,7 +126,8 @@
 //!
 //! * `std`: computes the checksum of plain frames with the processor's CRC instruction, which only std can detect. The
 //!   crate itself stays `no_std`. All adapters enable it.
-//! * `serde`: implements `Serialize` and `Deserialize` for [`Config`].
+//! * `serde`: implements `Serialize` and `Deserialize` for [`Config`]. It gains fields with releases, so it needs a format
+//!   with names, such as JSON or TOML, and not postcard.
 
 #![no_std]
 #![forbid(unsafe_code)]
