@@ -20,7 +20,7 @@ use crate::message::{Run, TraceContext};
 use crate::names;
 use crate::owners::mix;
 use crate::parts::PartNumber;
-use crate::schema::{SchemaHash, SenderSchema};
+use crate::schema::{SchemaHash, SenderSchema, ShapeId};
 use crate::topic::{TopicId, TopicKey};
 
 /// Version of this protocol: 2 has receipts, 3 chunks. A new header does not change it, because receivers skip unknown headers.
@@ -676,7 +676,10 @@ impl Received {
 
     /// Returns the schema of the value, if its sender has added one.
     pub(crate) fn schema(&self, topic: TopicKey) -> Option<SenderSchema> {
-        SenderSchema::find(topic, self.parents())
+        // A base can begin like the id of a shape.
+        let is_base =
+            |id: TopicKey| ShapeId::from_id(id).is_some() && base_id(topic, (id >> 32) as u32) == id;
+        SenderSchema::find(topic, self.parents().filter(|&id| !is_base(id)))
     }
 
     /// Returns how many earlier messages of the series were sent to this member, if the message says so; see

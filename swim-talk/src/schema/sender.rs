@@ -70,8 +70,7 @@ impl fmt::Debug for SenderSchema {
 pub(crate) struct ShapeId(u64);
 
 impl ShapeId {
-    /// No other id behind a schema begins with this or the next four bytes: they do not occur in UTF-8, and no
-    /// counter gets near them.
+    /// This and the next four bytes do not occur in UTF-8, so no piece of the name of a topic begins with them.
     const TAG: u8 = 0xf8;
     /// The schema describes the value exactly, so there are no hashes.
     const EXACT: u8 = 1;
