@@ -180,7 +180,7 @@ impl Context {
             return Compatibility::Incompatible(why);
         }
         if let Some(sender) = &mut message.schema
-            && sender.needs_check(own)
+            && sender.needs_check(own, message.request.is_some())
         {
             // A text is forgotten together with the results of its comparisons, so this finds it.
             let parts = if remote == own.hash() { None } else { self.schemas.parts(remote) };

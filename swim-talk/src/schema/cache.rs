@@ -36,7 +36,7 @@ fn entry(key: u64) -> &'static [AtomicU32; 4] {
 fn checksum(key: u64, [first, second]: [u32; 2]) -> [u32; 2] {
     // Not 0 for the key 0, which an empty entry would match.
     let sum = !key ^ mix(u64::from(first) << 32 | u64::from(second));
-    [(sum >> 32) as u32, (sum & u64::from(u32::MAX)) as u32]
+    [(sum >> 32) as u32, (sum & 0xffff_ffff) as u32]
 }
 
 #[cfg(test)]

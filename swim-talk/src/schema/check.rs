@@ -70,7 +70,8 @@ where
 {
     let Some(check) = &sender.check else { return decode(bytes) };
     let hash = sender.shape.and_then(ShapeId::hash);
-    if hash.is_none() && check.own.request.is_exact {
+    let says_nothing_new = sender.shape.is_none() && check.remote.is_none();
+    if (hash.is_none() && check.own.request.is_exact) || says_nothing_new {
         return decode(bytes);
     }
     Side::new(check.own, check.own.request, sender.guides(check)[0]).decode(bytes, hash, Task::DecodeMessage)
@@ -82,11 +83,14 @@ pub(crate) fn encode_response<T>(value: &T, schema: &Schema, caller: &SenderSche
 where
     T: Serialize + DeserializeOwned,
 {
+    let Some(check) = &caller.check else { return encode_message(value, schema).map(|(bytes, _)| bytes) };
     let needs_trailer = caller.shape.is_some_and(|shape| !shape.has_exact_response());
-    let check = match &caller.check {
-        Some(check) if needs_trailer || !check.own.response.is_exact => check,
-        _ => return encode_message(value, schema).map(|(bytes, _)| bytes),
-    };
+    if !needs_trailer && check.own.response.is_exact {
+        let bytes = postcard::to_allocvec(value).map_err(|error| error.to_string())?;
+        if Side::new(schema, schema.request, schema.guide(schema.parts.request)).follows(value) {
+            return Ok(bytes);
+        }
+    }
     let side = Side::new(check.own, check.own.response, caller.guides(check)[1]);
     let (mut bytes, hash) =
         side.encode(value, if needs_trailer { Task::Encode } else { Task::EncodeForGuide })?;

@@ -44,7 +44,11 @@ impl SenderSchema {
     }
 
     /// Returns whether the value or its response must be checked, although the schemas are compatible.
-    pub(crate) fn needs_check(&self, own: &Schema) -> bool {
+    pub(crate) fn needs_check(&self, own: &Schema, is_request: bool) -> bool {
+        // The handler may respond with a value that leaves its own schema, such as a variant that it cannot read.
+        if is_request && own.response.is_exact {
+            return true;
+        }
         let is_exact = own.request.is_exact && own.response.is_exact;
         match self.shape {
             Some(shape) => !(is_exact && shape.is_exact() && shape.has_exact_response()),
@@ -116,7 +120,7 @@ impl ShapeId {
 
     /// Returns `None` if the schema describes the value exactly.
     pub(super) fn hash(self) -> Option<ShapeHash> {
-        let low_bits = |id: u64| (id & u64::from(HASH_MASK)) as u32;
+        let low_bits = |id: u64| (id & 0xffff_ffff) as u32 & HASH_MASK;
         let hash = ShapeHash { current: low_bits(self.0 >> HASH_BITS), former: low_bits(self.0) };
         (!self.is_exact()).then_some(hash)
     }

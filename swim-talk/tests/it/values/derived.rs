@@ -126,6 +126,15 @@ fn a_value_that_only_other_types_read_is_sent() {
     }
     assert_eq!(arrives::<_, Known>(&Event::Stop), Some(Known::Stop));
     assert_eq!(arrives::<_, Different>(&Event::Stop), None);
+
+    let respond = |response: Option<Schema>| {
+        let topic = |response| TOPIC.with_schema(leak(leak(Schema::of::<()>()).with_answer(response)));
+        let (own, mut called) = (leak(Schema::of::<Event>()), topic(leak(response)));
+        let body = Postcard::encode_message(&(), &mut called).expect("it is sent");
+        let message = request(called, body, topic(own));
+        Postcard::encode_response(&Event::Stop, own, message.sender_schema().expect("a schema"))
+    };
+    assert!(respond(Schema::of::<Known>()).is_ok() && respond(Schema::of::<Different>()).is_err());
 }
 
 fn leak(schema: Option<Schema>) -> &'static Schema {
