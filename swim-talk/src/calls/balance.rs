@@ -234,7 +234,10 @@ impl Balance {
                 busy.candidate.binds_late && !handler.has_responded() && !handler.slots.is_total_known();
             busy.total < if leaves_zone || is_new { free.total } else { free.round_trip }
         };
-        if !has_waited && estimates.iter().any(|it| is_worth_waiting(it) && !has_room(&it.candidate)) {
+        // A member that was never measured counts as far away, but is probably not.
+        let is_measured = free.candidate.round_trip.is_some() || handler(&free.candidate).is_some();
+        let may_wait = !has_waited && (is_measured || free.candidate.in_other_zone);
+        if may_wait && estimates.iter().any(|it| is_worth_waiting(it) && !has_room(&it.candidate)) {
             return Choice::AllBusy;
         }
         let binding = if free.candidate.binds_late { Binding::Late } else { Binding::Early };

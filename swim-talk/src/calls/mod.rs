@@ -243,7 +243,7 @@ impl Calls {
         let rejected = call.rejection.as_ref().map(|rejection| (rejection.member, rejection.epoch));
         match owner {
             Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => {
-                self.request(cx, id, owner, Binding::Early)
+                self.request(cx, id, owner, Binding::Early);
             }
             _ if self.wait(cx, id) => {}
             _ => self.time_out(cx, id, CallErrorKind::NoHandler),

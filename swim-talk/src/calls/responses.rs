@@ -273,7 +273,7 @@ impl Calls {
             Callee::Any if may_repeat => _ = self.request_any(cx, id),
             Callee::Owner(key) if may_repeat => self.request_owner(cx, id, key),
             Callee::One(_) | Callee::Many if may_repeat && is_known => {
-                self.request(cx, id, member, Binding::Early)
+                self.request(cx, id, member, Binding::Early);
             }
             _ => self.fail(cx, id, Some(member), CallErrorKind::Lost.into()),
         }
