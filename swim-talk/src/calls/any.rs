@@ -80,7 +80,7 @@ impl Calls {
         let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
         // A member with a backlog is chosen only if there is no other.
         let is_open = |candidate: &Candidate| !self.backlog.contains((candidate.id, topic));
-        if candidates.iter().any(is_open) {
+        if candidates.len() > 1 && candidates.iter().any(is_open) {
             candidates.retain(is_open);
         }
         // Its request must not depend on the call, which the program may drop at once.

@@ -204,6 +204,13 @@ impl Balance {
         random: u64,
     ) -> Choice {
         let handler = |candidate: &Candidate| self.handlers.get(&(topic, candidate.id));
+        // The usual case of one server needs no estimate.
+        if let [only] = &candidates[..]
+            && only.binds_late
+        {
+            let has_room = handler(only).is_none_or(|handler| handler.slots.has_room(now));
+            return if has_room { Choice::Member(only.id, Binding::Late) } else { Choice::AllBusy };
+        }
         // Members that only subscribe always have room, and would reject each call that waits.
         let serves =
             |it: &Candidate| it.serves && handler(it).is_none_or(|handler| !handler.has_no_handler(now));

@@ -466,9 +466,9 @@ impl Calls {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let deadlines =
-            [self.table.next_deadline(), self.table.unbound.next_deadline(), self.backlog.next_deadline()];
-        deadlines.into_iter().flatten().min()
+        let deadline = self.table.next_deadline();
+        let retry = self.table.unbound.next_deadline();
+        earlier(deadline, earlier(retry, self.backlog.next_deadline()))
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
@@ -532,6 +532,13 @@ pub(crate) fn is_served_locally(cx: &mut Context, to: Dest<'_>, topic: &TopicId)
         Dest::Any => cx.receivers_where(topic, &|_| true).contains(&cx.id),
         Dest::AnyWhere(matches) => cx.receivers_where(topic, matches).contains(&cx.id),
         _ => false,
+    }
+}
+
+fn earlier(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
+    match (a, b) {
+        (Some(a), Some(b)) => Some(a.min(b)),
+        _ => a.or(b),
     }
 }
 

@@ -156,12 +156,21 @@ impl Queue {
         self.shared.messages.is_empty() && self.flows.is_empty()
     }
 
+    #[inline]
     pub(super) fn bytes(&self) -> usize {
+        // Here and below, the usual case without a backlog comes first: it runs for each message.
+        if self.flows.is_empty() {
+            return self.shared.bytes;
+        }
         self.shared.bytes + self.flows.iter().map(|(_, flow)| flow.bytes).sum::<usize>()
     }
 
     /// Returns the bytes that count against a message on this topic: all but the largest flow of another topic.
+    #[inline]
     pub(super) fn bytes_for(&self, topic: TopicKey) -> usize {
+        if self.flows.is_empty() {
+            return self.shared.bytes;
+        }
         let others = self.flows.iter().filter(|(other, _)| *other != topic);
         self.bytes() - others.map(|(_, flow)| flow.bytes).max().unwrap_or(0)
     }
@@ -190,6 +199,9 @@ impl Queue {
 
     /// Returns whether [`fill`](Self::fill) would write anything to an empty frame.
     pub(super) fn can_write(&self, framing: Framing) -> bool {
+        if self.flows.is_empty() && self.shared.partial.is_none() {
+            return !self.shared.messages.is_empty() || !self.abandoned.is_empty();
+        }
         let can_write = |flow: &Flow| match (flow.partial, flow.messages.front()) {
             (Some(partial), _) => partial.sent < partial.allowed,
             (None, Some(first)) => first.count_and_len().1 <= TURN || self.starts_left(framing) > 0,
@@ -200,7 +212,8 @@ impl Queue {
 
     fn starts_left(&self, framing: Framing) -> usize {
         let max = if framing == Framing::Chunks { INTERLEAVED_MAX } else { 1 };
-        max.saturating_sub(self.all().filter(|flow| flow.partial.is_some()).count())
+        let others = self.flows.iter().filter(|(_, flow)| flow.partial.is_some()).count();
+        max.saturating_sub(others + usize::from(self.shared.partial.is_some()))
     }
 
     fn all(&self) -> impl Iterator<Item = &Flow> {
