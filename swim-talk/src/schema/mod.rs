@@ -67,7 +67,7 @@ pub struct Schema {
     parts: Parts,
     hash: SchemaHash,
     is_complete: bool,
-    /// Set if a tuple in the text may be a struct in a value.
+    /// Set if a tuple in the text may be a struct in a value, or an enum may have more variants.
     hides_names: bool,
     /// Coverage of the message or the request, and of the response.
     request: Coverage,
@@ -207,10 +207,11 @@ struct Writer {
 
 impl Writer {
     fn graph(&mut self, graph: &Graph) -> Result<Coverage, fmt::Error> {
-        let Findings { is_irregular, has_irregular_lists, has_aliases, has_panicked } = graph.findings;
+        let Findings { is_irregular, has_irregular_lists, hides_variants, has_aliases, has_panicked } =
+            graph.findings;
         self.is_written = alloc::vec![false; graph.nodes.len()];
         self.is_approximate = false;
-        self.hides_names |= has_irregular_lists;
+        self.hides_names |= has_irregular_lists || hides_variants;
         self.part(graph, graph.root, self.detail.levels)?;
         Ok(Coverage { is_exact: !(self.is_approximate || is_irregular), has_aliases, has_panicked })
     }

@@ -123,6 +123,18 @@ fn names_of<'de, K: Deserialize<'de>>(identifier: Discriminant<K>, names: Names,
     &names[first..=first + aliases]
 }
 
+/// Returns the name of a derived variant if it has `#[serde(other)]`, and no alias.
+fn name_of_other<'de, K: Deserialize<'de>>(identifier: &K, names: Names) -> Option<&'static str> {
+    let other = K::deserialize(U32Deserializer::<Error>::new(u32::MAX)).ok()?;
+    if mem::discriminant(&other) != mem::discriminant(identifier) {
+        return None;
+    }
+    match names_of(mem::discriminant(identifier), names, 0) {
+        [name] => Some(name),
+        _ => None,
+    }
+}
+
 /// Returns the name with this index, for a type without aliases.
 fn name_at(names: Names, index: usize) -> Names {
     names.get(index).map_or(&[], core::slice::from_ref)
@@ -331,11 +343,13 @@ struct Variants<'i, 'de, 'a> {
 }
 
 impl<'i, 'de, 'a> Variants<'i, 'de, 'a> {
-    /// Reads the index of a variant. `names_of` returns the names of its identifier.
+    /// Reads the index of a variant. `names_of` returns the names of its identifier, and `name_of_other` its name if it
+    /// stands for all unknown variants.
     fn select<S: DeserializeSeed<'de>>(
         self,
         seed: S,
         names_of: impl FnOnce(&S::Value, usize) -> Names,
+        name_of_other: impl FnOnce(&S::Value) -> Option<&'static str>,
     ) -> Result<(S::Value, Reader<'i, 'de, 'a>)> {
         let Reader { input, at } = self.reader;
         let number: u32 = input.take()?;
@@ -351,8 +365,12 @@ impl<'i, 'de, 'a> Variants<'i, 'de, 'a> {
         {
             input.written = &[];
         }
-        let at = input.step_by_name(at, names, |name| Step::Variant(index, name));
-        Ok((identifier?, Reader { input, at }))
+        let content = input.step_by_name(at, names, |name| Step::Variant(index, name));
+        let identifier = identifier?;
+        if let Some(name) = name_of_other(&identifier) {
+            input.shape.record_other(at, index, self.names, name);
+        }
+        Ok((identifier, Reader { input, at: content }))
     }
 }
 
@@ -361,19 +379,20 @@ impl<'i, 'de, 'a> EnumAccess<'de> for Variants<'i, 'de, 'a> {
     type Variant = Reader<'i, 'de, 'a>;
 
     fn variant<K: Deserialize<'de>>(self) -> Result<(K, Self::Variant)> {
+        if !is_derived_identifier(type_name::<K>()) {
+            return self.variant_seed(PhantomData);
+        }
         let names = self.names;
-        self.select(PhantomData, |identifier, index| {
-            if is_derived_identifier(type_name::<K>()) {
-                names_of(mem::discriminant(identifier), names, index)
-            } else {
-                name_at(names, index)
-            }
-        })
+        self.select(
+            PhantomData,
+            |identifier, index| names_of(mem::discriminant(identifier), names, index),
+            |identifier| name_of_other(identifier, names),
+        )
     }
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self::Variant)> {
         let names = self.names;
-        self.select(seed, |_, index| name_at(names, index))
+        self.select(seed, |_, index| name_at(names, index), |_| None)
     }
 }
 

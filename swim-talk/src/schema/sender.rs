@@ -80,7 +80,7 @@ impl ShapeId {
     const EXACT: u8 = 1;
     /// The schema describes each response exactly, so none has a trailer.
     const EXACT_RESPONSE: u8 = 2;
-    /// A tuple in the schema may be a struct. It excludes the other flags.
+    /// A tuple in the schema may be a struct, or an enum may have more variants. It excludes the other flags.
     const HIDES_NAMES: u8 = 4;
 
     /// Creates the id for a value of a schema. `hash` is `None` if that describes the value exactly.

@@ -5,6 +5,9 @@
 //!
 //! Both members follow a [`Guide`]: the schema of the member that has sent the message or the request. The hash of a
 //! shape has the kinds of all steps, and the names that the guide does not have.
+//!
+//! A reader with `#[serde(other)]` accepts a variant whose name it lacks. The second hash then serves as the parity of an
+//! erasure code: it yields the hash of that one name, with which the first hash checks all the rest.
 
 use alloc::format;
 use alloc::string::String;
@@ -19,6 +22,10 @@ use crate::owners::mix;
 pub(super) const HASH_BITS: u32 = 28;
 /// Maximum number of combinations of aliases that are tried. Each adds a chance of 2⁻²⁷ that another shape matches.
 const CHOICES_MAX: usize = 1_024;
+/// The largest prime of [`HASH_BITS`] bits. A sum modulo a prime can be divided by the number of occurrences of a name.
+const PRIME: u64 = (1 << HASH_BITS) - 57;
+/// Maximum number of variants that are tried as the unknown one. Each adds a chance of 2⁻²⁸ that another shape matches.
+const OTHERS_MAX: usize = 16;
 /// An odd number without a pattern: 2⁶⁴ divided by the golden ratio.
 pub(super) const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -113,7 +120,7 @@ pub(super) struct Guide<'a> {
     pub(super) root: usize,
     /// Hash of the whole schema.
     pub(super) hash: SchemaHash,
-    /// Set if a tuple in the schema may be a struct in the value.
+    /// Set if a tuple in the schema may be a struct in the value, or an enum may have more variants.
     pub(super) hides_names: bool,
     /// Set if its author sends no shapes, so that nothing corrects a schema that misdescribes a value.
     pub(super) is_unverified: bool,
@@ -145,6 +152,19 @@ impl<'a> Guide<'a> {
         }
     }
 
+    /// Returns whether this is a variant in a response that the caller has no name for. It rejects the variant, or reads it
+    /// as that with `#[serde(other)]`.
+    fn is_unknown_to_caller(&self, at: usize, step: Step) -> bool {
+        let (Step::Variant(index, name), Kind::Variants(variants)) = (step, self.parts.kind(at)) else {
+            return false;
+        };
+        let is_listed = |name: &&str| variants.iter().any(|(listed, _)| **listed == *escape(name));
+        self.root == self.parts.response
+            && !self.hides_names
+            && index >= variants.len()
+            && !name.all().iter().any(is_listed)
+    }
+
     /// Returns whether the schema takes each of these names for a field or a variant, although some are aliases. Earlier
     /// releases write that for some types, and fill the end with unknown parts.
     #[inline]
@@ -159,12 +179,13 @@ impl<'a> Guide<'a> {
     }
 }
 
-/// The hashes of a shape. They are equal unless it has aliases.
+/// The hashes of a shape. They are equal unless they cover aliases or unit variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ShapeHash {
     /// With the names that were written.
     pub(super) current: u32,
-    /// With an alias in place of each name that has one, for a reader that predates the renames.
+    /// With an alias in place of each name that has one, for a reader that predates the renames. Without aliases,
+    /// the parity of the unit variants.
     pub(super) former: u32,
 }
 
@@ -178,6 +199,12 @@ pub(super) struct Shape<'a> {
     names: u64,
     /// The terms of that sum that have several names.
     aliased: Vec<Aliased>,
+    /// The terms of that sum for which the sender may have any name.
+    others: Vec<Other>,
+    /// Sum of the hashes of the names of unit variants in `names`, modulo [`PRIME`].
+    parity: u64,
+    /// Hash of the name that the last step has added, if that was a variant.
+    last_variant: Option<u64>,
     /// The first step that contradicts the guide, and the part there.
     conflict: Option<(usize, Step)>,
 }
@@ -187,6 +214,18 @@ struct Aliased {
     /// Index of the name that `Serialize` uses.
     written: usize,
     /// Sum of the factors of all its occurrences.
+    factor: u64,
+}
+
+/// The occurrences of one index that an enum reads as its variant with `#[serde(other)]`.
+struct Other {
+    /// All names of the enum.
+    names: &'static [&'static str],
+    /// Name of that variant.
+    name: &'static str,
+    index: usize,
+    count: u64,
+    /// Sum of the factors of all occurrences.
     factor: u64,
 }
 
@@ -206,13 +245,22 @@ impl Aliased {
     }
 
     fn term(&self, index: usize) -> u64 {
-        self.factor.wrapping_mul(hash_bytes(0, self.names[index].as_bytes()))
+        self.factor.wrapping_mul(hash_name(self.names[index]))
     }
 }
 
 impl<'a> Shape<'a> {
     pub(super) fn new(guide: Guide<'a>) -> Self {
-        Self { guide, kinds: GOLDEN, names: 0, aliased: Vec::new(), conflict: None }
+        Self {
+            guide,
+            kinds: GOLDEN,
+            names: 0,
+            aliased: Vec::new(),
+            others: Vec::new(),
+            parity: 0,
+            last_variant: None,
+            conflict: None,
+        }
     }
 
     /// Adds a step at a part of the guide, and returns the part to which it leads.
@@ -220,6 +268,10 @@ impl<'a> Shape<'a> {
     #[inline(always)]
     pub(super) fn step(&mut self, at: usize, step: Step) -> usize {
         self.kinds = step.add_to(self.kinds);
+        // Only a unit variant can have `#[serde(other)]`, and a parity lengthens a response.
+        if let (Some(name), Step::End(0)) = (self.last_variant.take(), step) {
+            self.parity = (self.parity + name) % PRIME;
+        }
         let (next, expected) = self.guide.follow(at, step).unwrap_or_else(|| {
             self.conflict.get_or_insert((at, step));
             (UNKNOWN, "_")
@@ -230,6 +282,7 @@ impl<'a> Shape<'a> {
                 // A tuple is compatible with a struct.
                 _ if expected.is_empty() && !self.guide.hides_names => {}
                 _ if expected != "_" && name.all().contains(&expected) => {}
+                _ if self.guide.is_unknown_to_caller(at, step) => {}
                 _ => self.add_name(at, step, name, expected),
             }
         }
@@ -246,7 +299,11 @@ impl<'a> Shape<'a> {
         match name {
             Name::None => {}
             Name::One(name) => {
-                self.names = self.names.wrapping_add(factor.wrapping_mul(hash_bytes(0, name.as_bytes())));
+                let name = hash_name(name);
+                self.names = self.names.wrapping_add(factor.wrapping_mul(name));
+                if let Step::Variant(..) = step {
+                    self.last_variant = Some(name);
+                }
             }
             Name::Aliased { names, written } => {
                 match self.aliased.iter_mut().find(|known| ptr::eq(known.names, names)) {
@@ -254,6 +311,43 @@ impl<'a> Shape<'a> {
                     None => self.aliased.push(Aliased { names, written, factor }),
                 }
             }
+        }
+    }
+
+    /// Records that the last step was to an index that an enum with these names reads as `name`, its variant with
+    /// `#[serde(other)]`.
+    pub(super) fn record_other(
+        &mut self,
+        at: usize,
+        index: usize,
+        names: &'static [&'static str],
+        name: &'static str,
+    ) {
+        let step = Step::Variant(index, Name::One(name));
+        let expected = self.guide.follow(at, step).map_or("_", |(_, expected)| expected);
+        // A step beyond the last variant has had no name.
+        let is_hashed = self.last_variant.is_some();
+        if expected != "_" {
+            // The schema of an earlier release may list aliases, which shifts its names.
+            let has_moved = !self.guide.is_unverified && expected != name && names.contains(&expected);
+            if has_moved && !is_hashed {
+                self.add_name(at, step, Name::One(name), expected);
+            }
+            return;
+        }
+        if self.guide.is_unknown_to_caller(at, Step::Variant(index, Name::None)) {
+            return;
+        }
+        if !is_hashed {
+            self.add_name(at, step, Name::One(name), "_");
+        }
+        let factor = self.kinds | 1;
+        if let Some(known) = self.others.iter_mut().find(|known| known.index == index && known.names == names)
+        {
+            known.count += 1;
+            known.factor = known.factor.wrapping_add(factor);
+        } else if self.others.len() < OTHERS_MAX {
+            self.others.push(Other { names, name, index, count: 1, factor });
         }
     }
 
@@ -268,7 +362,9 @@ impl<'a> Shape<'a> {
             let terms = self.aliased.iter().map(|aliased| aliased.term(aliased.index(choice)));
             self.finish(terms.fold(self.names, u64::wrapping_add))
         };
-        ShapeHash { current: hash(Choice::Current), former: hash(Choice::Former) }
+        let has_parity = self.aliased.is_empty() && self.parity != 0;
+        let former = if has_parity { (self.parity & 0xffff_ffff) as u32 } else { hash(Choice::Former) };
+        ShapeHash { current: hash(Choice::Current), former }
     }
 
     fn finish(&self, names: u64) -> u32 {
@@ -289,12 +385,27 @@ impl<'a> Shape<'a> {
         }
     }
 
-    /// Returns whether a combination of its names and aliases has one of the hashes.
+    /// Returns whether a combination of its names and aliases has one of the hashes, or only an unknown variant differs.
     pub(super) fn matches(&self, hash: ShapeHash) -> bool {
         let search = |choice, changes| self.search(hash, &self.aliased, self.names, choice, changes);
         // The likely ones first: the same type, the type before all renames, and those with one more rename.
         [0, 1].into_iter().any(|changes| search(Choice::Current, changes) || search(Choice::Former, changes))
             || (self.choices() <= CHOICES_MAX && search(Choice::Current, usize::MAX))
+            || (self.aliased.is_empty() && self.others.iter().any(|other| self.matches_except(hash, other)))
+    }
+
+    /// Returns whether the sender has the same shape, but a name for `other` that the enum does not know.
+    fn matches_except(&self, hash: ShapeHash, other: &Other) -> bool {
+        // Each occurrence adds the difference of the two names to that of the parities.
+        let difference = (u64::from(hash.former) + PRIME - self.parity) % PRIME;
+        let mut sums = (0..other.count).map(|wraps| difference + wraps * PRIME);
+        let Some(sum) = sums.find(|sum| sum.is_multiple_of(other.count)) else { return false };
+        let own = hash_name(other.name);
+        let sent = (own + sum / other.count) % PRIME;
+        let names = self.names.wrapping_add(other.factor.wrapping_mul(sent.wrapping_sub(own)));
+        // A variant that has moved must not arrive as an unknown one.
+        let is_known = other.names.iter().any(|name| hash_name(name) == sent);
+        self.finish(names) == hash.current && !is_known
     }
 
     /// Tries the combinations for `aliased` that differ from `choice` in at most `changes` names.
@@ -312,6 +423,11 @@ impl<'a> Shape<'a> {
         }
         false
     }
+}
+
+/// Returns a hash that is less than [`PRIME`], so that a parity holds all of it.
+fn hash_name(name: &str) -> u64 {
+    hash_bytes(0, name.as_bytes()) % PRIME
 }
 
 /// Adds a word to a hash that depends on the order.

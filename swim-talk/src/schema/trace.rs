@@ -47,6 +47,8 @@ pub(super) struct Findings {
     pub(super) is_irregular: bool,
     /// Set if a list or a map has a hand-written visitor, whose later elements can have other types.
     pub(super) has_irregular_lists: bool,
+    /// Set if a hand-written enum rejects an index before its last name, so that its later variants were not found.
+    pub(super) hides_variants: bool,
     pub(super) has_aliases: bool,
     pub(super) has_panicked: bool,
 }
@@ -155,6 +157,7 @@ impl Trace {
             }
             let has_aliases = previous.is_some() && parts.len() < names.len();
             let is_enum = self.graph.nodes[node].kind == Kind::Enum;
+            self.graph.findings.hides_variants |= is_enum && !has_aliases && parts.len() < names.len();
             let has_no_end = (has_aliases || is_enum)
                 && self.follow(&[&route[..], &[names.len()]].concat()).outcome != Outcome::Absent;
             self.graph.findings.is_irregular |= has_no_end;

@@ -1,14 +1,16 @@
 //! Types that serde derives: attributes that change a value, and the shapes on the wire.
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
+use std::fmt::{self, Debug};
+
+use serde::de::{DeserializeOwned, EnumAccess, VariantAccess as _, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, Format, Postcard, Schema, SubscribeOptions, TopicId};
 
 use super::TOPIC;
 use crate::app::{cluster, id};
 
 /// A type of the program, behind which a schema has no further element of a tuple.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Sku(u8);
 
 /// Returns why a value is not sent, or an empty text.
@@ -162,6 +164,180 @@ fn arrives<T: Serialize + DeserializeOwned, U: Serialize + DeserializeOwned>(val
     Postcard::decode_message(message.body().clone(), message.sender_schema().expect("a schema")).ok()
 }
 
+/// Returns the response that a caller receives.
+fn returns<T: Serialize + DeserializeOwned, U: Serialize + DeserializeOwned>(response: &T) -> Option<U> {
+    let call = |response| leak(leak(Schema::of::<()>()).with_answer(response));
+    let own = leak(Schema::of::<T>());
+    let called = call(leak(Schema::of::<U>()));
+    let mut topic = TOPIC.with_schema(called);
+    let body = Postcard::encode_message(&(), &mut topic).expect("it is sent");
+    let message = request(topic, body, TOPIC.with_schema(call(own)));
+    let body = Postcard::encode_response(response, own, message.sender_schema().expect("a schema")).ok()?;
+    Postcard::decode_response(body, called).ok()
+}
+
+/// Returns whether a value arrives as a message, and as a response. Version 0.5 has delivered both as `read`: it
+/// compares the schemas alike, and decodes without a check.
+#[track_caller]
+fn still_arrives<T, U>(sent: &T, read: &U) -> [bool; 2]
+where
+    T: Serialize + DeserializeOwned,
+    U: Serialize + DeserializeOwned + Debug + PartialEq,
+{
+    let unchecked: U = Postcard::decode(Postcard::encode(sent).expect("bytes")).expect("a value");
+    assert_eq!(&unchecked, read);
+    let results = [arrives::<T, U>(sent), returns::<T, U>(sent)];
+    assert!(results.iter().flatten().all(|value| value == read), "{results:?}");
+    results.map(|value| value.is_some())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+enum Open {
+    Run,
+    Stop,
+    #[serde(other)]
+    Unknown,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Appended {
+    Run,
+    Stop,
+    Unknown,
+    Pause,
+    Wipe,
+    Limit(u8),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+enum Inserted {
+    Run,
+    Stop,
+    Pause,
+    #[serde(other)]
+    Unknown,
+}
+
+#[test]
+fn unknown_variants_in_a_schema_arrive_as_the_other_variant() {
+    assert_eq!(still_arrives(&Appended::Pause, &Open::Unknown), [true; 2]);
+    let sent = vec![Appended::Stop, Appended::Pause, Appended::Unknown, Appended::Wipe];
+    let read = vec![Open::Stop, Open::Unknown, Open::Unknown, Open::Unknown];
+    assert_eq!(still_arrives(&sent, &read), [true; 2]);
+}
+
+#[test]
+fn an_unknown_variant_that_a_schema_hides_arrives_as_the_other_variant() {
+    let read = (Sku(1), Open::Unknown);
+    assert_eq!(still_arrives(&(Sku(1), Appended::Pause), &read), [true; 2]);
+    assert_eq!(still_arrives(&(Sku(1), Inserted::Pause), &read), [true; 2]);
+    assert_eq!(still_arrives(&(Sku(1), Inserted::Unknown), &read), [true; 2]);
+    for count in 1..8 {
+        let sent = [vec![Inserted::Stop, Inserted::Unknown], vec![Inserted::Pause; count]].concat();
+        let read = [vec![Open::Stop], vec![Open::Unknown; count + 1]].concat();
+        assert_eq!(still_arrives(&(Sku(1), sent), &(Sku(1), read)), [true; 2], "{count}");
+    }
+}
+
+#[test]
+fn the_other_variant_hides_no_further_change() {
+    #[derive(Serialize, Deserialize)]
+    enum Moved {
+        Run,
+        Pause,
+        Stop,
+    }
+    #[derive(Serialize, Deserialize)]
+    enum MovedFar {
+        Run,
+        Pause,
+        Wipe,
+        Stop,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Job<C> {
+        sku: Sku,
+        command: C,
+    }
+    // The reader knows this variant.
+    let read = Job { sku: Sku(1), command: Open::Unknown };
+    assert_eq!(still_arrives(&(Sku(1), MovedFar::Stop), &read), [false; 2]);
+    let sent = Job { sku: Sku(1), command: MovedFar::Stop };
+    assert_eq!(still_arrives(&sent, &(Sku(1), Open::Unknown)), [false; 2]);
+    assert_eq!(still_arrives(&(Sku(1), Moved::Stop), &(Sku(1), Open::Unknown)), [false; 2]);
+    assert_eq!(still_arrives(&(Sku(1), Open::Unknown), &(Sku(1), Inserted::Pause)), [false; 2]);
+    let read = (Sku(1), Open::Unknown, Open::Stop);
+    assert_eq!(still_arrives(&(Sku(1), Appended::Pause, Moved::Pause), &read), [false; 2]);
+    let read = (Sku(1), Open::Unknown, -3_i32);
+    assert_eq!(still_arrives(&(Sku(1), Appended::Pause, 5_u32), &read), [false; 2]);
+    // The content of the variant would be read as the next element.
+    let read = (Sku(1), Open::Unknown, 7_u8);
+    assert_eq!(still_arrives(&(Sku(1), Appended::Limit(7), ()), &read), [false; 2]);
+}
+
+#[test]
+fn a_variant_behind_a_gap_in_a_hand_written_enum_is_compared() {
+    /// Has no variant 1, so its schema ends there.
+    #[derive(Debug, PartialEq)]
+    struct Sparse;
+
+    impl Serialize for Sparse {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            to.serialize_unit_variant("Sparse", 2, "Wipe")
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Sparse {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            from.deserialize_enum("Sparse", &["Run", "Stop", "Wipe"], Self)
+        }
+    }
+
+    impl<'de> Visitor<'de> for Sparse {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("variant 0 or 2")
+        }
+
+        fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Self, A::Error> {
+            let (Index, variant) = data.variant()?;
+            variant.unit_variant().map(|()| self)
+        }
+    }
+
+    struct Index;
+
+    impl<'de> Deserialize<'de> for Index {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            match u32::deserialize(from)? {
+                0 | 2 => Ok(Self),
+                _ => Err(serde::de::Error::custom("unknown variant")),
+            }
+        }
+    }
+    assert_eq!(still_arrives(&Sparse, &Sparse), [true; 2]);
+    assert_eq!(still_arrives(&Inserted::Pause, &Sparse), [false; 2]);
+}
+
+#[test]
+fn a_value_is_refused_if_its_hashes_do_not_show_which_names_the_reader_lacks() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Size {
+        width: u8,
+        height: u8,
+    }
+    let size = (Sku(1), Size { width: 2, height: 3 });
+    let pair = (Sku(1), (2_u8, 3_u8));
+    assert_eq!(still_arrives(&size, &pair), [false; 2]);
+    assert_eq!(still_arrives(&pair, &size), [false; 2]);
+    assert_eq!(still_arrives(&size.1, &pair.1), [true; 2]);
+    assert_eq!(still_arrives(&pair.1, &size.1), [true; 2]);
+
+    let read = (Sku(1), Open::Unknown, Open::Unknown);
+    assert_eq!(still_arrives(&(Sku(1), Appended::Pause, Appended::Wipe), &read), [false; 2]);
+}
+
 /// Members of all later releases compute these hashes.
 #[test]
 fn shapes_keep_their_encoding() {
@@ -186,6 +362,7 @@ fn shapes_keep_their_encoding() {
     let change = Change::Set { count: 5, on: Some(true) };
     assert_eq!(trailer(&change), [0_u8; 0]);
     let all = (Sku(1), change, vec![1_u8, 2], -1_i8, -1_i16, 1.0_f32, 1.0_f64, String::new(), ());
-    assert_eq!(trailer(&all), [1, 126, 49, 191, 78, 115, 183, 135]);
-    assert_eq!(trailer(&Renamed { name: 'a' }), [13, 141, 199, 200, 128, 147, 231, 188, 180, 14, 31, 191]);
+    assert_eq!(trailer(&all), [11, 103, 191, 90, 199, 189, 163, 183]);
+    assert_eq!(trailer(&Renamed { name: 'a' }), [8, 93, 185, 120, 137, 117, 94, 26, 147, 191, 221, 19]);
+    assert_eq!(trailer(&(Sku(1), Open::Stop)), [2, 251, 4, 79, 132, 97, 106, 69, 149, 35, 62, 198]);
 }

@@ -102,8 +102,7 @@ impl Value {
             Kind::Enum { has_other } => Meaning::Variant {
                 part: &self.ty.parts[self.index()],
                 index: self.index(),
-                is_other_from: (has_other && self.index() + 1 == self.ty.parts.len())
-                    .then(|| self.ty.read_parts().count()),
+                other_of: (has_other && self.index() + 1 == self.ty.parts.len()).then_some(self.ty),
                 content: Box::new(self.parts[0].meaning(without)),
             },
         }
@@ -129,8 +128,8 @@ pub(super) enum Meaning {
     Variant {
         part: &'static Part,
         index: usize,
-        /// For the variant with `#[serde(other)]`: the first index that its type does not know.
-        is_other_from: Option<usize>,
+        /// For the variant with `#[serde(other)]`: its enum.
+        other_of: Option<&'static Type>,
         content: Box<Meaning>,
     },
 }
@@ -152,11 +151,16 @@ impl Meaning {
                     })
             }
             (
-                Self::Variant { part, is_other_from, content, .. },
+                Self::Variant { part, other_of, content, .. },
                 Self::Variant { part: sent, index, content: sent_content, .. },
             ) => {
-                let is_later = is_other_from.is_some_and(|unknown| *index >= unknown);
-                (share_a_name(part, sent) || is_later) && content.equals(sent_content)
+                let is_unknown = other_of.is_some_and(|ty| {
+                    let count = ty.read_parts().count();
+                    let is_new = sent.read.iter().chain([&sent.written]).any(|name| !ty.names.contains(name));
+                    // A later variant, or a new one in the place of that with `#[serde(other)]`.
+                    *index >= count || (*index + 1 == count && is_new)
+                });
+                (share_a_name(part, sent) || is_unknown) && content.equals(sent_content)
             }
             _ => false,
         }
