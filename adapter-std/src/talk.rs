@@ -402,7 +402,8 @@ impl Handle<Talk> {
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
     {
-        let requests = self.requests(topic, SubscribeOptions::new().max_active(threads))?;
+        let requests =
+            self.requests(topic, SubscribeOptions::new().max_active(threads).blocking_handlers())?;
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
@@ -270,8 +270,8 @@ impl Messages {
 
     /// Returns the requests on a topic, in both formats.
     fn requests(&self, name: &str, at_once: usize) -> PyResult<Source> {
-        let (handle, rules) =
-            (self.handle.get()?.clone(), SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once));
+        let handle = self.handle.get()?.clone();
+        let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
         let ask = |is_json| handle.requests(&topic(name, is_json), rules).map_err(|why| register(&why));
         let both = BothFormats([(true, ask(true)?), (false, ask(false)?)]);
         let event_loop = Arc::clone(&self.event_loop);
@@ -551,6 +551,20 @@ impl Request {
         let fault =
             context.iter().fold(CallError::refused(message), |fault, (key, value)| fault.with(key, value));
         self.answer_with(Err(fault))
+    }
+
+    /// If the caller no longer waits, moves the request to a new object. It takes a slot until that is answered.
+    fn take_if_cancelled(&self) -> PyResult<Option<Self>> {
+        let is_cancelled = |incoming: &mut Incoming<_, _, _>| {
+            pin!(incoming.cancelled()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
+        let incoming = lock(self.incoming.get()?).take_if(is_cancelled);
+        Ok(incoming.map(|incoming| Self {
+            event_loop: Arc::clone(&self.event_loop),
+            incoming: ForkGuard::new(Mutex::new(Some(incoming))),
+            handler: Mutex::default(),
+            accepts_any_format: self.accepts_any_format,
+        }))
     }
 
     /// Refuses the request without executing it, so that another member is called.

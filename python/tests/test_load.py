@@ -121,3 +121,22 @@ async def test_a_member_has_as_many_subscriptions_as_its_limit_says(member):
         await bob.reading("room-251/door")
         await bob.publish("room-251/door", "open")
         assert (await anext(rooms[251])).value == "open"
+
+
+async def test_a_thread_whose_call_has_timed_out_keeps_other_calls_away(member):
+    release = threading.Event()
+
+    def stuck(_):
+        release.wait(30)
+        return "alice"
+
+    async with member("alice") as alice, member("bob", alice) as bob, member("carol", alice) as carol:
+        alice.serve("work", stuck, at_once=1)
+        bob.serve("work", lambda _: "bob", at_once=1)
+        try:
+            with pytest.raises(TimeoutError):
+                await carol.ask("work", to="alice", timeout=0.5)
+            assert await asyncio.gather(*(carol.ask("work", timeout=10) for _ in range(50))) == ["bob"] * 50
+        finally:
+            release.set()
+        assert await carol.ask("work", to="alice", timeout=10) == "alice"

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 Handler = Callable[[Any], Any]
 
 _log = logging.getLogger("swim")
+_CANCELLED = "the handler was cancelled"
 
 
 class Caller(NamedTuple):
@@ -55,15 +56,21 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
     is_async = _is_async(handler) or _is_async(getattr(handler, "__call__", None))  # noqa: B004
     call = _in_event_loop(handler, at_once) if is_async else _in_threads(handler, at_once)
     unfit = Unfit()
-    working = set[asyncio.Task[None]]()  # an event loop has only weak references to its tasks
+    working = dict[asyncio.Task[None], Request]()  # an event loop has only weak references to its tasks
+
+    def on_done(task: asyncio.Task[None]) -> None:
+        request = working.pop(task)
+        if task.cancelled():  # perhaps before its first step
+            request.refuse(_CANCELLED, [])
+
     try:
         while (asked := await requests.next()) is not None:
             name, is_proven, is_json, body, request = asked
             task = asyncio.create_task(
                 _answer(topic, call, Caller(name, is_proven), is_json, body, request, cluster, unfit)
             )
-            working.add(task)
-            task.add_done_callback(working.discard)
+            working[task] = request
+            task.add_done_callback(on_done)
             request.cancels(task)
             del asked, body, request, task  # the next request may not come for a long time
     finally:
@@ -118,7 +125,7 @@ def _is_async(handler: Any) -> bool:
 
 _Send = Callable[[Any], Coroutine[Any, Any, None]]
 # Calls the handler, and returns its response, or `_SENT` if it has sent them itself.
-_Call = Callable[[Any, _Send], Awaitable[Any]]
+_Call = Callable[[Any, _Send, Request], Awaitable[Any]]
 _SENT = object()
 _Result = tuple[Any, BaseException | None]
 
@@ -126,7 +133,7 @@ _Result = tuple[Any, BaseException | None]
 def _in_event_loop(handler: Handler, at_once: int) -> _Call:
     free = asyncio.Semaphore(at_once)  # the member admits as many requests for each of the two formats
 
-    async def call(value: Any, send: _Send) -> Any:
+    async def call(value: Any, send: _Send, _: Request) -> Any:
         async with free:
             answer = handler(value)
             if not inspect.isasyncgen(answer):
@@ -190,10 +197,9 @@ def _in_threads(handler: Handler, at_once: int) -> _Call:
 
     def finish(returned: asyncio.Future[_Result], result: _Result) -> None:
         free.release()
-        if not returned.cancelled():
-            returned.set_result(result)
+        returned.set_result(result)
 
-    async def call(value: Any, send: _Send) -> Any:
+    async def call(value: Any, send: _Send, request: Request) -> Any:
         await free.acquire()
         returned: asyncio.Future[_Result] = loop.create_future()
         try:
@@ -201,7 +207,13 @@ def _in_threads(handler: Handler, at_once: int) -> _Call:
         except RuntimeError as limit:  # the system cannot start another thread
             free.release()
             raise NoThread from limit
-        answer, error = await returned
+        try:
+            answer, error = await asyncio.shield(returned)
+        except asyncio.CancelledError:
+            # The thread goes on, so callers must not take this member for free.
+            if (slot := request.take_if_cancelled()) is not None:
+                returned.add_done_callback(lambda _: slot.refuse(_CANCELLED, []))
+            raise
         if error is not None:
             raise error
         return await answer if inspect.isawaitable(answer) else answer
@@ -245,7 +257,7 @@ async def _answer(
         except Exception as error:  # of any kind, because programs can have their own `read`
             unfit.note(asks.name, topic.name, topic, error)
             raise Refused(f"{type(error).__name__}: {error}") from error
-        answer = await call(value, send)
+        answer = await call(value, send, request)
         if answer is _SENT:
             await request.end()
         else:
@@ -257,7 +269,7 @@ async def _answer(
         _warn_of_threads()
         request.decline("it cannot start a thread")
     except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
-        request.refuse("the handler was cancelled", [])
+        request.refuse(_CANCELLED, [])
         raise
     except BaseException as error:  # also `SystemExit`, which `argparse` raises for invalid arguments
         _log.exception("The handler of %r failed.", topic.name)

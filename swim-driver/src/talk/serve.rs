@@ -128,6 +128,8 @@ pub struct Requests<Q, A, F = Postcard> {
     /// The last reason why a request of another type was refused. It is logged only once, because callers may repeat
     /// it.
     mismatch: Option<CodecError>,
+    /// Number of messages that were lost so far.
+    lost: u64,
     types: PhantomData<fn(F, Q) -> A>,
 }
 
@@ -143,7 +145,21 @@ impl<Q, A, F> Requests<Q, A, F> {
         Self {
             open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
             mismatch: None,
+            lost: 0,
             types: PhantomData,
+        }
+    }
+
+    /// Logs the first loss, and each one that adds a digit to the total.
+    fn note_lost(&mut self, from: MemberId, count: u64) {
+        let before = self.lost.checked_ilog10();
+        self.lost = self.lost.saturating_add(count);
+        if self.lost.checked_ilog10() > before {
+            let lost = self.lost;
+            tracing::warn!(
+                ?from,
+                "{lost} messages to a served topic were lost so far; `ask` reports each loss"
+            );
         }
     }
 }
@@ -162,8 +178,8 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                     }
                     continue;
                 }
-                Delivery::Missed { count, .. } => {
-                    tracing::warn!("{count} messages to a served topic were lost; use `ask` to know of that");
+                Delivery::Missed { from, count, .. } => {
+                    self.note_lost(from, count);
                     continue;
                 }
                 _ => continue,

@@ -15,9 +15,10 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::MemberId;
+use swim_core::{Instant, MemberId};
 
 use super::balance::{Candidate, Choice};
 use super::table::{Binding, Call, Callee};
@@ -28,6 +29,9 @@ use crate::header::{Header, Payload, Received};
 use crate::links::Lane;
 use crate::subscriptions::Receivers;
 use crate::topic::TopicKey;
+
+/// Time that a call needs to be worth sending, after it has waited.
+const TIME_LEFT_MIN: Duration = Duration::from_millis(10);
 
 /// Returns the receivers that are among `among` and not in `except`.
 pub(super) fn candidates(
@@ -110,6 +114,10 @@ impl Calls {
         loop {
             let firsts = groups.iter().map(|group| self.table.unbound.first_of(group)).zip(0..);
             let Some((id, at)) = firsts.filter_map(|(id, at)| Some((id?, at))).min() else { break };
+            if self.table.get(id).is_some_and(|call| is_too_late(cx.now, call)) {
+                self.time_out(cx, id, CallErrorKind::TimedOut);
+                continue;
+            }
             self.table.take_unbound(id);
             if !self.request_any(cx, id) {
                 groups.swap_remove(at);
@@ -159,6 +167,13 @@ impl Calls {
         self.offers.push((from, topic));
         self.table.unbound.mark_changed(topic);
     }
+}
+
+/// Returns whether a call has waited for almost all of its time. It then ends as `Busy`, which is safe to repeat. If it were
+/// sent, it would probably time out, and its caller could not know whether it has run.
+fn is_too_late(now: Instant, call: &Call) -> bool {
+    let left = call.deadline.since(now);
+    call.caller.is_none() && left < TIME_LEFT_MIN.min(call.options.timeout / 10)
 }
 
 /// Returns the error of a call that has waited for room until its deadline.

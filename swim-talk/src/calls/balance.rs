@@ -38,6 +38,8 @@ const UNKNOWN: u64 = 10_000_000;
 const LEAST: u64 = 1_000;
 /// Time for which a member without a handler is asked after all others.
 const NO_HANDLER_TIME: Duration = Duration::from_secs(10);
+/// Time for which calls rather wait than go to such a member, if it announces whether it serves. It may serve again soon.
+const ANNOUNCE_TIME: Duration = Duration::from_secs(1);
 /// Time for which a reported load is valid.
 const LOAD_TIME: Duration = Duration::from_secs(1);
 
@@ -212,8 +214,10 @@ impl Balance {
             return if has_room { Choice::Member(only.id, Binding::Late) } else { Choice::AllBusy };
         }
         // Members that only subscribe always have room, and would reject each call that waits.
-        let serves =
-            |it: &Candidate| it.serves && handler(it).is_none_or(|handler| !handler.has_no_handler(now));
+        let serves = |it: &Candidate| {
+            let time = if it.binds_late { ANNOUNCE_TIME } else { NO_HANDLER_TIME };
+            it.serves && handler(it).and_then(|it| it.no_handler).is_none_or(|at| now.since(at) >= time)
+        };
         if candidates.iter().any(serves) {
             candidates.retain(serves);
         }

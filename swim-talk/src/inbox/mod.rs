@@ -35,6 +35,7 @@ pub struct SubscribeOptions {
     replay: bool,
     serves: bool,
     runs_messages: bool,
+    is_blocking: bool,
 }
 
 /// Policy for messages that exceed the limits of an inbox. Requests are always rejected with `Busy`.
@@ -63,6 +64,7 @@ impl Default for SubscribeOptions {
             replay: false,
             serves: true,
             runs_messages: false,
+            is_blocking: false,
         }
     }
 }
@@ -128,6 +130,13 @@ impl SubscribeOptions {
     #[must_use]
     pub fn messages_as_requests(self) -> Self {
         Self { runs_messages: true, ..self }
+    }
+
+    /// Counts a cancelled request as active until the program answers it. For handlers that cannot be interrupted, such as
+    /// threads: otherwise callers take the member for free while they run.
+    #[must_use]
+    pub fn blocking_handlers(self) -> Self {
+        Self { is_blocking: true, ..self }
     }
 
     fn has_backpressure(self) -> bool {
@@ -249,6 +258,11 @@ impl Inboxes {
 
     pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut InboxQueue> {
         self.all.get_mut(&id)
+    }
+
+    /// Returns the number of messages that wait for a handler.
+    pub(crate) fn count_jobs(&self) -> usize {
+        self.all.values().map(InboxQueue::count_jobs).sum()
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {

@@ -294,8 +294,16 @@ impl InboxQueue {
     pub(crate) fn free_slots(&self) -> usize {
         // With one request of each member at a time, those that are queued may not be able to start.
         let queued = if self.options.one_per_member { 0 } else { self.requests.len() - self.cancelled };
-        let messages = if self.options.runs_messages { self.queued } else { 0 };
-        self.options.max_active.saturating_sub(self.active.len() + queued + messages)
+        self.options.max_active.saturating_sub(self.active.len() + queued + self.count_jobs())
+    }
+
+    /// Returns the number of messages that wait for a slot.
+    pub(crate) fn count_jobs(&self) -> usize {
+        if self.options.runs_messages { self.queued } else { 0 }
+    }
+
+    pub(crate) fn is_blocking(&self) -> bool {
+        self.options.is_blocking
     }
 
     /// Returns whether another request can become active.

@@ -61,6 +61,8 @@ pub(crate) struct Responder {
     /// Whole responses that wait for room in a queue, by caller, lane, topic and request. Their requests stay active, so
     /// [`max_active`](crate::SubscribeOptions::max_active) bounds their number.
     unsent: BTreeMap<(MemberId, Lane, TopicKey, u64), Payload>,
+    /// Cancelled requests whose [blocking handlers](crate::SubscribeOptions::blocking_handlers) still run. Each has a slot.
+    abandoned: BTreeMap<u64, Box<OpenRequest>>,
 }
 
 /// The program's side.
@@ -135,12 +137,15 @@ impl Responder {
         answer: RawResponse,
     ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
+        let is_last = !matches!(answer, RawResponse::Part(_));
         let Some(&OpenRequest { peer, call, inbox, ref topic, ref parts, has_response: false, .. }) =
             self.requests.get(request.0)
         else {
+            if is_last && let Some(abandoned) = self.abandoned.remove(&request.0) {
+                self.free_place(cx, &abandoned);
+            }
             return Err(ResponseError::Closed);
         };
-        let is_last = !matches!(answer, RawResponse::Part(_));
         let Some(call) = call else {
             if is_last {
                 self.end_request(cx, request.0);
@@ -250,6 +255,7 @@ impl Responder {
         for (peer, call) in self.end_queued(cx, |other| other == inbox.0) {
             reject(cx, peer, call, &CallErrorKind::NoHandler.into());
         }
+        self.abandoned.retain(|_, request| request.inbox != inbox.0);
         self.close_line(cx, inbox.0);
     }
 
@@ -412,14 +418,25 @@ impl Responder {
 
     /// Ends a request without a response, and wakes its handler, if it has one.
     fn cancel_request(&mut self, cx: &mut Context, id: u64) {
-        if let Some(request) = self.end_request(cx, id)
-            && request.is_active
-        {
+        let Some(request) = self.remove_request(cx, id) else { return };
+        if request.is_active {
             cx.ready.push_back(id);
+        }
+        let is_running = request.is_active && !request.has_response;
+        if is_running && cx.inboxes.get_mut(request.inbox).is_some_and(|queue| queue.is_blocking()) {
+            self.abandoned.insert(id, request);
+        } else {
+            self.free_place(cx, &request);
         }
     }
 
     fn end_request(&mut self, cx: &mut Context, id: u64) -> Option<Box<OpenRequest>> {
+        let request = self.remove_request(cx, id)?;
+        self.free_place(cx, &request);
+        Some(request)
+    }
+
+    fn remove_request(&mut self, cx: &mut Context, id: u64) -> Option<Box<OpenRequest>> {
         let mut request = self.requests.remove(id)?;
         cx.ready.extend(request.parts.waiting.take());
         if request.has_response {
@@ -427,18 +444,21 @@ impl Responder {
                 self.unsent.remove(&(request.peer, lane, request.topic.raw(), id));
             }
         }
-        if let Some(inbox) = cx.inboxes.get_mut(request.inbox) {
-            if !request.is_active {
-                inbox.on_cancelled(request.body.len(), &self.requests);
-            } else {
-                if inbox.on_answered(request.from) {
-                    cx.ready.push_back(request.inbox);
-                }
-                self.pass_slot_on(cx, &request);
-            }
-            self.offer_free_slots(cx, request.inbox);
-        }
         Some(request)
+    }
+
+    /// Frees the slot of a request that has ended, or its place in the queue.
+    fn free_place(&mut self, cx: &mut Context, request: &OpenRequest) {
+        let Some(inbox) = cx.inboxes.get_mut(request.inbox) else { return };
+        if !request.is_active {
+            inbox.on_cancelled(request.body.len(), &self.requests);
+        } else {
+            if inbox.on_answered(request.from) {
+                cx.ready.push_back(request.inbox);
+            }
+            self.pass_slot_on(cx, request);
+        }
+        self.offer_free_slots(cx, request.inbox);
     }
 }
 

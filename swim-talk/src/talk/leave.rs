@@ -175,16 +175,17 @@ impl Talk {
     fn is_ready_to_leave(&mut self, leave: &mut Leave) -> bool {
         let now = self.cx.now;
         let is_serving_over = leave.serve_until <= now;
+        let has_served_all = self.responder.is_idle() && self.cx.inboxes.count_jobs() == 0;
         if self.cx.lifecycle == Lifecycle::Serving {
             // The program may have sent more.
             leave.goal = Goal { write: self.recent_write().or(leave.goal.write), ..Goal::default() };
-            if is_serving_over || self.responder.is_idle() && leave.since + GRACE <= now {
+            if is_serving_over || has_served_all && leave.since + GRACE <= now {
                 self.cx.lifecycle = Lifecycle::Sending;
             }
         }
         leave.is_complete = self.has_reached(&mut leave.goal);
         // Control messages, and an old change of the key-values, are not worth more than the time for requests.
-        let is_idle = self.responder.is_idle()
+        let is_idle = has_served_all
             && self.cx.links.is_idle()
             && self.store.as_ref().is_none_or(|store| store.is_handed_off(&self.cx));
         if leave.is_complete && (is_idle || is_serving_over) {

@@ -428,10 +428,10 @@ impl Membership for Talk {
         self.leave.as_ref()?;
         // The node has its own warning about state channels.
         let messages = self.undelivered_with(None).map(|what| format!("left before all had arrived: {what}"));
-        match (messages, self.cx.node.leave_warning()) {
-            (Some(messages), Some(channels)) => Some(format!("{messages}. It also {channels}")),
-            (messages, channels) => messages.or(channels),
-        }
+        let jobs = self.cx.inboxes.count_jobs();
+        let jobs = (jobs > 0).then(|| format!("left with messages that no handler has begun: {jobs}"));
+        let warnings = [messages, jobs, self.cx.node.leave_warning()];
+        warnings.into_iter().flatten().reduce(|first, next| format!("{first}. It also {next}"))
     }
 
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {

@@ -36,9 +36,13 @@ impl Queue {
     }
 
     fn submit_to(&mut self, caller: usize, to: Dest<'_>, time: Duration) {
+        self.submit_within(caller, to, time, ms(120_000));
+    }
+
+    fn submit_within(&mut self, caller: usize, to: Dest<'_>, time: Duration, timeout: Duration) {
         let words = [u64::try_from(time.as_micros()).unwrap(), self.calls.len() as u64];
         let body = Bytes::from(words.map(u64::to_be_bytes).concat());
-        let options = CallOptions::new().timeout(ms(120_000));
+        let options = CallOptions::new().timeout(timeout);
         let call = self.cluster.ask(self.nodes[caller], to, JOBS, body.clone(), options);
         self.calls.push((caller, call, body));
     }
@@ -265,6 +269,62 @@ fn messages_to_a_served_topic_run_in_its_slots_unless_they_have_a_subscriber() {
     queue.run(2_000);
     let worker = queue.cluster.app(queue.nodes[1]);
     assert_eq!((worker.served, worker.bodies().len()), (5, 1));
+}
+
+#[test]
+fn a_blocking_handler_keeps_its_slot_after_its_call_has_timed_out() {
+    let mut queue = Queue::new(10, 2, 0, 0);
+    queue.serve(1, SubscribeOptions::new().max_active(1).blocking_handlers());
+    queue.run(2_000);
+    queue.submit_within(0, Dest::Any, ms(3_000), ms(500));
+    queue.submit(0, 1, ms(1));
+    queue.run(2_900);
+    assert_eq!(queue.runs.borrow().len(), 1);
+    queue.run(500);
+    assert!(queue.answered()[1].is_some());
+}
+
+#[test]
+fn a_leave_runs_the_messages_that_wait_for_a_handler_and_names_the_rest() {
+    for (count, rest) in [(2, None), (40, Some("left with messages that no handler has begun"))] {
+        let mut queue = Queue::new(11, 2, 0, 0);
+        queue.serve(1, SubscribeOptions::new().max_active(1).messages_as_requests());
+        queue.run(2_000);
+        queue.cluster.with(queue.nodes[1], |app, _| app.reads = false);
+        for _ in 0..count {
+            let job = Bytes::copy_from_slice(&200_000_u64.to_be_bytes());
+            assert_eq!(queue.cluster.tell(queue.nodes[0], Dest::Any, JOBS, job), Ok(1));
+        }
+        queue.run(500);
+        queue.cluster.with(queue.nodes[1], |app, now| app.talk.leave_within(now, ms(3_000)));
+        queue.run(1_500);
+        assert!(!queue.cluster.app(queue.nodes[1]).talk.node().has_left());
+        queue.cluster.read(queue.nodes[1]);
+        queue.run(1_600);
+        let warning = swim_core::Machine::leave_warning(&queue.cluster.app(queue.nodes[1]).talk);
+        assert_eq!(warning.as_deref().and_then(|text| text.split(':').next()), rest);
+    }
+}
+
+#[test]
+fn a_call_that_gets_a_slot_in_its_last_milliseconds_ends_as_busy() {
+    let mut queue = Queue::new(12, 1, 1, 1);
+    queue.submit(0, 1, ms(1_000));
+    queue.run(3_000);
+    let start = queue.calls.len();
+    queue.submit(0, 1, ms(1_000));
+    for timeout in (990..1_100).step_by(5) {
+        queue.submit_within(0, Dest::Any, ms(1_000), ms(timeout));
+    }
+    queue.run(3_000);
+    let app = queue.cluster.app(queue.nodes[0]);
+    let may_have_run = |(_, call, _): &&(usize, CallId, Bytes)| match app.reply(*call) {
+        Some(CallEvent::Fault(_, error)) => error.kind().may_have_run(),
+        other => panic!("{other:?}"),
+    };
+    // The first one with enough time begins, and is cancelled. That frees the slot for the next one.
+    let late = queue.calls[start + 1..].iter().filter(may_have_run).count();
+    assert!(late < 10, "{late} of 22");
 }
 
 #[test]
