@@ -301,7 +301,7 @@ fn a_leave_runs_the_messages_that_wait_for_a_handler_and_names_the_rest() {
         assert!(!queue.cluster.app(queue.nodes[1]).talk.node().has_left());
         queue.cluster.read(queue.nodes[1]);
         queue.run(1_600);
-        let warning = swim_core::Machine::leave_warning(&queue.cluster.app(queue.nodes[1]).talk);
+        let warning = swim_core::Membership::leave_warning(&queue.cluster.app(queue.nodes[1]).talk);
         assert_eq!(warning.as_deref().and_then(|text| text.split(':').next()), rest);
     }
 }
