@@ -81,8 +81,6 @@ fn messages_of_several_tasks_are_sent_with_two_writes_and_a_single_call_immediat
     let both = [&calling, &serving];
     let mut requests = server.requests(&ECHO, SubscribeOptions::new().max_active(AT_ONCE)).unwrap();
     caller.join(&[server.local_addr().clone()]);
-    let is_known = || caller.tell(Dest::All, &ECHO, &Bytes::new()).is_ok_and(|receivers| receivers == 1);
-    drive_until(both, || is_known().then_some(()));
     let mut next = || match poll(requests.next()) {
         Poll::Ready(request) => request,
         Poll::Pending => None,

@@ -611,7 +611,8 @@ mod tests {
         let starts = |busy_until, at_ms| {
             let other = (19_000, B, Note::Started { caller: A, number: 9, ready: at(busy_until) });
             let own = (at_ms, B, started(at_ms).2);
-            violated([(0, B, Note::Handlers { count: 1 }), other, asked(20_000), own])
+            let [caller, worker] = [(A, 0), (B, 1)].map(|(run, count)| (0, run, Note::Handlers { count }));
+            violated([caller, worker, other, asked(20_000), own])
         };
         assert_eq!([starts(19_500, 20_100), starts(23_000, 23_100)], [None, None]);
         assert_eq!([starts(19_500, 21_000), starts(23_000, 24_000)], [Some("free"); 2]);
