@@ -40,7 +40,8 @@ def test_each_page_has_its_programs():
 def test_a_program_prints_what_its_page_says(title, key, run_program, tmp_path):
     program, output = PROGRAMS[title]
     (tmp_path / "tkinter.py").write_text(WINDOW)  # tests have no screen
-    here = program.replace('"cluster.key", bind', f"{str(key)!r}, bind")
+    # Only the default port is replaced: a member without `bind` still listens on all addresses.
+    here = re.sub(r'key="cluster.key"(?!, bind)', 'key="cluster.key", bind=0', program)
     file = tmp_path / "program.py"
-    file.write_text(here.replace('key="cluster.key"', f'key={str(key)!r}, bind="127.0.0.1:0"'))
+    file.write_text(here.replace('"cluster.key"', repr(str(key))))
     assert run_program(file) == output
