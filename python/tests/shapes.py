@@ -117,6 +117,11 @@ async def block_around_group():
 
 
 @shape(*WORKERS, "main")
+async def block_around_gather_that_returns_exceptions():
+    await closing("main", lambda: block(work=lambda: asyncio.gather(terminated(), *workers(), return_exceptions=True)))
+
+
+@shape(*WORKERS, "main")
 async def block_around_group_of_blocks():
     await closing("main", lambda: block(work=lambda: group(block("b", forever), block("c"), *workers())))
 
