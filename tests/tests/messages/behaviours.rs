@@ -68,10 +68,10 @@ fn a_call_to_all_returns_each_response_as_soon_as_it_arrives(adapters: Adapters)
     let (read, others_were_read) = channel::bounded::<()>(1);
     for (name, member) in NAMES.into_iter().zip(&members) {
         let others_were_read = others_were_read.clone();
-        member.serve(&WORDS, move |_| {
+        member.serve(&WORDS, move |question: String| {
             let others_were_read = others_were_read.clone();
             async move {
-                if name == "erin" {
+                if name == "erin" && question == "who?" {
                     others_were_read.recv().await.expect("the caller reads");
                 }
                 Ok(name.into())

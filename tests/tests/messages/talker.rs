@@ -249,7 +249,8 @@ impl Talker {
         }
     }
 
-    /// Waits until this number of members is known to read a topic. They may receive an empty message.
+    /// Waits until this number of members is known to read a topic. Their subscriptions or handlers may receive an empty
+    /// message.
     pub(crate) fn await_readers(&self, topic: &TextTopic, count: usize) {
         eventually(|| self.tell(topic, "").is_ok_and(|reported| reported == count));
     }
