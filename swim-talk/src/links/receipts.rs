@@ -10,8 +10,10 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId, StreamId};
 
 use super::in_flight::Tally;
+use super::lanes::Lane;
 use super::queue::Queued;
 use super::receive::Arrived;
+use super::replacement::STALLED_AFTER;
 use super::send::Urgent;
 use super::transport::Transport;
 use super::{Link, LinkDeadline, Links};
@@ -23,7 +25,7 @@ const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 /// Number of bytes after which a receipt is sent at once, so that the sender can free its messages.
 const RECEIPT_BYTES: usize = 1 << 20;
 /// Number of bytes from which a part of a frame gets a receipt. Any path carries that in one segment, so smaller parts
-/// show a busy receiver, and receipts would add to its work.
+/// show a busy receiver, and receipts would add to its work. Any part gets one if the link shares its path.
 const PART_MIN: usize = 512;
 /// Maximum time by which a stall is detected later for a member whose handshake or receipts were late.
 pub(super) const GRACE_MAX: Duration = Duration::from_secs(4);
@@ -184,14 +186,14 @@ enum ReceiptVerdict {
 }
 
 impl Inbound {
-    /// Records an input of this length, in bytes.
-    fn record(&mut self, len: usize, arrived: &Arrived) -> ReceiptVerdict {
+    /// Records an input of this length, in bytes. `shares_path` is set if it may have waited for another link.
+    fn record(&mut self, len: usize, arrived: &Arrived, shares_path: bool) -> ReceiptVerdict {
         self.inputs = self.inputs.saturating_add(1);
         self.received += arrived.messages;
         self.bytes = self.bytes.saturating_add(len);
         self.unconfirmed = if self.unconfirmed == Unconfirmed::Data || arrived.has_data() {
             Unconfirmed::Data
-        } else if arrived.frames == 0 && self.bytes >= PART_MIN {
+        } else if arrived.frames == 0 && (self.bytes >= PART_MIN || shares_path) {
             // Rule "replaced only by a working link": on a slow path, one frame takes longer than a stall.
             Unconfirmed::PartOfFrame
         } else {
@@ -228,6 +230,7 @@ impl Inbound {
 impl<T: Transport> Links<T> {
     /// Handles an input of this length, in bytes, on a link with receipts.
     pub(super) fn record_input(&mut self, now: Instant, stream: StreamId, len: usize, arrived: &Arrived) {
+        let shares_path = arrived.frames == 0 && len < PART_MIN && self.is_other_lane_busy(now, stream);
         let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         let Some(Receipts { outbound, inbound }) = &mut link.receipts else {
             return violated!("a link keeps its receipts");
@@ -248,7 +251,7 @@ impl<T: Transport> Links<T> {
         if let Some(received) = arrived.receipt {
             outbound.confirm(received);
         }
-        match inbound.record(len, arrived) {
+        match inbound.record(len, arrived, shares_path) {
             ReceiptVerdict::Now => {
                 link.urgent = link.urgent.max(Urgent::Receipt);
                 self.schedule_write(stream);
@@ -258,6 +261,15 @@ impl<T: Transport> Links<T> {
             }
             ReceiptVerdict::Wait => {}
         }
+    }
+
+    /// Returns whether the other link to the same member has just made progress.
+    fn is_other_lane_busy(&self, now: Instant, stream: StreamId) -> bool {
+        let Some((member, own)) = self.links.get(&stream).map(Link::lane_key) else { return false };
+        let others = Lane::ALL.into_iter().filter(|&lane| lane != own);
+        others
+            .filter_map(|lane| self.links.get(&self.lanes.carrier((member, lane))?)?.receipts.as_ref())
+            .any(|receipts| now.since(receipts.outbound.progress) < STALLED_AFTER)
     }
 
     pub(super) fn on_receipt_deadline(&mut self, stream: StreamId) {
