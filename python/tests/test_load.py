@@ -24,7 +24,7 @@ async def test_calls_that_find_no_room_wait_until_their_own_time_is_over(member)
         alice.serve("rest", rest)
         calls = [asyncio.create_task(alice.ask("rest", timeout=100)) for _ in range(1_100)]
         await asyncio.sleep(0)
-        with pytest.raises(ConnectionError, match="its queue is full") as late:
+        with pytest.raises(ConnectionError, match="all members that serve the topic are busy") as late:
             await alice.ask("rest", timeout=0.5)
         assert not late.value.may_have_run
         for call in calls:

@@ -25,6 +25,11 @@ async def read(stream, count):
     return [(each.topic, each.value[0], len(each.value), each.missed) for each in messages]
 
 
+def by_topic(messages):
+    """Sort messages by topic, and keep their order on each."""
+    return sorted(messages, key=lambda message: message[0])
+
+
 @sizes
 @pytest.mark.parametrize("ending", ["leaves", "crashes", "restarts"])
 async def test_messages_arrive_in_order_on_their_topic_also_if_they_are_read_after_their_sender_ended(size, ending):
@@ -37,7 +42,7 @@ async def test_messages_arrive_in_order_on_their_topic_also_if_they_are_read_aft
         bob.tell("models/b", value(3, size), to="alice")
         expected = [("models/a", 1, size, 0), ("models/a", 2, 1, 0), ("models/b", 3, size, 0)]
         if ending != "leaves":
-            assert await read(fast, 3) == expected  # what is still queued is lost in a crash
+            assert by_topic(await read(fast, 3)) == expected  # what is still queued is lost in a crash
         await (bob.leave(60) if ending == "leaves" else network.crash("bob"))
         if ending == "restarts":
             (bob,) = await network.start("bob")
@@ -45,7 +50,7 @@ async def test_messages_arrive_in_order_on_their_topic_also_if_they_are_read_aft
             await bob.publish("salaries", value(4, size))
             await bob.publish("models/a", value(5, size))
             expected.append(("models/a", 5, size, 0))
-        assert await read(slow, len(expected)) == expected
+        assert by_topic(await read(slow, len(expected))) == by_topic(expected)
 
 
 @sizes
