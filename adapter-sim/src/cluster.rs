@@ -156,6 +156,7 @@ impl Cluster {
             let keys = Keyring::sealed(Key::from_bytes(KEY));
             let node = Node::new(config.clone(), local, keys, seed, now);
             let mut node = node.unwrap_or_else(|error| panic!("the settings of {known}: {error}"));
+            node.watch_exits();
             if let Some(zone) = &zone {
                 let set = node.set(now, ZONE, zone.as_bytes());
                 set.unwrap_or_else(|error| panic!("the zone of {known}: {error}"));
@@ -184,6 +185,9 @@ impl Cluster {
     }
 
     /// Cuts the power of a member. Its tasks are dropped, its connections fall silent, and its disk loses what was not flushed.
+    ///
+    /// Members watch each other, as on real sockets. With [`Kernel::Linux`](crate::Kernel::Linux) the host closes the
+    /// connections, as after `kill -9`, so all members know at once.
     pub fn crash(&mut self, node: NodeId) {
         drop(self.sim.crash(node));
     }

@@ -158,6 +158,16 @@ impl Machine for Program {
         }
     }
 
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        if Sockets::owns(stream) {
+            return self.handle_stream(now, stream, StreamInput::Failed);
+        }
+        self.streams.record_input(stream, &StreamInput::Failed);
+        if let Some(talk) = self.member(now) {
+            talk.handle_refusal(now, stream);
+        }
+    }
+
     fn handle_timeout(&mut self, now: Instant) {
         if let Some(talk) = self.member(now) {
             talk.handle_timeout(now);

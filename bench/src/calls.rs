@@ -72,10 +72,8 @@ fn plot(costs: &[Costs]) -> String {
         let costs = costs.iter().filter(|costs| call < costs.count());
         costs.map(|costs| (f64::from(costs.members), of(costs)[call])).collect()
     };
-    let panels = CALLS.iter().enumerate().map(|(call, (what, _))| Panel {
-        title: (*what).into(),
-        swim: line(call, |costs| &costs.swim),
-        foca: line(call, |costs| &costs.foca),
+    let panels = CALLS.iter().enumerate().map(|(call, (what, _))| {
+        Panel::of_both((*what).into(), line(call, |costs| &costs.swim), line(call, |costs| &costs.foca))
     });
     let marks = |marks: &[(f64, &str)]| marks.iter().map(|&(value, text)| (value, text.into())).collect();
     let x = [(50.0, ""), (64.0, "64"), (256.0, "256"), (1e3, "1 000"), (4e3, ""), (1e4, "10 000")];

@@ -1,5 +1,5 @@
 //! `kill -9` of one of sixteen processes on the loopback interface: the time until the last survivor prints that it has
-//! failed.
+//! failed. `silence` uses the same clusters.
 
 use std::io::{self, BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -20,8 +20,10 @@ const SETTLE: Duration = Duration::from_secs(4);
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy)]
-enum System {
+pub(crate) enum System {
     Swim,
+    /// With a tolerated pause of this many seconds.
+    TolerantSwim(u64),
     Serf,
     Erlang,
 }
@@ -34,7 +36,7 @@ pub(crate) fn measure(effort: Effort) -> Table {
         ("Erlang, a connection between each pair", System::Erlang),
     ];
     for (name, system) in systems {
-        match kill_in_turn(system, effort.pick(3, 20)) {
+        match fail_in_turn(system, MEMBERS, effort.pick(3, 20), |child| child.kill()) {
             Ok(times) => {
                 let (kills, longest) = (times.len(), times.iter().copied().fold(0.0, f64::max));
                 table.push([name.into(), kills.to_string(), digits(median(times)), digits(longest)]);
@@ -45,21 +47,28 @@ pub(crate) fn measure(effort: Effort) -> Table {
     table
 }
 
-/// Kills one member after the other, and starts each again. Returns the times in seconds.
+/// Lets one member after the other fail, and starts each again. Returns the times in seconds.
 #[allow(clippy::disallowed_methods, reason = "the cluster runs in real time")]
-fn kill_in_turn(system: System, kills: u8) -> io::Result<Vec<f64>> {
-    let mut cluster = Cluster::new(system)?;
-    for member in 0..MEMBERS {
+pub(crate) fn fail_in_turn(
+    system: System,
+    members: u8,
+    failures: u8,
+    fail: fn(&mut Child) -> io::Result<()>,
+) -> io::Result<Vec<f64>> {
+    let mut cluster = Cluster::new(system, members)?;
+    for member in 0..members {
         cluster.start(member)?;
     }
     let mut times = Vec::new();
     // All join through the first member, so that one stays.
-    for victim in (1..MEMBERS).cycle().take(kills.into()) {
+    for victim in (1..members).cycle().take(failures.into()) {
         thread::sleep(SETTLE);
-        let killed = Instant::now();
-        cluster.children[usize::from(victim)] = None;
+        let failed = Instant::now();
+        let mut process = cluster.children[usize::from(victim)].take().ok_or(io::ErrorKind::NotFound)?;
+        fail(&mut process.0)?;
         let known = cluster.wait_for("EventMemberFailed", victim)?;
-        times.push(known.duration_since(killed).as_secs_f64());
+        times.push(known.duration_since(failed).as_secs_f64());
+        drop(process);
         cluster.start(victim)?;
     }
     Ok(times)
@@ -99,10 +108,14 @@ fn name(member: u8) -> String {
 }
 
 impl Cluster {
-    fn new(system: System) -> io::Result<Self> {
+    fn new(system: System, members: u8) -> io::Result<Self> {
         let listeners = [TcpListener::bind((ip(0), 0))?, TcpListener::bind((ip(0), 0))?];
         let ports = [listeners[0].local_addr()?.port(), listeners[1].local_addr()?.port()];
-        Ok(Self { system, ports, children: (0..MEMBERS).map(|_| None).collect(), lines: mpsc::channel() })
+        Ok(Self { system, ports, children: (0..members).map(|_| None).collect(), lines: mpsc::channel() })
+    }
+
+    fn running(&self) -> impl Iterator<Item = u8> {
+        (0..).zip(&self.children).filter(|(_, child)| child.is_some()).map(|(member, _)| member)
     }
 
     /// Starts a member, and waits until all running ones know it.
@@ -130,9 +143,12 @@ impl Cluster {
         let (own, seed) = (SocketAddr::from((ip(member), port)), SocketAddr::from((ip(0), port)));
         let mut command;
         match self.system {
-            System::Swim => {
+            System::Swim | System::TolerantSwim(_) => {
                 command = Command::new(env::current_exe()?);
                 command.args(["member", &name(member), &own.to_string(), &seed.to_string()]);
+                if let System::TolerantSwim(seconds) = self.system {
+                    command.arg(seconds.to_string());
+                }
             }
             System::Serf => {
                 command = Command::new("serf");
@@ -142,8 +158,7 @@ impl Cluster {
             }
             System::Erlang => {
                 let node = |member| format!("{}@{}", name(member), ip(member));
-                let running = (0..MEMBERS).filter(|&other| self.children[usize::from(other)].is_some());
-                let running: Vec<_> = running.map(|other| format!("'{}'", node(other))).collect();
+                let running: Vec<_> = self.running().map(|other| format!("'{}'", node(other))).collect();
                 let program = format!(
                     "net_kernel:monitor_nodes(true), io:format(\"EventMemberJoin: ~s~n\", [node()]), \
                      [net_kernel:connect_node(Node) || Node <- [{}]], \
@@ -177,8 +192,7 @@ impl Cluster {
     fn wait_for(&self, event: &str, subject: u8) -> io::Result<Instant> {
         let (wanted, mut last) = (format!("{event}: {}", name(subject)), Instant::now());
         let deadline = last + TIMEOUT;
-        let mut waiting: Vec<_> =
-            (0..MEMBERS).filter(|&it| self.children[usize::from(it)].is_some()).collect();
+        let mut waiting: Vec<_> = self.running().collect();
         while !waiting.is_empty() {
             let line = self.lines.1.recv_timeout(deadline.saturating_duration_since(Instant::now()));
             let line = line
@@ -193,8 +207,11 @@ impl Cluster {
 }
 
 /// Runs a member with the defaults of the builder, and prints joins and failures until it is killed.
-pub(crate) fn member(name: &str, addr: SocketAddr, seed: SocketAddr) {
-    let member = adapter_std::member("bench", name, Key::from_bytes([7; 32])).bind(addr).join(seed);
+pub(crate) fn member(name: &str, addr: SocketAddr, seed: SocketAddr, tolerated_pause: Option<u64>) {
+    let mut member = adapter_std::member("bench", name, Key::from_bytes([7; 32])).bind(addr).join(seed);
+    if let Some(seconds) = tolerated_pause {
+        member = member.tolerated_pause(Duration::from_secs(seconds));
+    }
     let (_cluster, events) = member.spawn().expect("a free address");
     for event in events {
         match event.fact {

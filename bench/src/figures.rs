@@ -1,5 +1,6 @@
 //! Presents figures as tables of medians, and as line charts in SVG for light and dark pages.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::{fmt, io};
 
@@ -196,11 +197,23 @@ pub(crate) struct Plot<'a> {
     pub(crate) panels: Vec<Panel>,
 }
 
-/// A panel with a line for each library.
+/// A panel with a line for each system.
 pub(crate) struct Panel {
     pub(crate) title: String,
-    pub(crate) swim: Vec<(f64, f64)>,
-    pub(crate) foca: Vec<(f64, f64)>,
+    pub(crate) lines: Vec<Line>,
+}
+
+pub(crate) struct Line {
+    pub(crate) name: &'static str,
+    pub(crate) color: RGBColor,
+    pub(crate) points: Vec<(f64, f64)>,
+}
+
+impl Panel {
+    pub(crate) fn of_both(title: String, swim: Vec<(f64, f64)>, foca: Vec<(f64, f64)>) -> Self {
+        let lines = [("swim", SWIM, swim), ("foca", FOCA, foca)];
+        Self { title, lines: lines.map(|(name, color, points)| Line { name, color, points }).into() }
+    }
 }
 
 #[derive(Clone)]
@@ -222,8 +235,10 @@ type Drawn = Result<(), Box<dyn std::error::Error>>;
 
 const PANEL: (u32, u32) = (330, 300);
 const HEAD: u32 = 58;
-const SWIM: RGBColor = RGBColor(0x2f, 0x81, 0xf7);
-const FOCA: RGBColor = RGBColor(0xdb, 0x6d, 0x28);
+pub(crate) const SWIM: RGBColor = RGBColor(0x2f, 0x81, 0xf7);
+pub(crate) const SWIM_TUNED: RGBColor = RGBColor(0x2d, 0xa4, 0x4e);
+pub(crate) const FOCA: RGBColor = RGBColor(0xdb, 0x6d, 0x28);
+pub(crate) const SERF: RGBColor = RGBColor(0xa3, 0x71, 0xf7);
 const INK: RGBColor = RGBColor(0x1f, 0x23, 0x28);
 const GRID: RGBColor = RGBColor(0xd1, 0xd9, 0xe0);
 
@@ -262,10 +277,13 @@ impl Plot<'_> {
     fn draw_head(&self, area: &Area<'_>) -> Drawn {
         let title = ("sans-serif", 17).into_font().color(&INK);
         area.draw(&Text::new(self.title.to_owned(), (14, 10), title))?;
-        for (at, name, color) in [(14, "swim", SWIM), (84, "foca", FOCA)] {
+        let (mut at, mut named) = (14, BTreeSet::new());
+        let lines = self.panels.iter().flat_map(|panel| &panel.lines);
+        for &Line { name, color, .. } in lines.filter(|line| named.insert(line.name)) {
             area.draw(&PathElement::new(vec![(at, 44), (at + 18, 44)], color.stroke_width(3)))?;
             let text = ("sans-serif", 14).into_font().color(&INK);
             area.draw(&Text::new(name, (at + 24, 37), text))?;
+            at += 46 + 6 * i32::try_from(name.len())?;
         }
         Ok(())
     }
@@ -290,7 +308,7 @@ impl Plot<'_> {
             .x_label_formatter(&|value| self.x.text_at(*value))
             .y_label_formatter(&|value| self.y.text_at(*value))
             .draw()?;
-        for (points, color) in [(&panel.foca, FOCA), (&panel.swim, SWIM)] {
+        for Line { points, color, .. } in panel.lines.iter().rev() {
             chart
                 .draw_series(LineSeries::new(points.iter().copied(), color.stroke_width(2)).point_size(0))?;
         }
@@ -383,7 +401,7 @@ mod tests {
         let axis =
             || Axis { title: "x", scale: Scale::Linear, marks: vec![(0.0, "0".into()), (1.0, "1".into())] };
         let line = vec![(0.0, 0.0), (1.0, 1.0)];
-        let panels = vec![Panel { title: "a".into(), swim: line.clone(), foca: line }];
+        let panels = vec![Panel::of_both("a".into(), line.clone(), line)];
         let svg = Plot { title: "t", x: axis(), y: axis(), panels }.svg();
         for colored in ["fill=\"#1F2328\"", "stroke=\"#1F2328\"", "stroke=\"#D1D9E0\""] {
             assert!(svg.matches(colored).count() > 1, "the plot does not use {colored}");

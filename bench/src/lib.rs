@@ -11,6 +11,7 @@ mod foca;
 mod instructions;
 mod pings;
 mod processes;
+mod silence;
 mod simulated;
 mod stores;
 mod swim;
@@ -86,9 +87,9 @@ enum Command {
         #[arg(default_value_t = 200)]
         nodes: u32,
     },
-    /// Run one member for the part `exits` until it is killed
+    /// Run one member for the parts `exits` and `silence` until it is killed
     #[command(hide = true)]
-    Member { name: String, addr: SocketAddr, seed: SocketAddr },
+    Member { name: String, addr: SocketAddr, seed: SocketAddr, tolerated_pause: Option<u64> },
 }
 
 /// Runs the program with the arguments of the process.
@@ -99,7 +100,9 @@ pub fn run() -> ExitCode {
             instructions::repeat(library, case, members, rounds);
         }
         Command::Host { cluster, nodes } => processes::host(cluster, nodes),
-        Command::Member { name, addr, seed } => exits::member(&name, addr, seed),
+        Command::Member { name, addr, seed, tolerated_pause } => {
+            exits::member(&name, addr, seed, tolerated_pause)
+        }
         Command::Instructions { base } => return instructions::gate(&base),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),
         Command::Report { quick, only } => return write_report(Effort::new(quick), &only),
@@ -164,6 +167,8 @@ pub(crate) enum Part {
     Real,
     /// `kill -9` of one of sixteen processes, compared with the Debian packages serf and erlang-base; takes eight minutes
     Exits,
+    /// A host that falls silent: simulated beside foca, and as a stopped process beside serf; takes a quarter of an hour
+    Silence,
 }
 
 /// The result of a part.
@@ -195,6 +200,7 @@ impl Part {
                 | Self::Stores
                 | Self::Real
                 | Self::Exits
+                | Self::Silence
         )
     }
 
@@ -217,6 +223,7 @@ impl Part {
             Self::Stores => stores::measure(effort).into(),
             Self::Real => processes::measure(effort).into(),
             Self::Exits => exits::measure(effort).into(),
+            Self::Silence => silence::measure(effort),
         }
     }
 }

@@ -221,7 +221,7 @@ impl Crashes {
 
     fn panel(&self) -> Panel {
         let title = format!("{} nodes", self.nodes);
-        Panel { title, swim: curve(&self.swim), foca: curve(&self.foca) }
+        Panel::of_both(title, curve(&self.swim), curve(&self.foca))
     }
 }
 
@@ -371,7 +371,7 @@ fn plot_loss(all: &[Deaths]) -> String {
         title: "Live members declared dead",
         x: Axis { title: "packets lost", scale: Scale::Linear, marks: losses.into() },
         y: Axis { title: "", scale: Scale::Log, marks: counts.map(|(n, text)| (n, text.into())).into() },
-        panels: vec![Panel { title, swim: line(|d| d.swim), foca: line(|d| d.foca) }],
+        panels: vec![Panel::of_both(title, line(|d| d.swim), line(|d| d.foca))],
     }
     .svg()
 }

@@ -53,7 +53,7 @@ impl<'py> IntoPyObject<'py> for Octets {
 #[pymethods]
 impl Member {
     #[new]
-    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, watch_exits, max_message))]
+    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, tolerated_pause, watch_exits, max_message))]
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     fn new(
         py: Python<'_>,
@@ -68,6 +68,7 @@ impl Member {
         join: Vec<String>,
         zone: Option<String>,
         preset: &str,
+        tolerated_pause: Option<f64>,
         watch_exits: bool,
         max_message: usize,
     ) -> PyResult<Self> {
@@ -76,6 +77,16 @@ impl Member {
         let mut messages = TalkConfig::default();
         (messages.max_message, messages.long_messages) = (max_message, true);
         let mut config = config(preset)?;
+        if let Some(seconds) = tolerated_pause {
+            config.tolerated_pause = Some(Duration::try_from_secs_f64(seconds).unwrap_or_default());
+            // A program in Python cannot follow the advice of the error, which is a shorter probe interval.
+            let least = (config.probe_interval * 3).as_secs();
+            config.validate().map_err(|_| {
+                PyValueError::new_err(format!(
+                    "tolerated_pause is {seconds}: use {least} to 86400 seconds with the preset {preset}"
+                ))
+            })?;
+        }
         if !watch_exits {
             config.watched_members = 0;
         }

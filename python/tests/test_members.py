@@ -117,3 +117,11 @@ async def test_the_key_changes_without_a_stop():
 async def test_the_first_member_may_have_an_empty_setting_for_its_seeds(member, join):
     async with member("alice", join=join) as alice:
         assert [each.name for each in alice.members()] == ["alice"]
+
+
+@pytest.mark.parametrize("seconds", [2.9, 0, -1, float("nan"), float("inf")])
+async def test_a_tolerated_pause_that_the_preset_cannot_keep_is_refused_with_the_range(member, seconds):
+    with pytest.raises(ValueError, match="use 3 to 86400 seconds with the preset local"):
+        await member("alice", tolerated_pause=seconds)
+    async with member("alice", tolerated_pause=3) as alice:
+        assert alice.address

@@ -12,6 +12,7 @@ mod kind {
     pub(super) const WATCH: u8 = 5;
     pub(super) const UNWATCH: u8 = 6;
     pub(super) const EXIT: u8 = 7;
+    pub(super) const KEEPALIVE: u8 = 8;
 }
 
 /// A message about a watch: an idle stream whose end shows that a process has ended.
@@ -28,6 +29,11 @@ pub enum WatchMessage {
         member: MemberId,
         /// Epoch of the process.
         epoch: Epoch,
+    },
+    /// After the `Watch` of a dialer, requests keepalives. From the acceptor, it is one.
+    Keepalive {
+        /// Time between two keepalives, in milliseconds.
+        interval_ms: u32,
     },
 }
 
@@ -49,6 +55,9 @@ fn read(kind: u8, bytes: &[u8]) -> Result<Option<WatchMessage>, Malformed> {
             let epoch = Epoch::new(u64::from_be_bytes(reader.array()?)).ok_or(Malformed::Meaningless)?;
             WatchMessage::Exit { member, epoch }
         }
+        kind::KEEPALIVE => {
+            WatchMessage::Keepalive { interval_ms: u32::from_be_bytes(Reader::new(bytes).array()?) }
+        }
         _ => return Ok(None),
     }))
 }
@@ -64,6 +73,9 @@ impl FrameWriter<'_> {
                 writer.put(member.as_bytes());
                 writer.put(&epoch.get().to_be_bytes());
             }),
+            WatchMessage::Keepalive { interval_ms } => {
+                writer.message(kind::KEEPALIVE, |writer| writer.put(&interval_ms.to_be_bytes()))
+            }
         })
     }
 }

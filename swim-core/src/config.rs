@@ -46,6 +46,8 @@ pub(crate) fn validate_addr(addr: &Addr) -> Result<(), ConfigError> {
 /// | [`lan`](Self::lan) | one data centre | 2 s | 4 / 8 / 12 s |
 /// | [`wan`](Self::wan) | across the internet | 9 s | 30 / 60 / 90 s |
 ///
+/// With [`tolerated_pause`](Self::tolerated_pause), the time is that pause at any size.
+///
 /// [`validate`](Self::validate) checks every field, so no setting can cause a busy loop, an overflow or unbounded
 /// memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,6 +125,16 @@ pub struct Config {
     /// ends. It applies once the driver has called [`Node::watch_exits`](crate::Node::watch_exits), as the builders of
     /// all adapters do. 0 to 2; 0 leaves the detection of all failures to probes.
     pub watched_members: u8,
+    /// The longest pause of a member that is no failure, such as a collection of garbage or a live migration. A member
+    /// that is stopped or cut off for less is not declared dead. One that stays silent is known to all within three probe
+    /// intervals more, in 99 of 100 cases, at any size. From 3 probe intervals to 1 day.
+    ///
+    /// It replaces the minimum duration of a suspicion. With `None`, as in all presets, that grows with the cluster.
+    ///
+    /// Each node goes by its own value. It accepts the verdict of a member with a shorter one, or of an earlier release,
+    /// at most three probe intervals early.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::optional_duration"))]
+    pub tolerated_pause: Option<Duration>,
 }
 
 impl Default for Config {
@@ -185,6 +197,7 @@ impl Config {
             max_members: 16_384,
             max_events: 4_096,
             watched_members: 2,
+            tolerated_pause: None,
         }
     }
 
@@ -231,7 +244,16 @@ impl Config {
         count("newcomers_per_minute", self.newcomers_per_minute, 1, 1 << 20)?;
         count("max_members", self.max_members, 2, MEMBERS_MAX)?;
         count("watched_members", self.watched_members, 0, 2)?;
-        count("max_events", self.max_events, 16, 1 << 20)
+        count("max_events", self.max_events, 16, 1 << 20)?;
+        let Some(pause) = self.tolerated_pause else { return Ok(()) };
+        // The shortest probe interval that has room for a timeout.
+        time("tolerated_pause", pause, 2 * MS * PAUSE_INTERVALS_MIN, 24 * HOUR)?;
+        if pause < self.probe_interval * PAUSE_INTERVALS_MIN {
+            let millis = (pause / PAUSE_INTERVALS_MIN).as_millis();
+            let probe_interval = Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX));
+            return Err(ConfigError::PauseTooShort { pause, probe_interval });
+        }
+        Ok(())
     }
 
     /// Returns how often a node sends an update in a cluster of `members`.
@@ -260,21 +282,32 @@ impl Config {
 
     /// Returns the duration of a suspicion in a cluster of `members` after a number of confirmations: `max(min, max −
     /// (max − min) · ln(c + 1) / ln(k + 1))` for c of k wanted confirmations (Lifeguard §IV-B). A single accuser may be
-    /// cut off itself; several are most likely right.
+    /// cut off itself; several are most likely right. `min` is the [`tolerated_pause`](Self::tolerated_pause), if there
+    /// is one.
     #[must_use]
     pub fn suspicion_time(&self, members: usize, confirmations: u8) -> Duration {
-        // α intervals, times log10 of the cluster.
-        let scale = libm::log10(approx(members.max(1))).max(1.0);
-        let intervals = f64::from(self.suspicion_multiplier) * scale;
-        let min = Duration::try_from_secs_f64(self.probe_interval.as_secs_f64() * intervals)
-            .unwrap_or(Duration::MAX);
+        let min = self.tolerated_pause.unwrap_or_else(|| self.scaled_suspicion(members));
         let wanted = self.confirmations_wanted(members);
         if confirmations >= wanted {
             return min;
         }
-        let max = min.saturating_mul(u32::from(self.suspicion_max_multiplier));
+        let max = self.longest_suspicion(members);
         let certainty = libm::log1p(f64::from(confirmations)) / libm::log1p(f64::from(wanted));
         max - (max - min).mul_f64(certainty)
+    }
+
+    /// Returns α intervals, times log10 of the cluster.
+    fn scaled_suspicion(&self, members: usize) -> Duration {
+        let scale = libm::log10(approx(members.max(1))).max(1.0);
+        let intervals = f64::from(self.suspicion_multiplier) * scale;
+        Duration::try_from_secs_f64(self.probe_interval.as_secs_f64() * intervals).unwrap_or(Duration::MAX)
+    }
+
+    /// Returns the duration of a suspicion with a single accuser. A tolerated pause does not shorten it, because it is
+    /// what keeps a slow node from doing harm.
+    pub(crate) fn longest_suspicion(&self, members: usize) -> Duration {
+        let longest = self.scaled_suspicion(members).saturating_mul(u32::from(self.suspicion_max_multiplier));
+        longest.max(self.tolerated_pause.unwrap_or_default())
     }
 
     /// Returns the number of confirmations that shorten a suspicion to its minimum. It is zero if the cluster has too
@@ -292,6 +325,9 @@ impl Config {
     }
 }
 
+/// Minimum of [`Config::tolerated_pause`], in probe intervals: one for the probe that fails, one for the probes that
+/// confirm it, and one for the messages between them.
+pub(crate) const PAUSE_INTERVALS_MIN: u32 = 3;
 /// Minimum of [`Config::datagram_limit`].
 pub(crate) const DATAGRAM_LIMIT_MIN: u16 = 1_024;
 /// Maximum of [`Config::max_members`].
@@ -360,6 +396,13 @@ pub enum ConfigError {
     /// Nothing can be sent to the advertised address: it is unspecified, has port 0, or is an invalid Unix address
     /// (empty, too long, or a path with a NUL).
     UnusableAddress,
+    /// [`Config::tolerated_pause`] is shorter than three probe intervals.
+    PauseTooShort {
+        /// The tolerated pause.
+        pause: Duration,
+        /// The longest probe interval that can keep it.
+        probe_interval: Duration,
+    },
 }
 
 /// Limit of a range.
@@ -377,6 +420,11 @@ impl fmt::Display for ConfigError {
             Self::Below { field, min } => write!(f, "{field} must be at least {min}"),
             Self::Above { field, max } => write!(f, "{field} must be at most {max}"),
             Self::NotBelow { field, other } => write!(f, "{field} must be below {other}"),
+            Self::PauseTooShort { pause, probe_interval } => write!(
+                f,
+                "a tolerated_pause of {pause:?} needs a probe_interval of at most {probe_interval:?}, and a probe_timeout \
+                 below that"
+            ),
             Self::UnusableAddress => f.write_str(
                 "addr must be one that others can reach: not unspecified (0.0.0.0, ::), not port 0, no Unix address that is \
                  empty, too long, or a path with a NUL",
@@ -412,6 +460,16 @@ mod readable {
         } else {
             Duration::deserialize(deserializer)
         }
+    }
+
+    pub(super) fn optional_duration<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Duration>, D::Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(transparent)]
+        struct Present(#[serde(deserialize_with = "duration")] Duration);
+
+        Ok(Option::deserialize(deserializer)?.map(|Present(time)| time))
     }
 
     struct Readable;
@@ -557,7 +615,7 @@ mod tests {
     /// Checks all fields. A missing one does not compile.
     macro_rules! hold_all {
         ($($field:ident: $least:expr, $greatest:expr;)*) => {
-            let Config { $($field: _),* } = Config::lan();
+            let Config { tolerated_pause: _, $($field: _),* } = Config::lan();
             $(hold(stringify!($field), |config, value| config.$field = value, $least, $greatest);)*
         };
     }
@@ -594,6 +652,35 @@ mod tests {
         check(|c| c.probe_interval = Duration::ZERO, "probe_interval must be at least 1ms");
         check(|c| c.max_members = u32::MAX, "max_members must be at most 1048576");
         check(|c| c.probe_timeout = c.probe_interval, "probe_timeout must be below probe_interval");
+    }
+
+    #[test]
+    fn a_pause_that_the_probe_interval_cannot_keep_is_refused_with_the_interval_that_can() {
+        let ms = Duration::from_millis;
+        check(
+            |c| c.tolerated_pause = Some(ms(1_000)),
+            "a tolerated_pause of 1s needs a probe_interval of at most 333ms, and a probe_timeout below that",
+        );
+        check(|c| c.tolerated_pause = Some(Duration::ZERO), "tolerated_pause must be at least 6ms");
+        check(|c| c.tolerated_pause = Some(Duration::MAX), "tolerated_pause must be at most 86400s");
+        for pause in (6..3_000).map(ms) {
+            let mut config = Config { tolerated_pause: Some(pause), ..Config::lan() };
+            let Err(ConfigError::PauseTooShort { probe_interval, .. }) = config.validate() else {
+                panic!("{pause:?} is accepted");
+            };
+            (config.probe_interval, config.probe_timeout) = (probe_interval, probe_interval / 2);
+            assert_eq!(config.validate(), Ok(()), "{pause:?}");
+        }
+    }
+
+    #[test]
+    fn a_tolerated_pause_is_the_shortest_suspicion_at_any_size_and_does_not_shorten_the_longest() {
+        for (pause, longest) in [(5, [24, 72]), (30, [30, 72])] {
+            let config = Config { tolerated_pause: Some(Duration::from_secs(pause)), ..Config::lan() };
+            let seconds =
+                |confirmations| [8, 1_000].map(|n| config.suspicion_time(n, confirmations).as_secs());
+            assert_eq!((seconds(2), seconds(0)), ([pause; 2], longest));
+        }
     }
 
     #[test]

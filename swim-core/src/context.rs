@@ -9,7 +9,7 @@ use swim_codec::{Addr, ClusterId, Epoch, Headers, Keyring, MemberId, Name, Nonce
 use crate::buggify::{Site, Switches};
 use crate::config::Config;
 use crate::event::{Events, Fact};
-use crate::gossip::{FEW, Gossip, Relay, URGENT_MAX, Update};
+use crate::gossip::{FEW, Gossip, Relay, URGENT_MAX, URGENT_ROUNDS, Update};
 use crate::machine::{Instant, StreamId};
 use crate::members::channels::ChannelTable;
 use crate::members::departed::LostAddresses;
@@ -48,6 +48,8 @@ pub(crate) struct Context {
     pub(crate) stamp: u64,
     pub(crate) lost_addresses: LostAddresses,
     pub(crate) gossip: Gossip,
+    /// Number of gossip rounds that still follow each other quickly.
+    pub(crate) urgent_rounds: u8,
     pub(crate) health: Health,
     /// Sender and time of the last valid datagram.
     pub(crate) last_datagram: Option<(MemberId, Instant)>,
@@ -106,6 +108,7 @@ impl Context {
             stamp: 0,
             lost_addresses: LostAddresses::default(),
             gossip: Gossip::default(),
+            urgent_rounds: 0,
             health: Health::new(config.health_max),
             last_datagram: None,
             stream_only_probes: 0,
@@ -287,7 +290,8 @@ impl Context {
         self.schedule_gossip();
         let is_dead = self.table.get(member).is_some_and(|row| row.state() == State::Dead);
         if is_dead && self.gossip.queued_claims() < URGENT_MAX {
-            self.bring_forward_to(Timer::Gossip, self.now + self.config.gossip_interval / 4);
+            self.urgent_rounds = URGENT_ROUNDS;
+            self.bring_forward(Timer::Gossip, self.gossip_interval());
         }
     }
 
@@ -317,7 +321,18 @@ impl Context {
         let is_needed =
             self.is_leaving() || !self.has_left() && has_updates && !self.table.others().is_empty();
         if is_needed && !self.timers.is_set(Timer::Gossip) {
-            self.timers.set(Timer::Gossip, self.now + self.config.gossip_interval);
+            self.timers.set(Timer::Gossip, self.now + self.gossip_interval());
+        }
+    }
+
+    /// Returns the time until the next round. The first rounds after a death are quick, which costs no more datagrams. Not
+    /// those of a leave, whose number decides how long it is announced.
+    fn gossip_interval(&self) -> Duration {
+        let Config { gossip_interval, probe_interval, .. } = self.config;
+        if self.urgent_rounds > 0 && !self.is_leaving() {
+            (gossip_interval / 4).min(probe_interval / 20)
+        } else {
+            gossip_interval
         }
     }
 
@@ -549,9 +564,7 @@ impl Context {
     }
 
     pub(crate) fn is_isolated(&self) -> bool {
-        let shortest_suspicion = self.config.suspicion_time(self.table.live(), u8::MAX);
-        let longest_suspicion = shortest_suspicion * u32::from(self.config.suspicion_max_multiplier);
-        self.now.since(self.last_received) > longest_suspicion
+        self.now.since(self.last_received) > self.config.longest_suspicion(self.table.live())
     }
 
     /// Extends a probe interval or timeout by the local health score, unless the node is isolated.

@@ -25,6 +25,8 @@ const AGREEMENTS_MIN: u8 = 3;
 const CONFIRMATION_REPEATS: u8 = 3;
 /// While fewer claims are queued, a death is sent before the next round is due. More would fill the rounds anyway.
 pub(crate) const URGENT_MAX: usize = 16;
+/// Number of rounds that are sent early then. If each node sends three datagrams in each, they miss one node in 100 000.
+pub(crate) const URGENT_ROUNDS: u8 = 4;
 /// Average number of nodes that do work which not every node of a cluster has to do. In a smaller cluster each node
 /// sends all updates as often as the limit allows: that is cheap, and a single member may be the only path between two
 /// halves.

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 use core::fmt;
+use core::net::IpAddr;
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
@@ -64,6 +65,12 @@ pub trait Machine {
     #[must_use]
     fn datagram_limit(&self) -> u16 {
         1_232
+    }
+
+    /// Returns the IP address at which peers know the machine. A driver whose host has several sends from it.
+    #[must_use]
+    fn advertised_ip(&self) -> Option<IpAddr> {
+        None
     }
 
     /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout) at the latest. While

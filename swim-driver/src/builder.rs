@@ -61,6 +61,7 @@ pub struct Builder<S> {
     requires_identities: bool,
     bans: Vec<Ban>,
     config: Config,
+    tolerated_pause: Option<Duration>,
     bind: Option<String>,
     advertise: Option<String>,
     /// Address of the transport, if the program has one.
@@ -109,6 +110,7 @@ impl<S> Builder<S> {
             requires_identities: false,
             bans: Vec::new(),
             config: Config::lan(),
+            tolerated_pause: None,
             bind: None,
             advertise: None,
             transport: None,
@@ -201,6 +203,15 @@ impl<S> Builder<S> {
     /// Replaces the default configuration, [`Config::lan`].
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
+        self.config.tolerated_pause = self.tolerated_pause.or(self.config.tolerated_pause);
+        self
+    }
+
+    /// Sets the longest pause of a member that is no failure, whatever the [`config`](Self::config) is. A member that is
+    /// stopped or cut off for less is not declared dead, and one that stays silent is known to all within three probe
+    /// intervals more: see [`Config::tolerated_pause`].
+    pub fn tolerated_pause(mut self, pause: Duration) -> Self {
+        (self.tolerated_pause, self.config.tolerated_pause) = (Some(pause), Some(pause));
         self
     }
 

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::mem;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::limits::{IoStats, Limits};
 use crate::outbox::Outbox;
 use crate::process::Process;
 use crate::sockets::{self, BindParams, Sockets};
+use crate::source::Source;
 use crate::streams::{Step, Stream, Streams};
 use crate::system;
 
@@ -52,6 +53,7 @@ pub(crate) struct Io {
     /// Set when the driver has to look at its sources again, because there is another one or one has to be written.
     pub(crate) sources_changed: bool,
     bind_params: BindParams,
+    source: Source,
     pub(crate) limits: Limits,
     /// Number of times that the sockets were lost or bound again.
     binding_changes: u64,
@@ -91,6 +93,7 @@ impl Io {
                 Binding::Lost { .. } | Binding::Carried(_) => BindParams { addr: addr.clone(), mode: None },
             },
             binding,
+            source: Source::default(),
             streams: Streams::default(),
             stats: IoStats::default(),
             stream_reads: 0,
@@ -149,6 +152,9 @@ impl Io {
         }
         if matches!(self.binding, Binding::Lost { retry } if retry <= now) {
             self.rebind(now);
+        }
+        if self.bind_params.addr.as_ip().is_some_and(|bound| bound.ip().is_unspecified()) {
+            self.source.update(machine.advertised_ip(), now);
         }
         let datagram_limit = machine.datagram_limit();
         if let Binding::Bound(sockets) = &self.binding
@@ -441,13 +447,20 @@ impl Io {
 
     /// Sends the datagram in `scratch`, or drops it if the socket does not accept it immediately.
     fn send(&mut self, to: &Addr, now: Instant) {
-        let Some(socket) = self.datagrams() else {
+        let Binding::Bound(Sockets { datagrams: socket, .. }) = &self.binding else {
             self.stats.send_errors += 1;
             return;
         };
         let own = &self.bind_params.addr;
-        let sent =
-            sockets::to_system(to, sockets::domain(own)).and_then(|to| socket.send_to(&self.scratch, &to));
+        let from = to.as_ip().and_then(|to| self.source.for_destination(to.ip()));
+        let sent = sockets::to_system(to, sockets::domain(own)).and_then(|to| {
+            // If the host has just lost the address, the system chooses.
+            let is_sent = |(from, to)| self.source.send(socket, from, to, &self.scratch).is_ok();
+            if from.zip(to.as_socket()).is_some_and(is_sent) {
+                return Ok(());
+            }
+            socket.send_to(&self.scratch, &to).map(drop)
+        });
         let Err(error) = sent else {
             self.stats.datagrams_sent += 1;
             return;
@@ -470,22 +483,38 @@ impl Io {
 
     fn dial(&mut self, now: Instant, stream: StreamId, to: &Addr) -> io::Result<()> {
         let to = sockets::with_own_scope(&self.bind_params.addr, to);
-        let connect = || connect(&to, self.datagram_limit);
+        let from = to.as_ip().and_then(|to| self.source_of_stream(to.ip()));
+        let connect = || connect(from, &to, self.datagram_limit);
         self.streams
             .dial(&self.limits, now, stream, connect)
             .inspect_err(|_| self.stats.streams_refused += 1)?;
         self.stats.streams_opened += 1;
         Ok(())
     }
+
+    /// Returns the source of a connection, which is that of a datagram; `None` leaves the choice to the system.
+    fn source_of_stream(&mut self, to: IpAddr) -> Option<SocketAddr> {
+        let mut bound = self.bind_params.addr.as_ip()?;
+        if bound.ip().is_unspecified() {
+            return self.source.for_destination(to).map(|from| SocketAddr::new(from, 0));
+        }
+        bound.set_port(0);
+        Some(bound)
+            .filter(|own| own.is_ipv4() == to.is_ipv4() && (to.is_loopback() || !own.ip().is_loopback()))
+    }
 }
 
 /// Starts to connect to the listener of a member.
-fn connect(to: &Addr, datagram_limit: u16) -> io::Result<Socket> {
+fn connect(from: Option<SocketAddr>, to: &Addr, datagram_limit: u16) -> io::Result<Socket> {
     let to = sockets::listener_of(to)?;
     let domain = sockets::domain(&to);
     let socket = system::socket(domain, Type::STREAM)?;
     if domain != Domain::UNIX {
         system::limit_segments(&socket, datagram_limit);
+    }
+    if let Some(from) = from {
+        // If the host has lost the address, the system chooses.
+        let _ = socket.bind(&from.into());
     }
     match socket.connect(&sockets::to_system(&to, domain)?) {
         Err(error) if !Errno::from_io_error(&error).is_some_and(system::is_connecting) => Err(error),

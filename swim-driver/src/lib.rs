@@ -66,6 +66,7 @@ mod routes;
 #[cfg(feature = "server")]
 pub mod server;
 mod sockets;
+mod source;
 mod state;
 mod state_file;
 mod streams;

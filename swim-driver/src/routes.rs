@@ -1,6 +1,6 @@
 //! The interfaces and routes of this host, and the thread that follows their changes.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -12,13 +12,12 @@ use tracing::{info, warn};
 use crate::address::{OwnAddress, Routes};
 use crate::handle::Handle;
 use crate::sockets::BindError;
+use crate::source;
 use crate::state::{EndWaiter, Shared};
 
 /// Limits of the interval for checking the address, which is the probe interval: each probe is new evidence.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// Discard protocol. Any port would do, because nothing is sent.
-const DISCARD: u16 = 9;
 /// Prefixes of the bridges for containers and virtual machines, which other hosts do not reach.
 const BRIDGES: [&str; 5] = ["docker", "br-", "virbr", "podman", "cni"];
 
@@ -33,7 +32,7 @@ impl Routes for SystemRoutes {
     }
 
     fn source_to(&self, ip: IpAddr) -> Option<IpAddr> {
-        match source_from(unspecified(ip), ip)? {
+        match source::chosen_by_system(ip)? {
             IpAddr::V6(source) if source.is_unicast_link_local() => None,
             IpAddr::V6(source) => Some(stable_address(source).unwrap_or(source).into()),
             source @ IpAddr::V4(_) => Some(source),
@@ -61,18 +60,8 @@ fn is_down(interface: &Interface) -> bool {
 /// Returns whether `ip` is an address of this host. A successful bind would not prove it, because `ip_nonlocal_bind`
 /// allows any. But a foreign IPv4 address has no route to itself, and for IPv6 the kernel chooses another source.
 fn is_local(ip: IpAddr) -> bool {
-    source_from(if ip.is_ipv4() { ip } else { unspecified(ip) }, ip) == Some(ip)
-}
-
-fn unspecified(like: IpAddr) -> IpAddr {
-    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
-}
-
-fn source_from(from: IpAddr, to: IpAddr) -> Option<IpAddr> {
-    let socket = UdpSocket::bind((from, 0)).ok()?;
-    // Selects a route, but sends nothing.
-    socket.connect((to, DISCARD)).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    let chosen = if ip.is_ipv4() { source::chosen_for(ip, ip) } else { source::chosen_by_system(ip) };
+    chosen == Some(ip)
 }
 
 /// Returns the stable address in the network of a temporary one (RFC 8981), which expires within days. Only Linux has

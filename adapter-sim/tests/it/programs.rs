@@ -469,3 +469,17 @@ fn a_handler_whose_own_call_finds_no_server_runs_once() {
     cluster.run_for(secs(20));
     assert_eq!(runs.get(), 1);
 }
+
+#[test]
+fn members_watch_each_other_and_know_at_once_of_an_exit() {
+    let mut cluster = Cluster::new(1);
+    cluster.network.set_kernel(adapter_sim::Kernel::Linux);
+    let idle = |_: Handle<Talk>| std::future::pending::<Result<(), Error>>();
+    let [survivor, _, victim] = ["a", "b", "c"].map(|name| cluster.spawn(name, idle));
+    cluster.run_for(secs(10));
+    cluster.crash(victim);
+    cluster.run_for(Duration::from_millis(200));
+    let has_exited =
+        cluster.with(survivor, |talk, _| talk.node().member("c").is_some_and(|it| it.has_exited()));
+    assert_eq!(has_exited, Some(true));
+}

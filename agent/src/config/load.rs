@@ -215,6 +215,7 @@ impl Loaded {
         let origin = match error {
             ConfigError::Below { field, .. } | ConfigError::Above { field, .. } => self.origin(field),
             ConfigError::NotBelow { field, other } => self.origin(field).or_else(|| self.origin(other)),
+            ConfigError::PauseTooShort { .. } => self.origin("tolerated_pause"),
             _ => None,
         };
         let location = origin.map(|origin| format!("{}: ", origin.location())).unwrap_or_default();

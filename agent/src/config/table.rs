@@ -654,6 +654,22 @@ const PROTOCOL: &[Setting] = &[
         show: |settings| Some(quote(word(&settings.preset))),
         ..COMMON
     },
+    Setting {
+        key: "tolerated_pause",
+        synonyms: &["failure_timeout", "node_timeout", "acceptable_heartbeat_pause"],
+        section: Section::Protocol,
+        metavar: "TIME",
+        help: "Longest pause of a member that is no failure; all know of one that stays silent within three probe intervals \
+               more. Without it, the time grows with the cluster",
+        sample: "\"5s\"",
+        range: "3 probe intervals to 1day",
+        change: Change::Reload,
+        set: |settings, values| {
+            time(one(values)).map(|pause| settings.protocol.tolerated_pause = Some(pause))
+        },
+        show: |settings| settings.protocol.tolerated_pause.map(quote_time),
+        ..COMMON
+    },
     protocol!(probe_interval, Duration, "Interval between probes"),
     protocol!(probe_timeout, Duration, "Timeout of a direct probe; less than probe_interval"),
     protocol!(indirect_probes, u8, "Number of members that are asked to probe an unresponsive member"),

@@ -38,6 +38,7 @@ class Member:
         join: list[str],
         zone: str | None,
         preset: str,
+        tolerated_pause: float | None,
         watch_exits: bool,
         max_message: int,
     ) -> Member: ...

@@ -65,6 +65,7 @@ def member(
     join: Names = (),
     zone: str | None = None,
     preset: Literal["local", "lan", "wan"] = "lan",
+    tolerated_pause: float | None = None,
     watch_exits: bool = True,
     max_value: int = 1 << 30,
     leave_within: float | None = None,
@@ -87,6 +88,8 @@ def member(
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
     `preset`: the network for which timeouts are configured. All members of a cluster should use the same one.
+    `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
+    or 15 with `"wan"`. All know of one that stays silent within that minimum more. By default it grows with the cluster.
     `watch_exits`: keep idle connections to two members, so that all know at once when a process ends.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
@@ -133,6 +136,7 @@ def member(
                 join=seeds,
                 zone=zone,
                 preset=preset,
+                tolerated_pause=tolerated_pause,
                 watch_exits=watch_exits,
                 max_message=int(max_value) + 64,  # with the marks of its format
             )

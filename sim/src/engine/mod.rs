@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub mod fault;
 pub(crate) mod machines;
 pub(crate) mod network;
+mod proxies;
 pub(crate) mod seed;
 pub(crate) mod streams;
 pub(crate) mod trace;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swim_core::{Addr, Instant};
 
+use crate::engine::proxies::Proxies;
 use crate::{Kernel, NodeId, Rng, Seed, StreamFaults};
 
 /// Time until a stream retransmits a lost segment; doubles with each further loss.
@@ -29,6 +30,8 @@ pub struct Network {
     held: Vec<Held>,
     streams: StreamFaults,
     stream_bandwidth: Option<u64>,
+    idle_timeout: Option<Duration>,
+    pub(crate) proxies: Proxies,
     kernel: Kernel,
     traffic: Traffic,
     rng: Rng,
@@ -66,6 +69,8 @@ impl Network {
             held: Vec::new(),
             streams: StreamFaults::default(),
             stream_bandwidth: None,
+            idle_timeout: None,
+            proxies: Proxies::default(),
             kernel: Kernel::default(),
             traffic: Traffic::default(),
             rng: Rng::new(seed),
@@ -181,6 +186,18 @@ impl Network {
         self.stream_bandwidth = bytes_per_second.map(|rate| rate.max(1));
     }
 
+    /// Lets firewalls and NATs forget connections that are idle for this long: their segments are dropped from then on,
+    /// and neither end is notified. With `None`, as by default, they forget none.
+    pub fn set_idle_timeout(&mut self, timeout: Option<Duration>) {
+        self.idle_timeout = timeout;
+    }
+
+    /// Puts a proxy in front of a node, which forwards the datagrams and connections for its address. The node sees them
+    /// come from the proxy. What it sends by itself does not pass the proxy, and has another source.
+    pub fn add_proxy(&mut self, node: NodeId) {
+        self.proxies.add(node);
+    }
+
     /// Sets how the kernels of all nodes treat streams.
     pub fn set_kernel(&mut self, kernel: Kernel) {
         self.kernel = kernel;
@@ -237,13 +254,17 @@ impl Network {
         self.stream_bandwidth
     }
 
+    pub(crate) fn idle_timeout(&self) -> Option<Duration> {
+        self.idle_timeout
+    }
+
     pub(crate) fn kernel(&self) -> Kernel {
         self.kernel
     }
 
-    /// Whether a rule refuses new streams from one node to another.
+    /// Whether a rule, or the host of a proxy that is down, refuses new streams from one node to another.
     pub(crate) fn rejects_streams(&self, from: NodeId, to: NodeId) -> bool {
-        self.rules.iter().any(|rule| rule.rejects_streams(from, to))
+        self.proxies.is_down(to) || self.rules.iter().any(|rule| rule.rejects_streams(from, to))
     }
 
     /// Whether a partition or a rule stalls streams from one node to another.

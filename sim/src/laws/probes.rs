@@ -202,8 +202,13 @@ pub(super) fn suspects_have_time_to_refute(
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let fewest_live = step.live.saturating_sub(step.changes.len());
-    // A node accepts the claim of another one that a member is dead after half of the shortest suspicion time.
-    let time = step.config.suspicion_time(fewest_live, u8::MAX) / 2;
+    // A node accepts the claim of another one that a member is dead after half of the shortest suspicion time, or three probe
+    // intervals before the end of a tolerated pause.
+    let interval = step.config.probe_interval;
+    let time = match step.config.tolerated_pause {
+        Some(pause) => pause.saturating_sub(interval * 3).max(interval / 2),
+        None => step.config.suspicion_time(fewest_live, u8::MAX) / 2,
+    };
     suspicions.values_mut().for_each(|suspicion| suspicion.time = suspicion.time.min(time));
     for change in step.changes {
         let was_live = change.before.as_ref().is_some_and(Row::is_live);

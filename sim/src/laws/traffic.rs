@@ -71,6 +71,8 @@ fn is_ping(step: &NodeStep<'_>, sent: &Sent, messages: &[WireMessage]) -> Result
         Transmit::Connect { to, .. } if !is_live(step, to) => return Ok(false),
         // A watch that faults have broken is opened again after a backoff, which counts like a reconnect.
         Transmit::Connect { stream, .. } if (step.is_watch)(*stream) => return Ok(true),
+        // A keepalive, or the end of a watch that is renewed.
+        Transmit::Write { stream } if (step.is_watch)(*stream) => return Ok(false),
         // Whether an exchange has a cause is decided when its stream is opened.
         _ if step.input == Input::Stream => return Ok(false),
         // The timeout of a stream that has hung since before the quiet phase.

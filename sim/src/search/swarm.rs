@@ -15,6 +15,8 @@ use crate::{NodeId, Rng, Seed};
 /// Children of a run's seed: its scenario, and its switches, so a build with switches draws the same faults.
 const CHILD: u64 = 16;
 const SWITCHES_CHILD: u64 = 23;
+/// The same for middleboxes and the tolerated pause.
+const DETECTION_CHILD: u64 = 40;
 /// Duration of the faults, in milliseconds.
 const CHAOS_MS: RangeInclusive<u64> = 10_000..=90_000;
 /// Longer duration in a share of the runs, which is larger for small clusters, because their runs are cheap.
@@ -35,6 +37,11 @@ const INSIDERS: f64 = 0.1;
 const ZONED_MIN: u32 = 24;
 /// Share of the runs in which nodes watch for exits. The others stand for event loops that do not ask for it.
 pub(crate) const WATCHED: f64 = 0.7;
+/// Share of these that have firewalls that forget, and proxies. They idle for minutes, so they are small.
+const MIDDLEBOXES: f64 = 0.25;
+const MIDDLEBOXES_NODES_MAX: u32 = 16;
+/// Share of the runs with a tolerated pause.
+const WITH_PAUSE: f64 = 0.3;
 /// Share of runs with any switches, and share of the switches that are on in such a run.
 const SWITCHED: f64 = 0.75;
 const SWITCHES_ON: f64 = 0.25;
@@ -132,7 +139,8 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     if count >= ZONED_MIN && rng.chance(0.25) {
         settings.push(format!("zones {}", [2, 3, 9][rng.index(3)]));
     }
-    settings.extend(rng.chance(WATCHED).then(|| "watches".into()));
+    let has_watches = rng.chance(WATCHED);
+    settings.extend(has_watches.then(|| "watches".into()));
     settings.extend(draw_addresses(rng));
     let tweaks = if rng.chance(0.3) { rng.index(3) + 1 } else { 0 };
     let tweaks = (0..tweaks).map(|_| draw_setting(rng, count)).collect::<Vec<_>>();
@@ -143,6 +151,24 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
         true => "local",
         false => "lan",
     };
+
+    let detection = &mut Rng::new(Seed::from(seed).child(DETECTION_CHILD));
+    let interval_ms = if is_far { 5_000 } else { 1_000 };
+    let has_middleboxes = detection.chance(MIDDLEBOXES) && has_watches && count <= MIDDLEBOXES_NODES_MAX;
+    if detection.chance(WITH_PAUSE) {
+        settings
+            .push(format!("tolerated_pause {}", Time(detection.number(3 * interval_ms..=10 * interval_ms))));
+    }
+    let mut proxied = Vec::new();
+    if has_middleboxes && detection.chance(0.5) {
+        settings.push(format!("idle_timeout {}", Time(interval_ms * detection.number(60..=400))));
+    } else if has_middleboxes {
+        proxied.extend((0..count).map(NodeId).filter(|_| detection.chance(0.3)));
+    }
+    if !proxied.is_empty() {
+        let names: Vec<_> = proxied.iter().map(NodeId::to_string).collect();
+        settings.push(format!("proxied {}", names.join(" ")));
+    }
 
     // At the recovery, two nodes or more meet first, while the others are down or behind a partition.
     let mut all: Vec<_> = (0..count).map(NodeId).collect();
@@ -164,6 +190,7 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let chaos_ms = draw_chaos_ms(rng, count);
     let mut draws = FaultDraws::new(rng, count, latecomers);
     (draws.core, draws.suites, draws.forgets_soon) = (core.clone(), suites, forgets_soon);
+    (draws.has_middleboxes, draws.proxied) = (has_middleboxes, proxied);
     text += &draws.draw(chaos_ms);
     let _ = write!(text, "expect recovery of {}", nodes(&core));
     if !beside.is_empty() {

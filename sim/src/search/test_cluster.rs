@@ -51,7 +51,7 @@ impl TestCluster {
 
     /// Returns an empty cluster, whose nodes will join through the first one.
     pub(super) fn new(seed: u64, config: Config) -> Self {
-        let mut nodes = Nodes::new(seed).config(config);
+        let mut nodes = Nodes::new(seed).config(config).watching();
         nodes.population.seeds.truncate(1);
         nodes.keep_events(false);
         Self::of(nodes, seed)
@@ -95,6 +95,12 @@ impl TestCluster {
             }
             None => cluster.add(addr(place), make),
         }
+    }
+
+    /// Kills a process whose watches have been reset, so that probes have to find it.
+    pub(super) fn crash_unwatched(&mut self, node: NodeId) {
+        self.reset_streams(node);
+        self.crash(node);
     }
 
     pub(super) fn any(&mut self) -> NodeId {

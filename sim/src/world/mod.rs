@@ -91,6 +91,8 @@ pub(crate) struct World<M: Participant = Node> {
     pub(crate) faults: u64,
     /// Whether attackers with the key are the only fault so far. They must not harm any member.
     has_only_lies: bool,
+    /// Set once open streams have stalled for good.
+    pub(crate) had_black_hole: bool,
     /// Nodes whose applications take no events.
     not_listening: BTreeSet<NodeId>,
     /// Nodes whose clocks, timers or processors are faulty, and the latest reading of each clock before the fault.
@@ -147,6 +149,7 @@ impl<M: Participant> World<M> {
             attackers: 0,
             faults: 0,
             has_only_lies: false,
+            had_black_hole: false,
             not_listening: BTreeSet::new(),
             faulty_hosts: BTreeMap::new(),
             quiet,

@@ -1,13 +1,15 @@
 //! Processes that end while their hosts respond. The scenarios with `watches` show the faults that resemble that.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
-use sim::{Cluster, Kernel, NodeId, Nodes};
+use sim::{Cluster, Kernel, NodeId, Nodes, Step};
 use swim_core::{
     Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, MemberId, Name, Node, OperatorKey, State,
-    StreamId, Suite, ZONE,
+    StreamId, Suite, Transmit, ZONE,
 };
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, SubscribeOptions, Talk, TalkConfig, TopicId};
 
@@ -83,16 +85,35 @@ fn a_node_that_has_just_started_follows_the_hints_of_members_that_it_has_not_cha
 }
 
 #[test]
-fn watches_cost_an_idle_cluster_no_datagram_and_no_call() {
+fn watches_cost_an_idle_cluster_no_datagram_and_few_packets() {
     let cost = |nodes: Nodes| {
-        let mut nodes = nodes.start(8);
+        let (mut nodes, writes) = (nodes.start(8), Rc::new(Cell::new(0)));
         nodes.run_for(SECOND * 30);
-        let (sent, calls) = (nodes.network.traffic().sent, nodes.calls());
-        nodes.run_for(SECOND * 600);
-        [nodes.network.traffic().sent - sent, nodes.calls() - calls]
+        let (sent, counted) = (nodes.network.traffic().sent, Rc::clone(&writes));
+        nodes.watch(move |step: &Step<'_, Node>| {
+            let on_streams =
+                step.sent.iter().filter(|sent| !matches!(sent.transmit, Transmit::Datagram { .. }));
+            counted.set(counted.get() + on_streams.count() as u64);
+            Ok(())
+        });
+        nodes.run_for(SECOND * 900);
+        (nodes.network.traffic().sent - sent, writes.get())
     };
-    for (with, without) in cost(Nodes::new(1).watching()).into_iter().zip(cost(Nodes::new(1))) {
-        assert!(with.abs_diff(without) < without / 50, "{with} with watches, {without} without");
+    let ((datagrams, writes), (without, _)) = (cost(Nodes::new(1).watching()), cost(Nodes::new(1)));
+    assert!(datagrams.abs_diff(without) < without / 500, "{datagrams} with watches, {without} without");
+    // A write is a packet, and its acknowledgement another.
+    assert!(writes > 0 && 2 * writes < without / 20, "{writes} writes beside {without} datagrams");
+}
+
+#[test]
+fn a_member_that_is_alone_in_its_zone_is_watched_too() {
+    let mut nodes = watching(8);
+    for (id, zone) in (0..).zip(["a", "a", "a", "b", "b", "b", "c"]) {
+        nodes.with(NodeId(id), |node, now| node.set(now, ZONE, zone.as_bytes()).unwrap());
+    }
+    nodes.run_for(SECOND * 10);
+    for (id, node) in nodes.machines().iter() {
+        assert_eq!(node.watches().count(), 4, "{id}");
     }
 }
 

@@ -4,11 +4,16 @@ use swim_codec::{Epoch, Keyring, Malformed, MemberId, Messages, WatchMessage, Wa
 
 use crate::samples::{cluster, header};
 
-const BODY: [u8; 22] = [5, 0, 6, 0, 7, 16, 1, 2, 3, 4, 5, 6, 7, 8, 0, 0, 0, 0, 0, 0, 1, 2];
+const BODY: [u8; 28] = [5, 0, 6, 0, 7, 16, 1, 2, 3, 4, 5, 6, 7, 8, 0, 0, 0, 0, 0, 0, 1, 2, 8, 4, 0, 0, 1, 3];
 
-fn messages() -> [WatchMessage; 3] {
+fn messages() -> [WatchMessage; 4] {
     let (member, epoch) = (MemberId::from_bytes([1, 2, 3, 4, 5, 6, 7, 8]), Epoch::new(0x102).unwrap());
-    [WatchMessage::Watch, WatchMessage::Unwatch, WatchMessage::Exit { member, epoch }]
+    [
+        WatchMessage::Watch,
+        WatchMessage::Unwatch,
+        WatchMessage::Exit { member, epoch },
+        WatchMessage::Keepalive { interval_ms: 0x103 },
+    ]
 }
 
 #[test]

@@ -11,10 +11,13 @@
 //!
 //! Each of the three signs has other causes: a proxy closes streams, a firewall refuses connections, and a paused
 //! process is silent. Only all of them together count. Without them nothing changes, and probes detect a failure as
-//! usual.
+//! usual. A proxy for both datagrams and streams causes all three, so no watch passes one (see `watch`).
 //!
 //! A hint stands in for the FIN alone. Each node connects and pings itself, and forwards the hint only after its own
 //! refusal. So a forged hint costs one connection, and a node behind a firewall convinces no other.
+//!
+//! A process that ends together with all its watchers leaves no FIN. Few survivors would need many intervals to probe all
+//! of those, so after several exits they check every member. Two signs are no verdict, but count as a failed probe.
 //!
 //! The pings follow the refusal, so a response proves that a firewall refuses. Refusals of that member then count for
 //! nothing until it restarts, so that repeated hints cannot wait for its next pause. Likewise, silence counts for nothing
@@ -31,7 +34,6 @@ use crate::detector::probe::Helpers;
 use crate::event::Fact;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::MemberIndex;
-use crate::members::coordinate::RoundTrips;
 use crate::members::row::Refusal;
 use crate::stats::DropReason;
 use crate::timers::Timer;
@@ -42,10 +44,14 @@ const CHECKS_MAX: u8 = 32;
 /// Maximum number of connections of a check. TCP repeats a lost SYN only after a second, so a new connection replaces
 /// it. With 10 % loss, all eight fail at one node in half a million.
 const CONNECTS_MAX: u8 = 8;
+/// Wait for the last connection. Windows repeats a refused SYN for two seconds before it reports the refusal.
+const SLOW_REFUSAL: Duration = Duration::from_millis(2_500);
 /// Number of rounds of pings and hints.
 const ROUNDS: u8 = 3;
 /// The shortest round is the probe timeout divided by this: 16 ms in a data centre, a few time slices of a busy host.
 const ROUND_MIN_DIVISOR: u32 = 32;
+/// Number of exits in a probe interval with which a member may have lost all its watchers.
+const WATCHERS: u8 = 4;
 /// Maximum number of hints in a round.
 const HINTS_MAX: usize = 16;
 
@@ -58,13 +64,13 @@ struct Check {
     epoch: Epoch,
     addr: Addr,
     nonce: Nonce,
+    sign: Sign,
     stage: Stage,
 }
 
 #[derive(Clone, Copy)]
 enum Stage {
     Connecting {
-        sign: Sign,
         /// The connection that has no result yet.
         stream: Option<StreamId>,
         connects: u8,
@@ -81,6 +87,8 @@ pub(crate) enum Sign {
     /// The member's end of a watch was closed.
     Fin,
     Hint,
+    /// None of the member's own: many others have exited.
+    Others,
 }
 
 impl ExitChecks {
@@ -145,10 +153,15 @@ impl Detector {
         let addr = row.addr();
         let slot = match self.exits.find(|check| check.member == member && check.epoch == epoch) {
             Some(slot) => {
-                let is_resting =
-                    self.exits.get_mut(slot).is_some_and(|it| matches!(it.stage, Stage::Resting));
-                if !is_resting || sign == Sign::Hint {
+                let Some(check) = self.exits.get_mut(slot) else { return };
+                let is_resting = matches!(check.stage, Stage::Resting);
+                let is_new_sign = check.sign == Sign::Others && sign != Sign::Others;
+                if !is_new_sign && (!is_resting || sign != Sign::Fin) {
                     return;
+                }
+                // The check starts again, because its pings have to follow the sign.
+                if let Some(stream) = check.stream() {
+                    cx.outbox.push(Outgoing::Abort { stream, finished: false });
                 }
                 slot
             }
@@ -158,9 +171,24 @@ impl Detector {
             },
         };
         let nonce = PingPurpose::Exit.nonce(&mut cx.rng);
-        let stage = Stage::Connecting { sign, stream: None, connects: 0 };
-        self.exits.0[usize::from(slot)] = Some(Check { member, epoch, addr, nonce, stage });
+        let stage = Stage::Connecting { stream: None, connects: 0 };
+        self.exits.0[usize::from(slot)] = Some(Check { member, epoch, addr, nonce, sign, stage });
         self.continue_exit_check(cx, slot);
+    }
+
+    /// Checks all members if few are left after many exits. Called once in a probe interval.
+    pub(crate) fn check_survivors(&mut self, cx: &mut Context) {
+        if core::mem::take(&mut self.recent_exits) < WATCHERS
+            || cx.table.others().len() > usize::from(CHECKS_MAX)
+        {
+            return;
+        }
+        for place in 0..cx.table.others().len() {
+            if let Some(row) = cx.table.others().get(place).and_then(|index| cx.table.get(index)) {
+                let (member, epoch) = (row.id, row.epoch);
+                self.check_exit(cx, member, epoch, Sign::Others);
+            }
+        }
     }
 
     /// Takes the next step of a check: at its start, after a refusal, and when its timer expires.
@@ -175,25 +203,31 @@ impl Detector {
             cx.timers.clear(Timer::Exit(slot));
             return self.exits.remove(slot);
         };
-        let round_trips = cx.table.neighbour(index).map(|neighbour| &neighbour.round_trips);
-        let round = round_time(cx, round_trips.or(self.first_round_trips.as_ref()).map(RoundTrips::late));
-        let &mut Check { member, epoch, nonce, .. } = check;
+        let round = round_time(cx, self.late_after(cx, index));
+        let Some(check) = self.exits.get_mut(slot) else { return };
+        let &mut Check { member, epoch, nonce, sign, .. } = check;
         match check.stage {
             Stage::Connecting { connects: CONNECTS_MAX, .. } => check.rest(cx, slot),
-            Stage::Connecting { sign, connects, .. } => {
+            Stage::Connecting { connects, .. } => {
                 let (stream, connects) = (cx.exchanges.next_stream_id(), connects + 1);
                 cx.outbox.push(Outgoing::Connect { stream, to: check.addr.clone() });
-                check.stage = Stage::Connecting { sign, stream: Some(stream), connects };
-                let wait = (round * u32::from(connects)).min(cx.config.stream_timeout);
-                cx.timers.set(Timer::Exit(slot), cx.now + wait);
+                check.stage = Stage::Connecting { stream: Some(stream), connects };
+                let usual = round * u32::from(connects);
+                let wait = if connects == CONNECTS_MAX { usual.max(SLOW_REFUSAL) } else { usual };
+                cx.timers.set(Timer::Exit(slot), cx.now + wait.min(cx.config.stream_timeout));
             }
             // The member was not silent if the driver has not sent the pings.
             Stage::Pinging { rounds } if cx.outbox.holds_query(nonce) => {
                 check.stage = Stage::Pinging { rounds: rounds.min(ROUNDS - 1) };
                 cx.timers.set(Timer::Exit(slot), cx.now + round);
             }
+            Stage::Pinging { rounds: ROUNDS } if sign == Sign::Others => {
+                self.exits.remove(slot);
+                self.accuse(cx, index);
+            }
             Stage::Pinging { rounds: ROUNDS } => {
                 self.exits.remove(slot);
+                self.recent_exits = self.recent_exits.saturating_add(1);
                 let Some(name) = cx.table.row(index).map(|row| row.name.clone()) else { return };
                 cx.events.push(Fact::Exited { member: name });
                 self.declare(cx, index, Status::Dead { by: cx.id() });
@@ -204,7 +238,9 @@ impl Detector {
                     check.stage = Stage::Pinging { rounds: rounds + 1 };
                     cx.ping_with_cluster_key(index, nonce);
                     let _helpers = Helpers::ask(cx, index, member, nonce);
-                    send_hints(cx, index, member, epoch);
+                    if sign != Sign::Others {
+                        send_hints(cx, index, member, epoch);
+                    }
                 }
                 cx.timers.set(Timer::Exit(slot), cx.now + round);
             }
@@ -231,14 +267,15 @@ impl Detector {
     pub(crate) fn on_exit_stream(&mut self, cx: &mut Context, stream: StreamId, input: &StreamInput<'_>) {
         let Some(slot) = self.exits.find(|check| check.stream() == Some(stream)) else { return };
         let Some(check) = self.exits.get_mut(slot) else { return };
-        let Stage::Connecting { sign, connects, .. } = check.stage else { return };
-        check.stage = Stage::Connecting { sign, stream: None, connects };
-        if *input != StreamInput::Failed {
+        let Stage::Connecting { connects, .. } = check.stage else { return };
+        check.stage = Stage::Connecting { stream: None, connects };
+        let is_accepted = *input != StreamInput::Failed;
+        if is_accepted {
             cx.outbox.push(Outgoing::Abort { stream, finished: false });
-            // A true hint follows a refusal, so the listener would have closed by now.
-            if sign == Sign::Hint {
-                check.rest(cx, slot);
-            }
+        }
+        // A true hint follows a refusal, so the listener would have closed by now.
+        if is_accepted && check.sign != Sign::Fin || connects == CONNECTS_MAX {
+            check.rest(cx, slot);
         }
     }
 

@@ -8,6 +8,7 @@ use swim_codec::{MemberId, State, Status};
 
 use crate::context::{Before, Context};
 use crate::detector::exit::ExitChecks;
+use crate::detector::order::ProbeOrder;
 use crate::detector::probe::{Probe, RelayedPings};
 use crate::detector::suspicion::{FalseAlarms, Suspicions, ZoneChecks};
 use crate::event::Fact;
@@ -21,6 +22,7 @@ use crate::timers::Timer;
 use crate::transport::Recipient;
 
 pub(crate) mod exit;
+mod order;
 mod probe;
 pub(crate) mod suspicion;
 pub(crate) mod watch;
@@ -29,27 +31,46 @@ pub(crate) mod watch;
 pub(crate) struct Detector {
     /// The current probe. There is one at a time.
     probe: Option<Probe>,
+    order: ProbeOrder,
     suspicions: Suspicions,
     false_alarms: FalseAlarms,
     relayed: RelayedPings,
     zone_checks: ZoneChecks,
     exits: ExitChecks,
+    /// Number of exits in this probe interval.
+    recent_exits: u8,
     /// This node's network coordinate.
     position: Position,
     /// Round trip of the last ack, until the coordinate that follows it has been read, or the next datagram arrives.
     pub(crate) last_round_trip: Option<(MemberId, Duration)>,
     /// Target and time of the last probe that was acked directly.
     pub(crate) last_ack: Option<(MemberId, Instant)>,
-    /// First round trip of each member, as an estimate for members without any.
+    /// Round trips to members without a coordinate, as an estimate for them. That is the first one of each member, or all of
+    /// them behind a proxy, where acks have no room for a coordinate.
     first_round_trips: Option<RoundTrips>,
 }
 
 impl Detector {
+    /// Returns the time after which an ack of a member is later than usual, if any round trip is known.
+    fn late_after(&self, cx: &Context, member: MemberIndex) -> Option<Duration> {
+        let round_trips = cx.table.neighbour(member).map(|neighbour| &neighbour.round_trips);
+        round_trips.or(self.first_round_trips.as_ref()).map(RoundTrips::late)
+    }
+
     /// Changes the status of a member after an observation of this node.
     pub(crate) fn declare(&mut self, cx: &mut Context, index: MemberIndex, status: Status) {
         let Some(row) = cx.table.row(index) else { return };
         let belief = Belief { addr: row.addr(), epoch: row.epoch, incarnation: row.incarnation, status };
         self.update_member(cx, index, belief, Relay::Forward);
+    }
+
+    /// Suspects a member that has not responded to this node, or confirms its suspicion.
+    fn accuse(&mut self, cx: &mut Context, member: MemberIndex) {
+        match cx.table.get(member).map(|row| row.state()) {
+            Some(State::Alive) => self.declare(cx, member, Status::Suspect { by: cx.id() }),
+            Some(State::Suspect) => self.confirm_suspicion(cx, member, cx.id()),
+            Some(State::Dead | State::Left) | None => {}
+        }
     }
 
     /// Changes a known member. No other function changes the row of another member.

@@ -24,7 +24,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Ack, Coordinate, Epoch, Incarnation, MemberId, Nack, Nonce, PingReq, State, Status};
+use swim_codec::{Ack, Coordinate, Epoch, Incarnation, MemberId, Nack, Nonce, PingReq, State};
 
 use crate::context::{Context, Lifecycle};
 use crate::detector::Detector;
@@ -188,10 +188,7 @@ impl Detector {
             cx.timers.set(Timer::Probe, cx.now + cx.config.probe_timeout);
             return;
         }
-        let next = self.conclude_probe(cx).or_else(|| {
-            let is_unreachable = |zone| self.zone_checks.is_unreachable(zone);
-            Some((cx.table.next_to_probe(is_unreachable, &mut cx.rng)?, 0))
-        });
+        let next = self.conclude_probe(cx).or_else(|| Some((self.next_target(cx)?, 0)));
         if let Some((target, stream_only)) = next {
             self.start_probe(cx, target, stream_only);
         }
@@ -221,14 +218,18 @@ impl Detector {
             stream: StreamProbe::None,
             stream_only,
         });
-        let timeout = cx.config.probe_timeout;
-        let neighbour = cx.table.neighbour(target);
-        let round_trips =
-            neighbour.map(|neighbour| &neighbour.round_trips).or(self.first_round_trips.as_ref());
-        let wait =
-            round_trips.map_or(timeout, |trips| trips.late().clamp(timeout / WAIT_MIN_DIVISOR, timeout));
-        cx.timers.set(Timer::ProbeTimeout, cx.now + cx.stretch(wait));
+        cx.timers.set(Timer::ProbeTimeout, cx.now + self.ack_wait(cx, target));
         add(&mut cx.stats.probes, 1);
+    }
+
+    /// Returns how long to wait for a direct ack of a member.
+    #[inline]
+    pub(super) fn ack_wait(&self, cx: &Context, member: MemberIndex) -> Duration {
+        let timeout = cx.config.probe_timeout;
+        cx.stretch(
+            self.late_after(cx, member)
+                .map_or(timeout, |late| late.clamp(timeout / WAIT_MIN_DIVISOR, timeout)),
+        )
     }
 
     /// Repeats the ping and asks helpers, first when the direct ack is late, and again after the timeout. Then a stream
@@ -293,6 +294,10 @@ impl Detector {
             let round_trip = cx.now.since(sent);
             cx.stats.round_trips.add(round_trip);
             self.last_round_trip = (round_trip <= RTT_MAX).then_some((sender, round_trip));
+            if round_trip <= RTT_MAX && cx.table.neighbour(target).is_none() {
+                let first = self.first_round_trips.get_or_insert_with(|| RoundTrips::new(round_trip));
+                let _median = first.add(round_trip);
+            }
         }
         if cx.table.get(target).is_some_and(|row| row.datagrams_blocked()) {
             cx.table.set_datagrams_blocked(target, false);
@@ -320,8 +325,8 @@ impl Detector {
             }
             self.conclude_if_decided(cx);
         } else if !self.suspicions.has_final_probe(nack.nonce)
- // The check of an exit ends long before its helpers give up.
- && PingPurpose::of(nack.nonce) != Some(PingPurpose::Exit)
+            // The check of an exit ends long before its helpers give up.
+            && PingPurpose::of(nack.nonce) != Some(PingPurpose::Exit)
         {
             cx.stats.drop(DropReason::UnexpectedAnswer);
         }
@@ -365,10 +370,9 @@ impl Detector {
         let target = cx.table.get(probe.target);
         let is_unchanged =
             |row: &RowRef<'_>| row.id == probe.id && (row.epoch, row.incarnation) == probe.started_at;
-        match target.filter(is_unchanged).map(|row| row.state()) {
-            Some(State::Alive) => self.declare(cx, probe.target, Status::Suspect { by: cx.id() }),
-            Some(State::Suspect) => self.confirm_suspicion(cx, probe.target, cx.id()),
-            Some(State::Dead | State::Left) | None => {}
+        if target.filter(is_unchanged).is_some() {
+            self.accuse(cx, probe.target);
+            self.note_silence(cx, probe.target, probe.sent);
         }
         None
     }
@@ -421,11 +425,8 @@ impl Detector {
         let Some(neighbour) = cx.table.find_id(sender).and_then(|index| cx.table.neighbour_mut(index)) else {
             return;
         };
-        let first = &mut self.first_round_trips;
-        let neighbour = neighbour.get_or_insert_with(|| {
-            let _median = first.get_or_insert_with(|| RoundTrips::new(rtt)).add(rtt);
-            Neighbour { coordinate: *coordinate, round_trips: RoundTrips::new(rtt) }
-        });
+        let neighbour = neighbour
+            .get_or_insert_with(|| Neighbour { coordinate: *coordinate, round_trips: RoundTrips::new(rtt) });
         neighbour.coordinate = *coordinate;
         let rtt = neighbour.round_trips.add(rtt);
         self.position.observe(&point, rtt, || apart(sender, local));

@@ -1,5 +1,16 @@
 //! From suspect to dead: the time that a member has to refute, and the final probe before it is declared dead.
 //!
+//! With a tolerated pause, a suspicion is too short for a refutation to reach all nodes by gossip. So no node relies on that:
+//!
+//! ```text
+//!  accuser         │ probe │ suspect                              │ final probe │ dead
+//!                  ├──────────────── tolerated pause ─────────────┤             │
+//!  any other node            │ suspect          │ ping │ accepts the verdict ◄──┘
+//! ```
+//!
+//! The accuser counts the pause from its probe. The others only know when they heard of it, so they accept its verdict, but
+//! only after a ping of their own. Without a verdict, they count a whole pause from then.
+//!
 //! If many members of another zone are suspected, the zone itself may be cut off. A few more of its members are pinged
 //! then. If none responds, the application receives one event about the zone before those about its members.
 
@@ -11,6 +22,7 @@ use core::time::Duration;
 
 use swim_codec::{MemberId, Nonce, State, Status};
 
+use crate::config::PAUSE_INTERVALS_MIN;
 use crate::context::{Before, Context};
 use crate::detector::Detector;
 use crate::detector::probe::{Helpers, schedule_probe};
@@ -39,7 +51,7 @@ pub(super) struct Suspicions {
     by_member: BTreeMap<MemberIndex, Suspicion>,
     /// Number of suspects in each zone that has ever had one.
     by_zone: BTreeMap<ZoneIndex, usize>,
-    /// The suspect that each final probe is for, by its nonce.
+    /// The suspect that each ping and final probe is for, by its nonce.
     final_probes: BTreeMap<Nonce, MemberIndex>,
     /// The last suspect that was considered for gossip about its own suspicion.
     last_notified: Option<MemberIndex>,
@@ -47,10 +59,14 @@ pub(super) struct Suspicions {
 
 struct Suspicion {
     since: Instant,
+    /// Start of the suspect's silence: `since`, or earlier if a probe of this node has shown that.
+    silent_since: Instant,
     /// The suspect's zone at that time.
     zone: ZoneIndex,
     /// The first accuser, and the others that have shortened the suspicion.
     accusers: Vec<MemberId>,
+    /// The ping after which this node accepts the verdict of another one, if it has a tolerated pause.
+    ping: Option<Ping>,
     final_probe: Option<FinalProbe>,
     /// Set if another member declares the suspect dead, which counts as all confirmations.
     is_declared_dead: bool,
@@ -58,9 +74,14 @@ struct Suspicion {
     is_extended: bool,
 }
 
+struct Ping {
+    nonce: Nonce,
+    /// Time after which the ack is missing.
+    due: Instant,
+}
+
 struct FinalProbe {
     nonce: Nonce,
-    target: MemberId,
     helpers: Helpers,
 }
 
@@ -68,8 +89,10 @@ impl Suspicion {
     fn new(now: Instant, zone: ZoneIndex, accuser: MemberId) -> Self {
         Self {
             since: now,
+            silent_since: now,
             zone,
             accusers: Vec::from([accuser]),
+            ping: None,
             final_probe: None,
             is_declared_dead: false,
             is_extended: false,
@@ -91,6 +114,13 @@ impl Suspicions {
         self.final_probes.contains_key(&nonce)
     }
 
+    /// Returns whether a member is suspected, and a probe of this node could shorten that.
+    pub(super) fn lacks_confirmation(&self, cx: &Context, member: MemberIndex) -> bool {
+        let wanted = usize::from(cx.config.confirmations_wanted(cx.table.live()));
+        let suspicion = self.by_member.get(&member);
+        suspicion.is_some_and(|it| it.accusers.len() <= wanted && !it.accusers.contains(&cx.id()))
+    }
+
     fn start(&mut self, member: MemberIndex, suspicion: Suspicion) {
         self.end(member);
         *self.by_zone.entry(suspicion.zone).or_default() += 1;
@@ -100,8 +130,8 @@ impl Suspicions {
     pub(super) fn end(&mut self, member: MemberIndex) {
         let Some(ended) = self.by_member.remove(&member) else { return };
         self.by_zone.entry(ended.zone).and_modify(|count| *count -= 1);
-        if let Some(final_probe) = ended.final_probe {
-            self.final_probes.remove(&final_probe.nonce);
+        for nonce in ended.ping.map(|it| it.nonce).into_iter().chain(ended.final_probe.map(|it| it.nonce)) {
+            self.final_probes.remove(&nonce);
         }
     }
 }
@@ -121,24 +151,52 @@ impl Detector {
         self.check_zone(cx, zone);
     }
 
-    /// Schedules the final probe so that it ends at the deadline of the suspicion. It starts up to a gossip interval
-    /// earlier, at random: one datagram may bring many suspicions, and probing all suspects at once would be a burst.
+    /// Schedules the next ping of a suspect. A random part of a gossip interval prevents a burst: one datagram may bring
+    /// many suspicions.
     fn schedule_final_probe(&mut self, cx: &mut Context, member: MemberIndex) {
-        let Some(deadline) = self.suspicion_deadline(cx, member) else {
+        let (Some(suspicion), Some(deadline)) =
+            (self.suspicions.by_member.get(&member), self.suspicion_deadline(cx, member))
+        else {
             return violated!("a suspect has a suspicion");
         };
         let jitter = cx.rng.duration_up_to(cx.config.gossip_interval);
-        // A member that responds without refuting is not probed again at once, however long a final probe may take.
-        let earliest = cx.now + deadline.since(cx.now) / 2;
-        let start = (deadline - final_probe_time(cx) - jitter).max(earliest);
+        let start = match cx.config.tolerated_pause {
+            // The final probe ends at the deadline. A member that responds without refuting is not probed again at once,
+            // however long that may take.
+            None => (deadline - final_probe_time(cx) - jitter).max(cx.now + deadline.since(cx.now) / 2),
+            Some(pause) if suspicion.ping.is_none() => {
+                let interval = cx.config.probe_interval;
+                let after = pause.saturating_sub(interval * PAUSE_INTERVALS_MIN).max(interval / 2);
+                suspicion.since + after + jitter.min(interval / 2)
+            }
+            // The final probe starts at the deadline, so that it reaches a member that was cut off until then.
+            Some(_) if suspicion.silent_since < suspicion.since => deadline,
+            Some(_) => deadline + jitter.min(cx.config.probe_interval / 2),
+        };
         cx.timers.set(Timer::Member(member), start);
+    }
+
+    /// Handles a failed probe of a suspect, which was sent at this time. A tolerated pause counts from then.
+    pub(super) fn note_silence(&mut self, cx: &mut Context, member: MemberIndex, sent: Instant) {
+        // The ping may have arrived, and its ack not. The probes of a node with a bad health score take longer, but do not
+        // shorten the time to refute.
+        let since = (sent + self.late_after(cx, member).unwrap_or(cx.config.probe_timeout))
+            .max(cx.now - cx.config.probe_interval);
+        if cx.config.tolerated_pause.is_some()
+            && let Some(suspicion) = self.suspicions.by_member.get_mut(&member)
+            && since < suspicion.silent_since
+            && suspicion.final_probe.is_none()
+        {
+            suspicion.silent_since = since;
+            self.schedule_final_probe(cx, member);
+        }
     }
 
     fn suspicion_deadline(&self, cx: &Context, member: MemberIndex) -> Option<Instant> {
         let suspicion = self.suspicions.by_member.get(&member)?;
         let time = |confirmations| cx.config.suspicion_time(cx.table.live(), confirmations);
         if cx.is_isolated() {
-            return Some(suspicion.since + time(u8::MAX));
+            return Some(suspicion.silent_since + time(u8::MAX));
         }
         let confirmations = if suspicion.is_declared_dead {
             u8::MAX
@@ -149,7 +207,7 @@ impl Detector {
         // at every node. It never gets more than with a single accuser.
         let was_declared_dead = is_recent(cx, self.false_alarms.declared_dead.get(&member));
         let usual = time(confirmations);
-        Some(suspicion.since + if was_declared_dead { (usual * 2).min(time(0)) } else { usual })
+        Some(suspicion.silent_since + if was_declared_dead { (usual * 2).min(time(0)) } else { usual })
     }
 
     /// Handles another accuser of a suspect. The confirmation is gossiped, so that other members learn of enough
@@ -162,9 +220,15 @@ impl Detector {
         if !suspicion.confirm(accuser, wanted) {
             return cx.gossip.on_known_claim(&cx.table, member);
         }
-        let has_final_probe = suspicion.final_probe.is_some();
+        let (has_final_probe, first) = (suspicion.final_probe.is_some(), suspicion.accusers[0]);
         cx.table.set_status(member, Status::Suspect { by: accuser });
         cx.gossip_confirmation(member);
+        // The first accuser has the earliest deadline.
+        if accuser == cx.id()
+            && let Some(to) = cx.table.find_id(first).filter(|_| cx.is_live(first))
+        {
+            cx.send(Outgoing::Gossip { to });
+        }
         if !has_final_probe {
             self.schedule_final_probe(cx, member);
         }
@@ -180,14 +244,8 @@ impl Detector {
         relay: Relay,
     ) {
         let Some(row) = cx.table.row(index) else { return };
-        // A suspicion takes half of the shortest one to reach the member, and the refutation as long to return.
-        let had_time_to_refute = || {
-            let shortest = cx.config.suspicion_time(cx.table.live(), u8::MAX);
-            let suspicion = self.suspicions.by_member.get(&index);
-            suspicion.is_some_and(|suspicion| cx.now.since(suspicion.since) >= shortest / 2)
-        };
         let by = match belief.status {
-            Status::Dead { by } if row.is_live() && !had_time_to_refute() => by,
+            Status::Dead { by } if row.is_live() && !self.had_time_to_refute(cx, index) => by,
             _ => return self.update_member(cx, index, belief, relay),
         };
         let suspect = Belief { status: Status::Suspect { by }, ..belief };
@@ -200,6 +258,31 @@ impl Detector {
         if !was_known && suspicion.final_probe.is_none() {
             self.schedule_final_probe(cx, index);
         }
+    }
+
+    fn had_time_to_refute(&self, cx: &Context, member: MemberIndex) -> bool {
+        let Some(suspicion) = self.suspicions.by_member.get(&member) else { return false };
+        if cx.config.tolerated_pause.is_some() {
+            let is_missed = |ping: &Ping| ping.due <= cx.now && !cx.outbox.holds_query(ping.nonce);
+            return suspicion.ping.as_ref().is_some_and(is_missed);
+        }
+        // A suspicion takes half of the shortest one to reach the member, and the refutation as long to return.
+        cx.now.since(suspicion.since) >= cx.config.suspicion_time(cx.table.live(), u8::MAX) / 2
+    }
+
+    /// Pings a suspect, so that this node has its own evidence when the verdict of another one arrives.
+    fn ping_suspect(&mut self, cx: &mut Context, member: MemberIndex) {
+        let nonce = PingPurpose::FinalProbe.nonce(&mut cx.rng);
+        if !cx.send(Outgoing::Ping { to: member, nonce, piggyback: Piggyback::Allowed }) {
+            return retry_final_probe(cx, member);
+        }
+        cx.ping_with_cluster_key(member, nonce);
+        let due = cx.now + self.ack_wait(cx, member);
+        if let Some(suspicion) = self.suspicions.by_member.get_mut(&member) {
+            suspicion.ping = Some(Ping { nonce, due });
+            self.suspicions.final_probes.insert(nonce, member);
+        }
+        self.schedule_final_probe(cx, member);
     }
 
     /// Pings a suspect directly and through helpers at the same time.
@@ -220,11 +303,15 @@ impl Detector {
         let helpers =
             if needs_helpers { Helpers::ask(cx, member, target, nonce) } else { Helpers::default() };
         if let Some(suspicion) = self.suspicions.by_member.get_mut(&member) {
-            suspicion.final_probe = Some(FinalProbe { nonce, target, helpers });
+            suspicion.final_probe = Some(FinalProbe { nonce, helpers });
             suspicion.is_extended = false;
             self.suspicions.final_probes.insert(nonce, member);
         }
-        let answered_by = cx.now + final_probe_time(cx);
+        let answered_by = match cx.config.tolerated_pause {
+            // The member had its pause, and gets only the usual time for a direct and for an indirect ack.
+            Some(_) => cx.now + (self.ack_wait(cx, member) * 2).min(final_probe_time(cx)),
+            None => cx.now + final_probe_time(cx),
+        };
         let deadline = self.suspicion_deadline(cx, member).map_or(answered_by, |due| due.max(answered_by));
         cx.timers.set(Timer::Member(member), deadline);
     }
@@ -235,8 +322,8 @@ impl Detector {
         let Some(&member) = self.suspicions.final_probes.get(&nonce) else { return false };
         let suspicion = self.suspicions.by_member.get(&member);
         let final_probe = suspicion.and_then(|suspicion| suspicion.final_probe.as_ref());
-        let is_answered =
-            final_probe.is_some_and(|probe| probe.target == sender || probe.helpers.contains(sender));
+        let is_answered = cx.table.get(member).is_some_and(|row| row.id == sender)
+            || final_probe.is_some_and(|probe| probe.nonce == nonce && probe.helpers.contains(sender));
         if is_answered && let Some(Status::Suspect { by }) = cx.table.get(member).map(|row| row.status()) {
             self.start_suspicion(cx, member, by);
         }
@@ -249,6 +336,8 @@ impl Detector {
             if !suspicion.is_extended {
                 suspicion.is_extended = true;
                 suspicion.since = suspicion.since + stall;
+                suspicion.silent_since = suspicion.silent_since + stall;
+                suspicion.ping.iter_mut().for_each(|ping| ping.due = ping.due + stall);
                 cx.postpone(Timer::Member(member), stall);
             }
         }
@@ -285,6 +374,9 @@ impl Detector {
                     return violated!("a suspect has a suspicion");
                 };
                 match suspicion.final_probe.as_ref().map(|final_probe| final_probe.nonce) {
+                    None if cx.config.tolerated_pause.is_some() && suspicion.ping.is_none() => {
+                        self.ping_suspect(cx, member);
+                    }
                     None => self.start_final_probe(cx, member),
                     // The member was not silent if the driver has not sent the ping.
                     Some(nonce) if cx.outbox.holds_query(nonce) => retry_final_probe(cx, member),

@@ -1,30 +1,36 @@
 //! Watches: idle streams to the next members, which the kernel closes when a process ends.
 //!
 //! ```text
-//!  dialer                                 acceptor
-//!  │ ◄──────────────────── challenge a, watch │  an offer; earlier releases make none, and are not watched
-//!  │ echo a, challenge d, watch ────────────► │  now each side watches the other
-//!  │                 (silence)                │
-//!  │ ◄─────────────────────────────────── FIN │  from the kernel: the process may have ended (see `exit`)
-//!  │ ◄──────────────────────── unwatch, reset │  or from the node: it closes the watch on purpose
+//!  dialer                                    acceptor
+//!  │ ◄─────────────────────── challenge a, watch │  an offer; releases before 0.5 make none, and are not watched
+//!  │ echo a, challenge d, watch, keepalive ────► │  now each side watches the other
+//!  │ ◄──────────────────────────────── keepalive │  at the interval that the dialer has requested
+//!  │ ◄────────────────────────────────────── FIN │  from the kernel: the process may have ended (see `exit`)
+//!  │ ◄─────────────────────────── unwatch, reset │  or from the node: it closes the watch on purpose
 //! ```
 //!
 //! A node never finishes a watch, so a FIN comes from its kernel. A reset means nothing, and the watch is opened again:
 //! firewalls and NATs send resets, and then refuse connections just like a host without the process. `Unwatch` precedes
 //! the node's own reset, because Unix sockets and some proxies deliver a reset as a FIN.
 //!
-//! Members form a ring in the order of their buckets and ids, so each has two watchers without any coordination. There
-//! is no keep-alive: a watch that a NAT has forgotten only leaves the detection to probes.
+//! Each node dials its successors in the ring (see `order`), so each has two watchers without any coordination.
+//!
+//! Firewalls and NATs forget an idle connection, and then drop its FIN. Keepalives prevent that, and the dialer renews a watch
+//! on which they stay away. They are frames, not an option of TCP, so they work on any transport.
+//!
+//! A proxy that restarts closes the streams that it has accepted, and then looks like a process that has ended. So a node
+//! accepts watches only once it knows that no proxy is in front of it: a probe has arrived from its sender's own address.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
-use swim_codec::{Bucket, Epoch, Incarnation, MemberId};
+use swim_codec::limits::STREAM_FRAME_MAX;
+use swim_codec::{Addr, Epoch, Incarnation, MemberId, StreamDecoder};
 
 use crate::context::{Context, Lifecycle};
+use crate::detector::order::Successor;
 use crate::detector::probe::BLOCKED_PROBES;
-use crate::machine::{StreamId, StreamInput};
-use crate::members::zones::Ring;
-use crate::members::{MemberIndex, Table};
+use crate::machine::{Instant, StreamId, StreamInput};
 use crate::transport::Outgoing;
 use crate::transport::exchange::Purpose;
 
@@ -34,31 +40,58 @@ const INBOUND_MAX: usize = 6;
 /// Maximum number of probe intervals between two attempts to watch a member.
 const BACKOFF_MAX: u8 = 16;
 
+/// Probe intervals between two keepalives. With their acknowledgements, they add 4 packets to the 90 of an idle node.
+const KEEPALIVE_INTERVALS: u32 = 45;
+/// Probe intervals without a keepalive after which a watch is renewed.
+const SILENT_INTERVALS: u32 = 60;
+/// Number of times that this is doubled for a member that sends none, such as one of 0.5. The renewals then cost about as
+/// many packets as keepalives.
+const DOUBLINGS_MAX: u8 = 2;
+/// Number of forwarded probes, without a direct one, after which a node stops offering watches.
+const FORWARDED_MAX: u8 = 8;
+
 #[derive(Default)]
 pub(crate) struct Watches {
     /// Set once the driver has announced that it reports refusals, and tolerates streams that stay open.
     pub(crate) is_enabled: bool,
-    /// Set once any member has accepted a connection for a watch. Until then, a firewall may refuse all of them.
+    /// Set once any member has accepted a connection. Until then, a firewall may refuse all of them.
     pub(crate) has_connected: bool,
+    path: Path,
     targets: Vec<Target>,
-    /// Version of the table and number of members for which `targets` were chosen.
-    chosen_for: (u64, u8),
     /// This node's incarnation when its outbound watches were opened.
     incarnation: Incarnation,
     /// The oldest first.
     open: Vec<Watch>,
 }
 
+/// How members reach this node at its address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Path {
+    /// Perhaps through a proxy: this many probes have arrived, all from another address than their sender's.
+    Doubtful {
+        forwarded: u8,
+    },
+    Direct,
+}
+
+impl Default for Path {
+    fn default() -> Self {
+        Self::Doubtful { forwarded: 0 }
+    }
+}
+
 /// A member that this node dials.
 #[derive(Clone, Copy)]
 struct Target {
-    member: MemberId,
-    epoch: Epoch,
-    /// A new one follows a change of the address or a suspicion, after which the watch may be broken unnoticed.
-    incarnation: Incarnation,
+    /// A new incarnation follows a change of the address or a suspicion, after which the watch may be broken unnoticed.
+    successor: Successor,
     dial: Dial,
     /// Number of probe intervals to wait after the next watch has ended.
     backoff: u8,
+    /// Time of the last dial or keepalive.
+    heard: Instant,
+    /// Number of renewals since the last keepalive.
+    renewals: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,22 +110,49 @@ struct Watch {
     member: MemberId,
     epoch: Epoch,
     state: WatchState,
+    /// Interval of the keepalives that the dialer has requested from this node.
+    keepalive_ms: Option<u32>,
+    /// Time of this node's last write.
+    written: Instant,
+    decoder: StreamDecoder,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WatchState {
-    /// The driver has not yet reported that this node's challenge was written.
-    Greeting,
+    /// The driver has not yet reported that this node's challenge or keepalive was written.
+    Writing,
     Idle,
     /// This node writes `Unwatch`, and then resets the stream.
     Closing,
 }
 
 impl Watches {
-    /// Returns whether this node offers watches. A member that gets no offer does not dial again.
+    /// Returns whether this node offers watches. A member that gets no offer dials again only after minutes.
     #[inline]
     pub(crate) fn is_offered(&self, cx: &Context) -> bool {
+        self.is_wanted(cx) && self.path != (Path::Doubtful { forwarded: FORWARDED_MAX })
+    }
+
+    #[inline]
+    fn is_wanted(&self, cx: &Context) -> bool {
         self.is_enabled && cx.config.watched_members > 0 && cx.lifecycle == Lifecycle::Running
+    }
+
+    /// Handles a ping that a member has sent to this node's advertised address.
+    #[inline]
+    pub(crate) fn on_probed(&mut self, cx: &Context, sender: MemberId, from: &Addr) {
+        let Path::Doubtful { forwarded } = &mut self.path else { return };
+        if cx.table.is_at(sender, from) {
+            self.path = Path::Direct;
+        } else {
+            *forwarded = (*forwarded + 1).min(FORWARDED_MAX);
+        }
+    }
+
+    /// Handles a new address of this node, which may be that of a proxy.
+    pub(crate) fn on_address_changed(&mut self, cx: &mut Context) {
+        self.path = Path::default();
+        self.open.retain_mut(|watch| matches!(watch.stream, StreamId::Dialed(_)) || watch.close(cx));
     }
 
     /// Returns whether this node keeps watches open, and follows hints.
@@ -101,7 +161,7 @@ impl Watches {
     /// member with blocked datagrams explains `BLOCKED_PROBES` probes in a row, and no more.
     #[inline]
     pub(crate) fn is_active(&self, cx: &Context) -> bool {
-        self.is_offered(cx) && cx.stream_only_probes <= BLOCKED_PROBES
+        self.is_wanted(cx) && cx.stream_only_probes <= BLOCKED_PROBES
     }
 
     /// Returns the open watches with their peers.
@@ -113,19 +173,21 @@ impl Watches {
         self.iter().find(|&(open, _)| open == stream).map(|(_, member)| member)
     }
 
-    /// Closes obsolete watches, and dials missing ones. Once per probe interval is soon enough, and limits the streams
-    /// of a cluster whose members change all the time.
-    pub(crate) fn on_probe_interval(&mut self, cx: &mut Context) {
+    /// Closes obsolete watches, dials missing ones, and sends keepalives. Once per probe interval is soon enough, and limits
+    /// the streams of a cluster whose members change all the time.
+    pub(crate) fn on_probe_interval(&mut self, cx: &mut Context, successors: &[Successor]) {
         if !self.is_active(cx) {
             return self.close_all(cx);
         }
-        self.choose_targets(cx);
+        self.choose_targets(cx, &successors[..successors.len().min(cx.config.watched_members.into())]);
+        self.targets.iter_mut().for_each(|target| target.renew_if_silent(cx));
         // A member that considered this node dead has closed its watch, and a partition may have dropped the reset.
         let incarnation = cx.table.local().incarnation;
         let has_refuted = core::mem::replace(&mut self.incarnation, incarnation) != incarnation;
         let targets = &self.targets;
         self.open.retain_mut(|watch| {
             let is_obsolete = match watch.stream {
+                _ if watch.state == WatchState::Closing => true,
                 StreamId::Dialed(_) => {
                     has_refuted || targets.iter().all(|target| target.dial != Dial::Started(watch.stream))
                 }
@@ -136,16 +198,10 @@ impl Watches {
             };
             !is_obsolete || watch.close(cx)
         });
+        self.open.iter_mut().for_each(|watch| watch.keep_alive(cx));
         for target in &mut self.targets {
             match target.dial {
-                Dial::Waiting { intervals: 0 } => {
-                    let Target { member, epoch, .. } = *target;
-                    let to = cx.table.find_id(member).and_then(|index| cx.recipient(index));
-                    if let Some(stream) = to.and_then(|to| cx.dial(Purpose::Watch { member, epoch }, to.addr))
-                    {
-                        target.dial = Dial::Started(stream);
-                    }
-                }
+                Dial::Waiting { intervals: 0 } => target.dial(cx),
                 Dial::Waiting { intervals } => target.dial = Dial::Waiting { intervals: intervals - 1 },
                 Dial::Started(stream) => {
                     let is_open = self.open.iter().any(|watch| watch.stream == stream);
@@ -159,28 +215,19 @@ impl Watches {
         }
     }
 
-    fn choose_targets(&mut self, cx: &Context) {
-        let current = (cx.events.version(), cx.config.watched_members);
-        if core::mem::replace(&mut self.chosen_for, current) == current {
+    fn choose_targets(&mut self, cx: &Context, successors: &[Successor]) {
+        if self.targets.iter().map(|target| &target.successor).eq(successors) {
             return;
         }
-        let target = |(member, epoch, incarnation)| {
-            let is_same =
-                |it: &&Target| (it.member, it.epoch, it.incarnation) == (member, epoch, incarnation);
-            let known = self.targets.iter().find(is_same);
-            known.copied().unwrap_or(Target {
-                member,
-                epoch,
-                incarnation,
-                dial: Dial::Waiting { intervals: 0 },
-                backoff: 0,
-            })
+        let target = |&successor| {
+            let known = self.targets.iter().find(|target| target.successor == successor);
+            let dial = Dial::Waiting { intervals: 0 };
+            known.copied().unwrap_or(Target { successor, dial, backoff: 0, heard: cx.now, renewals: 0 })
         };
-        self.targets =
-            successors(&cx.table, cx.config.watched_members.into()).into_iter().map(target).collect();
+        self.targets = successors.iter().map(target).collect();
     }
 
-    /// Handles the challenge on an outbound stream without an offer. The member is not dialed again in this incarnation.
+    /// Handles the challenge on an outbound stream without an offer.
     pub(crate) fn on_declined(&mut self, stream: StreamId) {
         for target in self.targets.iter_mut().filter(|target| target.dial == Dial::Started(stream)) {
             target.dial = Dial::Declined;
@@ -194,11 +241,13 @@ impl Watches {
         stream: StreamId,
         (member, epoch): (MemberId, Epoch),
         state: WatchState,
+        keepalive_ms: Option<u32>,
     ) {
         let is_inbound = |watch: &Watch| {
             matches!(watch.stream, StreamId::Accepted(_)) && watch.state != WatchState::Closing
         };
-        let watch = Watch { stream, member, epoch, state };
+        let decoder = StreamDecoder::new(STREAM_FRAME_MAX);
+        let mut watch = Watch { stream, member, epoch, state, keepalive_ms, written: cx.now, decoder };
         if is_inbound(&watch) {
             // The new watch wins, because the peer of an old one may have closed it during a partition.
             let is_full = self.open.iter().filter(|open| is_inbound(open)).count() >= INBOUND_MAX;
@@ -209,6 +258,10 @@ impl Watches {
             {
                 self.open.remove(place);
             }
+            // The dialer tries again soon.
+            if self.path != Path::Direct && !watch.close(cx) {
+                return;
+            }
         }
         self.open.push(watch);
         if !self.is_active(cx) {
@@ -216,7 +269,25 @@ impl Watches {
         }
     }
 
-    /// Handles an input of a watch. Returns the member and its epoch if its kernel has closed the stream.
+    /// Takes the decoder of a watch, for the frames of its peer.
+    pub(crate) fn take_decoder(&mut self, stream: StreamId) -> Option<StreamDecoder> {
+        let watch = self.open.iter_mut().find(|watch| watch.stream == stream)?;
+        Some(core::mem::replace(&mut watch.decoder, StreamDecoder::new(STREAM_FRAME_MAX)))
+    }
+
+    /// Handles data that holds only keepalives, of which the last one may be incomplete.
+    pub(crate) fn on_keepalive(&mut self, cx: &Context, stream: StreamId, decoder: StreamDecoder) {
+        for target in self.targets.iter_mut().filter(|target| target.dial == Dial::Started(stream)) {
+            (target.heard, target.renewals, target.backoff) = (cx.now, 0, 0);
+        }
+        if let Some(watch) =
+            self.open.iter_mut().find(|watch| watch.stream == stream && decoder.buffered() > 0)
+        {
+            watch.decoder = decoder;
+        }
+    }
+
+    /// Handles any other input of a watch. Returns the member and its epoch if its kernel has closed the stream.
     pub(crate) fn on_stream(
         &mut self,
         cx: &mut Context,
@@ -227,13 +298,16 @@ impl Watches {
         match (input, self.open[place].state) {
             (StreamInput::Accepted { .. } | StreamInput::Connected, _)
             | (StreamInput::Written, WatchState::Idle) => {}
-            (StreamInput::Written, WatchState::Greeting) => self.open[place].state = WatchState::Idle,
+            (StreamInput::Written, WatchState::Writing) => self.open[place].state = WatchState::Idle,
             (StreamInput::Failed, _) => drop(self.open.remove(place)),
-            // Data can only be `Unwatch`. It is not verified, because a forged reset has the same effect.
+            // Data is `Unwatch`, or invalid, which has the same effect.
             (StreamInput::Written | StreamInput::Data(_) | StreamInput::Finished, state) => {
-                let Watch { member, epoch, .. } = self.open.remove(place);
+                let Watch { member, epoch, decoder, .. } = self.open.remove(place);
                 cx.outbox.push(Outgoing::Abort { stream, finished: false });
-                let is_exit = *input == StreamInput::Finished && state != WatchState::Closing;
+                // An incomplete frame may be the start of `Unwatch`.
+                let is_exit = *input == StreamInput::Finished
+                    && state != WatchState::Closing
+                    && decoder.buffered() == 0;
                 return is_exit.then_some((member, epoch));
             }
         }
@@ -243,59 +317,60 @@ impl Watches {
     /// Closes all watches, so that the end of this process does not count as a failure.
     pub(crate) fn close_all(&mut self, cx: &mut Context) {
         self.targets.clear();
-        self.chosen_for = (0, 0);
         self.open.retain_mut(|watch| watch.close(cx));
     }
 }
 
-impl Watch {
-    /// Starts to close the watch. Returns whether the stream still exists.
-    fn close(&mut self, cx: &mut Context) -> bool {
-        let stream = self.stream;
-        match self.state {
-            // A stream has one write at a time.
-            WatchState::Greeting => {
-                cx.outbox.push(Outgoing::Abort { stream, finished: false });
-                return false;
-            }
-            WatchState::Idle => cx.outbox.push(Outgoing::Unwatch { stream }),
-            WatchState::Closing => {}
+impl Target {
+    fn dial(&mut self, cx: &mut Context) {
+        let Successor { member, epoch, .. } = self.successor;
+        let interval = cx.config.probe_interval * KEEPALIVE_INTERVALS;
+        let keepalive_ms = u32::try_from(interval.as_millis()).unwrap_or(u32::MAX);
+        let to = cx.table.find_id(member).and_then(|index| cx.recipient(index));
+        if let Some(stream) =
+            to.and_then(|to| cx.dial(Purpose::Watch { member, epoch, keepalive_ms }, to.addr))
+        {
+            (self.dial, self.heard) = (Dial::Started(stream), cx.now);
         }
-        self.state = WatchState::Closing;
-        true
+    }
+
+    /// Gives up a watch without keepalives, which a firewall may have forgotten. A member that has declined is asked again as
+    /// often: it may have learnt since that no proxy is in front of it.
+    fn renew_if_silent(&mut self, cx: &Context) {
+        let patience = cx.config.probe_interval * (SILENT_INTERVALS << self.renewals);
+        if !matches!(self.dial, Dial::Waiting { .. }) && cx.now.since(self.heard) >= patience {
+            self.dial = Dial::Waiting { intervals: 0 };
+            self.renewals = (self.renewals + 1).min(DOUBLINGS_MAX);
+        }
     }
 }
 
-/// Returns the live members that follow this node in the ring: those of its zone, if that has enough.
-///
-/// Buckets come first in the order, so the search usually ends after one or two of them.
-fn successors(table: &Table, count: usize) -> Vec<(MemberId, Epoch, Incarnation)> {
-    let local = table.local();
-    let zone = table.zone_of(MemberIndex::LOCAL);
-    let stays_in_zone =
-        table.others().has_own() && table.others().members(zone).map_or(0, Ring::len) >= count;
-    let first = Bucket::of(local.id);
-    // The node's own bucket is searched twice: for larger ids at the start, and for smaller ones at the end.
-    let ahead = Bucket::all().filter(|&bucket| bucket >= first).map(|bucket| (bucket, true));
-    let behind = Bucket::all().filter(|&bucket| bucket <= first).map(|bucket| (bucket, false));
-    let mut found = Vec::new();
-    for (bucket, is_ahead) in ahead.chain(behind) {
-        let start = found.len();
-        for index in table.buckets().members(bucket).iter() {
-            if let Some(row) = table.get(index)
-                && row.is_live()
-                && row.id != local.id
-                && (bucket != first || (row.id > local.id) == is_ahead)
-                && (!stays_in_zone || table.zone_of(index) == zone)
-            {
-                found.push((row.id, row.epoch, row.incarnation));
-            }
-        }
-        found[start..].sort_unstable();
-        if found.len() >= count {
-            break;
+impl Watch {
+    fn keep_alive(&mut self, cx: &mut Context) {
+        if let Some(interval_ms) = self.keepalive_ms
+            && self.state == WatchState::Idle
+            && cx.now.since(self.written) >= Duration::from_millis(interval_ms.into())
+        {
+            cx.outbox.push(Outgoing::Keepalive { stream: self.stream, interval_ms });
+            (self.state, self.written) = (WatchState::Writing, cx.now);
         }
     }
-    found.truncate(count);
-    found
+
+    /// Starts to close the watch, or continues. Returns whether the stream still exists.
+    fn close(&mut self, cx: &mut Context) -> bool {
+        let stream = self.stream;
+        match self.state {
+            WatchState::Idle => {
+                cx.outbox.push(Outgoing::Unwatch { stream });
+                (self.state, self.written) = (WatchState::Closing, cx.now);
+                true
+            }
+            WatchState::Closing if cx.now.since(self.written) < cx.config.stream_timeout => true,
+            // A stream has one write at a time.
+            WatchState::Writing | WatchState::Closing => {
+                cx.outbox.push(Outgoing::Abort { stream, finished: false });
+                false
+            }
+        }
+    }
 }

@@ -37,8 +37,10 @@ struct Zone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ZoneIndex(u8);
 
-/// One of this many probes and gossip datagrams goes to a far member, or fewer if few members are far.
+/// One of this many gossip datagrams goes to a far member, or fewer if few members are far.
 const FAR_ONE_IN: usize = 10;
+/// The same for the probes in this order. They are every other probe, and the rest stays in the zone.
+const FAR_TURN_ONE_IN: usize = FAR_ONE_IN / 2;
 /// Minimum number of live members in a large zone.
 const LARGE_MIN: usize = 8;
 
@@ -58,7 +60,7 @@ impl ZoneIndex {
 impl Zones {
     /// The `random` number prevents that nodes which start together probe far members in step.
     pub(crate) fn new(random: u64) -> Self {
-        let near_turns = usize::try_from(random % FAR_ONE_IN as u64).unwrap_or(0);
+        let near_turns = usize::try_from(random % FAR_TURN_ONE_IN as u64).unwrap_or(0);
         Self { unzoned: Ring::default(), zones: Vec::new(), own: ZoneIndex::NONE, len: 0, near_turns }
     }
 
@@ -86,7 +88,7 @@ impl Zones {
     }
 
     /// Returns the members of all zones, those without a zone first.
-    fn orders(&self) -> impl Iterator<Item = (ZoneIndex, &Ring)> {
+    pub(crate) fn orders(&self) -> impl Iterator<Item = (ZoneIndex, &Ring)> {
         let rings = iter::once(&self.unzoned).chain(self.zones.iter().map(|zone| &zone.members));
         (0..=u8::MAX).map(ZoneIndex).zip(rings)
     }
@@ -125,7 +127,7 @@ impl Zones {
         let far = self.count(|zone| is_far(self, zone), Ring::len);
         let mut goes_far = false;
         if let Some(members_per_far) = self.len.checked_div(far) {
-            let between = FAR_ONE_IN.max(members_per_far) - 1;
+            let between = FAR_TURN_ONE_IN.max(members_per_far) - 1;
             let left = self.near_turns.min(between);
             self.near_turns = left.checked_sub(1).unwrap_or(between);
             goes_far = left == 0;

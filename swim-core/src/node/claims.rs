@@ -111,6 +111,9 @@ impl Node {
             (Ordering::Greater, _) => {
                 let belief = belief_of(claim);
                 self.verify.adopt(&mut self.cx, &mut self.detector, index, belief, relay, is_own_claim);
+                if claim.status == (Status::Suspect { by: sender }) {
+                    self.detector.on_accusation(&mut self.cx, index);
+                }
             }
         }
     }

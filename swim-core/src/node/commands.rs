@@ -195,6 +195,7 @@ impl Node {
         self.advance(now);
         if self.cx.lifecycle == Lifecycle::Running && addr != self.cx.table.local().addr() {
             self.refutation.change_address(&mut self.cx, addr);
+            self.watches.on_address_changed(&mut self.cx);
         }
         Ok(())
     }

@@ -240,18 +240,28 @@ impl Node {
                         && frame.push_watch(WatchMessage::Exit { member, epoch })
                 })
             }
-            Outgoing::Unwatch { stream } => {
-                let header = self.cx.headers.next(self.watches.peer(stream)?.destination())?;
-                let mut frame = self.cx.keyring.stream_frame(&header, WRITE_MAX, buf);
-                frame.push_watch(WatchMessage::Unwatch).then_some(())?;
-                frame.seal();
-                Some(Transmit::Write { stream })
+            Outgoing::Keepalive { stream, interval_ms } => {
+                self.write_on_watch(stream, WatchMessage::Keepalive { interval_ms }, buf)
             }
+            Outgoing::Unwatch { stream } => self.write_on_watch(stream, WatchMessage::Unwatch, buf),
             Outgoing::Connect { stream, to } => Some(Transmit::Connect { stream, to }),
             Outgoing::Write { stream } => self.write_stream(stream, buf),
             Outgoing::Finish { stream } => Some(Transmit::Finish { stream }),
             Outgoing::Abort { stream, .. } => Some(Transmit::Abort { stream }),
         }
+    }
+
+    fn write_on_watch(
+        &mut self,
+        stream: StreamId,
+        message: WatchMessage,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        let header = self.cx.headers.next(self.watches.peer(stream)?.destination())?;
+        let mut frame = self.cx.keyring.stream_frame(&header, WRITE_MAX, buf);
+        frame.push_watch(message).then_some(())?;
+        frame.seal();
+        Some(Transmit::Write { stream })
     }
 
     /// Writes a ping that introduces this node. It does not name its destination, because a ping by name tells a node

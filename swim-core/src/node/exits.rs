@@ -1,7 +1,7 @@
 //! Inputs that show that a process has ended: the end of a watch, and hints. See `detector::watch` and `detector::exit`
 //! for the protocol.
 
-use swim_codec::{Frame, MemberId, WatchMessage, WatchMessages};
+use swim_codec::{Frame, MemberId, StreamDecoder, WatchMessage, WatchMessages};
 
 use crate::detector::exit::Sign;
 use crate::machine::{StreamId, StreamInput};
@@ -41,10 +41,32 @@ impl Node {
     /// aborted and that the driver still reports.
     pub(super) fn on_watch_input(&mut self, stream: StreamId, input: &StreamInput<'_>) {
         self.detector.on_exit_stream(&mut self.cx, stream, input);
+        if let (StreamId::Dialed(_), StreamInput::Data(bytes)) = (stream, input)
+            && let Some(mut decoder) = self.watches.take_decoder(stream)
+        {
+            decoder.push(bytes);
+            if self.read_keepalives(&mut decoder) {
+                return self.watches.on_keepalive(&self.cx, stream, decoder);
+            }
+        }
         if let Some((member, epoch)) = self.watches.on_stream(&mut self.cx, stream, input)
             && self.watches.is_active(&self.cx)
         {
             self.detector.check_exit(&mut self.cx, member, epoch, Sign::Fin);
+        }
+    }
+
+    /// Reads the complete frames of a watch. Returns whether all are keepalives.
+    fn read_keepalives(&mut self, decoder: &mut StreamDecoder) -> bool {
+        loop {
+            let bytes = match decoder.next_frame() {
+                Ok(Some(bytes)) => bytes,
+                Ok(None) => return true,
+                Err(_) => return false,
+            };
+            if !self.open(bytes).is_ok_and(|frame| keepalive_ms(&frame).is_some()) {
+                return false;
+            }
         }
     }
 
@@ -66,4 +88,12 @@ impl Node {
 /// Returns whether a frame on a stream offers or requests a watch.
 pub(super) fn has_watch(frame: &Frame<'_>) -> bool {
     WatchMessages::new(frame.body).next() == Some(Ok(WatchMessage::Watch))
+}
+
+/// Returns the interval of a keepalive, or of those that a frame requests.
+pub(super) fn keepalive_ms(frame: &Frame<'_>) -> Option<u32> {
+    WatchMessages::new(frame.body).map_while(Result::ok).find_map(|message| match message {
+        WatchMessage::Keepalive { interval_ms } => Some(interval_ms),
+        _ => None,
+    })
 }

@@ -3,11 +3,12 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use core::panic::AssertUnwindSafe;
 use core::time::Duration;
 
 use swim_codec::{
-    Addr, ClusterId, Coordinate, Headers, Incarnation, KeyMismatches, Keyring, MemberId, Status,
+    Addr, AddrRef, ClusterId, Coordinate, Headers, Incarnation, KeyMismatches, Keyring, MemberId, Status,
 };
 
 use crate::channels::Channels;
@@ -237,6 +238,14 @@ impl Machine for Node {
         self.cx.config.datagram_limit
     }
 
+    fn advertised_ip(&self) -> Option<IpAddr> {
+        match self.cx.table.local().addr_ref() {
+            AddrRef::V4(octets, _) => Some(octets.into()),
+            AddrRef::V6(octets, _) => Some(octets.into()),
+            AddrRef::UnixPath(_) | AddrRef::UnixAbstract(_) => None,
+        }
+    }
+
     fn poll_timeout(&self) -> Option<Instant> {
         let due = self.cx.timers.next().filter(|&due| due <= LAST);
         if self.cx.outbox.is_empty() { due } else { Some(self.cx.now) }
@@ -279,7 +288,9 @@ impl Node {
             Timer::Probe => {
                 self.detector.on_probe_interval(&mut self.cx, deadline);
                 if self.watches.is_enabled {
-                    self.watches.on_probe_interval(&mut self.cx);
+                    self.detector.check_survivors(&mut self.cx);
+                    let successors = self.detector.successors(&self.cx);
+                    self.watches.on_probe_interval(&mut self.cx, successors);
                 }
             }
             Timer::ProbeTimeout => self.detector.on_probe_timeout(&mut self.cx),
@@ -317,6 +328,7 @@ impl Node {
         if cx.has_left() {
             return;
         }
+        cx.urgent_rounds = cx.urgent_rounds.saturating_sub(1);
         let fanout = usize::from(cx.config.gossip_fanout);
         let mut picked = [MemberIndex::LOCAL; FANOUT_MAX];
         let count = cx.draw_members(&mut picked[..fanout], Zones::random_for_gossip, |_| true);

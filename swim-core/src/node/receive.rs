@@ -98,7 +98,7 @@ impl Node {
             match message {
                 Message::Ping(ping) => {
                     if is_by_name {
-                        self.on_known_to(sender, ping.nonce);
+                        self.on_known_to(sender, from, ping.nonce);
                     }
                     let to = Recipient::new(sender, from);
                     self.sync.on_unknown_pinger(&mut self.cx, &to);
@@ -236,13 +236,14 @@ impl Node {
     }
 
     /// Handles a ping by this node's name: the member knows this node.
-    fn on_known_to(&mut self, member: MemberId, nonce: Nonce) {
+    fn on_known_to(&mut self, member: MemberId, from: &Addr, nonce: Nonce) {
         self.refutation.on_reached(&mut self.cx);
         // Other pings are also sent to the former address of a member that counts as dead.
         if let Some(PingPurpose::Probe | PingPurpose::FinalProbe | PingPurpose::Relay) =
             PingPurpose::of(nonce)
         {
             self.refutation.on_probed();
+            self.watches.on_probed(&self.cx, member, from);
         }
         self.verify.on_known_to(member, self.cx.now);
     }

@@ -11,7 +11,7 @@ use crate::limits::Inbound;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::row::Source;
 use crate::node::Node;
-use crate::node::exits::has_watch;
+use crate::node::exits::{has_watch, keepalive_ms};
 use crate::stats::{DropReason, add};
 use crate::timers::Timer;
 use crate::transport::Outgoing;
@@ -119,12 +119,12 @@ impl Node {
     /// Sends the request of an outbound stream once its peer is known.
     fn send_request(&mut self, slot: u8, mut exchange: Exchange) {
         let peer = exchange.handshake.peer();
+        self.watches.has_connected |= peer.is_some() && exchange.inbound.is_none();
         match exchange.phase {
             Phase::Connected(Purpose::Watch { member, .. })
                 if peer.is_some_and(|peer| peer != member || !exchange.handshake.offers_watch) =>
             {
                 if peer == Some(member) {
-                    self.watches.has_connected = true;
                     self.watches.on_declined(exchange.stream);
                 }
                 self.abort_exchange(slot, exchange, JoinFailure::Refused);
@@ -148,10 +148,11 @@ impl Node {
         exchange.is_writing = false;
         let is_done = exchange.writing().map(|writing| writing.is_done(&self.cx.table));
         match exchange.phase {
-            Phase::Requesting { purpose: Purpose::Watch { member, epoch }, .. } if is_done == Some(true) => {
+            Phase::Requesting { purpose: Purpose::Watch { member, epoch, .. }, .. }
+                if is_done == Some(true) =>
+            {
                 self.cx.timers.clear(Timer::Stream(slot));
-                self.watches.has_connected = true;
-                self.watches.add(&mut self.cx, stream, (member, epoch), WatchState::Idle);
+                self.watches.add(&mut self.cx, stream, (member, epoch), WatchState::Idle, None);
             }
             Phase::Requesting { purpose, .. } if is_done == Some(true) => {
                 exchange.phase = Phase::AwaitingResponse { purpose, responder: None, checksum: None };
@@ -287,12 +288,12 @@ impl Node {
                 self.cx.timers.clear(Timer::Stream(slot));
                 match exchange.phase {
                     // The dialer has closed the watch already.
-                    Phase::AwaitingRequest(Request::Watch(..)) if exchange.decoder.buffered() > 0 => {
+                    Phase::AwaitingRequest(Request::Watch { .. }) if exchange.decoder.buffered() > 0 => {
                         self.cx.abort(&exchange);
                     }
-                    Phase::AwaitingRequest(Request::Watch(member, epoch)) => {
-                        let state = if exchange.is_writing { WatchState::Greeting } else { WatchState::Idle };
-                        self.watches.add(&mut self.cx, exchange.stream, (member, epoch), state);
+                    Phase::AwaitingRequest(Request::Watch { member, epoch, keepalive_ms }) => {
+                        let state = if exchange.is_writing { WatchState::Writing } else { WatchState::Idle };
+                        self.watches.add(&mut self.cx, exchange.stream, (member, epoch), state, keepalive_ms);
                     }
                     _ => self.hand_over_link(exchange),
                 }
@@ -367,7 +368,8 @@ impl Node {
             && let Phase::AwaitingRequest(request @ Request::None) = phase
             && has_watch(&frame)
         {
-            *request = Request::Watch(frame.header.sender, frame.header.epoch);
+            let Header { sender: member, epoch, .. } = frame.header;
+            *request = Request::Watch { member, epoch, keepalive_ms: keepalive_ms(&frame) };
             return Ok(());
         }
         // Without links, a frame that requests one is handled like any other.

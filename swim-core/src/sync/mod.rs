@@ -279,7 +279,12 @@ impl Sync {
         let Some(to) = known else {
             // The member is unknown, has moved, or has the name of another one. A stream is safe: it costs the address
             // fewer bytes than it sent, and is established only if a node there accepts it.
-            return cx.dial_for_repair(Purpose::Repair { buckets: differing }, requester.addr.clone());
+            let known = cx.table.find_id(requester.id).and_then(|index| cx.table.get(index));
+            // Or a proxy is between the two, and the source is a port of it that accepts no stream.
+            let other =
+                known.filter(|row| row.is_live() && self.comparison.has_stream_failed).map(|row| row.addr());
+            let to = other.filter(|_| cx.rng.below(2) == 0).unwrap_or_else(|| requester.addr.clone());
+            return cx.dial_for_repair(Purpose::Repair { buckets: differing }, to);
         };
         let was_lost = self.comparison.was_answer_lost(cx, requester.id, differing, digest);
         let unknown = digest.sums().find(|&(bucket, sum)| sum == 0 && differing.contains(bucket));

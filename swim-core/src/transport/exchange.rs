@@ -101,13 +101,18 @@ pub(crate) enum Request {
         opening: Vec<u8>,
     },
     /// Turns the stream into a watch of the dialer in this epoch.
-    Watch(MemberId, Epoch),
+    Watch {
+        member: MemberId,
+        epoch: Epoch,
+        /// Interval of the keepalives that it requests.
+        keepalive_ms: Option<u32>,
+    },
 }
 
 impl Phase {
     /// Returns whether the peer has turned the stream into a link or a watch, so that it is no longer an exchange.
     pub(crate) fn is_converted(&self) -> bool {
-        matches!(self, Self::AwaitingRequest(Request::Link { .. } | Request::Watch(..)))
+        matches!(self, Self::AwaitingRequest(Request::Link { .. } | Request::Watch { .. }))
     }
 }
 
@@ -136,7 +141,9 @@ pub(crate) enum Opening {
     SyncAndWant(Buckets),
     Ping(Nonce),
     Ack(Nonce),
-    Watch,
+    Watch {
+        keepalive_ms: u32,
+    },
 }
 
 impl Writing {
@@ -158,7 +165,7 @@ impl Writing {
             Purpose::Leave { local } | Purpose::Channels { local, .. } => {
                 (Opening::SyncAndWant(Buckets::default()), local)
             }
-            Purpose::Watch { .. } => (Opening::Watch, Buckets::default()),
+            Purpose::Watch { keepalive_ms, .. } => (Opening::Watch { keepalive_ms }, Buckets::default()),
             Purpose::Probe { nonce, .. } => (Opening::Ping(nonce), Buckets::default()),
         };
         Self::new(opening, buckets)
@@ -199,6 +206,7 @@ pub(crate) enum Purpose {
     Watch {
         member: MemberId,
         epoch: Epoch,
+        keepalive_ms: u32,
     },
 }
 
@@ -345,7 +353,10 @@ impl Opening {
                 frame.push(&sync) && frame.push(&Message::Want(Want { buckets, sums: sums.bytes() }))
             }
             Self::Ping(nonce) => frame.push(&Message::Ping(Ping { nonce, fingerprint })),
-            Self::Watch => frame.push_watch(WatchMessage::Watch),
+            Self::Watch { keepalive_ms: interval_ms } => {
+                frame.push_watch(WatchMessage::Watch)
+                    && frame.push_watch(WatchMessage::Keepalive { interval_ms })
+            }
             Self::Ack(nonce) => frame.push(&Message::Ack(Ack { nonce, fingerprint })),
         }
     }

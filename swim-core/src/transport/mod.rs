@@ -146,6 +146,11 @@ pub(crate) enum Outgoing {
         member: MemberId,
         epoch: Epoch,
     },
+    /// A write on a watch, which keeps it in the tables of firewalls.
+    Keepalive {
+        stream: StreamId,
+        interval_ms: u32,
+    },
     /// The last write on a watch.
     Unwatch {
         stream: StreamId,
@@ -397,6 +402,7 @@ impl Outgoing {
         match *self {
             Self::Connect { stream, .. }
             | Self::Write { stream }
+            | Self::Keepalive { stream, .. }
             | Self::Unwatch { stream }
             | Self::Finish { stream }
             | Self::Abort { stream, .. } => Some(stream),

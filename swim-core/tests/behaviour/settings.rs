@@ -31,6 +31,7 @@ fn greatest() -> Config {
     (config.heal_interval, config.leave_timeout, config.stream_timeout) = (hour, SECOND * 60, SECOND * 600);
     (config.datagram_limit, config.streams_per_source, config.newcomers_per_minute) = (65_507, 64, 1 << 20);
     (config.max_members, config.max_events) = (1 << 20, 1 << 20);
+    config.tolerated_pause = Some(hour * 24);
     config
 }
 

@@ -374,6 +374,10 @@ impl Machine for Talk {
         self.cx.ready.pop_front()
     }
 
+    fn advertised_ip(&self) -> Option<core::net::IpAddr> {
+        self.node().advertised_ip()
+    }
+
     fn datagram_limit(&self) -> u16 {
         self.cx.node.datagram_limit()
     }

@@ -15,6 +15,10 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("a_tunnel_does_not_replace_an_address_that_works", a_tunnel_does_not_replace_an_address_that_works),
     ("an_address_is_taken_if_members_answer_and_the_former_returns", an_address_is_taken_if_members_answer),
     ("the_address_that_the_program_set_stays", the_address_that_the_program_set_stays),
+    (
+        "datagrams_and_connections_leave_from_the_advertised_address",
+        traffic_leaves_from_the_advertised_address,
+    ),
     ("the_lost_address_of_bind_is_named", the_lost_address_of_bind_is_named),
     ("program_and_library_start_with_the_same_address", program_and_library_start_with_the_same_address),
 ];
@@ -130,6 +134,35 @@ fn the_address_that_the_program_set_stays() -> Result<(), String> {
     wait_until(|| both.advertised(), |[program, _]| program == "10.9.8.11");
     pause(DECISIONS);
     assert_eq!(both.advertised()[1], "10.9.8.1");
+    Ok(())
+}
+
+/// Host 2 has a second address of each family, and host 1 admits nothing from the ones that its system prefers.
+fn traffic_leaves_from_the_advertised_address() -> Result<(), String> {
+    let hosts = Hosts::new(2)?;
+    ip(&hosts, 2, "addr add 10.9.8.22/24 dev eth0\naddr add fd00::22/64 dev eth0 nodad preferred_lft 0\n")?;
+    let rules = "table inet strict { chain input { type filter hook input priority 0; \
+                 ip saddr 10.9.8.2 drop; ip6 saddr fd00::2 meta l4proto { tcp, udp } drop\n}\n}\n";
+    hosts.namespace(1).command("nft -f -", rules)?;
+    for (bind, own, seed) in [
+        ("10.9.8.22:7001", "10.9.8.22:7001", "10.9.8.1:7001"),
+        ("0.0.0.0:7002", "10.9.8.22:7002", "10.9.8.1:7002"),
+        ("[::]:7003", "10.9.8.22:7003", "10.9.8.1:7003"),
+        ("[::]:7004", "[fd00::22]:7004", "[fd00::1]:7004"),
+    ] {
+        let start = |host, name: &'static str, place: fn(Builder, [&str; 3]) -> Builder| {
+            let builder = move || place(member("swim", name, Keyring::plain()), [bind, own, seed]);
+            hosts.namespace(host).run(move || builder().spawn().expect("a member").0)
+        };
+        let first = start(1, "first", |builder, [.., seed]| builder.bind(seed));
+        let second =
+            start(2, "second", |builder, [bind, own, seed]| builder.bind(bind).advertise(own).join(seed));
+        // A join needs a connection, and an ack a datagram.
+        let has_ack = |member: &Handle| member.with_node(|node| node.last_ack().is_some());
+        wait_until(|| (bind, has_ack(&first), has_ack(&second)), |acks| acks.1 && acks.2);
+        first.shutdown();
+        second.shutdown();
+    }
     Ok(())
 }
 

@@ -167,6 +167,9 @@ pub(crate) struct Quality {
     /// Measure smaller clusters with fewer seeds, in about a minute
     #[arg(long)]
     pub(crate) quick: bool,
+    /// Count false deaths with a tolerated pause of 5 s
+    #[arg(long)]
+    pub(crate) tolerated_pause: bool,
 }
 
 pub(crate) fn quality(options: &Quality) -> Verdict {
@@ -179,7 +182,12 @@ pub(crate) fn quality(options: &Quality) -> Verdict {
         }
         let start = system::now();
         output::line(format_args!("\n{}: {}", measure.name, measure.about));
-        for row in measure.run(effort) {
+        let rows = if options.tolerated_pause {
+            measure.run_with_tolerated_pause(effort)
+        } else {
+            measure.run(effort)
+        };
+        for row in rows {
             output::line(&row);
             match row.verdict {
                 quality::Verdict::Pass => passed += 1,

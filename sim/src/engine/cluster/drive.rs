@@ -279,7 +279,13 @@ impl<M: Machine> Cluster<M> {
                     Some(Route::Loopback) => to.clone(),
                     _ => self.machines.source(node, to).clone(),
                 };
-                self.send(node, &from, to, bytes);
+                if self.network.proxies.is_empty() {
+                    self.send(node, &from, to, bytes);
+                } else if let Some((from, to)) =
+                    self.network.proxies.route((node, &from), to, |addr| self.machines.at(addr))
+                {
+                    self.send(node, &from, &to, bytes);
+                }
                 Ok(())
             }
             Transmit::Connect { stream, to } => {

@@ -3,7 +3,7 @@
 //! * Each segment takes the latency of its link, and longer if the link loses datagrams. No segment is lost or
 //!   overtaken. A write arrives in several pieces of random length.
 //! * A partition stalls a direction. If it lasts too long the stream fails, and so does a connection attempt.
-//! * A black hole stalls both directions of one connection for good.
+//! * A black hole stalls both directions of one connection for good, and so does a firewall that has forgotten it.
 //! * Streams from one node to another share the bandwidth of that path, if it is limited.
 //! * A connection to a node that is down is refused after one round trip. One to an unused address fails without a refusal.
 //! * A crash ends the process, not its host, whose [`Kernel`] closes the streams.
@@ -191,7 +191,7 @@ impl Streams {
         self.ends.insert((node, stream), flow);
         let is_rejected = to.is_some_and(|(acceptor, _)| network.rejects_streams(node, acceptor));
         let to = to.filter(|_| !is_rejected);
-        self.pairs.insert(flow.pair, Pair::new(node, stream, to.map_or(node, |(acceptor, _)| acceptor)));
+        self.pairs.insert(flow.pair, Pair::new(now, node, stream, to.map_or(node, |(acceptor, _)| acceptor)));
         match to {
             Some((_, to)) => {
                 let segment = Segment::Connect { from: source(from, flow.pair), to: to.clone() };
@@ -435,6 +435,8 @@ impl Streams {
             return Some(Segment::Acknowledge);
         }
         let (to, receiver_retransmits) = (receiver.node, receiver.awaits_acknowledgement());
+        pair.is_black_hole |=
+            network.idle_timeout().is_some_and(|timeout| now.since(pair.last_active) > timeout);
         let is_black_hole = pair.is_black_hole;
         let end = &mut pair[flow.from];
         let (_, segment) = end.in_flight.front_mut().filter(|(at, _)| *at <= now)?;
@@ -470,6 +472,7 @@ impl Streams {
         end.transmitted = None;
         let (_, segment) = end.in_flight.pop_front()?;
         self.due.extend(end.in_flight.front().map(|(at, _)| (*at, flow)));
+        pair.last_active = now;
         Some(segment)
     }
 

@@ -31,10 +31,12 @@ pub(super) struct Pair {
     ends: [End; 2],
     /// The path of this connection is gone for good, while new connections work.
     pub(super) is_black_hole: bool,
+    /// Time at which the last segment has passed.
+    pub(super) last_active: Instant,
 }
 
 impl Pair {
-    pub(super) fn new(dialer: NodeId, stream: StreamId, acceptor: NodeId) -> Self {
+    pub(super) fn new(now: Instant, dialer: NodeId, stream: StreamId, acceptor: NodeId) -> Self {
         let end = |node, state| End {
             node,
             state,
@@ -46,6 +48,7 @@ impl Pair {
         Self {
             ends: [end(dialer, State::Dialing(stream)), end(acceptor, State::Closed)],
             is_black_hole: false,
+            last_active: now,
         }
     }
 

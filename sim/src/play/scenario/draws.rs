@@ -50,6 +50,10 @@ pub(crate) struct FaultDraws<'a> {
     pub(crate) forgets_soon: bool,
     /// Whether members write to state channels.
     pub(crate) has_channels: bool,
+    /// Whether firewalls or proxies keep track of connections.
+    pub(crate) has_middleboxes: bool,
+    /// Nodes behind a proxy.
+    pub(crate) proxied: Vec<NodeId>,
     /// Nodes that are down after the faults so far.
     down: BTreeSet<NodeId>,
     rotation: Rotation,
@@ -88,6 +92,8 @@ impl<'a> FaultDraws<'a> {
             core: Vec::new(),
             forgets_soon: false,
             has_channels: false,
+            has_middleboxes: false,
+            proxied: Vec::new(),
             down: (nodes - latecomers..nodes).map(NodeId).collect(),
             rotation: Rotation::default(),
             lines: Vec::new(),
@@ -99,7 +105,9 @@ impl<'a> FaultDraws<'a> {
     pub(crate) fn draw(mut self, time_ms: u64) -> String {
         let down = self.down.clone();
         let writes = if self.has_channels { verbs::channel_draws() } else { &[] };
-        let rows = verbs::draws().chain(writes).filter(|row| !(row.separates && self.forgets_soon)).copied();
+        let middleboxes = if self.has_middleboxes { verbs::MIDDLEBOX_DRAWS } else { &[] };
+        let rows = verbs::draws().chain(writes).chain(middleboxes);
+        let rows = rows.filter(|row| !(row.separates && self.forgets_soon)).copied();
         let rows: Vec<_> = rows.filter(|row| self.rng.chance(row.share)).collect();
         let pause_max = self.rng.number(500..=PAUSE_MAX_MS.max(time_ms / FAULTS_MIN));
         while let Some(row) = self.rng.pick(&rows) {

@@ -406,6 +406,8 @@ impl<M: Participant> Stage<M> {
             links,
             identities,
             watches,
+            idle_timeout,
+            proxied,
             wrong_dates,
             ..
         } = settings.setup.clone();
@@ -429,6 +431,8 @@ impl<M: Participant> Stage<M> {
             // The other kernel resets the streams of a killed process.
             world.cluster.network.set_kernel(Kernel::Linux);
         }
+        world.cluster.network.set_idle_timeout(idle_timeout);
+        proxied.iter().for_each(|node| world.cluster.network.add_proxy(node));
         let links = links.unwrap_or_default();
         if links.loss > 0.0 {
             trouble.fault(Instant::ZERO + FOR_EVER);

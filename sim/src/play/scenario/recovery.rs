@@ -8,13 +8,14 @@
 //! | updates | a node sets a register, with and without loss; one is killed and restarted while others set many registers; one crashes; one leaves | all nodes learn of each change in time (L2, L7, L8, L5, L1, L6) |
 //! | partly reachable | one node does not receive what another sends, or reaches the others by way of one only | no member is dead at any node (L10) |
 //! | quiet | nothing | the nodes continue to agree, and only probe (S12, B7) |
-//! | exit | if nodes watch each other, a process is killed | all know it within a few probe timeouts (L12) |
+//! | exit | if nodes watch each other, a process is killed, after a longer quiet than firewalls remember | all know it within a few probe timeouts (L12) |
+//! | pause | with a tolerated pause, a member is stopped or cut off for less; later one stays silent | no member is declared dead (L13); all know of the second one within three probe intervals more (L14) |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swim_codec::{Record, Snapshot};
-use swim_core::{Config, Instant, Machine as _, Membership as _, State};
+use swim_core::{Config, Fact, Instant, Machine as _, Membership as _, State};
 
 use super::draws::DELAY_MAX_MS;
 use super::format::NodeSet;
@@ -33,8 +34,9 @@ const TRY: Duration = Duration::from_millis(250);
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 /// A gate compares all nodes with all others, so in clusters above this size it is tried less often.
 const LARGE: usize = 128;
-/// Factor of all bounds while switches make rare choices.
-const SWITCHED: u32 = 4;
+/// Factor of all bounds while switches make rare choices, and with proxies: a response to another address than its member's
+/// carries no gossip.
+const HAMPERED: u32 = 4;
 /// Minimum time in which the last updates travel after all nodes agree.
 const SETTLE: Duration = Duration::from_secs(20);
 /// Rounds of gossip for each update while there are many.
@@ -42,9 +44,17 @@ const STORM_MAX: u32 = 8;
 /// Time without any change.
 const QUIET: Duration = Duration::from_secs(20);
 
+/// Probe intervals within which a node renews a watch that a firewall has forgotten.
+const RENEWAL_MAX: u32 = 260;
+
 /// Children of a run's seed: which nodes change, and which one is partly reachable.
 const CHANGES: u64 = 20;
 const GRAY: u64 = 23;
+/// The same for the member that pauses, and the one that stays silent.
+const PAUSE: u64 = 41;
+const SILENCE: u64 = 42;
+/// Tolerated pauses for which nodes remember a false alarm, and one more.
+const FALSE_ALARM_PAUSES: u32 = 11;
 /// First number of addresses that no node had before.
 const ELSEWHERE: usize = 1 << 19;
 /// How long a node is partly reachable.
@@ -152,6 +162,53 @@ impl<M: Participant> Recovery<'_, M> {
         self.stay(CALM, &self.all.clone(), Duration::ZERO);
         self.world.quiet.set(None);
         self.exit();
+        if let Some(pause) = self.world.population.config.tolerated_pause {
+            self.pause(pause);
+            self.silence(pause);
+        }
+    }
+
+    /// Stops a member, or cuts it off, for less than the tolerated pause.
+    fn pause(&mut self, tolerated: Duration) {
+        self.pass(CALM, &self.all.clone());
+        self.world.cluster.run_for(SETTLE);
+        let mut rng = self.rng(PAUSE);
+        let Some(&victim) = rng.pick(&self.running()) else { return };
+        let cluster = &mut self.world.cluster;
+        cluster.run_for(rng.duration(&(Duration::ZERO..=tolerated)));
+        let begin = cluster.now();
+        if rng.chance(0.5) {
+            cluster.pause(victim);
+        } else {
+            cluster.network.isolate(victim);
+        }
+        cluster.run_for(tolerated - Duration::from_millis(rng.scaled(1..=1_000)));
+        cluster.resume(victim);
+        cluster.network.rejoin(victim);
+        // Until then, nodes ask before they believe another suspicion of this member.
+        cluster.run_for(tolerated * FALSE_ALARM_PAUSES + health_recovery(&self.world.population.config));
+        let since = cluster.events().iter().rev().take_while(|happened| happened.at >= begin);
+        let death = since.filter(|happened| matches!(happened.event.fact, Fact::Failed { .. })).last();
+        if let Some((node, fact)) = death.map(|happened| (happened.node, happened.event.fact.clone())) {
+            cluster.fail("L13", node, format!("reports {fact:?} after a tolerated pause of {victim}"));
+        }
+    }
+
+    /// Unplugs a host. In a quiet cluster the bound always holds, unless the settings weaken probes or gossip.
+    fn silence(&mut self, tolerated: Duration) {
+        let (config, running) = (&self.world.population.config, self.running());
+        let lan = Config::lan();
+        let is_promised = config.gossip_fanout >= lan.gossip_fanout
+            && config.retransmit_multiplier >= lan.retransmit_multiplier
+            && config.gossip_interval <= config.probe_interval / 5
+            && config.suspicion_multiplier <= Config::wan().suspicion_multiplier;
+        let Some(&victim) = self.rng(SILENCE).pick(&running).filter(|_| is_promised) else { return };
+        let (begin, bound) = (self.world.cluster.now(), tolerated + config.probe_interval * 3);
+        self.world.cluster.vanish(victim);
+        self.world.cluster.run_for(bound);
+        if let Err(disagreement) = self.group(&running).disagreement(knows_no_others, &mut 0) {
+            self.object("L14", begin, &disagreement);
+        }
     }
 
     /// Kills a process whose watches had time to recover from the faults.
@@ -169,6 +226,16 @@ impl<M: Participant> Recovery<'_, M> {
         if machines.iter().any(|(_, machine)| machine.node().members().any(|it| it.datagrams_blocked())) {
             return;
         }
+        // No member watches one behind a proxy, and one whose peers are all behind one cannot tell whether it is.
+        let network = &self.world.cluster.network;
+        if running.iter().any(|&node| network.proxies.contains(node)) {
+            return;
+        }
+        let renewal =
+            if self.world.had_black_hole { config.probe_interval * RENEWAL_MAX } else { Duration::ZERO };
+        let idle = network.idle_timeout().unwrap_or_default().max(renewal);
+        self.world.cluster.run_for(idle);
+        let (config, machines) = (&self.world.population.config, self.world.cluster.machines());
         let health = machines.iter().map(|(_, machine)| machine.node().health()).max();
         // Three rounds of pings, each at most a probe timeout, and the time for the hints.
         let bound = config.probe_timeout * 4 * (u32::from(health.unwrap_or(0)) + 1);
@@ -365,7 +432,9 @@ impl<M: Participant> Recovery<'_, M> {
     ) -> Option<(Option<&'static str>, Disagreement)> {
         let group = self.group(nodes);
         let waited = self.world.cluster.now().since(begin);
-        let factor = if self.world.population.switches.is_empty() { 1 } else { SWITCHED };
+        let is_hampered =
+            !self.world.population.switches.is_empty() || !self.world.cluster.network.proxies.is_empty();
+        let factor = if is_hampered { HAMPERED } else { 1 };
         let bound = |gate: &Gate| (gate.bound)(&self.world.population.config, members) * factor;
         let mut gates: Vec<_> = gates.iter().collect();
         gates.sort_by_key(|gate| bound(gate));

@@ -55,6 +55,10 @@ pub(super) struct Setup {
     pub(super) identities: bool,
     /// Whether members watch for exits.
     pub(super) watches: bool,
+    /// Time after which firewalls forget an idle connection.
+    pub(super) idle_timeout: Option<Duration>,
+    /// Members whose address is that of a proxy.
+    pub(super) proxied: NodeSet,
     /// Whether the dates of members are wrong by a day.
     pub(super) wrong_dates: bool,
     /// How links behave until a fault changes them.
@@ -68,6 +72,7 @@ enum Setting {
     Bytes(fn(&mut Config) -> &mut u16),
     Small(fn(&mut Config) -> &mut u8),
     StoreLimit(fn(&mut StoreConfig) -> &mut usize),
+    ToleratedPause,
     KeepDeparted,
     Seed,
     Inbox,
@@ -81,10 +86,13 @@ enum Setting {
     Links,
     Identities,
     Watches,
+    IdleTimeout,
+    Proxied,
     WrongDates,
 }
 
 const SETTINGS: &[(&str, Setting)] = &[
+    ("tolerated_pause", Setting::ToleratedPause),
     ("probe_interval", Setting::Time(|config| &mut config.probe_interval)),
     ("probe_timeout", Setting::Time(|config| &mut config.probe_timeout)),
     ("heal_interval", Setting::Time(|config| &mut config.heal_interval)),
@@ -120,6 +128,8 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("links", Setting::Links),
     ("identities", Setting::Identities),
     ("watches", Setting::Watches),
+    ("idle_timeout", Setting::IdleTimeout),
+    ("proxied", Setting::Proxied),
     ("wrong_dates", Setting::WrongDates),
 ];
 
@@ -190,6 +200,7 @@ impl Settings {
                     let bytes = words.size(STORE_LIMIT_MAX)?;
                     *field(&mut setup.store_limits) = usize::try_from(bytes).unwrap_or(usize::MAX);
                 }
+                Setting::ToleratedPause => self.config.tolerated_pause = Some(words.duration()?),
                 Setting::KeepDeparted => setup.store_limits.keep_departed = words.duration()?,
                 Setting::Seed => setup.seed = Some(words.whole()?),
                 Setting::Inbox => setup.inboxes.push(words.one_of(Reader::NAMED)?),
@@ -199,12 +210,8 @@ impl Settings {
                 Setting::OnOneHost => setup.on_one_host = words.whole()?,
                 Setting::NameBytes => setup.name_bytes = words.whole()?,
                 Setting::Zones => setup.zones = words.whole()?,
-                // Without commas, which separate the settings.
                 Setting::Latecomers if node_of(words.peek()).is_some() => {
-                    while let Some(node) = node_of(words.peek()) {
-                        words.text("a node")?;
-                        setup.named_latecomers.0.insert(node);
-                    }
+                    read_nodes(words, &mut setup.named_latecomers)?;
                 }
                 Setting::Latecomers => setup.latecomers = words.whole()?,
                 Setting::Identities if self.keys.is_empty() => {
@@ -212,6 +219,8 @@ impl Settings {
                 }
                 Setting::Identities => setup.identities = true,
                 Setting::Watches => setup.watches = true,
+                Setting::IdleTimeout => setup.idle_timeout = Some(words.period()?),
+                Setting::Proxied => read_nodes(words, &mut setup.proxied)?,
                 Setting::WrongDates => setup.wrong_dates = true,
                 Setting::Links => setup.links = Some(words.link()?),
             }
@@ -264,6 +273,18 @@ impl Settings {
         }
         reader
     }
+}
+
+/// Reads one node or more, without commas, which separate the settings.
+fn read_nodes(words: &mut Words<'_>, nodes: &mut NodeSet) -> Result<(), Problem> {
+    if node_of(words.peek()).is_none() {
+        return Err(words.unexpected("a node"));
+    }
+    while let Some(node) = node_of(words.peek()) {
+        words.text("a node")?;
+        nodes.0.insert(node);
+    }
+    Ok(())
 }
 
 fn key(number: u8, suite: Suite) -> Key {

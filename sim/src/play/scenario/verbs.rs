@@ -23,7 +23,7 @@ pub(crate) use attacks::draw_insider;
 use channels::ChannelWrite;
 pub(super) use hosts::HostFault;
 pub(super) use members::{MemberFault, Value};
-pub(super) use network::NetworkFault;
+pub(super) use network::{MIDDLEBOX_DRAWS, NetworkFault};
 
 /// A command of the language.
 #[derive(Debug)]

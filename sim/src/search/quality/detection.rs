@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swim_core::{Config, Instant, Name};
 
-use super::{Effort, Row};
+use super::{Effort, Row, Trial};
 use crate::search::test_cluster::{Samples, Streams, TestCluster, at_most, dead, figure, suspect};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -107,7 +107,7 @@ pub(super) fn crash(cluster: &mut TestCluster, count: usize, streams: Streams) -
     let nodes = cluster.some(count);
     let names: Vec<_> = nodes.iter().map(|&node| cluster.name(node)).collect();
     for &node in &nodes {
-        cluster.crash(node);
+        cluster.crash_unwatched(node);
     }
     cluster.whole(TIMEOUT);
     cluster.run_for(SECOND * 2);
@@ -138,7 +138,7 @@ impl Crash {
 const AFTER_PAUSE: Duration = Duration::from_secs(60);
 
 /// One process of 64 is paused: the time until it is alive everywhere, and the members that it declares dead.
-pub(super) fn pauses(effort: Effort) -> Vec<Row> {
+pub(super) fn pauses(trial: Trial) -> Vec<Row> {
     let quick = [(SECOND * 5, "5 s", 3), (SECOND * 60, "1 min", 3)];
     let full = [
         (SECOND / 2, "0.5 s", 30),
@@ -147,7 +147,7 @@ pub(super) fn pauses(effort: Effort) -> Vec<Row> {
         (SECOND * 3_600, "1 h", 5),
     ];
     let rows = |&(time, name, seeds): &(Duration, &str, u64)| {
-        let runs: Vec<_> = (1..=seeds).map(|seed| pause(seed, time)).collect();
+        let runs: Vec<_> = (1..=seeds).map(|seed| pause(seed, time, trial.config())).collect();
         let times: Samples = runs.iter().map(|run| run.0).collect();
         let deaths: usize = runs.iter().map(|run| run.1).sum();
         [
@@ -156,11 +156,11 @@ pub(super) fn pauses(effort: Effort) -> Vec<Row> {
             Row::new("  deaths it declares", times.len(), deaths.to_string()).demand("0", deaths == 0),
         ]
     };
-    effort.pick(&quick[..], &full[..]).iter().flat_map(rows).collect()
+    trial.pick(&quick[..], &full[..]).iter().flat_map(rows).collect()
 }
 
-fn pause(seed: u64, time: Duration) -> (Option<Duration>, usize) {
-    let mut cluster = TestCluster::quiet(seed, 64, Config::lan());
+fn pause(seed: u64, time: Duration, config: Config) -> (Option<Duration>, usize) {
+    let mut cluster = TestCluster::quiet(seed, 64, config);
     let node = cluster.any();
     let resumed = cluster.now() + time;
     cluster.pause(node);
@@ -172,52 +172,25 @@ fn pause(seed: u64, time: Duration) -> (Option<Duration>, usize) {
     (alive_after, deaths)
 }
 
-/// Returns the mean number of probe intervals from a crash until the first node probes the crashed one. Each node has its own
-/// order and phase.
+/// Returns the mean number of probe intervals from a crash until the first node probes the crashed one. Its predecessor does so
+/// within two intervals. Each other node has one random turn in that time.
 fn first_probe(nodes: usize) -> f64 {
-    let others = nodes - 1;
-    let more = 1.0 / (others + 1) as f64;
-    let power = |share: f64| share.powi(i32::try_from(others).expect("few nodes"));
-    // The first probe is the minimum over all nodes. Within an interval, the probability of each grows linearly.
-    let intervals = wait_distribution(others)
-        .windows(2)
-        .map(|shares| match (shares[0], shares[1]) {
-            (before, after) if before - after < 1e-12 => power(before),
-            (before, after) => (power(before) * before - power(after) * after) * more / (before - after),
-        })
-        .collect::<Vec<_>>();
-    intervals.iter().sum()
-}
-
-/// Returns for each number of intervals the probability that one node needs at least as many to probe the crashed one, from a
-/// random position in its round.
-fn wait_distribution(others: usize) -> Vec<f64> {
-    let chance = 1.0 / others as f64;
-    let mut waits = vec![0.0; 2 * others + 1];
-    for position in 0..others {
-        // The crashed node is still ahead in this round,
-        waits[position] += (others - position) as f64 * chance * chance;
-        // or it was probed already, and is anywhere in the next round.
-        for next in 0..others {
-            waits[others - position + next] += position as f64 * chance * chance * chance;
-        }
-    }
-    for wait in (0..2 * others).rev() {
-        waits[wait] += waits[wait + 1];
-    }
-    waits
+    const STEPS: u32 = 1_000;
+    let (others, strangers) = ((nodes - 1) as f64, i32::try_from(nodes - 2).expect("few nodes"));
+    // The probability that none has probed it after this share of the two intervals.
+    let is_unprobed = |share: f64| (1.0 - share) * (1.0 - share / others).powi(strangers);
+    let sum: f64 = (0..STEPS).map(|step| is_unprobed((f64::from(step) + 0.5) / f64::from(STEPS))).sum();
+    2.0 * sum / f64::from(STEPS)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The expected values are from a Monte Carlo simulation of the same model, and include the interval of the probe.
     #[test]
-    fn the_first_probe_agrees_with_a_monte_carlo_simulation() {
-        for (nodes, expected) in [(3, 1.69), (5, 1.84), (16, 1.93), (64, 1.98), (256, 2.0)] {
-            let theory = 1.0 + first_probe(nodes);
-            assert!((theory - expected).abs() < 0.025, "{nodes} nodes: {theory}, expected {expected}");
+    fn the_first_probe_agrees_with_the_integrals_for_few_and_for_many_nodes() {
+        for (nodes, expected) in [(2, 1.0), (3, 5.0 / 6.0), (100_000, 2.0 / std::f64::consts::E)] {
+            assert!((first_probe(nodes) - expected).abs() < 0.001, "{nodes} nodes: {}", first_probe(nodes));
         }
     }
 }

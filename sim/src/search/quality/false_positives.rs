@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swim_core::{Config, Instant};
 
-use super::{Effort, Row};
+use super::{Effort, Row, Trial};
 use crate::Link;
 use crate::search::test_cluster::{Streams, TestCluster, suspect};
 
@@ -92,17 +92,17 @@ pub(super) struct Counts {
     failed: u64,
 }
 
-pub(super) fn loss(effort: Effort) -> Vec<Row> {
+pub(super) fn loss(trial: Trial) -> Vec<Row> {
     // Loss, the target for false deaths, and their number with foca.
-    let rates: &[(f64, usize, &str)] = effort.pick(
+    let rates: &[(f64, usize, &str)] = trial.pick(
         &[(0.05, 1, ""), (0.2, 500, "27975")],
         &[(0.0, 0, ""), (0.01, 0, ""), (0.05, 1, ""), (0.1, 5, "511"), (0.2, 500, "27975")],
     );
-    let (nodes, seeds) = effort.pick((64, 1), (256, 10));
+    let (nodes, seeds) = trial.pick((64, 1), (256, 10));
     let mut rows = Vec::new();
     for streams in [Streams::Alive, Streams::Cut] {
         for &(loss, bound, foca) in rates {
-            let counts = Counts::of_seeds(seeds, nodes, loss, streams);
+            let counts = Counts::of_seeds(seeds, nodes, loss, streams, trial);
             let samples = usize::try_from(seeds).expect("few");
             let what = format!("n = {nodes}, {:.0} % loss, streams {}", loss * 100.0, streams.name());
             rows.push(
@@ -115,16 +115,20 @@ pub(super) fn loss(effort: Effort) -> Vec<Row> {
             }
         }
     }
-    let counts = Counts::of_seeds(effort.pick(1, 3), effort.pick(32, 128), 0.3, Streams::Cut);
+    let counts = Counts::of_seeds(trial.pick(1, 3), trial.pick(32, 128), 0.3, Streams::Cut, trial);
     rows.extend(counts.failed_probes(0.3));
+    let nodes = trial.pick(32, 256);
+    let deaths = Counts::of_seeds(1, nodes, 0.6, Streams::Cut, trial).false_deaths;
+    let what = format!("n = {nodes}, 60 % loss, streams cut");
+    rows.push(Row::new(what, 1, format!("{deaths} deaths")).demand("0", deaths == 0));
     rows
 }
 
 impl Counts {
-    fn of_seeds(seeds: u64, nodes: usize, loss: f64, streams: Streams) -> Self {
+    fn of_seeds(seeds: u64, nodes: usize, loss: f64, streams: Streams, trial: Trial) -> Self {
         let mut sum = Self::default();
         for seed in 1..=seeds {
-            let counts = Self::of(seed, nodes, loss, streams, Config::lan());
+            let counts = Self::of(seed, nodes, loss, streams, trial.config());
             sum.false_deaths += counts.false_deaths;
             sum.probes += counts.probes;
             sum.failed += counts.failed;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use swim_core::Config;
 
 use super::gossip::leave;
-use super::{Effort, Row};
+use super::{Effort, Row, Trial};
 use crate::NodeId;
 use crate::search::test_cluster::{Samples, TestCluster, at_most};
 
@@ -20,7 +20,7 @@ const P99_MAX: Duration = Duration::from_secs(20);
 const MAX: Duration = Duration::from_secs(60);
 const RESTART_MAX: Duration = Duration::from_secs(30);
 
-pub(super) fn run(effort: Effort) -> Vec<Row> {
+pub(super) fn run(trial: Trial) -> Vec<Row> {
     // Nodes, duration of the partition and its text, and seeds.
     let quick = vec![(8, MINUTE, "1 min", 20), (64, MINUTE, "1 min", 3)];
     let full = vec![
@@ -37,13 +37,13 @@ pub(super) fn run(effort: Effort) -> Vec<Row> {
         (256, MINUTE, "1 min", 10),
         (256, 10 * MINUTE, "10 min", 5),
     ];
-    let split = |(nodes, time, name, seeds)| halves(nodes, time, name, seeds, &Config::lan());
-    let mut tried: Vec<_> = effort.pick(quick, full).into_iter().map(split).collect();
-    tried.push(parts_of_any_size(effort.pick(20, 200)));
-    tried.extend(old_splits(effort));
+    let split = |(nodes, time, name, seeds)| halves(nodes, time, name, seeds, &trial.config());
+    let mut tried: Vec<_> = trial.pick(quick, full).into_iter().map(split).collect();
+    tried.push(parts_of_any_size(trial.pick(20, 200), &trial.config()));
+    tried.extend(old_splits(trial));
     let mut rows: Vec<_> = tried.iter().map(Tries::row).collect();
     rows.extend(deaths(&tried));
-    rows.push(mass_restart(effort.pick(64, 256), effort.pick(1, 5)));
+    rows.push(mass_restart(trial.pick(64, 256), trial.pick(1, 5)));
     rows
 }
 
@@ -84,9 +84,9 @@ fn deaths(tried: &[Tries]) -> [Row; 2] {
 }
 
 /// Partitions clusters of 4 to 256 nodes into two to four parts of any size. Small parts recover last.
-fn parts_of_any_size(seeds: u64) -> Tries {
+fn parts_of_any_size(seeds: u64, config: &Config) -> Tries {
     let heal = |seed| {
-        let mut cluster = TestCluster::quiet(seed, 4 << (seed % 7), Config::lan());
+        let mut cluster = TestCluster::quiet(seed, 4 << (seed % 7), config.clone());
         let mut all = cluster.shuffled();
         let mut parts = vec![];
         for _ in 0..=cluster.rng.index(3) {
@@ -104,12 +104,12 @@ fn parts_of_any_size(seeds: u64) -> Tries {
 
 /// Partitions that outlast tombstones, after which each side has forgotten the other one. Tombstones of a minute, instead of
 /// a day, make 30 minutes equivalent to 30 days.
-fn old_splits(effort: Effort) -> Vec<Tries> {
-    let mut config = Config::lan();
+fn old_splits(trial: Trial) -> Vec<Tries> {
+    let mut config = trial.config();
     config.tombstone = MINUTE;
     let split = |nodes, time, name, seeds| halves(nodes, time, name, seeds, &config);
-    let mut tried = vec![split(8, 30 * MINUTE, "30 tombstones", effort.pick(3, 30))];
-    if effort == Effort::Full {
+    let mut tried = vec![split(8, 30 * MINUTE, "30 tombstones", trial.pick(3, 30))];
+    if trial.effort == Effort::Full {
         tried.insert(0, split(8, MINUTE, "1 tombstone", 100));
         tried.push(split(64, MINUTE, "1 tombstone", 20));
         tried.push(split(64, 30 * MINUTE, "30 tombstones", 5));

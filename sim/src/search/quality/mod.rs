@@ -10,9 +10,13 @@ mod false_positives;
 mod gossip;
 mod heal;
 mod papers;
+mod silence;
 mod zones;
 
 use std::fmt;
+use std::time::Duration;
+
+use swim_core::Config;
 
 use super::test_cluster::Samples;
 pub(super) use false_positives::NodeTraffic;
@@ -35,6 +39,23 @@ impl Effort {
     }
 }
 
+/// How a section is measured.
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    effort: Effort,
+    tolerated_pause: Option<Duration>,
+}
+
+impl Trial {
+    fn pick<T>(self, quick: T, full: T) -> T {
+        self.effort.pick(quick, full)
+    }
+
+    fn config(self) -> Config {
+        Config::lan().with(|config| config.tolerated_pause = self.tolerated_pause)
+    }
+}
+
 /// A section of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Measure {
@@ -42,7 +63,7 @@ pub struct Measure {
     pub name: &'static str,
     /// Description below the name.
     pub about: &'static str,
-    run: fn(Effort) -> Vec<Row>,
+    run: fn(Trial) -> Vec<Row>,
 }
 
 impl Measure {
@@ -53,30 +74,49 @@ impl Measure {
     /// If a run violates a [law](crate::laws), which would make the figures meaningless.
     #[must_use]
     pub fn run(&self, effort: Effort) -> Vec<Row> {
-        (self.run)(effort)
+        (self.run)(Trial { effort, tolerated_pause: None })
+    }
+
+    /// Measures the section with a [tolerated pause](Config::tolerated_pause) of 5 s, if it counts false deaths.
+    ///
+    /// # Panics
+    ///
+    /// Like [`run`](Self::run).
+    #[must_use]
+    pub fn run_with_tolerated_pause(&self, effort: Effort) -> Vec<Row> {
+        (self.run)(Trial { effort, tolerated_pause: Some(silence::PAUSE) })
     }
 }
 
 /// All sections, in the order of the table.
 pub const MEASURES: &[Measure] = &[
-    Measure { name: "quiet", about: "no faults", run: false_positives::idle },
+    Measure {
+        name: "quiet",
+        about: "no faults\nIn all sections nodes watch each other, as on all adapters.",
+        run: |trial| false_positives::idle(trial.effort),
+    },
     Measure {
         name: "detection",
-        about: "a crash: first suspicion, and news of the death\n\
+        about: "a crash that no watch shows: first suspicion, and news of the death\n\
                 A probe fails sooner than its timeout if all helpers say that they have no answer and the stream is refused. With streams\n\
                 cut, the figures must agree with theory within 20 %.",
-        run: detection::run,
+        run: |trial| detection::run(trial.effort),
+    },
+    Measure {
+        name: "silence",
+        about: "a host falls silent: dead everywhere, without and with a tolerated pause",
+        run: |trial| silence::run(trial.effort),
     },
     Measure {
         name: "exits",
         about: "processes end while their hosts respond: dead everywhere\n\
-                Only in this section do nodes watch each other, as on all adapters. They have a key.",
+                The nodes have a key.",
         run: exits::run,
     },
     Measure {
         name: "boot",
         about: "all start within 1 s through one seed: all know each other",
-        run: gossip::boot,
+        run: |trial| gossip::boot(trial.effort),
     },
     Measure {
         name: "loss",
@@ -102,25 +142,33 @@ pub const MEASURES: &[Measure] = &[
     Measure {
         name: "pods",
         about: "the same where thousands came under new names and went",
-        run: heal::among_dead_members,
+        run: |trial| heal::among_dead_members(trial.effort),
     },
-    Measure { name: "leave", about: "members leave: Left everywhere", run: gossip::leaves },
+    Measure {
+        name: "leave",
+        about: "members leave: Left everywhere",
+        run: |trial| gossip::leaves(trial.effort),
+    },
     Measure { name: "pause", about: "one process stands still", run: detection::pauses },
-    Measure { name: "registers", about: "a register is set: known everywhere", run: gossip::registers },
+    Measure {
+        name: "registers",
+        about: "a register is set: known everywhere",
+        run: |trial| gossip::registers(trial.effort),
+    },
     Measure {
         name: "misses",
         about: "by gossip rounds alone, a change of a register never reaches some member",
-        run: gossip::misses,
+        run: |trial| gossip::misses(trial.effort),
     },
     Measure {
         name: "restart",
         about: "kill and restart at n = 64: the new epoch alive everywhere",
-        run: gossip::restarts,
+        run: |trial| gossip::restarts(trial.effort),
     },
     Measure {
         name: "near",
         about: "calls to any member that leave the region of their caller",
-        run: zones::near,
+        run: |trial| zones::near(trial.effort),
     },
     Measure {
         name: "zones",
@@ -132,7 +180,7 @@ pub const MEASURES: &[Measure] = &[
         about: "time, allocations and bytes per member are a computer's: docs/performance.txt, by `bench report`",
         run: |_| vec![],
     },
-    Measure { name: "designs", about: "numbers that were compared", run: designs::run },
+    Measure { name: "designs", about: "numbers that were compared", run: |trial| designs::run(trial.effort) },
 ];
 
 /// A line of the table.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use swim_core::{Config, Fact, Instant, Name};
 
-use super::{Effort, Row};
+use super::{Row, Trial};
 use crate::search::test_cluster::{Samples, TestCluster, at_most, dead, figure, suspect};
 use crate::{Link, NodeId};
 
@@ -44,11 +44,11 @@ pub(super) struct SlowRuns {
 
 /// Some members are repeatedly slow. Compares with Lifeguard switched off: without a local health score, and with a
 /// suspicion time that does not depend on the number of suspicions.
-pub(super) fn lifeguard(effort: Effort) -> Vec<Row> {
-    let counts: &[usize] = effort.pick(&[16], &[1, 4, 16, 32]);
-    let pauses: &[u64] = effort.pick(&[8_192], &[128, 512, 2_048, 8_192, 16_384, 32_768]);
-    let seeds = effort.pick(1, 3);
-    let mut off_config = Config::lan();
+pub(super) fn lifeguard(trial: Trial) -> Vec<Row> {
+    let counts: &[usize] = trial.pick(&[16], &[1, 4, 16, 32]);
+    let pauses: &[u64] = trial.pick(&[8_192], &[128, 512, 2_048, 8_192, 16_384, 32_768]);
+    let seeds = trial.pick(1, 3);
+    let mut off_config = trial.config();
     (off_config.health_max, off_config.suspicion_max_multiplier) = (0, 1);
     let mut rows = Vec::new();
     for (slowness, name) in [(Slowness::Stopped, "stopped"), (Slowness::Held, "held")] {
@@ -57,7 +57,7 @@ pub(super) fn lifeguard(effort: Effort) -> Vec<Row> {
             let (mut on, mut off) = (SlowRuns::default(), SlowRuns::default());
             for (pause, seed) in pauses.iter().flat_map(|&pause| (1..=seeds).map(move |seed| (pause, seed))) {
                 let pause = Duration::from_millis(pause);
-                on.add(slow_members(seed, slowness, count, pause, Config::lan()));
+                on.add(slow_members(seed, slowness, count, pause, trial.config()));
                 off.add(slow_members(seed, slowness, count, pause, off_config.clone()));
             }
             let deaths = |runs: &SlowRuns| format!("{} ({} at healthy)", runs.false_deaths, runs.at_healthy);
@@ -120,7 +120,7 @@ pub(super) fn slow_members(
     let (slow_names, crashing_names) = (names(&slow), names(&crashing));
     let start = cluster.now();
     alternate(&mut cluster, slowness, &slow, pause, start + TIME / 2);
-    crashing.iter().for_each(|&node| drop(cluster.crash(node)));
+    crashing.iter().for_each(|&node| cluster.crash_unwatched(node));
     let crashed = cluster.now();
     alternate(&mut cluster, slowness, &slow, pause, start + TIME);
     let is_healthy = |name: &Name| !crashing_names.contains(name) && !slow_names.contains(name);
@@ -180,14 +180,14 @@ struct Removals {
     flaps: f64,
 }
 
-pub(super) fn rapid(effort: Effort) -> Vec<Row> {
-    let (nodes, seeds) = effort.pick((100, 1), (1_000, 5));
+pub(super) fn rapid(trial: Trial) -> Vec<Row> {
+    let (nodes, seeds) = trial.pick((100, 1), (1_000, 5));
     let runs = |faulty, fault: fn(&mut TestCluster, &[NodeId])| -> Vec<_> {
-        (1..=seeds).map(|seed| run_with_fault(seed, nodes, faulty, fault)).collect()
+        (1..=seeds).map(|seed| run_with_fault(seed, nodes, faulty, fault, trial.config())).collect()
     };
     let crashes = runs(10, |cluster, faulty| {
         for &node in faulty {
-            cluster.crash(node);
+            cluster.crash_unwatched(node);
         }
         cluster.run_for(TIME);
     });
@@ -235,8 +235,9 @@ fn run_with_fault(
     nodes: usize,
     faulty: usize,
     fault: fn(&mut TestCluster, &[NodeId]),
+    config: Config,
 ) -> Removals {
-    let mut cluster = TestCluster::quiet(seed, nodes, Config::lan());
+    let mut cluster = TestCluster::quiet(seed, nodes, config);
     let faulty = cluster.some(faulty);
     let names: BTreeMap<_, _> = cluster.running().map(|node| (cluster.name(node), node)).collect();
     let start = cluster.now();

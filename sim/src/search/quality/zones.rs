@@ -10,7 +10,7 @@ use swim_core::{Config, Fact, Instant, ZONE};
 
 use super::detection::{Crash, crash};
 use super::gossip::set_registers_in;
-use super::{Effort, Row};
+use super::{Effort, Row, Trial};
 use crate::laws::messages::Note;
 use crate::search::test_cluster::{Samples, Streams, TestCluster, at_most, figure};
 use crate::world::population::{Population, addr};
@@ -39,8 +39,8 @@ enum Setting {
     With,
 }
 
-pub(super) fn run(effort: Effort) -> Vec<Row> {
-    [Setting::Without, Setting::With].into_iter().flat_map(|setting| setting.rows(effort)).collect()
+pub(super) fn run(trial: Trial) -> Vec<Row> {
+    [Setting::Without, Setting::With].into_iter().flat_map(|setting| setting.rows(trial)).collect()
 }
 
 fn zone_of(node: NodeId) -> u32 {
@@ -48,11 +48,12 @@ fn zone_of(node: NodeId) -> u32 {
 }
 
 impl Setting {
-    fn rows(self, effort: Effort) -> Vec<Row> {
+    fn rows(self, trial: Trial) -> Vec<Row> {
+        let effort = trial.effort;
         let mut rows = self.bytes(effort);
         rows.push(self.changes(effort));
         rows.extend(self.crashes(effort));
-        rows.push(self.false_deaths(effort));
+        rows.push(self.false_deaths(trial));
         rows.extend(self.cut());
         rows
     }
@@ -65,8 +66,8 @@ impl Setting {
         }
     }
 
-    fn cluster(self, latency: Duration, loss: f64) -> TestCluster {
-        let mut cluster = TestCluster::quiet(20, MEMBERS, Config::lan());
+    fn cluster(self, latency: Duration, loss: f64, config: Config) -> TestCluster {
+        let mut cluster = TestCluster::quiet(20, MEMBERS, config);
         let nodes: Vec<_> = cluster.running().collect();
         let link = Link { latency: latency..=latency + latency / 50, loss };
         for &from in &nodes {
@@ -89,7 +90,7 @@ impl Setting {
     }
 
     fn bytes(self, effort: Effort) -> Vec<Row> {
-        let mut cluster = self.cluster(LATENCY, 0.0);
+        let mut cluster = self.cluster(LATENCY, 0.0, Config::lan());
         let counted = Rc::new(Cell::new([0_u64; 2]));
         let counts = Rc::clone(&counted);
         cluster.network.add_rule(move |_: Instant, from: NodeId, to: NodeId, bytes: &[u8]| {
@@ -117,14 +118,14 @@ impl Setting {
     }
 
     fn changes(self, effort: Effort) -> Row {
-        let mut cluster = self.cluster(LATENCY, 0.0);
+        let mut cluster = self.cluster(LATENCY, 0.0, Config::lan());
         let times = set_registers_in(&mut cluster, effort.pick(20, 200), MEMBERS);
         let is_met = at_most(times.p50(), KNOWN_MAX);
         self.row("a change is known everywhere", times.len(), times.summary(), "p50 1.4 s", is_met)
     }
 
     fn crashes(self, effort: Effort) -> Vec<Row> {
-        let mut cluster = self.cluster(LATENCY, 0.0);
+        let mut cluster = self.cluster(LATENCY, 0.0, Config::lan());
         let mut crashes = Vec::new();
         for _ in 0..effort.pick(10, 100) {
             crashes.extend(crash(&mut cluster, 1, Streams::Alive));
@@ -141,9 +142,9 @@ impl Setting {
         ]
     }
 
-    fn false_deaths(self, effort: Effort) -> Row {
-        let mut cluster = self.cluster(SLOW, LOSS);
-        let (start, minutes) = (cluster.now(), effort.pick(1, 10));
+    fn false_deaths(self, trial: Trial) -> Row {
+        let mut cluster = self.cluster(SLOW, LOSS, trial.config());
+        let (start, minutes) = (cluster.now(), trial.pick(1, 10));
         cluster.run_for(SECOND * 60 * minutes);
         let deaths = cluster.deaths_since(start).count();
         let what = format!("falsely dead in {minutes} min, 150 ms and 1 % loss between zones");
@@ -152,7 +153,7 @@ impl Setting {
 
     /// Partitions one zone for a minute.
     fn cut(self) -> Vec<Row> {
-        let mut cluster = self.cluster(LATENCY, 0.0);
+        let mut cluster = self.cluster(LATENCY, 0.0, Config::lan());
         let (there, here): (Vec<_>, Vec<_>) = cluster.running().partition(|&node| zone_of(node) == 0);
         let start = cluster.now();
         cluster.network.partition(&[&there, &here]);
@@ -217,6 +218,7 @@ fn calls_to_other_region(seed: u64) -> usize {
     let is_far = |member: u32| member % 2 == 1;
     let mut cluster: Cluster<Program> = Cluster::new(seed);
     let mut population = Population::plain("n", Config::lan(), vec![addr(0), addr(1)]);
+    population.has_watches = true;
     let names = (0..CALLERS).map(|number| population.name_of(number));
     population.programs = Rc::new(ProgramConfig::new(names, Vec::new(), None));
     for _ in 0..CALLERS {

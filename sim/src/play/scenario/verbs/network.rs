@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swim_codec::Message;
-use swim_core::{Instant, ZONE};
+use swim_core::{Instant, StreamId, ZONE};
 
 use super::super::command::{Act, Command};
 use super::super::draws::{DrawnFault, FaultDraws, harmless, separates};
@@ -58,6 +58,8 @@ pub(in super::super) enum NetworkFault {
     Reset(NodeId),
     /// Sends a FIN to both ends of the node's watches.
     HangUp(NodeId),
+    /// The proxy of the node ends, which closes the watches that pass it.
+    StopProxy(NodeId),
     /// Drops longer IP packets.
     Mtu { bytes: usize, paths: Paths },
     /// Only responses reach these nodes, for as long as the NAT remembers the request.
@@ -170,6 +172,19 @@ pub(super) const VERBS: &[Verb] = &[
         "hangup NODES",
         "a proxy closes their watches at both ends, as the kernel does after an exit",
         |words| Ok(Command::all(&words.nodes()?, NetworkFault::HangUp)),
+    ),
+    Verb::new(
+        "proxy NODES down for TIME",
+        "their proxies, of the setting `proxied`, restart: they close the watches that others have dialled, and meanwhile \
+         connections are refused and datagrams lost",
+        |words| {
+            let nodes = words.nodes()?;
+            words.need("down")?;
+            if words.peek() != "for" {
+                return Err(words.unexpected("for"));
+            }
+            passing(words, nodes.iter().map(NetworkFault::StopProxy).collect())
+        },
     ),
     Verb::new(
         "mtu BYTES [between NODES [| NODES …]]",
@@ -359,7 +374,10 @@ impl NetworkFault {
             Self::Hold { from, to } => network.hold(&from, &to),
             Self::Release => world.cluster.release(),
             Self::Streams(faults) => network.set_streams(faults),
-            Self::BlackHole(node) => world.cluster.black_hole(node),
+            Self::BlackHole(node) => {
+                world.had_black_hole = true;
+                world.cluster.black_hole(node);
+            }
             Self::Throttle(rate) => network.set_stream_bandwidth(Some(rate)),
             Self::StreamsOnly(paths) => network.add_rule(Firewall::streams_only(paths)),
             Self::DatagramsOnly(paths) => network.add_rule(Firewall::datagrams_only(paths)),
@@ -370,11 +388,13 @@ impl NetworkFault {
             Self::Reset(node) => world.cluster.reset_streams(node),
             Self::HangUp(node) => {
                 world.lies.note_proxy();
-                let machine = world.cluster.machines().get(node);
-                let watches: Vec<_> = machine.iter().flat_map(|machine| machine.node().watches()).collect();
-                for (stream, _) in watches {
-                    world.cluster.finish_stream(node, stream);
-                }
+                finish_watches(&mut world.cluster, node, |_| true);
+            }
+            Self::StopProxy(node) if !network.proxies.contains(node) => {}
+            Self::StopProxy(node) => {
+                network.proxies.set_down(node, true);
+                world.lies.note_proxy();
+                finish_watches(&mut world.cluster, node, |stream| matches!(stream, StreamId::Accepted(_)));
             }
             Self::Mtu { bytes, paths } => network.add_rule(Mtu::new(bytes, paths)),
             Self::Nat { nodes, memory } => world.set_rule("nat".into(), Nat::new(&nodes, memory)),
@@ -415,6 +435,7 @@ impl NetworkFault {
             Self::Isolate(node) => cluster.network.rejoin(*node),
             Self::Partition(groups) => cluster.network.reunite(&slices(groups)),
             Self::Streams(_) => cluster.network.set_streams(StreamFaults::default()),
+            Self::StopProxy(node) => cluster.network.proxies.set_down(*node, false),
             Self::Throttle(_) => cluster.network.set_stream_bandwidth(None),
             _ => {}
         }
@@ -435,13 +456,22 @@ impl NetworkFault {
     }
 }
 
+/// Sends a FIN to both ends of some watches of a node.
+fn finish_watches<M: Participant>(cluster: &mut Cluster<M>, node: NodeId, is_closed: fn(&StreamId) -> bool) {
+    let machine = cluster.machines().get(node);
+    let watches = machine.iter().flat_map(|machine| machine.node().watches()).map(|(stream, _)| stream);
+    for stream in watches.filter(is_closed).collect::<Vec<_>>() {
+        cluster.finish_stream(node, stream);
+    }
+}
+
 fn slices(groups: &[Vec<NodeId>]) -> Vec<&[NodeId]> {
     groups.iter().map(Vec::as_slice).collect()
 }
 
 #[cfg(test)]
 pub(super) const UNDRAWN: &[&str] =
-    &["link", "zones", "flap", "block", "repair", "only", "mtu", "bridge", "blackhole", "throttle"];
+    &["link", "zones", "flap", "block", "repair", "only", "mtu", "bridge", "throttle"];
 
 pub(super) const DRAWS: &[DrawnFault] = &[
     separates(0.5, |it| {
@@ -522,6 +552,19 @@ pub(super) const DRAWS: &[DrawnFault] = &[
     separates(0.15, |it| {
         let groups = it.groups()?;
         it.now(format!("reject between {groups}"))
+    }),
+];
+
+/// Faults of firewalls and proxies, for clusters that have some.
+pub(in super::super) const MIDDLEBOX_DRAWS: &[DrawnFault] = &[
+    harmless(0.5, |it| {
+        let node = it.any();
+        it.now(format!("blackhole {node}"))
+    }),
+    separates(1.0, |it| {
+        let count = it.rng.index(it.proxied.len().max(1)) + 1;
+        let (proxied, down) = (nodes(it.proxied.get(..count)?), Time(it.rng.scaled(10..=3_000)));
+        it.now(format!("proxy {proxied} down for {down}"))
     }),
 ];
 

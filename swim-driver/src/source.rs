@@ -1,0 +1,103 @@
+//! The address from which a member sends. Peers expect the one that it advertises, and firewalls may admit only that.
+//!
+//! For a socket that is bound to all addresses, the system chooses the first address of the outgoing interface, or a
+//! temporary one. If the advertised address is on the same interface, it is used instead: the path stays the same. Across
+//! interfaces the choice of the system stays, because routers drop packets with the source of another network.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use quinn_udp::{Transmit, UdpSocketState};
+use socket2::Socket;
+use swim_core::Instant;
+
+/// Time for which the routes are assumed to stay the same.
+const LIFETIME: Duration = Duration::from_secs(10);
+/// Maximum number of destinations that are remembered.
+const DESTINATIONS_MAX: usize = 4_096;
+
+#[derive(Default)]
+pub(crate) struct Source {
+    advertised: Option<IpAddr>,
+    expires: Instant,
+    /// The other addresses of the interface that has the advertised one, once they were needed.
+    siblings: Option<Vec<IpAddr>>,
+    /// Whether the system would send from a sibling, by destination.
+    is_overruled: HashMap<IpAddr, bool>,
+    sender: Option<UdpSocketState>,
+}
+
+impl Source {
+    /// Sets the advertised address, and forgets routes that may have changed.
+    pub(crate) fn update(&mut self, advertised: Option<IpAddr>, now: Instant) {
+        if advertised != self.advertised || now >= self.expires {
+            (self.advertised, self.expires, self.siblings) = (advertised, now + LIFETIME, None);
+            self.is_overruled.clear();
+        }
+    }
+
+    /// Returns the source for a destination, if the system would choose a wrong one for a socket without an address.
+    pub(crate) fn for_destination(&mut self, to: IpAddr) -> Option<IpAddr> {
+        let advertised = self.advertised.filter(|own| own.is_ipv4() == to.is_ipv4() && *own != to)?;
+        if let Some(&is_overruled) = self.is_overruled.get(&to) {
+            return is_overruled.then_some(advertised);
+        }
+        let is_overruled = chosen_by_system(to).is_some_and(|chosen| {
+            let is_on_loopback = chosen.is_loopback() && advertised.is_loopback();
+            chosen != advertised
+                && (is_on_loopback
+                    || self.siblings.get_or_insert_with(|| siblings(advertised)).contains(&chosen))
+        });
+        if self.is_overruled.len() < DESTINATIONS_MAX {
+            self.is_overruled.insert(to, is_overruled);
+        }
+        is_overruled.then_some(advertised)
+    }
+
+    /// Sends a datagram from this source.
+    pub(crate) fn send(
+        &mut self,
+        socket: &Socket,
+        from: IpAddr,
+        to: SocketAddr,
+        bytes: &[u8],
+    ) -> io::Result<()> {
+        let sender = match &mut self.sender {
+            Some(sender) => sender,
+            // The constructor sets options that would change how the member's socket receives, so it gets another one.
+            none => none.insert(UdpSocketState::new((&UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?).into())?),
+        };
+        let transmit =
+            Transmit { destination: to, ecn: None, contents: bytes, segment_size: None, src_ip: Some(from) };
+        sender.try_send(socket.into(), &transmit)
+    }
+}
+
+/// Returns the address from which the system sends to another one.
+pub(crate) fn chosen_by_system(to: IpAddr) -> Option<IpAddr> {
+    chosen_for(unspecified(to), to)
+}
+
+/// Returns the same for a socket that is bound to `bound`.
+pub(crate) fn chosen_for(bound: IpAddr, to: IpAddr) -> Option<IpAddr> {
+    /// Discard protocol. Any port would do, because nothing is sent.
+    const DISCARD: u16 = 9;
+    let socket = UdpSocket::bind((bound, 0)).ok()?;
+    // Selects a route, but sends nothing.
+    socket.connect((to, DISCARD)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+fn unspecified(like: IpAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { std::net::Ipv6Addr::UNSPECIFIED.into() }
+}
+
+fn siblings(ip: IpAddr) -> Vec<IpAddr> {
+    let all = if_addrs::get_if_addrs().unwrap_or_default();
+    // Linux appends the label of an alias to the name of its interface: `eth0:1`.
+    let device = |name: &str| name.split(':').next().map(str::to_owned);
+    let own = all.iter().find(|it| it.ip() == ip).and_then(|it| device(&it.name));
+    all.iter().filter(|it| own.is_some() && device(&it.name) == own).map(if_addrs::Interface::ip).collect()
+}
