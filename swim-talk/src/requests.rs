@@ -139,11 +139,6 @@ impl Requests {
         self.all.is_empty()
     }
 
-    /// Returns each member with open requests, and their inbox.
-    pub(crate) fn callers(&self) -> impl Iterator<Item = (MemberId, u64)> {
-        self.per_member.keys().copied()
-    }
-
     /// Returns whether a member waits for a response.
     pub(crate) fn owes(&self, member: MemberId) -> bool {
         self.per_member.range((member, 0)..=(member, u64::MAX)).next().is_some()

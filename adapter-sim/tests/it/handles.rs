@@ -215,3 +215,28 @@ fn the_first_topic_that_early_releases_do_not_see_is_a_warning() {
         assert_eq!(text.matches("over 252 topics").count(), warnings, "{text}");
     }
 }
+
+#[test]
+fn lost_messages_to_a_served_topic_are_a_warning_each_time_their_number_gains_a_digit() {
+    const JOBS: Topic<u32> = Topic::new("jobs");
+    let (log, writer) = std::io::pipe().expect("a pipe");
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(writer));
+    let logging = subscriber.finish().set_default();
+    let mut cluster = Cluster::new(8);
+    cluster.spawn("alice", |cluster| async move {
+        let mut requests = cluster.requests(&JOBS, SubscribeOptions::new().max_messages(1))?;
+        // The inbox holds one of two messages, so each round is a loss of its own.
+        for job in 0..120 {
+            cluster.tell(Dest::All, &JOBS, &job)?;
+            cluster.tell(Dest::All, &JOBS, &job)?;
+            requests.next().await.expect("it runs").answer(Ok(()));
+        }
+        for_ever().await
+    });
+    cluster.run_for(Duration::from_secs(10));
+    drop(logging);
+    let text = std::io::read_to_string(log).expect("text");
+    let totals = text.lines().filter_map(|line| line.split_once(" messages to a served topic were lost"));
+    let totals: Vec<&str> = totals.filter_map(|(before, _)| before.rsplit(' ').next()).collect();
+    assert_eq!(totals, ["1", "10", "100"], "{text}");
+}

@@ -247,10 +247,23 @@ impl Calls {
             if cx.links.lanes.has_request(peer, number) {
                 continue;
             }
+            self.cancel_lost(cx, number, &sent);
             for &member in &sent.to {
                 self.end_request(cx, number, peer, member, None);
                 self.on_lost(cx, sent.call, member);
             }
+        }
+    }
+
+    /// Cancels a request that is given up after a break. The peer ends the requests that it has when it notices the break,
+    /// but this one may arrive later, over the other link. A response in parts would wait for credit until its deadline.
+    fn cancel_lost(&self, cx: &mut Context, number: u32, sent: &SentRequest) {
+        let Some(call) = self.table.get(sent.call).filter(|call| !call.options.runs_to_end) else { return };
+        // Behind the request, if possible. Without any link, the peer has yet to notice the end of the request's link.
+        let lanes = [lane_for(call.body.len()), Lane::Quick, Lane::Bulk];
+        if let Some(lane) = lanes.into_iter().find(|&lane| cx.links.has_link(sent.peer, lane)) {
+            let cancel = Payload::new(Header::Cancel { call: number }, Bytes::new());
+            let _sent = cx.push(sent.peer, lane, cancel.on_topic(sent.topic));
         }
     }
 

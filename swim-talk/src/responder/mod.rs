@@ -292,13 +292,6 @@ impl Responder {
         self.unsent.iter().filter(|(_, payload)| payload.cargo != Cargo::Control).map(|(&(peer, ..), _)| peer)
     }
 
-    /// Returns the members that wait for the program, some of them more than once. Requests for key-values do not count:
-    /// they wait only for their caller, which may have given up.
-    pub(crate) fn awaiting_handlers(&self, cx: &Context) -> impl Iterator<Item = MemberId> {
-        let store = cx.served_while_leaving;
-        self.requests.callers().filter(move |&(_, inbox)| Some(inbox) != store).map(|(member, _)| member)
-    }
-
     /// Returns whether a member waits for a response.
     pub(crate) fn owes(&self, member: MemberId) -> bool {
         self.requests.owes(member)

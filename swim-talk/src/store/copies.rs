@@ -7,7 +7,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId, Name};
 
 use crate::store::copy::{
-    Copy, Departure, Facts, Input, Owner, Provenance, Record, State, Step, Verdict, earliest,
+    Copy, Departure, Facts, Input, Owner, Provenance, Record, Removal, State, Step, Verdict, earliest,
 };
 use crate::store::is_due;
 use crate::store::replica::{Changed, Key, Replica, Update, Version};
@@ -84,6 +84,15 @@ pub(super) struct Comparison {
     pub(super) ahead: Vec<MemberId>,
     /// Starts that supersede what that holder has offered.
     pub(super) restarts: Vec<Restart>,
+}
+
+/// The result of a review of all copies.
+#[derive(Default)]
+pub(super) struct Review {
+    /// Live owners that should confirm their copies.
+    pub(super) unconfirmed: Vec<MemberId>,
+    /// Whether a later start of a departed owner has superseded a copy.
+    pub(super) has_restart: bool,
 }
 
 /// Queries.
@@ -335,8 +344,8 @@ impl Copies {
         self.commit(owner, step);
     }
 
-    /// Compares each copy with the record of its owner. Returns the live owners that should confirm their copies.
-    pub(super) fn review(&mut self, members: &impl Membership) -> Vec<MemberId> {
+    /// Compares each copy with the record of its owner.
+    pub(super) fn review(&mut self, members: &impl Membership) -> Review {
         for (&owner, entry) in &mut self.entries {
             if entry.name.is_none()
                 && let Some(name) = members.name(owner)
@@ -358,16 +367,18 @@ impl Copies {
                 steps.push((owner, step));
             }
         }
-        let mut unconfirmed = Vec::new();
+        let mut review = Review::default();
         for (owner, step) in steps {
             self.commit(owner, step);
-            if step.verdict == Verdict::Confirm {
-                unconfirmed.push(owner);
+            match step.verdict {
+                Verdict::Confirm => review.unconfirmed.push(owner),
+                Verdict::Remove(Removal::Superseded) => review.has_restart = true,
+                _ => {}
             }
         }
         self.evict(members);
         self.forget_ended(members);
-        unconfirmed
+        review
     }
 
     pub(super) fn mark_refused(&mut self, owner: MemberId) {

@@ -498,8 +498,13 @@ impl Store {
     fn compare(&mut self, cx: &Context) {
         self.compared.version = cx.node.internal_version();
         self.compared.at = cx.now;
-        for owner in self.copies.review(cx) {
+        let review = self.copies.review(cx);
+        for owner in review.unconfirmed {
             self.fetcher.confirm(cx.now, owner);
+        }
+        // A holder may have missed that whole run, and the rounds after its departure are over.
+        if review.has_restart {
+            self.offers.start(cx);
         }
         let fits =
             |owner, needs: Option<usize>| needs.is_some_and(|bytes| self.copies.has_room_for(owner, bytes));

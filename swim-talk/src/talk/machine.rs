@@ -1,6 +1,5 @@
 //! The interface to the driver, and the dispatch of received messages.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -53,9 +52,7 @@ impl Talk {
         self.responder.send_unsent(&mut self.cx);
         self.follow_join();
         self.dispatch();
-        if self.next_keepalive.is_none()
-            && (self.responder.awaiting_handlers(&self.cx).next().is_some() || self.calls.is_forwarding())
-        {
+        if self.next_keepalive.is_none() && (!self.responder.is_idle() || self.calls.is_forwarding()) {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);
         }
         if !self.cx.links.lost.is_empty() {
@@ -337,8 +334,7 @@ impl Machine for Talk {
         let (links, mut cx) = self.cx.split_links();
         links.handle_timeout(&mut cx, |member| self.responder.owes(member));
         if self.next_keepalive.take_if(|at| *at <= self.cx.now).is_some() {
-            let callers: BTreeSet<MemberId> = self.responder.awaiting_handlers(&self.cx).collect();
-            let waits = |member| callers.contains(&member) || self.calls.is_forwarding_for(member);
+            let waits = |member| self.responder.owes(member) || self.calls.is_forwarding_for(member);
             self.cx.links.keep_alive(self.cx.now, KEEPALIVE / 2, waits);
         }
         self.calls.handle_timeout(&mut self.cx);

@@ -262,6 +262,24 @@ expect recovery
 }
 
 #[test]
+fn a_member_that_has_missed_a_whole_run_without_values_drops_the_earlier_ones() {
+    let text = "cluster 5 with latecomers 1
+run 10 s
+store everyone 1
+launch n4
+store n4 1
+finish n4
+run 7 s
+launch n4
+run 40 ms
+isolate n3 for 600 ms
+finish n4
+expect recovery
+";
+    play(text, 20);
+}
+
+#[test]
 fn a_member_that_detects_a_failure_last_and_without_the_register_gets_the_newest_values() {
     let text = "cluster 7
 run 1 s

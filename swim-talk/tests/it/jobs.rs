@@ -107,6 +107,22 @@ fn a_worker_that_starts_later_shares_the_queue() {
 }
 
 #[test]
+fn a_worker_that_has_refused_a_call_gets_jobs_a_second_after_it_serves_again() {
+    let mut queue = Queue::new(14, 2, 1, 1);
+    queue.submit(0, 1, ms(60_000));
+    queue.serve(1, SubscribeOptions::new().max_active(1));
+    queue.run(2_000);
+    // The caller has not learnt of this when it sends the next job.
+    queue.cluster.with(queue.nodes[1], |app, now| app.talk.close(now, app.inboxes.pop().unwrap()));
+    queue.submit(0, 1, ms(1));
+    queue.run(20);
+    assert_eq!(queue.cluster.app(queue.nodes[1]).talk.stats().requests_refused, 1);
+    queue.serve(1, SubscribeOptions::new().max_active(1));
+    queue.run(1_200);
+    assert!(queue.answered()[1].is_some());
+}
+
+#[test]
 fn jobs_of_any_lengths_take_hardly_longer_than_with_one_central_queue() {
     for_each_seed(12, |seed, rng| {
         let (callers, workers, slots) = (1 + rng.index(4), 1 + rng.index(5), 1 + rng.index(3));

@@ -2,14 +2,14 @@
 
 use std::iter;
 
-use sim::{Cluster, NodeId};
+use sim::{Cluster, Link, NodeId, StreamFaults};
 use swim_core::MemberId;
 use swim_talk::{
     Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, RawResponse, RequestId,
     ResponseError, SubscribeOptions, TopicId,
 };
 
-use crate::app::{App, Apps as _, cluster, forwarding, id, ms, run};
+use crate::app::{App, Apps as _, NEWS, cluster, for_each_seed, forwarding, id, ms, run};
 
 const ROWS: TopicId = TopicId::new("test/rows", "raw");
 
@@ -215,4 +215,38 @@ fn a_part_that_does_not_fit_the_queue_waits_until_a_frame_was_written() {
         let replies = service.read(call, usize::MAX);
         assert_eq!((replies.len(), replies.last()), (count + 1, Some(&CallEvent::End(id(1)))));
     }
+}
+
+#[test]
+fn a_request_ends_at_its_handler_after_its_caller_has_lost_it_with_the_other_link() {
+    for_each_seed(10, |seed, _| {
+        let mut service = Service::new(cluster(seed, 2));
+        let [caller, server] = service.nodes[..] else { unreachable!() };
+        // The two members notice a break at different times.
+        service.cluster.network.set_links(Link { latency: ms(1)..=ms(20), loss: 0.0 });
+        service.cluster.network.set_streams(StreamFaults { reset: 0.02, ..StreamFaults::default() });
+        let options = CallOptions::new().in_parts().timeout(ms(600_000));
+        let inbox = service.inboxes[1];
+        let mut calls = Vec::new();
+        let mut requests = Vec::new();
+        for number in 0..200 {
+            calls.push(service.cluster.ask(caller, Dest::One(id(1)), ROWS, vec![number], options));
+            service.cluster.tell(caller, Dest::One(id(1)), NEWS, "on the other link".into()).unwrap();
+            run(&mut service.cluster, ms(5));
+            // A second break would end all requests.
+            if service.cluster.app(server).talk.stats().links_broken > 0 {
+                service.cluster.network.set_streams(StreamFaults::default());
+            }
+            while let Some(Delivery::Message(message)) =
+                service.cluster.with(server, |app, now| app.talk.next_delivery(now, inbox)).unwrap()
+            {
+                requests.push((usize::from(message.body()[0]), message.request().unwrap().id()));
+            }
+        }
+        run(&mut service.cluster, ms(10_000));
+        requests.retain(|&(number, _)| service.cluster.app(caller).reply(calls[number]).is_some());
+        assert!(!requests.is_empty(), "no call was lost");
+        requests.retain(|&(_, request)| service.cluster.app(server).talk.is_open(request));
+        assert_eq!(requests, []);
+    });
 }

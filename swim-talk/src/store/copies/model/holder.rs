@@ -147,7 +147,7 @@ impl Holder {
     /// Returns whether a review now leads to a request to the owner.
     pub(super) fn asks_owner(self) -> bool {
         let mut copies = self.table();
-        !copies.review(&View(self)).is_empty() || copies.is_behind(&View(self), id("owner"))
+        !copies.review(&View(self)).unconfirmed.is_empty() || copies.is_behind(&View(self), id("owner"))
     }
 
     fn check(self, event: Event, next: Self) -> Result<(), String> {
