@@ -118,6 +118,47 @@ tests:
               summary: 4 nodes reach at most half of shop
               description: "The network is split, or the other hosts are down: `swim check` names them"
       - { eval_time: 9m, alertname: SwimCutOff, exp_alerts: [] }
+  - name: two of four hosts lose their power
+    interval: 1m
+    input_series:
+      - { series: 'swim_info{job="swim",instance="a",name="db-1",cluster="shop"}', values: "1x20" }
+      - { series: 'swim_info{job="swim",instance="b",name="db-2",cluster="shop"}', values: "1x20" }
+      # Later db-4 is back, but behind a partition.
+      - { series: 'swim_info{job="swim",instance="d",name="db-4",cluster="shop"}', values: "_x10 1x10" }
+      - { series: 'swim_trouble{job="swim",instance="d",cluster="shop",kind="cut-off",member="db-4"}', values: "_x10 1x10" }
+      - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="cut-off",member="db-1"}', values: "1x20" }
+      - { series: 'swim_trouble{job="swim",instance="b",cluster="shop",kind="cut-off",member="db-2"}', values: "1x20" }
+      - { series: 'swim_member_missing{job="swim",instance="a",cluster="shop",member="db-3"}', values: "1x20" }
+      - { series: 'swim_member_missing{job="swim",instance="a",cluster="shop",member="db-4"}', values: "1x20" }
+      - { series: 'swim_member_missing{job="swim",instance="d",cluster="shop",member="db-1"}', values: "_x10 1x10" }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: SwimMemberFailed
+        exp_alerts:
+          - &third
+            exp_labels: { cluster: shop, member: db-3, severity: warning }
+            exp_annotations:
+              summary: db-3 of shop has failed
+              description: If it is gone for good, `swim force-leave db-3` ends this alert
+          - exp_labels: { cluster: shop, member: db-4, severity: warning }
+            exp_annotations:
+              summary: db-4 of shop has failed
+              description: If it is gone for good, `swim force-leave db-4` ends this alert
+      - { eval_time: 15m, alertname: SwimMemberFailed, exp_alerts: [*third] }
+  - name: a member crashes in a loop, and is down most of the time
+    interval: 1m
+    input_series:
+      - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="crash-loop",member="db-3"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="failed",member="db-3"}', values: "1x10" }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: SwimCrashLoop
+        exp_alerts:
+          - exp_labels: { cluster: shop, member: db-3, severity: warning }
+            exp_annotations:
+              summary: db-3 of shop crashes repeatedly
+              description: "It restarts without leaving the cluster: its log has the cause"
+      - { eval_time: 5m, alertname: SwimMemberFailed, exp_alerts: [] }
   - name: two healthy clusters in one job, of which one suspects a member
     interval: 1m
     input_series:

@@ -13,10 +13,11 @@ use std::str::FromStr;
 use base64ct::{Base64, Encoding};
 use clap::Args;
 use swim_core::{Ban, Identity, InvalidDocument, InvalidKey, Key, Keyring, Name, OperatorKey, Suite};
+use swim_driver::internal::{parse_key, short_key_len};
 use zeroize::Zeroizing;
 
 use crate::clock::{self, show_date};
-use crate::files::{self, cannot_read, read_error, shown, unquoted, write_new};
+use crate::files::{self, cannot_read, read_error, shown, write_new};
 use crate::problem::{Problem, StandardOutput, warn};
 use crate::system;
 use crate::text::printable;
@@ -271,38 +272,11 @@ pub(crate) fn read_key_file(file: &Path) -> Result<Key, Problem> {
             _ => Problem::failed(format!("cannot read the key file {}: {why}{advice}", shown(file))),
         }
     })?;
-    let key = parse_key(key_in(&text)).map_err(|error| malformed(&explain_key(&text, error)))?;
+    let key = parse_key(&text).map_err(|error| malformed(&explain_key(&text, error)))?;
     if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
         warn(&format!("other users can read the key in {}. To prevent this: {remedy}", file.display()));
     }
     Ok(key)
-}
-
-/// Finds the key in a text: all of it, its only line with a key, or the first key of a keyring of Serf, which is a list
-/// in JSON.
-pub(crate) fn key_in(text: &str) -> &str {
-    let whole = unquoted(text);
-    let listed = whole.strip_prefix('[').and_then(|list| list.strip_suffix(']'));
-    if let Some(first) = listed.and_then(|list| list.split('"').nth(1)) {
-        return first;
-    }
-    let is_key = |text: &&str| check_key(text).is_ok();
-    let mut keys = whole.lines().map(unquoted).filter(is_key);
-    match (is_key(&whole), keys.next(), keys.next()) {
-        (false, Some(only), None) => only,
-        _ => whole,
-    }
-}
-
-/// Parses a key in hexadecimal, or in base64 as `serf keygen` prints it. Serf uses its keys for AES-GCM.
-pub(crate) fn parse_key(text: &str) -> Result<Key, InvalidKey> {
-    let mut bare = Zeroizing::new(String::with_capacity(text.len()));
-    bare.extend(unquoted(text).chars().filter(|character| !character.is_whitespace()));
-    let mut bytes = Zeroizing::new([0; 32]);
-    match Base64::decode(&*bare, &mut *bytes).map(<[u8]>::len) {
-        Ok(32) => Ok(Key::new(Suite::Aes256Gcm, *bytes)),
-        _ => bare.parse(),
-    }
 }
 
 /// Explains why a text is not a key. It may be another file that an operator has created.
@@ -316,7 +290,7 @@ fn explain_key(text: &str, error: InvalidKey) -> String {
 
 /// Parses a key, or explains why the text is not a key.
 pub(crate) fn read_key(text: &str) -> Result<Key, String> {
-    match serf_key_len(text) {
+    match short_key_len(text) {
         Some(len) => Err(format!(
             "this key has {len} bytes, but swim needs 32; create one with: swim keygen --suite aes-256-gcm"
         )),
@@ -326,13 +300,7 @@ pub(crate) fn read_key(text: &str) -> Result<Key, String> {
 
 /// Rejects text that is neither a key of swim nor one of Serf.
 pub(crate) fn check_key(text: &str) -> Result<(), String> {
-    if serf_key_len(text).is_some() { Ok(()) } else { read_key(text).map(drop) }
-}
-
-/// Returns the length in bytes of a key that only Serf accepts: 16 or 24.
-fn serf_key_len(text: &str) -> Option<usize> {
-    let decoded = Base64::decode(text.trim(), &mut *Zeroizing::new([0; 32])).map(<[u8]>::len);
-    decoded.ok().filter(|len| matches!(len, 16 | 24))
+    if short_key_len(text).is_some() { Ok(()) } else { read_key(text).map(drop) }
 }
 
 /// Converts a key of 32 bytes to base64, as Serf needs it.
@@ -429,7 +397,7 @@ mod tests {
             format!("Key of the cluster\n\n{digits}\n"),
         ];
         for text in saved {
-            assert_eq!(parse_key(key_in(&text)).expect("a key").fingerprint(), key.fingerprint(), "{text:?}");
+            assert_eq!(parse_key(&text).expect("a key").fingerprint(), key.fingerprint(), "{text:?}");
         }
     }
 
@@ -456,7 +424,7 @@ mod tests {
         for keys in [&ring[..], &ring[..1]] {
             let written = [serde_json::to_string(keys), serde_json::to_string_pretty(keys)];
             for text in written.map(|text| text.expect("JSON")) {
-                assert_eq!(parse_key(key_in(&text)).expect("a key").fingerprint(), first, "{text}");
+                assert_eq!(parse_key(&text).expect("a key").fingerprint(), first, "{text}");
             }
         }
     }

@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use serf_rpc::Status;
-use swim_core::{Epoch, Fact, Instant, Member, Name, Node, Peer, State};
+use swim_core::{Epoch, Fact, Instant, Member, Name, Node, Peer, State, ZONE};
 
-use crate::registers::Maintenance;
+use crate::registers::{MAINTENANCE, Maintenance, VERSION, is_tag};
 use crate::sync::Mutex;
 
 /// Maximum number of failures that a node passes on or inherits.
-pub(crate) const INHERITED_MAX: usize = 256;
+const INHERITED_MAX: usize = 256;
+/// Maximum size of the registers of all those members together, in bytes. The latest failures keep theirs.
+const REGISTER_BYTES_MAX: usize = 128 << 10;
 
 /// A member that has failed, and was neither removed nor banned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,37 +31,63 @@ pub(crate) struct Failure {
     pub(crate) maintenance: Option<Maintenance>,
     /// Time since it was declared dead.
     pub(crate) age: Duration,
+    pub(crate) verdict: Verdict,
 }
 
-impl Failure {
-    fn of(member: &Member<'_>, now: Instant) -> Self {
-        Self {
-            name: member.name().clone(),
-            addr: member.addr().as_ip(),
-            zone: member.zone().map(Into::into),
-            maintenance: Maintenance::of(member),
-            age: now.since(member.since()),
-        }
-    }
+/// Knowledge about the cause of a failure, from least to most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    /// The member is silent. It may be on the other side of a partition.
+    Unconfirmed,
+    /// A majority has responded since, so the fault is with the member or its network.
+    Confirmed,
+    /// Its process has ended, and its host responded.
+    Exited,
+}
 
-    pub(crate) fn to_json(&self) -> Value {
+/// A failure that a peer has reported, with the registers that people see in lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Inherited {
+    pub(crate) failure: Failure,
+    pub(crate) registers: BTreeMap<String, String>,
+}
+
+impl Inherited {
+    fn to_json(&self) -> Value {
+        let Self { failure, registers } = self;
         json!({
-            "name": self.name.as_str(),
-            "addr": self.addr.map(|addr| addr.to_string()),
-            "zone": self.zone,
-            "maintenance": self.maintenance.as_ref().map(Maintenance::to_string),
-            "age": self.age.as_secs_f64(),
+            "name": failure.name.as_str(),
+            "addr": failure.addr.map(|addr| addr.to_string()),
+            "zone": failure.zone,
+            "maintenance": failure.maintenance.as_ref().map(Maintenance::to_string),
+            "age": failure.age.as_secs_f64(),
+            "exited": failure.verdict == Verdict::Exited,
+            "confirmed": failure.verdict != Verdict::Unconfirmed,
+            "registers": registers,
         })
     }
 
-    pub(crate) fn from_json(fields: &Value) -> Option<Self> {
-        Some(Self {
+    /// Release 0.5.0 sends neither a verdict nor registers.
+    fn from_json(fields: &Value) -> Option<Self> {
+        let verdict = match (fields["exited"] == true, fields["confirmed"] == true) {
+            (true, _) => Verdict::Exited,
+            (false, true) => Verdict::Confirmed,
+            (false, false) => Verdict::Unconfirmed,
+        };
+        let failure = Failure {
             name: Name::new(fields["name"].as_str()?).ok()?,
             addr: fields["addr"].as_str().and_then(|addr| addr.parse().ok()),
             zone: fields["zone"].as_str().map(Into::into),
             maintenance: fields["maintenance"].as_str().and_then(Maintenance::read),
             age: Duration::try_from_secs_f64(fields["age"].as_f64()?).ok()?,
-        })
+            verdict,
+        };
+        let registers = fields["registers"].as_object().into_iter().flatten();
+        let mut registers: BTreeMap<_, _> =
+            registers.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect();
+        registers.extend(failure.zone.clone().map(|zone| (ZONE.into(), zone)));
+        registers.extend(failure.maintenance.as_ref().map(|it| (MAINTENANCE.into(), it.to_string())));
+        Some(Self { failure, registers })
     }
 }
 
@@ -68,7 +96,9 @@ pub(crate) struct Departures {
     /// Removed members with their epoch. After a restart, a member has a later epoch and is listed again.
     removed: Mutex<BTreeMap<Name, (Epoch, Removal)>>,
     /// Failures that peers have reported, with the time of the report.
-    inherited: Mutex<BTreeMap<Name, (Failure, Instant)>>,
+    inherited: Mutex<BTreeMap<Name, (Inherited, Instant)>>,
+    /// Members of the node's table whose failure is [confirmed](Verdict::Confirmed), with the time of that failure.
+    confirmed: Mutex<BTreeMap<Name, Instant>>,
     changes: AtomicU64,
 }
 
@@ -138,48 +168,130 @@ impl Departures {
         }
     }
 
-    /// Adds failures that a peer has reported.
-    pub(crate) fn inherit(&self, failures: impl Iterator<Item = Failure>, now: Instant) {
-        let mut inherited = self.inherited.lock();
-        for failure in failures {
-            if inherited.len() < INHERITED_MAX {
-                inherited.insert(failure.name.clone(), (failure, now));
+    /// Records that a partition cannot explain the failure of a member.
+    pub(crate) fn confirm(&self, node: &Node, name: &Name) {
+        if let Some((inherited, _)) = self.inherited.lock().get_mut(name) {
+            inherited.failure.verdict = Verdict::Confirmed;
+        }
+        let mut confirmed = self.confirmed.lock();
+        // Bounded by the number of members that the node remembers.
+        confirmed.retain(|name, _| node.member(name.as_str()).is_some());
+        confirmed.extend(node.member(name.as_str()).map(|member| (name.clone(), member.since())));
+    }
+
+    /// Returns the latest failures for a peer that has just started.
+    pub(crate) fn export(&self, node: &Node, now: Instant) -> Value {
+        let mut bytes_left = REGISTER_BYTES_MAX;
+        let mut exported = Vec::new();
+        for failure in self.failures(node, now).into_iter().take(INHERITED_MAX) {
+            let mut registers = match node.member(failure.name.as_str()) {
+                Some(member) => listed_registers(&member),
+                None => self
+                    .inherited
+                    .lock()
+                    .get(&failure.name)
+                    .map(|(it, _)| it.registers.clone())
+                    .unwrap_or_default(),
+            };
+            limit_registers(&mut registers, &mut bytes_left);
+            exported.push(Inherited { failure, registers }.to_json());
+        }
+        exported.into()
+    }
+
+    /// Adds the failures that a peer has [exported](Self::export). Releases up to 0.4.0 respond with their view, which is
+    /// not a list.
+    pub(crate) fn inherit(&self, exported: &Value, now: Instant) {
+        let mut bytes_left = REGISTER_BYTES_MAX;
+        let mut all = self.inherited.lock();
+        for mut inherited in exported.as_array().into_iter().flatten().filter_map(Inherited::from_json) {
+            // Several peers respond, and one of them may know more than another.
+            if let Some((known, _)) = all.remove(&inherited.failure.name) {
+                inherited.failure.verdict = inherited.failure.verdict.max(known.failure.verdict);
+                inherited.registers.extend(known.registers);
+            }
+            if all.len() < INHERITED_MAX {
+                limit_registers(&mut inherited.registers, &mut bytes_left);
+                all.insert(inherited.failure.name.clone(), (inherited, now));
                 self.changes.fetch_add(1, Ordering::Relaxed);
             }
         }
     }
 
     /// Returns the failures that only peers have seen. Each ends when its member returns, or when they forget it.
-    pub(crate) fn inherited(&self, node: &Node, now: Instant) -> Vec<Failure> {
+    pub(crate) fn inherited(&self, node: &Node, now: Instant) -> Vec<Inherited> {
+        self.read_inherited(node, now, |failure, registers| Inherited {
+            failure,
+            registers: registers.clone(),
+        })
+    }
+
+    fn read_inherited<T>(
+        &self,
+        node: &Node,
+        now: Instant,
+        read: impl Fn(Failure, &BTreeMap<String, String>) -> T,
+    ) -> Vec<T> {
         let age = |failure: &Failure, at: Instant| failure.age.saturating_add(now.since(at));
         self.retain_inherited(|failure, at| {
             node.member(failure.name.as_str()).is_none()
                 && !node.keyring().is_banned(failure.name.id())
                 && age(failure, at) < node.config().tombstone
         });
-        let inherited = self.inherited.lock();
-        inherited
-            .values()
-            .map(|(failure, at)| Failure { age: age(failure, *at), ..failure.clone() })
-            .collect()
+        let mut all = Vec::new();
+        for (Inherited { failure, registers }, at) in self.inherited.lock().values() {
+            all.push(read(Failure { age: age(failure, *at), ..failure.clone() }, registers));
+        }
+        all
     }
 
     fn retain_inherited(&self, is_kept: impl Fn(&Failure, Instant) -> bool) {
         let mut inherited = self.inherited.lock();
         let before = inherited.len();
-        inherited.retain(|_, (failure, at)| is_kept(failure, *at));
+        inherited.retain(|_, (inherited, at)| is_kept(&inherited.failure, *at));
         self.changes.fetch_add(u64::from(inherited.len() < before), Ordering::Relaxed);
     }
 
     /// Returns all failures, the latest first.
     pub(crate) fn failures(&self, node: &Node, now: Instant) -> Vec<Failure> {
-        let mut failures = self.inherited(node, now);
+        let mut failures = self.read_inherited(node, now, |failure, _| failure);
         for member in node.departed() {
             if self.has_failed(&member) && !node.keyring().is_banned(member.name().id()) {
-                failures.push(Failure::of(&member, now));
+                failures.push(Failure {
+                    name: member.name().clone(),
+                    addr: member.addr().as_ip(),
+                    zone: member.zone().map(Into::into),
+                    maintenance: Maintenance::of(&member),
+                    age: now.since(member.since()),
+                    verdict: self.verdict_of(&member),
+                });
             }
         }
         failures.sort_by_key(|failure| failure.age);
         failures
+    }
+
+    fn verdict_of(&self, member: &Member<'_>) -> Verdict {
+        if member.has_exited() {
+            Verdict::Exited
+        } else if self.confirmed.lock().get(member.name()) == Some(&member.since()) {
+            Verdict::Confirmed
+        } else {
+            Verdict::Unconfirmed
+        }
+    }
+}
+
+/// Returns the tags and the version of a member.
+fn listed_registers(member: &Member<'_>) -> BTreeMap<String, String> {
+    let listed = member.registers().filter(|(key, _)| is_tag(key) || *key == VERSION);
+    listed.map(|(key, value)| (key.into(), String::from_utf8_lossy(value).into())).collect()
+}
+
+/// Subtracts the size of the registers from `bytes_left`. If they do not fit, only zone and maintenance stay.
+fn limit_registers(registers: &mut BTreeMap<String, String>, bytes_left: &mut usize) {
+    match bytes_left.checked_sub(registers.iter().map(|(key, value)| key.len() + value.len()).sum()) {
+        Some(left) => *bytes_left = left,
+        None => registers.retain(|key, _| [ZONE, MAINTENANCE].contains(&&**key)),
     }
 }

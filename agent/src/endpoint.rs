@@ -9,6 +9,7 @@ use std::str::FromStr;
 use adapter_std::{InvalidEndpoint, UNIX_NAME_MAX};
 use rustix::io::Errno;
 use smol::Async;
+use swim_driver::internal::{Selector, host_addresses, is_interface};
 use unicode_normalization::UnicodeNormalization;
 
 pub(crate) use adapter_std::{Endpoint, HostPort as Host};
@@ -127,19 +128,30 @@ pub(crate) fn parse_own(text: &str, default_port: u16) -> Result<Endpoint, Strin
     }
 }
 
+/// Parses `bind` or `advertise`, which may also be an interface or a range. That becomes the name of the host.
+pub(crate) fn parse_selectable(text: &str, default_port: u16) -> Result<Endpoint, String> {
+    match Selector::parse(text, is_interface)? {
+        Some((selector, port)) => {
+            Ok(Endpoint::Host(Host { name: selector.to_string(), port: port.unwrap_or(default_port) }))
+        }
+        None => parse_endpoint(text, default_port),
+    }
+}
+
+/// Returns the interface or range in a result of [`parse_selectable`].
+pub(crate) fn selector_of(host: &Host) -> Option<Selector> {
+    let (selector, _) = Selector::parse(&host.to_string(), is_interface).ok()??;
+    Some(selector)
+}
+
 /// Rejects the name of a network interface, which is also a valid host name.
 fn reject_interface(host: &Host) -> Result<(), String> {
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    let addrs =
-        interfaces.iter().filter(|interface| interface.name == host.name).map(if_addrs::Interface::ip);
-    // The settings may be for another host.
-    let is_typical = ["eth", "eno", "ens", "enp", "wlan"].iter().any(|kind| {
-        host.name.strip_prefix(kind).is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
-    });
-    match addrs.min() {
+    if !is_interface(&host.name) {
+        return Ok(());
+    }
+    match host_addresses().into_iter().filter(|own| own.interface == host.name).map(|own| own.ip).min() {
         Some(ip) => Err(format!("this is a network interface; use its address, {ip}")),
-        None if is_typical => Err("this is a network interface; use its address, see `ip addr`".into()),
-        None => Ok(()),
+        None => Err("this is a network interface; use its address, see `ip addr`".into()),
     }
 }
 
@@ -256,6 +268,18 @@ mod tests {
         for text in ["", "7946", "a b:1", "224.0.0.1:1", "unix:", "unix:/", "unix:swim.sock", &long] {
             assert!(parse_endpoint(text, PORT).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn an_interface_or_a_range_is_read_as_it_is_shown() {
+        for (text, shown) in
+            [("eth9", "eth9:7946"), ("10.0.0.0/8:1", "10.0.0.0/8:1"), ("fd00::/8", "[fd00::/8]:7946")]
+        {
+            let endpoint = parse_selectable(text, PORT).expect(text);
+            assert!(matches!(&endpoint, Endpoint::Host(host) if selector_of(host).is_some()), "{text}");
+            assert_eq!((&*endpoint.to_string(), parse_selectable(shown, 0)), (shown, Ok(endpoint)));
+        }
+        assert_eq!(selector_of(&Host { name: "node1".into(), port: PORT }), None);
     }
 
     #[test]

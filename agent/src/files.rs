@@ -16,6 +16,8 @@ pub(crate) use swim_driver::internal::{
     check_folder, folder_of, follow_links, remove, replace, with_suffix, write_error,
 };
 
+pub(crate) use swim_driver::internal::{decode, unquoted};
+
 /// Writes a new file that only this user can read. Returns an error if the file exists.
 pub(crate) fn write_new(file: &Path, text: &str) -> Result<(), Problem> {
     let create = || {
@@ -67,38 +69,6 @@ pub(crate) fn read(file: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
         return Err(io::Error::other(format!("it is larger than {limit} bytes")));
     }
     decode(&bytes).ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Option<Zeroizing<String>> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-        let mut text = Zeroizing::new(String::with_capacity(3 * pairs.len()));
-        for character in char::decode_utf16(pairs.iter().map(|&pair| unit(pair))) {
-            text.push(character.ok()?);
-        }
-        Some(text)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            str::from_utf8(rest).ok().map(|text| Zeroizing::new(text.into()))
-        }
-    }
-}
-
-/// Opening and closing quotes, with the typographic ones that editors substitute.
-const QUOTES: [(&[char], &[char]); 2] = [
-    (&['"', '“', '”', '„', '«', '»'], &['"', '“', '”', '«', '»']),
-    (&['\'', '‘', '’', '‚'], &['\'', '‘', '’']),
-];
-
-/// Removes surrounding white space and one pair of quotes, which a shell would remove and `docker run --env-file`
-/// keeps.
-pub(crate) fn unquoted(text: &str) -> &str {
-    let text = text.trim();
-    let inner = QUOTES.iter().find_map(|(open, close)| text.strip_prefix(*open)?.strip_suffix(*close));
-    inner.map_or(text, str::trim)
 }
 
 /// Returns the path for an error message, or a placeholder if a secret was probably given instead of a path.

@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use sim::{Cluster, NodeId, Rng, Seed};
-use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node, State};
+use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed};
+use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Member, Name, Node, State};
 
+use crate::commands::findings::{ClusterView, Finding};
+use crate::control::{View, members};
 use crate::departures::Departures;
-use crate::trouble::{Evidence, Observation, Trouble, TroubleKind, diagnose};
+use crate::trouble::{Evidence, Series, Trouble, TroubleKind, diagnose};
 
 /// Seconds in which all nodes detect a fault. An isolated node probes nine times more slowly than others.
 const DETECTION: u64 = 150;
@@ -46,6 +48,8 @@ impl Hosts {
 
     fn without_nodes(seed: u64, count: usize) -> Self {
         let mut cluster = Cluster::new(seed);
+        // It closes the streams of a killed process, which shows the exit.
+        cluster.network.set_kernel(Kernel::Linux);
         let ids = (0..count).map(|host| cluster.reserve(addr(0, host))).collect();
         Self { cluster, ids, evidence: BTreeMap::new(), handled: 0, troubles: BTreeMap::new() }
     }
@@ -58,10 +62,26 @@ impl Hosts {
             let name = Name::new(name).expect("a name");
             let local = Local { cluster: ClusterId::from_name(""), name, addr: advertised, epoch };
             let mut node = Node::new(Config::lan(), local, Keyring::plain(), seed, now).expect("a node");
+            node.watch_exits();
             node.join(now, &seeds);
             node
         });
         self.evidence.insert(self.ids[host], Default::default());
+    }
+
+    /// Passes the failures that a peer knows to a new node.
+    fn inherit(&mut self, host: usize, peer: usize) {
+        let (now, id) = (self.cluster.now(), self.ids[peer]);
+        let failures = self.evidence[&id].1.export(self.node(peer).expect("it runs"), now);
+        self.evidence[&self.ids[host]].1.inherit(&failures, now);
+    }
+
+    /// Kills the process of a host, or cuts its power.
+    fn end(&mut self, host: usize, is_exit: bool) {
+        match is_exit {
+            true => self.cluster.crash(self.ids[host]),
+            false => self.cluster.vanish(self.ids[host]),
+        };
     }
 
     fn node(&self, host: usize) -> Option<&Node> {
@@ -88,8 +108,7 @@ impl Hosts {
                 else {
                     continue;
                 };
-                let observation = Observation::new(now, node, machines.addr(*id), departures);
-                evidence.observe(&observation);
+                let observation = evidence.observe(now, node, machines.addr(*id), departures);
                 let troubles = diagnose(evidence, &observation);
                 troubles
                     .iter()
@@ -115,6 +134,42 @@ impl Hosts {
     fn shown(&self, host: usize) -> Vec<String> {
         let shown = self.troubles[&host].iter().filter(|trouble| !trouble.is_symptom);
         shown.map(|trouble| format!("{} {}", trouble.kind.as_str(), trouble.member)).collect()
+    }
+
+    fn series(&mut self, host: usize) -> Series {
+        let (id, machines) = (self.ids[host], self.cluster.machines());
+        let (evidence, departures) = self.evidence.get_mut(&id).expect("it runs");
+        let node = machines.get(id).expect("it runs");
+        let observation = evidence.observe(self.cluster.now(), node, machines.addr(id), departures);
+        Series::new(evidence, &observation)
+    }
+
+    /// Returns the findings of `swim check` on a host, to which the members respond that it considers alive.
+    fn check(&self, host: usize) -> Vec<Finding> {
+        let (node, mut cluster) = (self.node(host).expect("it runs"), ClusterView::default());
+        for member in members::all(node, &self.evidence[&self.ids[host]].1, self.cluster.now()) {
+            cluster.members.insert(member.name.clone(), member);
+        }
+        for (other, troubles) in &self.troubles {
+            if node.members().any(|member| member.name().as_str() == name(*other)) {
+                let shown = troubles.iter().filter(|trouble| !trouble.is_symptom);
+                let view = View { troubles: shown.cloned().map(Into::into).collect(), ..View::default() };
+                cluster.views.insert(name(*other), Some(view));
+            }
+        }
+        cluster.findings()
+    }
+
+    /// The law that each failed host is named, and no other: in troubles, in metrics and by `swim check`.
+    fn expect_failed(&mut self, ended: &[usize], story: &str) {
+        let names: BTreeSet<_> = ended.iter().map(|host| name(*host)).collect();
+        let expected: Vec<_> = names.iter().map(|name| format!("failed {name}")).collect();
+        for host in self.troubles.keys().copied().collect::<Vec<_>>() {
+            assert_eq!(self.shown(host), expected, "{story}: n{host}");
+            assert_eq!(self.series(host).troubles, self.troubles[&host], "{story}: n{host}");
+            let found = self.check(host).into_iter().map(|finding| finding.member);
+            assert_eq!(found.collect::<BTreeSet<_>>(), names, "{story}: n{host}");
+        }
     }
 
     fn expect_no_troubles(&self, story: &str) {
@@ -143,7 +198,7 @@ fn crashes_and_cuts_raise_an_alarm_accuse_no_healthy_host_and_end_with_their_rep
 
         match is_cut {
             true => hosts.split(hit),
-            false => hit.iter().for_each(|host| drop(hosts.cluster.crash(hosts.ids[*host]))),
+            false => hit.iter().for_each(|host| drop(hosts.cluster.vanish(hosts.ids[*host]))),
         }
         let is_hit = |member: &str| hit.iter().any(|host| name(*host) == member);
         let has_majority = 2 * hit.len() < count;
@@ -189,7 +244,7 @@ fn the_survivor_of_a_smaller_side_does_not_accuse_the_larger_one() {
     let mut hosts = Hosts::new(1, 6);
     hosts.split(&[4, 5]);
     hosts.run(2 * DETECTION, |_, _| {});
-    hosts.cluster.crash(hosts.ids[5]);
+    hosts.cluster.vanish(hosts.ids[5]);
     hosts.run(2 * DETECTION, |_, trouble| assert!(["n4", "n5"].contains(&&*trouble.member), "{trouble:?}"));
     assert_eq!(hosts.shown(4), ["cut-off n4"]);
 }
@@ -210,19 +265,19 @@ fn a_member_whose_address_another_one_takes_over_has_failed() {
 }
 
 #[test]
-fn two_nodes_behind_one_nat_find_that_they_are_unreachable() {
-    for (seed, outside) in [(1, 1), (2, 2), (3, 5)] {
-        let mut hosts = Hosts::without_nodes(seed, outside + 2);
+fn nodes_behind_one_nat_find_that_they_are_unreachable() {
+    for (seed, outside, inside) in [(1, 1, 2), (2, 2, 2), (3, 5, 2), (4, 2, 3), (5, 5, 3), (6, 3, 5)] {
+        let mut hosts = Hosts::without_nodes(seed, outside + inside);
         for host in 0..outside {
             hosts.start(host, &name(host), addr(0, host));
         }
-        for host in [outside, outside + 1] {
+        for host in outside..outside + inside {
             hosts.cluster.add_addr(hosts.ids[host], addr(1, host));
             hosts.cluster.network.hide(addr(1, host), &hosts.ids[..outside]);
             hosts.start(host, &name(host), addr(1, host));
         }
         hosts.run(DETECTION, |_, _| {});
-        for host in [outside, outside + 1] {
+        for host in outside..outside + inside {
             assert_eq!(
                 hosts.shown(host),
                 [format!("unreachable n{host}")],
@@ -244,4 +299,188 @@ fn a_conflict_of_names_ends_soon_after_the_second_node() {
     assert!(hosts.node(3).is_none_or(Node::has_left) && hosts.shown(0).contains(&"conflict n0".into()));
     hosts.run(30, |_, _| {});
     assert_eq!(hosts.shown(0), ["failed n3"]);
+}
+
+/// The law that no healthy host is accused.
+fn only_failures_of(ended: &[usize], story: &str) -> impl Fn(usize, &Trouble) {
+    move |host, trouble| {
+        let has_ended = ended.iter().any(|other| name(*other) == trouble.member);
+        assert!(trouble.kind == TroubleKind::Failed && has_ended, "{story}: n{host} reports {trouble:?}");
+    }
+}
+
+#[test]
+fn replaced_hosts_are_failures_and_no_partition() {
+    for seed in seeds().step_by(4) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let (count, rounds, exits) = (3 + rng.index(4), 1 + rng.index(2), [0.0, 0.5, 1.0][rng.index(3)]);
+        let story = format!("seed {seed}: {count} hosts are replaced {rounds} times");
+        let mut hosts = Hosts::without_nodes(seed, count * (rounds + 1));
+        (0..count).for_each(|host| hosts.start(host, &name(host), addr(0, host)));
+        hosts.run(20, |_, _| {});
+        let mut ended = Vec::new();
+        for old in 0..count * rounds {
+            let new = old + count;
+            hosts.start(new, &name(new), addr(0, new));
+            hosts.run(1, only_failures_of(&ended, &story));
+            hosts.inherit(new, new - 1);
+            hosts.run(2 + rng.index(5) as u64, only_failures_of(&ended, &story));
+            hosts.end(old, rng.chance(exits));
+            ended.push(old);
+            hosts.run(15 + rng.index(20) as u64, only_failures_of(&ended, &story));
+        }
+        let next = count * rounds;
+        hosts.end(next, rng.chance(0.5));
+        ended.push(next);
+        hosts.run(70, only_failures_of(&ended, &story));
+        hosts.expect_failed(&ended, &story);
+    }
+}
+
+#[test]
+fn killed_processes_are_named_with_their_cause_however_many_they_are() {
+    for seed in seeds().step_by(2) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let count = 2 + rng.index(11);
+        let mut all: Vec<_> = (0..count).collect();
+        rng.shuffle(&mut all);
+        let killed = &all[..=rng.index(count - 1)];
+        let story = format!("seed {seed}: {killed:?} of {count} processes are killed");
+        let mut hosts = Hosts::new(seed, count);
+        killed.iter().for_each(|host| hosts.end(*host, true));
+        let mut cut_off = BTreeSet::new();
+        hosts.run(DETECTION, |host, trouble| match trouble.kind {
+            TroubleKind::CutOff => drop(cut_off.insert(host)),
+            _ => only_failures_of(killed, &story)(host, trouble),
+        });
+        let names: BTreeSet<_> = killed.iter().map(|host| name(*host)).collect();
+        for host in (0..count).filter(|host| !killed.contains(host)) {
+            let departed = hosts.node(host).expect("it runs").departed();
+            let exited: Vec<_> =
+                departed.filter(Member::has_exited).map(|it| it.name().to_string()).collect();
+            // A node can miss the exit of a member whose watchers have ended, too. That member is only silent.
+            let is_outnumbered = killed.len() - exited.len() >= count - killed.len();
+            assert!(is_outnumbered || !cut_off.contains(&host), "{story}: n{host} is accused");
+
+            let Series { troubles, missing } = hosts.series(host);
+            let failed = || troubles.iter().filter(|it| it.kind == TroubleKind::Failed && !it.is_symptom);
+            let named: BTreeSet<_> = failed().map(|it| it.member.clone()).chain(missing).collect();
+            assert_eq!(named, names, "{story}: n{host}");
+            for name in exited {
+                let text = failed().find(|it| it.member == name).map(Trouble::text).unwrap_or_default();
+                assert!(text.contains("its process has ended, and its host responds"), "{story}: {text}");
+                assert!(!text.contains("network"), "{story}: {text}");
+            }
+        }
+        if cut_off.is_empty() {
+            hosts.expect_failed(killed, &story);
+        }
+    }
+}
+
+#[test]
+fn a_failure_on_one_side_of_a_split_is_named() {
+    for is_exit in [false, true] {
+        let mut hosts = Hosts::new(1, 8);
+        hosts.split(&[4, 5, 6, 7]);
+        hosts.run(DETECTION, |_, _| {});
+        hosts.end(7, is_exit);
+        hosts.run(DETECTION, |_, _| {});
+        assert_eq!(hosts.shown(4), ["failed n7", "cut-off n4"], "exit: {is_exit}");
+        let found = hosts.check(4);
+        assert_eq!(found.iter().map(|finding| &*finding.member).collect::<Vec<_>>(), ["n4", "n7"]);
+        assert_eq!(found[1].text.contains("its process has ended"), is_exit, "{found:?}");
+    }
+}
+
+#[test]
+fn the_metrics_of_a_cut_off_node_name_the_missing_hosts() {
+    let failed = |series: &Series| -> Vec<String> {
+        let failed = series.troubles.iter().filter(|trouble| trouble.kind == TroubleKind::Failed);
+        failed.map(|trouble| format!("{} {}", trouble.member, trouble.is_symptom)).collect()
+    };
+    let mut hosts = Hosts::new(1, 4);
+    (2..4).for_each(|host| hosts.end(host, false));
+    hosts.run(DETECTION, |_, _| {});
+    let mut series = hosts.series(0);
+    series.missing.sort();
+    assert_eq!(series.missing, ["n2", "n3"]);
+    assert_eq!(failed(&series), ["n2 true", "n3 true"]);
+
+    // The alert rules of 0.4.0 would raise an alarm for each member of a larger side.
+    let mut hosts = Hosts::new(1, 3);
+    hosts.split(&[0]);
+    hosts.run(DETECTION, |_, _| {});
+    let series = hosts.series(0);
+    assert_eq!((series.missing.len(), failed(&series)), (2, vec!["n0 true".into()]));
+}
+
+#[test]
+fn a_crash_loop_is_reported_until_the_member_stays() {
+    for seed in seeds().step_by(4) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let (count, up, down) = (2 + rng.index(5), 1 + rng.index(30) as u64, rng.index(11) as u64);
+        let story = format!("seed {seed}: n0 of {count} runs for {up} s, and is down for {down} s");
+        let mut hosts = Hosts::new(seed, count);
+        let check = |host: usize, trouble: &Trouble| {
+            assert!(host == 0 || trouble.member == "n0", "{story}: n{host} reports {trouble:?}");
+        };
+        let is_reported = |hosts: &Hosts, host| hosts.shown(host).contains(&"crash-loop n0".into());
+        for crashes in 1..=6 {
+            hosts.end(0, true);
+            hosts.run(down, check);
+            // An alert needs it without a pause.
+            assert!(crashes < 5 || (1..count).all(|host| is_reported(&hosts, host)), "{story}");
+            hosts.start(0, "n0", addr(0, 0));
+            hosts.run(up, check);
+            assert!(crashes > 2 || !is_reported(&hosts, 1), "{story}: after {crashes} crashes");
+        }
+        hosts.run(RECOVERY, check);
+        hosts.expect_no_troubles(&story);
+    }
+}
+
+#[test]
+fn slow_links_accuse_no_host() {
+    for seed in seeds().step_by(4) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let (count, delay) = (3 + rng.index(6), Duration::from_millis(20 + rng.index(200) as u64));
+        let story = format!("seed {seed}: the link of n0 of {count} has a delay of up to {delay:?}");
+        let mut hosts = Hosts::new(seed, count);
+        let link = Link { latency: delay / 4..=delay, loss: 0.02 };
+        for other in 1..count {
+            hosts.cluster.network.set_link(hosts.ids[0], hosts.ids[other], link.clone());
+            hosts.cluster.network.set_link(hosts.ids[other], hosts.ids[0], link.clone());
+        }
+        hosts.cluster.network.set_stream_bandwidth(Some(32_000));
+        hosts.run(DETECTION, only_failures_of(&[], &story));
+        hosts.end(1, rng.chance(0.5));
+        hosts.run(70, only_failures_of(&[1], &story));
+        hosts.expect_failed(&[1], &story);
+    }
+}
+
+#[test]
+fn a_node_that_advertises_the_address_of_another_member_is_named() {
+    for seed in seeds().step_by(8) {
+        let mut hosts = Hosts::without_nodes(seed, 4);
+        (0..3).for_each(|host| hosts.start(host, &name(host), addr(0, host)));
+        hosts.run(20, |_, _| {});
+        hosts.start(3, "n3", addr(0, 1));
+        hosts.run(2 * DETECTION, |host, trouble| {
+            assert!(host == 3 || trouble.member == "n3", "seed {seed}: n{host} reports {trouble:?}");
+        });
+        assert_eq!(hosts.shown(1), ["unreachable n3"], "seed {seed}");
+        assert!(hosts.troubles[&1][0].cause.contains("reaches itself"), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_tested_cause_comes_before_one_that_is_inferred() {
+    let mut hosts = Hosts::new(1, 3);
+    let (evidence, _) = hosts.evidence.get_mut(&hosts.ids[0]).expect("it runs");
+    evidence.report(TroubleKind::Unreachable, "", Some("the address of `bind` is lost".into()));
+    evidence.set_comparison(vec![Trouble::new(TroubleKind::Unreachable, "n0").because("10.0.0.0:7946")]);
+    hosts.run(1, |_, trouble| assert_eq!(trouble.cause, "the address of `bind` is lost"));
+    assert_eq!(hosts.shown(0), ["unreachable n0"]);
 }

@@ -4,16 +4,28 @@
 groups:
   - name: swim
     rules:
+      # If all nodes are cut off, none of them can tell who has failed. Prometheus can: it does not reach that member either.
+      - record: swim:members_down
+        expr: >-
+          (max by (cluster, member) (swim_member_missing)
+          unless on (cluster, member) label_replace(swim_info, "member", "$1", "name", "(.*)"))
+          and on (cluster) count by (cluster) (swim_trouble{kind="cut-off"}) >= count by (cluster) (swim_info)
       # A member that still runs knows more of the cause, and has its own alert below.
       - alert: SwimMemberFailed
         expr: >-
-          max by (cluster, member) (swim_trouble{kind="failed",symptom=""})
-          unless on (cluster, member) swim_trouble{kind=~"cut-off|alone|unreachable"}
+          (max by (cluster, member) (swim_trouble{kind="failed",symptom=""}) or swim:members_down)
+          unless on (cluster, member) swim_trouble{kind=~"cut-off|alone|unreachable|crash-loop"}
         for: 15s
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.cluster }} has failed"
           description: "If it is gone for good, `swim force-leave {{ $labels.member }}` ends this alert"
+      - alert: SwimCrashLoop
+        expr: max by (cluster, member) (swim_trouble{kind="crash-loop"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.cluster }} crashes repeatedly"
+          description: "It restarts without leaving the cluster: its log has the cause"
       - record: swim:nodes_cut_off
         expr: >-
           count by (cluster) (swim_trouble{kind="cut-off"})
@@ -95,7 +107,7 @@ groups:
       - alert: SwimMisconfigured
         expr: >-
           max by (cluster, kind, member, what) (
-          swim_trouble{kind=~"cluster|identity|clock|key-file|state|port|busy|foreign|handler"})
+          swim_trouble{kind=~"slow|cluster|identity|clock|key-file|state|port|busy|foreign|handler"})
         for: 15s
         labels: { severity: warning }
         annotations:

@@ -6,7 +6,7 @@
 use std::mem;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use swim_core::{Addr, Instant, Member, Node};
+use swim_core::{Addr, DropReason, Instant, Member, Node, Record, Snapshot};
 
 /// Addresses reserved for documentation, which no network uses: the route to them is the default route.
 const INTERNET: [IpAddr; 2] =
@@ -15,6 +15,8 @@ const INTERNET: [IpAddr; 2] =
 const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 /// Maximum number of addresses to return to. A laptop gets a new one in each network.
 const FORMER_MAX: usize = 8;
+/// Maximum number of members of a saved state whose routes are looked up. Each takes a socket.
+const SAVED_MEMBERS_MAX: usize = 64;
 
 /// The interfaces and routes of a host.
 pub trait Routes {
@@ -24,6 +26,8 @@ pub trait Routes {
     fn source_to(&self, ip: IpAddr) -> Option<IpAddr>;
     /// Returns the addresses that other hosts may reach, the most likely one first.
     fn addresses(&self) -> Vec<IpAddr>;
+    /// Returns whether an address is on the loopback interface.
+    fn is_on_loopback(&self, ip: IpAddr) -> bool;
 }
 
 /// The observations of a node that concern its address.
@@ -39,6 +43,8 @@ pub struct Evidence {
     pub is_alone: bool,
     /// Set if it knows one on another host.
     pub has_remote_members: bool,
+    /// Set if another member advertises the same address, and datagrams to it have come back to this node.
+    pub leads_back: bool,
 }
 
 /// The address that a member has chosen.
@@ -68,8 +74,12 @@ impl OwnAddress {
         let ip = |member: Member<'_>| member.addr().as_ip().map(|addr| addr.ip());
         let others = || node.members().skip(1).chain(node.departed()).filter_map(ip);
         let is_remote = |ip: IpAddr| ip != self.ip && !ip.is_loopback() && !self.former.contains(&ip);
+        let own = node.local().addr();
+        let leads_back = node.stats().dropped_from(DropReason::LoopedBack) == Some(&own)
+            && node.members().skip(1).any(|member| member.addr() == own);
         Evidence {
-            own: node.local().addr(),
+            own,
+            leads_back,
             is_unreachable: node.is_unreachable(),
             last_ack: node.last_ack().and_then(|(member, time)| Some((ip(member)?, time))),
             is_alone: others().next().is_none(),
@@ -82,6 +92,12 @@ impl OwnAddress {
         // The program has set another address.
         if evidence.own != SocketAddr::new(self.ip, self.bound.port()).into() {
             return None;
+        }
+        if evidence.leads_back
+            && let Some(next) = self.instead_of_shared(routes)
+        {
+            self.ip = next;
+            return Some((next, self.bound.port()).into());
         }
         let answered = self.answered_through(routes, evidence).filter(|ip| *ip != self.ip);
         if answered.is_none() && evidence.has_remote_members && !evidence.is_unreachable {
@@ -109,6 +125,20 @@ impl OwnAddress {
         Some((next, self.bound.port()).into())
     }
 
+    /// Returns the replacement for an address that each host has on its loopback interface, like that of a load balancer.
+    /// No member can answer to it, so this is a guess. An address of a real interface stays: this member has taken it
+    /// over from one that has ended.
+    fn instead_of_shared(&self, routes: &impl Routes) -> Option<IpAddr> {
+        if self.ip.is_loopback() || !routes.is_on_loopback(self.ip) {
+            return None;
+        }
+        let seeds: Vec<_> =
+            self.seeds.iter().copied().filter(|seed| seed.ip().to_canonical() != self.ip).collect();
+        let is_usable = |ip: &IpAddr| (self.bound.is_ipv6() || ip.is_ipv4()) && !routes.is_on_loopback(*ip);
+        let guessed = guess_address(routes, self.bound, &seeds, &[]).filter(is_usable);
+        guessed.or_else(|| routes.addresses().into_iter().find(is_usable))
+    }
+
     /// Returns the address through which a new ack and the one before it came. One ack proves nothing, because the
     /// route may have changed after it arrived.
     fn answered_through(&mut self, routes: &impl Routes, evidence: &Evidence) -> Option<IpAddr> {
@@ -134,6 +164,26 @@ pub fn guess_address(
         .or_else(|| named.iter().copied().filter(fits).find(|ip| routes.has(*ip)))
         .or_else(|| INTERNET.into_iter().filter_map(|ip| routes.source_to(ip)).find(fits))
         .or_else(|| routes.addresses().into_iter().find(fits))
+}
+
+/// Returns the address for a member without seeds, from the members in its saved state: its last one if that leads to one
+/// of them, or else the one towards the nearest.
+pub fn address_from_state(routes: &impl Routes, bound: SocketAddr, snapshot: &[u8]) -> Option<IpAddr> {
+    let snapshot = Snapshot::open(snapshot).ok()?;
+    let (mut last, mut members) = (None, Vec::new());
+    for record in snapshot.records() {
+        let Record::Claim(claim) = record else { continue };
+        let Some(addr) = claim.addr.to_addr().as_ip().filter(|addr| !addr.ip().is_loopback()) else {
+            continue;
+        };
+        if claim.name == snapshot.origin.name {
+            last = Some(addr.ip());
+        } else if members.len() < SAVED_MEMBERS_MAX {
+            members.push(addr);
+        }
+    }
+    let sources = || members.iter().filter_map(|member| towards_seeds(routes, bound, &[*member]));
+    sources().find(|ip| Some(*ip) == last).or_else(|| towards_seeds(routes, bound, &members))
 }
 
 /// Returns the seed that is this member, or else the source address towards the nearest seed.

@@ -1,6 +1,6 @@
 //! Configures and starts a member.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,17 +15,18 @@ use swim_talk::{Talk, TalkConfig};
 use tracing::warn;
 
 use crate::Error;
-use crate::address::guess_address;
+use crate::address::{address_from_state, guess_address};
 use crate::clock::{epoch_now, seed};
 use crate::discovery::{Discovery, LookupError, LookupResult, Resolve};
-use crate::endpoint::{Endpoint, HostPort, OwnEndpoint, PORT, parse_member};
+use crate::endpoint::{Endpoint, HostPort, InvalidEndpoint, OwnEndpoint, PORT, parse_member};
 use crate::events::Events;
 use crate::handle::{Handle, unexpected_end};
 use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
 use crate::limits::{Limits, Options};
 use crate::outbox::Outbox;
-use crate::routes::{SystemRoutes, ipv4_fallback};
+use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_interface, select_address};
+use crate::selector::Selector;
 use crate::sockets::Sockets;
 use crate::state::Shared;
 use crate::state_file::{StateFile, absolute};
@@ -126,6 +127,9 @@ impl<S> Builder<S> {
     /// Sets the address for UDP and TCP: an address of this host, or a port alone for all its IPv4 and IPv6 addresses.
     /// The default is port 7946.
     ///
+    /// An interface or a range, such as `"eth1:7946"` or `"10.0.0.0/8"`, stands for the one address that it has at
+    /// [`spawn`](Self::spawn). Of an interface with both families, that is the IPv4 address.
+    ///
     /// A member that is bound to all addresses finds out which one the others can use, and notifies them when it
     /// changes.
     pub fn bind(mut self, addr: impl ToString) -> Self {
@@ -135,6 +139,9 @@ impl<S> Builder<S> {
 
     /// Sets the address that the other members use, if it differs from the one to which this member is bound, as behind
     /// a NAT.
+    ///
+    /// With an interface or a range, as for [`bind`](Self::bind), the member announces the new address after a change. The
+    /// default port is then that of `bind`.
     pub fn advertise(mut self, addr: impl ToString) -> Self {
         self.advertise = Some(addr.to_string());
         self
@@ -258,9 +265,11 @@ impl<S> Builder<S> {
         }
         let bind = match self.transport {
             Some(addr) => OwnEndpoint::Addr(addr.into()),
-            None => self.bind.as_deref().map_or(Ok(OwnEndpoint::Port(PORT)), OwnEndpoint::parse)?,
+            None => self.bind.as_deref().map_or(Ok(OwnEndpoint::Port(PORT)), parse_bind)?,
         };
-        let advertise = match self.advertise.as_deref().map(OwnEndpoint::parse).transpose()? {
+        let selected = self.advertise.as_deref().map(parse_selector).transpose()?.flatten();
+        let fixed = self.advertise.as_deref().filter(|_| selected.is_none());
+        let mut advertise = match fixed.map(OwnEndpoint::parse).transpose()? {
             Some(OwnEndpoint::Port(port)) => Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()),
             Some(OwnEndpoint::Addr(addr)) => Some(addr),
             None => None,
@@ -285,6 +294,13 @@ impl<S> Builder<S> {
                 bound(Sockets::bind(all.clone()).or_else(fall_back)?)
             }
         };
+        if let Some((selector, port)) = &selected {
+            advertise = Some(SocketAddr::new(select(selector, Some(&bound))?, port.unwrap_or(0)).into());
+        }
+        // The members in a saved state then stand in for seeds.
+        let wildcard_without_seeds = bound
+            .as_ip()
+            .filter(|bound| bound.ip().is_unspecified() && advertise.is_none() && self.join.is_empty());
         let follows_address =
             advertise.is_none() && self.transport.is_none_or(|addr| addr.ip().is_unspecified());
         let addr = match (&bound, advertise) {
@@ -307,15 +323,14 @@ impl<S> Builder<S> {
         if let Some(state) = &mut state {
             state.lock(&name)?;
             let restored = state.restore(|saved| {
-                Node::restore(
-                    self.config.clone(),
-                    local.clone(),
-                    self.keyring.clone(),
-                    seed,
-                    Instant::ZERO,
-                    saved,
-                )
-                .map_err(|error| error.to_string())
+                let mut local = local.clone();
+                if let Some(bound) = wildcard_without_seeds
+                    && let Some(ip) = address_from_state(&SystemRoutes, bound, saved)
+                {
+                    local.addr = SocketAddr::new(ip, bound.port()).into();
+                }
+                Node::restore(self.config.clone(), local, self.keyring.clone(), seed, Instant::ZERO, saved)
+                    .map_err(|error| error.to_string())
             })?;
             node = restored.unwrap_or(node);
             state.configured.clone_from(&self.registers);
@@ -346,6 +361,7 @@ impl<S> Builder<S> {
             state,
             discovery: Discovery { addrs: seeds, names: hosts, advertise: None },
             follows_address,
+            selector: selected.map(|(selector, _)| selector),
         };
         match self.kind {
             Kind::Node(run, carry) => {
@@ -377,6 +393,8 @@ struct Launch {
     state: Option<StateFile>,
     discovery: Discovery<HostPort>,
     follows_address: bool,
+    /// Selects the advertised address.
+    selector: Option<Selector>,
 }
 
 impl Launch {
@@ -400,6 +418,9 @@ impl Launch {
         if self.follows_address {
             handle.follow_address(&self.discovery.addrs)?;
         }
+        if let Some(selector) = self.selector {
+            follow_selector(&handle, selector)?;
+        }
         if let Some(state) = self.state {
             state.keep(&handle, SAVE_INTERVAL, |_| {})?;
         }
@@ -419,6 +440,31 @@ impl Launch {
         })?;
         Ok(started)
     }
+}
+
+fn parse_bind(text: &str) -> Result<OwnEndpoint, Error> {
+    match parse_selector(text)? {
+        Some((selector, port)) => {
+            Ok(OwnEndpoint::Addr(SocketAddr::new(select(&selector, None)?, port.unwrap_or(PORT)).into()))
+        }
+        None => OwnEndpoint::parse(text),
+    }
+}
+
+fn parse_selector(text: &str) -> Result<Option<(Selector, Option<u16>)>, Error> {
+    // Host names are not allowed here, so a plain word is an interface even if this host lacks it.
+    let is_word = |name: &str| {
+        name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name.chars().all(|c| c.is_ascii_alphanumeric())
+            && name != "localhost"
+    };
+    Selector::parse(text, |name| is_word(name) || is_interface(name))
+        .map_err(|why| InvalidEndpoint::Selection(why).in_text(text))
+}
+
+fn select(selector: &Selector, bound: Option<&Addr>) -> Result<IpAddr, Error> {
+    select_address(selector, bound)
+        .map_err(|why| InvalidEndpoint::Selection(why).in_text(&selector.to_string()))
 }
 
 fn bound(sockets: Sockets) -> (Binding, Addr) {

@@ -10,6 +10,7 @@ use swim_core::{InvalidDocument, InvalidKey, Keyring, Name};
 use zeroize::Zeroizing;
 
 use crate::Error;
+use crate::key_text::{decode, parse_key};
 
 /// Maximum length of a key file, in bytes. It leaves room for whitespace and quotes.
 const KEY_FILE_MAX: usize = 1024;
@@ -26,7 +27,8 @@ const SECRET_DIGITS: usize = 32;
 pub struct Key(swim_core::Key);
 
 impl Key {
-    /// Reads a file written by `swim keygen`. Ignores a byte order mark, whitespace and quotes around the key.
+    /// Reads a file written by `swim keygen` or `serf keygen`, or the first key of a Serf keyring, as `swim run` does.
+    /// Ignores a byte order mark, whitespace and quotes. A Serf key needs 32 bytes, and encrypts with AES-GCM.
     ///
     /// # Errors
     ///
@@ -38,7 +40,7 @@ impl Key {
         }
         let fail = |reason| Error::KeyFile { path: PathBuf::from(path), reason };
         let text = read(path, KEY_FILE_MAX).map_err(|error| fail(KeyFileError::Unreadable(error)))?;
-        let text = str::from_utf8(&text).map_err(|_| fail(KeyFileError::Invalid(InvalidKey::NoDigit)))?;
+        let text = decode(&text).ok_or_else(|| fail(KeyFileError::Invalid(InvalidKey::NoDigit)))?;
         text.parse().map_err(|error| fail(KeyFileError::Invalid(error)))
     }
 
@@ -55,7 +57,7 @@ impl FromStr for Key {
 
     /// Parses the content of a [key file](Self::from_file), for example from an environment variable.
     fn from_str(text: &str) -> Result<Self, InvalidKey> {
-        text.parse().map(Self)
+        parse_key(text).map(Self)
     }
 }
 
@@ -199,7 +201,8 @@ fn read(path: &Path, len_max: usize) -> io::Result<Zeroizing<Vec<u8>>> {
 fn is_secret(path: &Path) -> bool {
     let text = path.to_str().unwrap_or_default().trim();
     let digits = text.rsplit(':').next().unwrap_or_default();
-    digits.len() >= SECRET_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+    let is_hexadecimal = digits.len() >= SECRET_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hexadecimal || parse_key(text).is_ok() && !path.exists()
 }
 
 macro_rules! wraps {
@@ -285,6 +288,19 @@ mod tests {
         }
         let sealed = read_back(format!("aes-256-gcm:{DIGITS}\n"), Key::from_file).expect("a key");
         assert_eq!(sealed.suite(), swim_core::Suite::Aes256Gcm);
+    }
+
+    #[test]
+    fn a_key_of_serf_is_read_and_never_shown() {
+        let serf = "ABEiM0RVZneImaq7zN3u/wARIjNEVWZ3iJmqu8zd7v8=";
+        let expected =
+            format!("aes-256-gcm:{DIGITS}").parse::<swim_core::Key>().expect("a key").fingerprint();
+        let utf16: Vec<_> = format!("\u{feff}{serf}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for text in [format!("{serf}\n").into_bytes(), format!("[\n  \"{serf}\"\n]").into_bytes(), utf16] {
+            assert_eq!(read_back(text, Key::from_file).expect("a key").fingerprint(), expected);
+        }
+        assert_eq!(serf.parse::<Key>().expect("a key").fingerprint(), expected);
+        assert!(!Key::from_file(serf).expect_err("no file").to_string().contains(&serf[..8]));
     }
 
     #[test]

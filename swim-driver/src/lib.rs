@@ -57,12 +57,14 @@ mod events;
 mod handle;
 mod io;
 mod key;
+mod key_text;
 mod limits;
 mod lock;
 mod outbox;
 mod process;
 mod reactor;
 mod routes;
+mod selector;
 #[cfg(feature = "server")]
 pub mod server;
 mod sockets;
@@ -102,7 +104,9 @@ pub use turn::{Driving, Interest, Simulated, Source, Turn, simulate, start};
 pub mod internal {
     pub use crate::address::*;
     pub use crate::discovery::*;
+    pub use crate::key_text::*;
     pub use crate::routes::*;
+    pub use crate::selector::*;
     pub use crate::sockets::can_reach;
     pub use crate::state_file::*;
     pub use crate::system::files::private;

@@ -11,7 +11,8 @@ use tracing::{info, warn};
 
 use crate::address::{OwnAddress, Routes};
 use crate::handle::Handle;
-use crate::sockets::BindError;
+use crate::selector::{HostAddress, Selector};
+use crate::sockets::{BindError, can_reach};
 use crate::state::{EndWaiter, Shared};
 
 /// Limits of the interval for checking the address, which is the probe interval: each probe is new evidence.
@@ -33,7 +34,7 @@ impl Routes for SystemRoutes {
     }
 
     fn source_to(&self, ip: IpAddr) -> Option<IpAddr> {
-        match source_from(unspecified(ip), ip)? {
+        match source_from(unspecified(ip), ip).ok()? {
             IpAddr::V6(source) if source.is_unicast_link_local() => None,
             IpAddr::V6(source) => Some(stable_address(source).unwrap_or(source).into()),
             source @ IpAddr::V4(_) => Some(source),
@@ -44,10 +45,50 @@ impl Routes for SystemRoutes {
         let is_usable = |own: &Interface| !own.is_loopback() && !own.is_link_local() && !is_down(own);
         let mut own: Vec<_> = interfaces().filter(is_usable).collect();
         own.sort_by_key(|own| (BRIDGES.iter().any(|name| own.name.starts_with(name)), own.ip().is_ipv6()));
-        let stable =
-            |ip| if let IpAddr::V6(v6) = ip { stable_address(v6).map_or(ip, IpAddr::V6) } else { ip };
-        own.iter().map(Interface::ip).map(stable).collect()
+        own.iter().map(stable_ip).collect()
     }
+
+    fn is_on_loopback(&self, ip: IpAddr) -> bool {
+        // `lo` on Linux, with labels such as `lo:0`, and `lo0` on BSD.
+        let is_loopback = |name: &str| matches!(name.split(':').next(), Some("lo" | "lo0"));
+        ip.is_loopback() || interfaces().any(|own| own.ip() == ip && is_loopback(&own.name))
+    }
+}
+
+fn stable_ip(own: &Interface) -> IpAddr {
+    match own.ip() {
+        IpAddr::V6(ip) => stable_address(ip).unwrap_or(ip).into(),
+        ip @ IpAddr::V4(_) => ip,
+    }
+}
+
+/// Returns the addresses among which a [`Selector`] chooses. Other hosts cannot use a link-local one as it is.
+#[must_use]
+pub fn host_addresses() -> Vec<HostAddress> {
+    let usable = interfaces().filter(|own| !own.is_link_local() && (own.is_loopback() || !is_down(own)));
+    usable.map(|own| HostAddress { ip: stable_ip(&own), interface: own.name }).collect()
+}
+
+/// Returns whether a name is that of an interface, and not of a host: this host has the interface, or the name is typical.
+/// The interface may appear later, and settings may be for another host.
+#[must_use]
+pub fn is_interface(name: &str) -> bool {
+    let is_typical = ["eth", "eno", "ens", "enp", "wlan"].iter().any(|kind| {
+        name.strip_prefix(kind).is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
+    });
+    // Only Linux has this file, which also lists interfaces without an address.
+    let is_listed = || {
+        let text = fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
+        text.lines().any(|line| line.split_once(':').is_some_and(|(listed, _)| listed.trim() == name))
+    };
+    let is_name = !name.contains(':') && name.parse::<IpAddr>().is_err();
+    is_name && (is_typical || interfaces().any(|own| own.name == name) || is_listed())
+}
+
+/// Returns the address that a selector chooses for a member with this bound address, or one line with the cause.
+pub fn select_address(selector: &Selector, bound: Option<&Addr>) -> Result<IpAddr, String> {
+    let is_usable = |ip| bound.is_none_or(|bound| can_reach(bound, &SocketAddr::new(ip, DISCARD).into()));
+    selector.select(&host_addresses(), is_usable)
 }
 
 fn interfaces() -> impl Iterator<Item = Interface> {
@@ -61,18 +102,30 @@ fn is_down(interface: &Interface) -> bool {
 /// Returns whether `ip` is an address of this host. A successful bind would not prove it, because `ip_nonlocal_bind`
 /// allows any. But a foreign IPv4 address has no route to itself, and for IPv6 the kernel chooses another source.
 fn is_local(ip: IpAddr) -> bool {
-    source_from(if ip.is_ipv4() { ip } else { unspecified(ip) }, ip) == Some(ip)
+    test_local(ip).unwrap_or(false)
+}
+
+/// Like [`is_local`], but fails if the test says nothing about the address, as without a free descriptor.
+fn test_local(ip: IpAddr) -> io::Result<bool> {
+    use io::ErrorKind::{AddrNotAvailable, HostUnreachable, InvalidInput, NetworkUnreachable};
+    match source_from(if ip.is_ipv4() { ip } else { unspecified(ip) }, ip) {
+        Ok(source) => Ok(source == ip),
+        Err(error) => match error.kind() {
+            AddrNotAvailable | HostUnreachable | InvalidInput | NetworkUnreachable => Ok(false),
+            _ => Err(error),
+        },
+    }
 }
 
 fn unspecified(like: IpAddr) -> IpAddr {
     if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
-fn source_from(from: IpAddr, to: IpAddr) -> Option<IpAddr> {
-    let socket = UdpSocket::bind((from, 0)).ok()?;
+fn source_from(from: IpAddr, to: IpAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((from, 0))?;
     // Selects a route, but sends nothing.
-    socket.connect((to, DISCARD)).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    socket.connect((to, DISCARD))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 /// Returns the stable address in the network of a temporary one (RFC 8981), which expires within days. Only Linux has
@@ -105,7 +158,7 @@ pub fn lost_address(bound: &Addr) -> Option<String> {
     let ip = bound.as_ip()?.ip().to_canonical();
     // A link-local address has no route without its interface.
     let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    (!ip.is_unspecified() && !is_link_local && !is_local(ip)).then(|| {
+    (!ip.is_unspecified() && !is_link_local && matches!(test_local(ip), Ok(false))).then(|| {
         format!(
             "this host no longer has the address of `bind`, {ip}; bind to all addresses, or to the new one"
         )
@@ -136,17 +189,63 @@ impl<M: Membership> Shared<M> {
         }
         let evidence = own.evidence(self.lock().machine.node());
         let Some(addr) = own.update(&SystemRoutes, &evidence) else { return };
+        self.replace_address(&evidence.own, addr);
+    }
+
+    /// Returns whether the member advertises `addr` now. It does not if the program has set an address meanwhile.
+    fn replace_address(&self, former: &Addr, addr: SocketAddr) -> bool {
         let advertised = self.while_running(|member, now| {
-            // The program may have set an address meanwhile.
-            (member.node().local().addr() == evidence.own).then(|| member.advertise(now, &addr.into()))
+            (member.node().local().addr() == *former).then(|| member.advertise(now, &addr.into()))
         });
-        drop(address);
         match advertised.flatten() {
-            Some(Ok(())) => info!(%addr, former = %evidence.own, "announced the new address of this host"),
-            Some(Err(error)) => warn!(%addr, %error, "cannot announce the new address of this host"),
-            None => {}
+            Some(Ok(())) => {
+                info!(%addr, %former, "announced the new address of this host");
+                true
+            }
+            Some(Err(error)) => {
+                warn!(%addr, %error, "cannot announce the new address of this host");
+                false
+            }
+            None => false,
         }
     }
+}
+
+/// Keeps the advertised address one that a selector matches, until the member ends or the program sets an address.
+///
+/// # Errors
+///
+/// If no thread can be started.
+pub fn follow_selector<M>(handle: &Handle<M>, selector: Selector) -> io::Result<()>
+where
+    M: Membership + Send + 'static,
+{
+    let (own, interval) = handle.with_node(|node| (node.local().addr(), node.config().probe_interval));
+    let Some(mut own) = own.as_ip() else { return Ok(()) };
+    let shared = Arc::clone(handle.shared());
+    let run = move || {
+        let (end, mut has_warned) = (EndWaiter::new(&shared), false);
+        while !end.wait(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)) {
+            if shared.lock().machine.node().local().addr() != own.into() {
+                return;
+            }
+            // The address stays if a second one appears. An empty list means that it could not be read.
+            let host = host_addresses();
+            if host.is_empty() || host.iter().any(|it| it.ip == own.ip() && selector.matches(it)) {
+                has_warned = false;
+                continue;
+            }
+            match select_address(&selector, Some(&shared.local_addr)) {
+                Ok(ip) if shared.replace_address(&own.into(), (ip, own.port()).into()) => own.set_ip(ip),
+                Err(why) if !has_warned => {
+                    warn!("cannot replace the lost address {own}: {why}");
+                    has_warned = true;
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+    };
+    thread::Builder::new().name("swim-address".into()).spawn(run).map(drop)
 }
 
 impl<M: Membership + Send + 'static> Handle<M> {

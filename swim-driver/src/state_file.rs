@@ -455,6 +455,8 @@ pub fn write_error(error: &io::Error) -> String {
             "permission denied: make the file and its directory writable for this user, or choose another path"
                 .into()
         }
+        // A file is replaced by a rename, which fails for a mount point.
+        io::ErrorKind::ResourceBusy => "it is a mounted file, which cannot be replaced: mount its directory instead".into(),
         _ => error.to_string(),
     }
 }

@@ -6,7 +6,7 @@ mod layers;
 /// Each part may use those in the lines above it, but not those in its own line.
 const LAYERS: &[&[&str]] = &[
     &["process"],
-    &["address", "clock", "limits", "lock", "system"],
+    &["address", "clock", "key_text", "limits", "lock", "selector", "system"],
     &["sockets"],
     &["endpoint", "outbox", "streams"],
     &["io"],

@@ -11,7 +11,7 @@ use crate::clock::skew;
 use crate::control::{RemoteTrouble, View, members};
 use crate::registers::MAINTENANCE;
 use crate::text::{abbreviate, printable};
-use crate::trouble::{Trouble, TroubleKind};
+use crate::trouble::{EXITED, Trouble, TroubleKind};
 
 /// Number of digits that identify a key.
 const KEY_DIGITS: usize = 4;
@@ -29,23 +29,23 @@ const BANNED: &str = "banned";
 
 /// The views of the members.
 #[derive(Default)]
-pub(super) struct ClusterView {
+pub(crate) struct ClusterView {
     /// All members by name, from the view of the connected node.
-    pub(super) members: BTreeMap<String, Member>,
+    pub(crate) members: BTreeMap<String, Member>,
     /// Responses of the members; `None` if a member does not support the query.
-    pub(super) views: BTreeMap<String, Option<View>>,
+    pub(crate) views: BTreeMap<String, Option<View>>,
     /// Alive members by the hash of the list in [`View::alive`]; empty if all members agree.
-    pub(super) lists: BTreeMap<u64, BTreeSet<String>>,
+    pub(crate) lists: BTreeMap<u64, BTreeSet<String>>,
 }
 
 /// A problem, or other information about a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) member: String,
+pub(crate) struct Finding {
+    pub(crate) member: String,
     kind: String,
     is_fault: bool,
     /// Without control characters.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl Finding {
@@ -83,7 +83,7 @@ impl ClusterView {
     }
 
     /// Returns all findings, sorted by member.
-    pub(super) fn findings(&self) -> Vec<Finding> {
+    pub(crate) fn findings(&self) -> Vec<Finding> {
         let names: BTreeSet<&String> = self.members.keys().chain(self.lists.values().flatten()).collect();
         let mut findings: Vec<_> = names.into_iter().filter_map(|name| self.presence(name)).collect();
         findings.extend(self.unlisted());
@@ -105,8 +105,8 @@ impl ClusterView {
         findings
     }
 
-    /// Removes the symptoms of known causes: failed members of an unreachable zone, members that do not respond to the
-    /// smaller side of a split, and unreachable members for which a trouble names the cause.
+    /// Removes the findings that a trouble explains, by the rules of the nodes. A failure that a member reports stays: that
+    /// member has found that no partition explains it.
     fn remove_symptoms(&self, findings: &mut Vec<Finding>) {
         let zone_of = |name: &str| self.members.get(name).and_then(members::zone);
         let is_cut_off = |by: &str, trouble: &RemoteTrouble| match TroubleKind::find(&trouble.kind) {
@@ -118,35 +118,71 @@ impl ClusterView {
             .known_views()
             .filter(|(by, view)| view.troubles.iter().any(|trouble| is_cut_off(by, trouble)));
         let is_own_side = 2 * cut_off.count() > self.known_views().count();
-        let troubles = || self.known_views().flat_map(|(_, view)| &view.troubles);
-        let names_of = |kind: TroubleKind| {
-            let of_kind = troubles().filter(move |trouble| trouble.kind == kind.as_str());
-            of_kind.flat_map(|trouble| [&*trouble.member, &*trouble.what]).collect::<BTreeSet<_>>()
-        };
-        let (zones, apart) = (names_of(TroubleKind::Zone), names_of(TroubleKind::Apart));
-        let unreachable = names_of(TroubleKind::Unreachable);
+        let mut reported = BTreeSet::new();
+        for trouble in self.known_views().flat_map(|(_, view)| &view.troubles) {
+            reported.insert((&*trouble.kind, &*trouble.member));
+            if trouble.kind == TroubleKind::Apart.as_str() {
+                reported.insert((&*trouble.kind, &*trouble.what));
+            }
+        }
+        let has = |kind: TroubleKind, name: &str| reported.contains(&(kind.as_str(), name));
+        let has_cause = |kind: TroubleKind, name: &str| kind.causes().iter().any(|cause| has(*cause, name));
+        // A slow link of the connected node delays all responses.
+        let is_own_link_slow =
+            self.views.len() == 1 && self.views.keys().any(|name| has(TroubleKind::Slow, name));
         findings.retain(|finding| {
             let member = &*finding.member;
-            match &*finding.kind {
-                FAILED | SILENT if is_own_side || unreachable.contains(member) => false,
-                FAILED => !zone_of(member).is_some_and(|zone| zones.contains(zone)),
-                SILENT => !apart.contains(member),
-                kind if kind == TroubleKind::TcpBlocked.as_str() => !apart.contains(member),
-                MISSING => !unreachable.contains(member),
-                _ => true,
-            }
+            let is_explained = match &*finding.kind {
+                FAILED if has_cause(TroubleKind::Failed, member) => true,
+                FAILED if self.has_exited(member) => false,
+                FAILED if zone_of(member).is_some_and(|zone| has(TroubleKind::Zone, zone)) => true,
+                FAILED => is_own_side && !self.is_failed_despite_cut(member),
+                SILENT if is_own_side || is_own_link_slow => true,
+                SILENT => has(TroubleKind::Slow, member) || has_cause(TroubleKind::TcpBlocked, member),
+                MISSING => has(TroubleKind::Unreachable, member) || has(TroubleKind::CrashLoop, member),
+                // It stands for all members of its side.
+                kind if kind == TroubleKind::CutOff.as_str() => false,
+                kind => TroubleKind::find(kind).is_some_and(|kind| has_cause(kind, member)),
+            };
+            !is_explained
         });
     }
 
+    /// Whether any member has seen the process of this one end.
+    fn has_exited(&self, name: &str) -> bool {
+        let mut troubles = self.known_views().flat_map(|(_, view)| &view.troubles);
+        self.members.get(name).is_some_and(|member| member.exited)
+            || troubles
+                .any(|trouble| trouble.kind == FAILED && trouble.member == name && trouble.cause == EXITED)
+    }
+
+    /// Whether a member that is cut off still reports this one as failed.
+    fn is_failed_despite_cut(&self, name: &str) -> bool {
+        self.known_views().any(|(_, view)| {
+            view.troubles.iter().any(|trouble| trouble.kind == TroubleKind::CutOff.as_str())
+                && view.troubles.iter().any(|trouble| trouble.kind == FAILED && trouble.member == name)
+        })
+    }
+
     /// Replaces several silent members with one finding about the connected node, if it is the only one that has
-    /// responded. The others respond over TCP, which is probably blocked on its host.
+    /// responded. The others respond over TCP. A firewall is named only if the node has tested that.
     fn attribute_to_connected_node(&self, findings: &mut Vec<Finding>) {
         let mut responded = self.views.keys();
         let (Some(connected), None) = (responded.next(), responded.next()) else { return };
         if findings.iter().filter(|finding| finding.kind == SILENT).count() > 1 {
             let trouble = Trouble::new(TroubleKind::TcpBlocked, &**connected);
-            findings.retain(|finding| finding.kind != SILENT && finding.kind != trouble.kind.as_str());
-            findings.push(Finding::new(connected, trouble.kind.as_str(), trouble.text()));
+            let kind = trouble.kind.as_str();
+            let text =
+                match findings.iter().any(|finding| finding.kind == kind && finding.member == *connected) {
+                    true => trouble.text(),
+                    false => {
+                        "no other member's response has reached it in time: check the load of its link, and \
+                          TCP to its port"
+                            .into()
+                    }
+                };
+            findings.retain(|finding| finding.kind != SILENT && finding.kind != kind);
+            findings.push(Finding::new(connected, kind, text));
         }
     }
 
@@ -182,7 +218,8 @@ impl ClusterView {
             format!(" {} ago", humantime::format_duration(Duration::from_secs(since)))
         });
         let agreed = if self.known_views().count() > 1 { ", confirmed by all members" } else { "" };
-        let text = format!("failed{since}{agreed}; last seen at {}", failed.socket_addr());
+        let cause = if self.has_exited(name) { format!(": {EXITED}") } else { String::new() };
+        let text = format!("failed{since}{agreed}; last seen at {}{cause}", failed.socket_addr());
         Some(Finding::new(name, FAILED, text))
     }
 
@@ -373,6 +410,15 @@ pub(super) mod tests {
         let mut cluster = healthy(&["db-1", "db-2", "db-3"]);
         cluster.views.retain(|name, _| name == "db-2");
         assert_eq!(cluster.kinds(), [kind("db-2", TroubleKind::TcpBlocked.as_str())]);
+    }
+
+    #[test]
+    fn a_slow_link_is_not_taken_for_a_firewall() {
+        let mut cluster = healthy(&["db-1", "db-2", "db-3"]);
+        cluster.views.retain(|name, _| name == "db-2");
+        assert!(!cluster.texts()[0].contains("firewall"), "{:?}", cluster.texts());
+        cluster.view("db-2").troubles = vec![Trouble::new(TroubleKind::Slow, "db-2").into()];
+        assert_eq!(cluster.kinds(), [kind("db-2", "slow")]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serf_rpc::{Error, KeyReport, MembersFiltered, Refusal};
 
 use super::{ClientArgs, Connection, failed, is_serf, members, table};
 use crate::control::{NO_KEY, SEALING_KEY};
-use crate::credentials::{check_key, for_serf, key_in, read_key};
+use crate::credentials::{check_key, for_serf, read_key};
 use crate::files::{self, cannot_read};
 use crate::problem::{Problem, warn};
 use crate::text::{count, printable};
@@ -187,7 +187,7 @@ fn convert_for(node: &mut Connection, key: String) -> Result<String, Problem> {
 fn read(file: &Path) -> Result<String, Problem> {
     let text = files::read(file, KEY_FILE_MAX)
         .map_err(|error| Problem::failed(cannot_read("the key file ", file, &error)))?;
-    let key = key_in(&text);
+    let key = swim_driver::internal::key_in(&text);
     check_key(key).map_err(|why| Problem::failed(format!("{} is not a key file: {why}", file.display())))?;
     Ok(key.into())
 }

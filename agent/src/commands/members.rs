@@ -285,9 +285,12 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
         // Other members may know it, so the request is sent in any case.
         None => {
             let unknown = unknown_member(&args.member);
-            return Err(Problem::failed(format!(
-                "{unknown}. The request was sent anyway, as others may know it"
-            )));
+            let text = format!("{unknown}. The request was sent anyway, as others may know it");
+            // A pruned member is unknown, and scripts repeat the command.
+            if !args.prune {
+                return Err(Problem::failed(text));
+            }
+            Some(text)
         }
         Some(member) if member.status == Status::Alive => Some(format!(
             "{name} is alive, and remains a member while it runs. If it fails, it counts as left"

@@ -3,7 +3,7 @@
 
 mod ban;
 mod check;
-mod findings;
+pub(crate) mod findings;
 mod internal;
 mod keys;
 mod maintenance;

@@ -26,6 +26,9 @@ const NEW_TOKEN: &str = "  # new: write a token into this file, and give it to `
 /// Options of an agent, by their keys in its files.
 type Agent = Map<String, Value>;
 
+/// The file and key, or the flag, that has given an option, with the key and the value.
+type Origin = (String, String, Value);
+
 /// Keys and values of settings.
 type Given = [(&'static str, Vec<String>)];
 
@@ -37,7 +40,21 @@ pub(super) fn text(words: &[OsString]) -> Result<String, Problem> {
             "missing the configuration of Serf, as in: swim config --from-serf serf.json",
         ));
     }
-    let agent = read_options(words)?;
+    let (agent, origins) = read_options(words)?;
+    convert(&agent).map_err(|problem| {
+        // The option at fault is the last one that has the same error alone.
+        let is_at_fault = |(_, key, value): &&Origin| {
+            let alone = convert(&Agent::from_iter([(key.clone(), value.clone())]));
+            alone.is_err_and(|other| other.to_string() == problem.to_string())
+        };
+        match origins.iter().rev().find(is_at_fault) {
+            Some((place, ..)) => Problem::usage(format!("{place}: {problem}")),
+            None => problem,
+        }
+    })
+}
+
+fn convert(agent: &Agent) -> Result<String, Problem> {
     let refused = |why: String| Problem::usage(format!("cannot convert the options of Serf: {why}"));
     let texts = |key: &str| agent.get(key).map(texts).unwrap_or_default();
     let tags = match texts("tags_file").first() {
@@ -97,7 +114,7 @@ fn with_host(addr: String) -> String {
 
 /// Reads options as `serf agent` does: the command line overrides the files, and a later file overrides an earlier one.
 /// A word that is not an option is a file or a folder.
-fn read_options(words: &[OsString]) -> Result<Agent, Problem> {
+fn read_options(words: &[OsString]) -> Result<(Agent, Vec<Origin>), Problem> {
     let (mut files, mut flags, mut words) = (Vec::new(), Agent::new(), words.iter());
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
@@ -121,7 +138,7 @@ fn read_options(words: &[OsString]) -> Result<Agent, Problem> {
             key => merge(&mut flags, key, option.value(&value)),
         }
     }
-    let mut agent = Agent::new();
+    let (mut agent, mut origins) = (Agent::new(), Vec::new());
     for file in files {
         for file in files_of(&file)? {
             for (key, value) in read(&file)? {
@@ -133,14 +150,21 @@ fn read_options(words: &[OsString]) -> Result<Agent, Problem> {
                 if OPTIONS.iter().any(is_converted) {
                     check_texts(&file, &key, &value)?;
                 }
+                origins.push((
+                    format!("{}: {}", file.display(), printable(&key)),
+                    key.clone(),
+                    value.clone(),
+                ));
                 merge(&mut agent, &key, value);
             }
         }
     }
     for (key, value) in flags {
+        let flag = OPTIONS.iter().find(|option| option.key == key).map_or("", |option| option.flag);
+        origins.push((format!("-{flag}"), key.clone(), value.clone()));
         merge(&mut agent, &key, value);
     }
-    Ok(agent)
+    Ok((agent, origins))
 }
 
 /// Adds an option. Lists and objects are joined, and any other value replaces the earlier one unless it is empty.
@@ -291,7 +315,7 @@ const OPTIONS: &[SerfOption] = &[
     ),
     option("encrypt", "encrypt_key", One, Setting("key_file")),
     option("event-handler", "event_handlers", List, Setting("on")),
-    option("iface", "interface", One, Advice("set bind to the address of this interface")),
+    option("iface", "interface", One, Advice("set bind to this interface")),
     option("join", "start_join", List, Setting("join")),
     option("keyring-file", "keyring_file", One, Setting("key_file")),
     option("log-level", "log_level", One, Advice("set SWIM_LOG in the environment")),
@@ -462,6 +486,19 @@ mod tests {
         {
             let error = folder.convert(&[file]).expect_err(file).to_string();
             assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_cannot_be_converted_is_refused_with_its_file_and_key() {
+        let files = [("a.json", r#"{"start_join": ["db 1"]}"#), ("b.json", r#"{"start_join": ["db-2"]}"#)];
+        let folder = Folder::new("value", &files);
+        for (words, place) in [
+            (&["DIR/a.json", "DIR/b.json"], "a.json: start_join: "),
+            (&["DIR/b.json", "-profile=fast"], "-profile: "),
+        ] {
+            let error = folder.convert(words).expect_err(place).to_string();
+            assert!(error.contains(place), "{error}");
         }
     }
 

@@ -8,11 +8,12 @@ use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use swim_core::{Config, Key, Name, ZONE};
+use swim_driver::internal::Selector;
 
 use crate::adapter::Adapter;
 use crate::config::local_service::LocalService;
 use crate::config::rule::Rule;
-use crate::endpoint::{Endpoint, Host, ServiceName};
+use crate::endpoint::{Endpoint, Host, ServiceName, selector_of};
 use crate::registers::Registers;
 use crate::rpc::Rpc;
 
@@ -102,6 +103,14 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Returns the interface or range that selects the advertised address.
+    pub(crate) fn selector(&self) -> Option<Selector> {
+        match &self.advertise {
+            Some(Endpoint::Host(host)) => selector_of(host),
+            _ => None,
+        }
+    }
+
     /// Returns the registers of the node, including the zone.
     pub(crate) fn all_registers(&self) -> Registers {
         let zone = self.zone.iter().map(|zone| (ZONE.to_owned(), zone.clone()));

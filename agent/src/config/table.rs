@@ -12,8 +12,8 @@ use crate::config::value::{
     self, choice, count, file, files, flag, moment, nearest, one, parse_all, quote, quote_all, quote_time,
     read, refusal, time, word,
 };
-use crate::credentials::{self, looks_like_key};
-use crate::endpoint::{DNS_PORT, HTTP_PORT, PORT, parse_own, parse_peer, parse_server};
+use crate::credentials::looks_like_key;
+use crate::endpoint::{DNS_PORT, HTTP_PORT, PORT, parse_peer, parse_selectable, parse_server};
 use crate::registers::{INVALID_ZONE, SERVICE_PREFIX};
 use crate::rpc;
 
@@ -146,9 +146,10 @@ const SETTINGS: &[Setting] = &[
         help: "Address to listen on, for both UDP and TCP; port 0 selects a free port. 0.0.0.0:7946 if not given. Or \
                unix:/PATH or unix:@NAME, for nodes on one host",
         sample: "\"0.0.0.0:7946\"",
-        range: "an address of this host, or a Unix socket",
+        range: "an address, interface or range of this host, or a Unix socket",
         set: |settings, values| {
-            read(one(values), |text| parse_own(text, PORT)).map(|endpoint| settings.bind = Some(endpoint))
+            read(one(values), |text| parse_selectable(text, PORT))
+                .map(|endpoint| settings.bind = Some(endpoint))
         },
         show: |settings| settings.bind.as_ref().map(quote),
         ..COMMON
@@ -180,9 +181,9 @@ const SETTINGS: &[Setting] = &[
         help: "Address at which other members reach this node, if it differs from bind; port 0 means the port of bind. Or a \
                Unix socket, if bind is one",
         sample: "\"10.0.0.5:7946\"",
-        range: "an address that other members can send to",
+        range: "an address, interface or range that other members can send to",
         set: |settings, values| {
-            let endpoint = read(one(values), |text| parse_own(text, 0));
+            let endpoint = read(one(values), |text| parse_selectable(text, 0));
             endpoint.map(|endpoint| settings.advertise = Some(endpoint))
         },
         show: |settings| settings.advertise.as_ref().map(quote),
@@ -297,7 +298,7 @@ const SETTINGS: &[Setting] = &[
         set: |settings, values| {
             // The error does not quote the text, which may be a secret.
             let parsed = values.iter().map(|text| {
-                credentials::parse_key(text).map_err(|why| match Path::new(text).is_file() {
+                swim_driver::internal::parse_key(text).map_err(|why| match Path::new(text).is_file() {
                     true => "this is a file, not a key; set key_file instead".into(),
                     false => why.to_string(),
                 })

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::{Addr, IDENTITY, Instant, Node, State, ZONE, read_zone};
 
-use crate::departures::Departures;
-use crate::registers::{MAINTENANCE, VERSION, is_tag};
+use crate::departures::{Departures, Inherited, Verdict};
+use crate::registers::{VERSION, is_tag};
 use crate::text::printable;
 
 /// Maximum size of a compiled regular expression, in bytes.
@@ -41,16 +41,17 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         };
         Some(listed)
     });
-    let inherited = departures.inherited(node, now).into_iter().map(|failure| {
-        let zone = failure.zone.map(|zone| (ZONE.into(), zone));
-        let maintenance =
-            failure.maintenance.map(|maintenance| (MAINTENANCE.into(), maintenance.to_string()));
-        let (addr, tags) =
-            (failure.addr.unwrap_or(UNIX_SOCKET), zone.into_iter().chain(maintenance).collect());
-        let mut listed = Member::new(failure.name.as_str(), addr, Status::Failed, tags);
-        listed.since = Some(failure.age.as_secs());
-        listed
-    });
+    let inherited =
+        departures.inherited(node, now).into_iter().map(|Inherited { failure, mut registers }| {
+            let version = registers.remove(VERSION);
+            registers.retain(|key, _| is_tag(key));
+            let addr = failure.addr.unwrap_or(UNIX_SOCKET);
+            let mut listed = Member::new(failure.name.as_str(), addr, Status::Failed, registers);
+            listed.since = Some(failure.age.as_secs());
+            listed.version = version;
+            listed.exited = failure.verdict == Verdict::Exited;
+            listed
+        });
     listed.chain(inherited).collect()
 }
 

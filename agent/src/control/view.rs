@@ -2,21 +2,24 @@
 //! few others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use smol::Timer;
+use smol::io::AsyncReadExt;
+use smol::net::TcpStream;
 use swim_core::{Member, Name, Node};
 
 use super::Agent;
 use super::keys::response_text;
 use crate::adapter::own_name;
 use crate::clock::{self, Skew, skew};
-use crate::departures::{Failure, INHERITED_MAX};
 use crate::registers::VERSION;
 use crate::reports::messages::QueryReply;
-use crate::trouble::{Trouble, TroubleKind};
+use crate::tasks::{self, timeout};
+use crate::trouble::{Silence, SilentMembers, Trouble, TroubleKind};
 
 /// Internal query for the [`View`] of a member, or with the payload [`NAMES`] for the names of the members that it
 /// considers alive.
@@ -36,8 +39,6 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of members that each node queries. They follow it in the order of names, so the load is equal on all members.
 const COMPARED_MEMBERS: usize = 3;
-/// Consecutive queries without a response after which TCP to a live member is considered blocked.
-const MISSED_RESPONSES: u32 = 2;
 /// Number of members that must miss this node before it counts as unreachable. A single one may be at fault itself.
 const WITNESSES_MIN: usize = 2;
 
@@ -125,8 +126,7 @@ impl Agent {
         }
         if payload == FAILURES {
             let now = self.handle.now();
-            let failures = self.handle.with_node(|node| self.troubles.departures().failures(node, now));
-            return failures.iter().take(INHERITED_MAX).map(Failure::to_json).collect::<Value>().to_string();
+            return self.handle.with_node(|node| self.troubles.departures().export(node, now)).to_string();
         }
         let mut troubles = self.troubles.now();
         // The space is limited, and the member that asks usually knows the failed members.
@@ -172,10 +172,8 @@ pub(super) async fn inherit_failures(agent: Arc<Agent>) {
         while let Some((_, reply)) = answers.next().await {
             let QueryReply::Answer(response) = reply else { continue };
             has_response = true;
-            // Releases up to 0.4.0 respond with their view, which is not a list.
-            if let Some(Ok(Value::Array(failures))) = response_text(&response).map(serde_json::from_str) {
-                let failures = failures.iter().filter_map(Failure::from_json);
-                agent.troubles.departures().inherit(failures, agent.handle.now());
+            if let Some(Ok(failures)) = response_text(&response).map(serde_json::from_str) {
+                agent.troubles.departures().inherit(&failures, agent.handle.now());
             }
         }
     }
@@ -184,75 +182,109 @@ pub(super) async fn inherit_failures(agent: Arc<Agent>) {
 /// Finds out whether TCP reaches a few other members, whether they consider this node alive, and whether their clocks
 /// agree, until the process ends.
 pub(super) async fn compare_with_others(agent: Arc<Agent>) {
-    let mut missed = BTreeMap::<Name, u32>::new();
+    let mut silent_members = SilentMembers::default();
     let mut hashes = BTreeMap::<Name, u64>::new();
+    let mut witnesses = Witnesses::default();
     loop {
         Timer::after(COMPARE_INTERVAL).await;
         let queried = agent.handle.with_node(members_to_compare);
         let answers = agent.messages.ask(VIEW, b"", COMPARE_TIMEOUT, is_one_of(&queried));
         let Some(answers) = answers.ok().filter(|_| !queried.is_empty()) else {
-            missed.clear();
+            silent_members = SilentMembers::default();
             agent.troubles.set_comparison(Vec::new());
             continue;
         };
         let mut clocks = Vec::new();
+        let mut is_beside_unreachable = false;
         let earlier_hashes = std::mem::take(&mut hashes);
-        let mut silent: BTreeMap<_, _> = queried
-            .iter()
-            .map(|name| (name.clone(), missed.get(name).map_or(1, |missed| missed + 1)))
-            .collect();
+        let mut silent: BTreeSet<_> = queried.iter().cloned().collect();
         while let Some((from, said)) = answers.next().await {
             silent.remove(&from);
             if let QueryReply::Answer(response) = said
                 && let Some(view) = View::read(&response)
             {
                 hashes.insert(from.clone(), view.alive);
+                is_beside_unreachable |= view.troubles.iter().any(|trouble| {
+                    trouble.kind == TroubleKind::Unreachable.as_str() && trouble.member == from.as_str()
+                });
                 clocks.extend(view.time.map(|time| (from, time)));
             }
         }
-        let is_alive =
-            |name: &Name| agent.handle.with_node(|node| node.members().any(|member| member.name() == name));
-        let blocked: Vec<_> = silent
-            .iter()
-            .filter(|(name, missed)| **missed >= MISSED_RESPONSES && is_alive(name))
-            .map(|(name, _)| Trouble::new(TroubleKind::TcpBlocked, name.as_str()))
-            .collect();
         let own = own_name(&agent.handle).to_string();
-        // If several members are queried and none can be reached, this node is at fault.
-        let mut found = match blocked.len() > 1 && blocked.len() == queried.len() {
-            true => vec![Trouble::new(TroubleKind::TcpBlocked, own)],
-            false => blocked.into_iter().chain(wrong_clocks(&clocks, &own)).collect(),
-        };
+        let mut found = wrong_clocks(&clocks, &own);
+        found.extend(silent_members.update(&own, queried.len(), test_connections(&agent, silent).await));
         // A list that still changes is being gossiped, and lists of large clusters are expensive to fetch.
         let own_hash = agent.handle.with_node(hash_of_members);
         let differing = hashes
             .iter()
             .filter(|(name, hash)| **hash != own_hash && earlier_hashes.get(*name) == Some(*hash));
         let differing: Vec<_> = differing.map(|(name, _)| name.clone()).collect();
-        found.extend(check_own_presence(&agent, &differing).await);
+        found.extend(witnesses.check(&agent, differing, is_beside_unreachable).await);
         agent.troubles.set_comparison(found);
-        missed = silent;
     }
 }
 
-/// Returns a trouble if these members respond to this node, but do not consider it alive. Behind a NAT the node has no
+/// Connects to each of these members that is still alive. A node greets each new connection at once, so this also
+/// succeeds where responses wait behind other traffic.
+async fn test_connections(agent: &Agent, members: BTreeSet<Name>) -> Vec<(Name, Silence)> {
+    let mut tests = Vec::new();
+    for name in members {
+        let addr_if_live = |node: &Node| Some(node.members().find(|member| *member.name() == name)?.addr());
+        let Some(addr) = agent.handle.with_node(addr_if_live) else { continue };
+        let greeting = async move {
+            let addr = addr.as_ip().ok_or(io::ErrorKind::Unsupported)?;
+            TcpStream::connect(addr).await?.read_exact(&mut [0]).await
+        };
+        tests.push((name, tasks::spawn(timeout(COMPARE_TIMEOUT, greeting))));
+    }
+    let mut results = Vec::new();
+    for (name, test) in tests {
+        results.push((name, if test.await.is_ok() { Silence::Connects } else { Silence::NoConnection }));
+    }
+    results
+}
+
+/// Members that responded to this node in the last round, but did not consider it alive. Behind a NAT the node has no
 /// other evidence: its probes succeed, and suspicions are sent to its advertised address.
-async fn check_own_presence(agent: &Agent, members: &[Name]) -> Option<Trouble> {
-    if members.len() < WITNESSES_MIN {
-        return None;
-    }
-    let answers = agent.messages.ask(VIEW, NAMES.as_bytes(), COMPARE_TIMEOUT, is_one_of(members)).ok()?;
-    let own = own_name(&agent.handle);
-    let mut witnesses = 0;
-    while let Some((_, reply)) = answers.next().await {
-        if let QueryReply::Answer(response) = reply
-            && read_names(&response).is_some_and(|names| !names.contains(own.as_str()))
-        {
-            witnesses += 1;
+#[derive(Default)]
+struct Witnesses(Vec<Name>);
+
+impl Witnesses {
+    /// Returns a trouble if several members miss this node for two rounds. The lists of those in `differing` have
+    /// differed that long already.
+    ///
+    /// The compared members may be behind the same NAT. So a few random members are asked, too, if a list differs or
+    /// `is_beside_unreachable`.
+    async fn check(
+        &mut self,
+        agent: &Agent,
+        differing: Vec<Name>,
+        is_beside_unreachable: bool,
+    ) -> Option<Trouble> {
+        let mut known = std::mem::take(&mut self.0);
+        known.truncate(COMPARED_MEMBERS);
+        known.extend(differing);
+        if known.is_empty() && !is_beside_unreachable {
+            return None;
         }
+        let mut asked = agent.handle.with_node(comparable_members);
+        fastrand::shuffle(&mut asked);
+        asked.truncate(2 * COMPARED_MEMBERS);
+        asked.extend(known.iter().cloned());
+        let answers = agent.messages.ask(VIEW, NAMES.as_bytes(), COMPARE_TIMEOUT, is_one_of(&asked)).ok()?;
+        let own = own_name(&agent.handle);
+        while let Some((from, reply)) = answers.next().await {
+            if let QueryReply::Answer(response) = reply
+                && read_names(&response).is_some_and(|names| !names.contains(own.as_str()))
+            {
+                self.0.push(from);
+            }
+        }
+        let witnesses = self.0.iter().filter(|name| known.contains(name)).count();
+        let addr = agent.handle.with_node(|node| node.local().addr().to_string());
+        (witnesses >= WITNESSES_MIN)
+            .then(|| Trouble::new(TroubleKind::Unreachable, own.as_str()).because(addr))
     }
-    let addr = agent.handle.with_node(|node| node.local().addr().to_string());
-    (witnesses >= WITNESSES_MIN).then(|| Trouble::new(TroubleKind::Unreachable, own.as_str()).because(addr))
 }
 
 /// Returns the members whose clocks differ from this node's, or this node if there are several and all differ.
@@ -269,11 +301,16 @@ fn wrong_clocks(clocks: &[(Name, u64)], own: &str) -> Vec<Trouble> {
     }
 }
 
-/// Returns the next members in the order of names, of those whose release supports the query.
-fn members_to_compare(node: &Node) -> Vec<Name> {
+/// Returns the other members whose release supports the query.
+fn comparable_members(node: &Node) -> Vec<Name> {
     let own = node.local().name();
     let others = node.members().filter(|member| member.name() != own && member.register(VERSION).is_some());
-    let mut names: Vec<_> = others.map(|member| member.name().clone()).collect();
+    others.map(|member| member.name().clone()).collect()
+}
+
+/// Returns the next members in the order of names.
+fn members_to_compare(node: &Node) -> Vec<Name> {
+    let (own, mut names) = (node.local().name(), comparable_members(node));
     names.sort_unstable_by(|a, b| (a < own, a).cmp(&(b < own, b)));
     names.truncate(COMPARED_MEMBERS);
     names

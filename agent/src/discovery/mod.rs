@@ -34,7 +34,7 @@ pub(crate) fn seeds(settings: &Settings, port: u16) -> Discovery<Target> {
     Discovery {
         addrs: settings.peers.iter().filter_map(Endpoint::addr).collect(),
         names: settings.peers.iter().filter_map(named).chain(services).collect(),
-        advertise: settings.advertise.as_ref().and_then(named),
+        advertise: settings.advertise.as_ref().filter(|_| settings.selector().is_none()).and_then(named),
     }
 }
 

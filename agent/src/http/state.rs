@@ -10,7 +10,7 @@ use swim_core::{Coordinate, Fact, Instant, Member, Name, Node, Peer, State, ZONE
 
 use crate::adapter::read_members;
 use crate::clock::{Clock, today};
-use crate::departures::Failure;
+use crate::departures::Inherited;
 use crate::http::Site;
 use crate::json::{self, Object, seconds};
 use crate::registers::{SERVICE_PREFIX, ServiceStatus, VERSION, in_maintenance, is_tag};
@@ -85,7 +85,8 @@ fn members(site: &Site) -> Value {
 }
 
 /// Describes a member that failed before this node started, with the fields of [`to_json`].
-fn inherited_to_json(failure: &Failure) -> Value {
+fn inherited_to_json(Inherited { failure, registers }: &Inherited) -> Value {
+    let tags = || registers.iter().filter(|(key, _)| is_tag(key) && *key != ZONE);
     json!({
         "name": failure.name.as_str(),
         "addr": failure.addr.map_or_else(String::new, |addr| addr.to_string()),
@@ -97,11 +98,16 @@ fn inherited_to_json(failure: &Failure) -> Value {
         "zone": failure.zone,
         "identity": false,
         "banned": false,
-        "version": null,
+        "version": registers.get(VERSION),
         "maintenance": failure.maintenance.as_ref().is_some_and(|maintenance| !maintenance.left().is_zero()),
-        "services": [],
-        "registers": {},
+        "services": tags().filter_map(|(key, value)| service(key, value.as_bytes())).collect::<Value>(),
+        "registers": tags().map(|(key, value)| (key.clone(), Value::from(&**value))).collect::<Map<_, _>>(),
     })
+}
+
+/// Returns `None` unless the register is that of a service.
+fn service(key: &str, value: &[u8]) -> Option<Value> {
+    Some(json!({"name": key.strip_prefix(SERVICE_PREFIX)?, "failing": ServiceStatus::parse(value)?.failing}))
 }
 
 fn listed_names(node: &Node) -> Vec<Name> {
@@ -155,9 +161,7 @@ fn to_json(member: &MemberSnapshot, suspected_by: &BTreeMap<String, String>) -> 
         registers,
     } = member;
     let by = suspected_by.get(peer.name.as_str()).filter(|_| peer.state == State::Suspect);
-    let services = registers.iter().filter_map(|(key, value)| {
-        Some(json!({"name": key.strip_prefix(SERVICE_PREFIX)?, "failing": ServiceStatus::parse(value)?.failing}))
-    });
+    let services = registers.iter().filter_map(|(key, value)| service(key, value));
     let registers = registers.iter().map(|(key, value)| (key.clone(), Value::from(text(value))));
     json!({
         "name": peer.name.as_str(),

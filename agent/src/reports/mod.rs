@@ -14,7 +14,7 @@ use crate::clock::today;
 use crate::losses::Loss;
 use crate::reports::messages::{Query, UserEvent};
 use crate::sync::{Hub, Item, Latest, Mutex, Queue};
-use crate::trouble::{Trouble, TroubleKind, Troubles};
+use crate::trouble::{Trouble, Troubles};
 
 /// Maximum number of reports that wait for a reader. A slow reader loses the oldest ones, and learns their number.
 const QUEUE_MAX: usize = 512;
@@ -132,11 +132,12 @@ pub(crate) fn node_metrics(handle: &Handle, cluster: &str, troubles: &Troubles) 
     metrics.one("swim_bans", MetricKind::Gauge, help, bans);
     let losses = Loss::ALL.map(|loss| (loss.as_str(), loss.total()));
     metrics.each("swim_events_lost_total", MetricKind::Counter, "Lost events by place", "place", losses);
+    let series = troubles.series();
     metrics.all(
         "swim_trouble",
         MetricKind::Gauge,
         "Current troubles from the view of this node, with the affected member; always 1. Another trouble may explain a symptom",
-        for_alerts(troubles.with_symptoms()).into_iter().map(|Trouble { kind, member, what, is_symptom, .. }| {
+        series.troubles.into_iter().map(|Trouble { kind, member, what, is_symptom, .. }| {
             let labels =
                 [("cluster", cluster.to_owned()), ("kind", kind.as_str().into()), ("member", member)];
             let what = (!what.is_empty()).then_some(("what", what));
@@ -144,18 +145,13 @@ pub(crate) fn node_metrics(handle: &Handle, cluster: &str, troubles: &Troubles) 
             (labels.into_iter().chain(what).chain(symptom), 1)
         }),
     );
+    metrics.all(
+        "swim_member_missing",
+        MetricKind::Gauge,
+        "Members that this node does not reach while it is cut off, and that may be healthy; always 1",
+        series.missing.into_iter().map(|member| ([("cluster", cluster.to_owned()), ("member", member)], 1)),
+    );
     metrics
-}
-
-/// Puts the symptoms of a node that is cut off under its own name, as `failed`. The alert rules of 0.3.0 and before know no
-/// `cut-off`, and need this to raise an alarm. Those of 0.4.0 would raise one for each other name.
-fn for_alerts(mut troubles: Vec<Trouble>) -> Vec<Trouble> {
-    if let Some(cut_off) = troubles.iter().find(|trouble| trouble.kind == TroubleKind::CutOff) {
-        let failed = Trouble { is_symptom: true, ..Trouble::new(TroubleKind::Failed, &*cut_off.member) };
-        troubles.retain(|trouble| !trouble.is_symptom);
-        troubles.push(failed);
-    }
-    troubles
 }
 
 #[cfg(test)]
@@ -164,15 +160,6 @@ mod tests {
 
     use super::*;
     use crate::sync::Received;
-
-    #[test]
-    fn a_node_that_is_cut_off_exports_only_its_own_name() {
-        let missing = |name| Trouble { is_symptom: true, ..Trouble::new(TroubleKind::Failed, name) };
-        let cut_off = Trouble::new(TroubleKind::CutOff, "db-3");
-        let exported = for_alerts(vec![cut_off.clone(), missing("db-1"), missing("db-2")]);
-        assert!(exported == [cut_off, missing("db-3")]);
-        assert!(for_alerts(vec![missing("db-1")]) == [missing("db-1")]);
-    }
 
     #[test]
     fn a_new_reader_of_the_log_gets_the_last_lines_of_its_level() {

@@ -12,6 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use clap::Args;
+use swim_driver::internal::follow_selector;
 
 use crate::adapter::{self, Handle};
 use crate::clock::Clock;
@@ -87,6 +88,9 @@ pub(crate) fn run_with<B>(
         started.map_err(|error| Problem::failed(format!("cannot start the node: {error}")))?;
     if settings.advertise.is_none() {
         handle.follow_address(&seeds(&settings, 0).addrs).map_err(|error| thread_error(&error))?;
+    }
+    if let Some(selector) = settings.selector() {
+        follow_selector(&handle, selector).map_err(|error| thread_error(&error))?;
     }
     let services = Services::new(handle.clone(), clock);
     let leave = {

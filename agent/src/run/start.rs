@@ -12,7 +12,8 @@ use serde_json::json;
 use smol::net::TcpListener;
 use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Origin, Record, Snapshot};
 use swim_driver::internal::{
-    LookupError, Lookups, StateFile, SystemRoutes, can_reach, copy_snapshot, guess_address, ipv4_fallback,
+    LookupError, Lookups, StateFile, SystemRoutes, address_from_state, can_reach, copy_snapshot,
+    guess_address, host_addresses, ipv4_fallback, list_addresses, select_address,
 };
 use swim_talk::{Talk, TalkConfigError};
 use swim_trace::{InitialState, RecordError, Recording, record};
@@ -22,7 +23,7 @@ use crate::config::{Settings, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
 use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
 use crate::dns;
-use crate::endpoint::{Endpoint, Host, is_unix, listen};
+use crate::endpoint::{Endpoint, Host, is_unix, listen, selector_of};
 use crate::files::{make_folder, record_error, unquoted};
 use crate::json::{self, seconds};
 use crate::mismatch::written_as;
@@ -74,7 +75,8 @@ impl PreparedNode {
         let overrides = Overrides::open(settings.state.as_deref())?;
         let keyring = overrides.keys.apply(keyring);
         let initial = InitialState { config, local, keyring, seed: *random()?, now, snapshot: None };
-        let (node, recording) = create_node(settings, initial, state.as_mut(), &overrides.tags, output)?;
+        let (node, recording) =
+            create_node(settings, initial, sockets.local_addr(), state.as_mut(), &overrides.tags, output)?;
         let http = settings.http.clone().map(|host| Port::open("http", host, listen));
         let dns = settings.serve_dns.clone().map(|host| Port::open("serve_dns", host, dns::listen));
         let (http, dns) = (http.transpose()?, dns.transpose()?);
@@ -100,6 +102,7 @@ pub(crate) fn name_and_bind(settings: &Settings) -> Result<(&Name, &Endpoint), P
 fn create_node(
     settings: &Settings,
     mut initial: InitialState,
+    bound: &Addr,
     state: Option<&mut StateFile>,
     tags: &TagOverrides,
     output: &Output,
@@ -110,7 +113,17 @@ fn create_node(
         let restored = state.restore(|saved| {
             let saved =
                 rename_snapshot(saved, &initial.local, &settings.cluster).unwrap_or_else(|| saved.into());
-            let attempt = InitialState { snapshot: Some(saved), ..initial.clone() };
+            let mut local = initial.local.clone();
+            // The members in the state stand in for seeds.
+            if settings.advertise.is_none()
+                && settings.peers.is_empty()
+                && settings.discover.is_empty()
+                && let Some(bound) = bound.as_ip().filter(|bound| bound.ip().is_unspecified())
+                && let Some(ip) = address_from_state(&SystemRoutes, bound, &saved)
+            {
+                local.addr = SocketAddr::new(ip, bound.port()).into();
+            }
+            let attempt = InitialState { snapshot: Some(saved), local, ..initial.clone() };
             Ok((attempt.node().map_err(|error| error.to_string())?, attempt))
         })?;
         (node, initial) = restored.unwrap_or((node, initial));
@@ -203,7 +216,7 @@ impl AddressResolver<'_> {
         let mut backoff = Backoff::default();
         loop {
             let addr = match endpoint {
-                Endpoint::Host(host) => self.resolve(host, |_| true)?.into(),
+                Endpoint::Host(host) => self.resolve(host, None)?.into(),
                 Endpoint::Unix(addr) => addr.clone(),
             };
             let bind = |addr| match self.settings.socket_mode {
@@ -250,7 +263,7 @@ impl AddressResolver<'_> {
             (None, Some(Endpoint::Unix(addr))) => return Ok(addr.clone()),
             (None, _) => return Ok(bound.clone()),
             (Some(bound), Some(Endpoint::Host(host))) => {
-                let mut addr = self.resolve(host, |addr| can_reach(&bound.into(), &addr.into()))?;
+                let mut addr = self.resolve(host, Some(&bound.into()))?;
                 if addr.port() == 0 {
                     addr.set_port(bound.port());
                 }
@@ -297,13 +310,21 @@ impl AddressResolver<'_> {
         }
     }
 
-    /// Returns the first usable address of a host. Retries while no name server responds, but not if the name does not
-    /// exist.
-    fn resolve(&self, host: &Host, is_usable: impl Fn(SocketAddr) -> bool) -> Result<SocketAddr, StartError> {
+    /// Returns the address of an interface or a range, or the first one of a host, that fits the bound address. Retries
+    /// until the interface has exactly one, and while no name server responds, but not if the name does not exist.
+    fn resolve(&self, host: &Host, bound: Option<&Addr>) -> Result<SocketAddr, StartError> {
+        let is_usable = |addr: SocketAddr| bound.is_none_or(|bound| can_reach(bound, &addr.into()));
         let target = Target::host(host.clone(), &self.settings.dns);
         let mut lookups = Lookups::default();
         let mut backoff = Backoff::default();
         loop {
+            if let Some(selector) = selector_of(host) {
+                match select_address(&selector, bound) {
+                    Ok(ip) => return Ok((ip, host.port).into()),
+                    Err(why) => self.report_and_wait(&selector.to_string(), why, &mut backoff)?,
+                }
+                continue;
+            }
             lookups.begin(std::slice::from_ref(&target));
             let first_usable = |addrs: Vec<SocketAddr>| {
                 addrs.into_iter().find(|addr| is_usable(*addr)).ok_or(LookupError::NoAddress)
@@ -314,7 +335,11 @@ impl AddressResolver<'_> {
                 // A link-local address, whose interface may come up later.
                 Some(Err(_)) if host.name.contains('%') => "this host has no such interface".into(),
                 Some(Err(why)) => {
-                    let advice = "Check the spelling, or use an IP address";
+                    let mut advice = String::from("Check the spelling, or use an IP address");
+                    // It may be meant as an interface.
+                    if !host.name.contains('.') {
+                        advice += &format!(". This host has: {}", list_addresses(&host_addresses()));
+                    }
                     return Err(Problem::failed(format!("cannot resolve {host}: {why}. {advice}")).into());
                 }
                 None => "no name server responds".into(),

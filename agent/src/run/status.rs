@@ -2,9 +2,11 @@
 //! recording that has stopped.
 
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use serde_json::json;
 use smol::Timer;
 use swim_core::{Entry, Instant, Node, Roster};
@@ -97,6 +99,7 @@ pub(super) fn watch_troubles(
             let is_outdated = handle.now().since(key_file_matched) > KEY_FILE_GRACE;
             troubles.report(TroubleKind::KeyFile, "", is_outdated.then(String::new));
             troubles.report(TroubleKind::Unreachable, "", lost_address(handle.local_addr()));
+            troubles.report(TroubleKind::Busy, "", lack_of_descriptors());
             let current = troubles.with_symptoms();
             // A node that has left does not see any troubles, but they have not ended.
             if handle.with_node(Node::has_left) {
@@ -125,6 +128,13 @@ pub(super) fn watch_troubles(
         }
     })
     .detach();
+}
+
+/// Returns the cause and the cure if this process cannot open another socket.
+fn lack_of_descriptors() -> Option<String> {
+    let error = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).err()?;
+    let cause = "it has no free file descriptor; raise LimitNOFILE= of the service, or `ulimit -n`";
+    (Errno::from_io_error(&error) == Some(Errno::MFILE)).then(|| cause.into())
 }
 
 fn print_trouble(trouble: &Trouble, begins: bool, feed: &Feed, output: &Output) {

@@ -1,23 +1,28 @@
 //! Derives the list of troubles from the evidence and the node's table.
 //!
 //! A node that reaches at most half of the cluster cannot tell a partition from the failure of all the others. So it
-//! reports itself as cut off, and their failures only as symptoms. An outage of a zone is one trouble, not hundreds.
+//! reports itself as cut off, and their failures only as symptoms. A [confirmed](super::history) failure is no evidence
+//! of a partition, and never a symptom of one. An outage of a zone is one trouble, not hundreds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use swim_core::{Addr, DropReason, Instant, Member, Node, State};
 
-use crate::departures::{Departures, Failure};
+use crate::departures::{Departures, Failure, Verdict};
 use crate::registers::{failing_services, in_maintenance};
 use crate::text::abbreviate;
 use crate::trouble::evidence::{Evidence, Reach};
-use crate::trouble::{TROUBLES_MAX, Trouble, TroubleKind};
+use crate::trouble::history::{LOOP_CRASHES, LOOP_WINDOW};
+use crate::trouble::{EXITED, TROUBLES_MAX, Trouble, TroubleKind};
 
 /// Number of members from which a zone is reported as a whole. In smaller zones, the hosts are reported.
 const ZONE_MIN: usize = 3;
 /// If this node drops the messages of more members than this, it is misconfigured itself.
 const SENDERS_MAX: usize = 3;
+/// Rounds of probes without a direct ack after which two members are apart. A slow or lossy link causes a few detours
+/// in a row, too.
+const APART_ROUNDS: usize = 6;
 
 /// The state of a node at one moment.
 pub(crate) struct Observation<'a> {
@@ -30,7 +35,7 @@ pub(crate) struct Observation<'a> {
 }
 
 impl<'a> Observation<'a> {
-    pub(crate) fn new(now: Instant, node: &'a Node, bound: &'a Addr, departures: &Departures) -> Self {
+    pub(super) fn new(now: Instant, node: &'a Node, bound: &'a Addr, departures: &Departures) -> Self {
         let in_maintenance = in_maintenance(node);
         let mut failures = departures.failures(node, now);
         failures.retain(|failure| {
@@ -38,6 +43,11 @@ impl<'a> Observation<'a> {
                 && failure.maintenance.as_ref().is_none_or(|maintenance| maintenance.left().is_zero())
         });
         Self { now, node, bound, failures, in_maintenance }
+    }
+
+    /// Returns the failures that a partition could explain, the latest first.
+    pub(super) fn unconfirmed(&self) -> impl Iterator<Item = &Failure> {
+        self.failures.iter().filter(|failure| failure.verdict == Verdict::Unconfirmed)
     }
 
     /// Whether a member of a zone is expected to run. Banned members and those in maintenance are not.
@@ -63,8 +73,13 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     }
     let (local, others) = (node.local(), node.members().len().saturating_sub(1));
     let own = local.name().as_str();
+    // Of equal troubles the first one stays. So causes that were tested come before those that are inferred.
+    let mut troubles = Vec::new();
+    for ((kind, what), cause) in &evidence.reports {
+        troubles.push(Trouble::new(*kind, own).of(what).because(cause));
+    }
     let recent = evidence.events.iter().filter(|(_, until)| now < **until);
-    let mut troubles: Vec<_> = recent.map(|(trouble, _)| trouble.clone()).collect();
+    troubles.extend(recent.map(|(trouble, _)| trouble.clone()));
     // A failed join does not matter once this node has other members.
     let of_joins = [TroubleKind::Alone, TroubleKind::WrongKey, TroubleKind::Identity];
     troubles.retain(|trouble| others == 0 || trouble.member != own || !of_joins.contains(&trouble.kind));
@@ -73,15 +88,13 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     if seen.failures.is_empty() && node.departed().any(is_excused) {
         troubles.retain(|trouble| trouble.kind != TroubleKind::Alone);
     }
-    troubles.extend(evidence.comparison.iter().cloned());
-    for ((kind, what), cause) in &evidence.reports {
-        troubles.push(Trouble::new(*kind, own).of(what).because(cause));
-    }
     // A node that has never had other members receives messages of another cluster or program.
     if others > 0 || node.departed().next().is_some() {
         add_drops(&mut troubles, evidence, seen);
     }
+    troubles.extend(evidence.comparison.iter().cloned());
     add_failures(&mut troubles, evidence, seen);
+    add_crash_loops(&mut troubles, evidence, seen);
     add_paths(&mut troubles, evidence, seen);
     if node.is_unreachable() || evidence.connectivity.is_reached_one_way() {
         troubles.push(Trouble::new(TroubleKind::Unreachable, own).because(local.addr().to_string()));
@@ -110,13 +123,20 @@ fn add_failures(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observa
         troubles.push(Trouble { is_symptom: is_cut_off, ..Trouble::new(TroubleKind::Zone, *zone) });
     }
     for failure in &seen.failures {
-        if !outages.explains(*now, failure.zone.as_deref(), &failure.name) {
-            let is_symptom = is_cut_off || !connectivity.confirms(failure, seen);
-            troubles.push(Trouble { is_symptom, ..Trouble::new(TroubleKind::Failed, failure.name.as_str()) });
+        let failed = Trouble::new(TroubleKind::Failed, failure.name.as_str());
+        match failure.verdict {
+            Verdict::Exited => troubles.push(failed.because(EXITED)),
+            _ if outages.explains(*now, failure.zone.as_deref(), &failure.name) => {}
+            Verdict::Confirmed => troubles.push(failed),
+            Verdict::Unconfirmed => {
+                let is_symptom = is_cut_off || !connectivity.indicates(failure, seen);
+                troubles.push(Trouble { is_symptom, ..failed });
+            }
         }
     }
     let Reach::Few { reached } = connectivity.reach else { return };
-    troubles.retain(|trouble| ![TroubleKind::Alone, TroubleKind::TcpBlocked].contains(&trouble.kind));
+    let effects = [TroubleKind::Alone, TroubleKind::TcpBlocked, TroubleKind::Slow];
+    troubles.retain(|trouble| !effects.contains(&trouble.kind));
     let local = node.local();
     let is_complete = |zone: &&str| {
         node.members().filter(|member| member.zone() == Some(*zone)).count() >= ZONE_MIN
@@ -126,13 +146,24 @@ fn add_failures(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observa
     if let Some(zone) = local.zone().filter(|zone| !zones.is_empty() && is_complete(zone)) {
         return troubles.push(Trouble::new(TroubleKind::Zone, zone));
     }
-    let others = node.members().len() - 1 + seen.failures.len();
+    let names: BTreeSet<_> = seen.unconfirmed().map(|failure| failure.name.as_str()).collect();
+    let others = node.members().len() - 1 + names.len();
     let mut cause = format!("{reached} of {others} other members respond");
-    if !seen.failures.is_empty() {
-        let names: BTreeSet<_> = seen.failures.iter().map(|failure| failure.name.as_str()).collect();
+    if !names.is_empty() {
         cause += &format!(" (missing: {})", abbreviate(names.into_iter()));
     }
     troubles.push(Trouble::new(TroubleKind::CutOff, local.name().as_str()).because(cause));
+}
+
+/// Adds the members that restart again and again without a leave, unless an operator has removed them.
+fn add_crash_loops(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observation<'_>) {
+    for name in evidence.history.crash_loops(seen.now) {
+        if is_alive(seen.node, name.as_str()) || seen.failures.iter().any(|failure| failure.name == *name) {
+            let minutes = LOOP_WINDOW.as_secs() / 60;
+            let cause = format!("at least {LOOP_CRASHES} restarts without a leave within {minutes} minutes");
+            troubles.push(Trouble::new(TroubleKind::CrashLoop, name.as_str()).because(cause));
+        }
+    }
 }
 
 /// Adds live members that this node reaches only over TCP, or only through others.
@@ -141,8 +172,11 @@ fn add_paths(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observatio
     let is_by_stream = evidence.connectivity.reach == Reach::MostByStream;
     let has_probed_all = evidence.connectivity.has_probed_all(seen.now, seen.node);
     if !is_by_stream && !has_probed_all {
-        troubles.retain(|trouble| trouble.kind != TroubleKind::TcpBlocked);
+        troubles.retain(|trouble| ![TroubleKind::TcpBlocked, TroubleKind::Slow].contains(&trouble.kind));
     }
+    let probes =
+        u32::try_from(APART_ROUNDS * seen.node.members().len().saturating_sub(1)).unwrap_or(u32::MAX);
+    let apart_after = seen.node.config().probe_interval.saturating_mul(probes);
     for member in seen.node.members() {
         let is_blocked = member.datagrams_blocked();
         if !is_blocked && !member.is_reached_by_others_only() {
@@ -156,6 +190,9 @@ fn add_paths(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observatio
             continue;
         } else if is_blocked {
             Trouble::new(TroubleKind::Blocked, member.name().as_str())
+        } else if evidence.history.silence_of(seen.now, member.name()).is_some_and(|time| time < apart_after)
+        {
+            continue;
         } else {
             // Both members report the same trouble.
             let mut pair = [local.name().as_str(), member.name().as_str()];
@@ -172,7 +209,7 @@ fn add_drops(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observatio
     for (reason, sources) in evidence.drops.persistent() {
         let Some(kind) = TroubleKind::of_drop(reason) else { continue };
         if reason == DropReason::LoopedBack {
-            troubles.extend(sources.flat_map(|source| looped_back(seen, source)));
+            troubles.extend(sources.flat_map(|source| looped_back(evidence, seen, source)));
             continue;
         }
         let cause = match TroubleKind::advice_for(reason) {
@@ -200,15 +237,18 @@ fn add_drops(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observatio
 }
 
 /// Returns a trouble for each member that advertises an address at which this node reaches itself.
-fn looped_back(seen: &Observation<'_>, addr: &Addr) -> Vec<Trouble> {
+fn looped_back(evidence: &Evidence, seen: &Observation<'_>, addr: &Addr) -> Vec<Trouble> {
     let local = seen.node.local();
     let live = seen.node.members().filter(|member| member.addr() == *addr).map(|member| member.name());
-    // This node may have taken over the address of a member that has ended, as containers do.
-    let is_taken_over = local.addr() == *addr;
-    let failed = seen
-        .failures
-        .iter()
-        .filter(|failure| !is_taken_over && failure.addr.map(Addr::from).as_ref() == Some(addr));
+    let is_at_fault = |failure: &&Failure| {
+        if failure.addr.map(Addr::from).as_ref() != Some(addr) {
+            return false;
+        }
+        // This node may have taken over the address of a member that has ended, as containers do.
+        let member = seen.node.member(failure.name.as_str());
+        local.addr() != *addr || member.is_some_and(|member| evidence.history.has_run_at_its_address(&member))
+    };
+    let failed = seen.failures.iter().filter(is_at_fault);
     let cause = format!("a member that sends to {addr} reaches itself; check its setting `advertise`");
     let names = live.chain(failed.map(|failure| &failure.name)).filter(|name| *name != local.name());
     names.map(|name| Trouble::new(TroubleKind::Unreachable, name.as_str()).because(&*cause)).collect()
@@ -266,21 +306,19 @@ fn attribute_to_this_node(troubles: &mut Vec<Trouble>, node: &Node, others: usiz
     }
 }
 
-/// Handles the effects of an unreachable member, and of two members without a connection.
+/// Removes the troubles that [another one explains](TroubleKind::causes). A failure stays as a symptom.
 fn explain(troubles: &mut Vec<Trouble>) {
-    let names_of = |kind| {
-        let of_kind = troubles.iter().filter(move |trouble| trouble.kind == kind);
-        of_kind.flat_map(|trouble| [trouble.member.clone(), trouble.what.clone()]).collect::<BTreeSet<_>>()
-    };
-    let (unreachable, apart) = (names_of(TroubleKind::Unreachable), names_of(TroubleKind::Apart));
-    troubles.retain_mut(|Trouble { kind, member, is_symptom, .. }| match kind {
-        TroubleKind::Failed => {
-            *is_symptom |= unreachable.contains(member);
-            true
+    let mut known = BTreeSet::new();
+    for trouble in &*troubles {
+        known.insert((trouble.kind, trouble.member.clone()));
+        if trouble.kind == TroubleKind::Apart {
+            known.insert((trouble.kind, trouble.what.clone()));
         }
-        TroubleKind::CutOff | TroubleKind::Blocked => !unreachable.contains(member),
-        TroubleKind::TcpBlocked => !unreachable.contains(member) && !apart.contains(member),
-        _ => true,
+    }
+    troubles.retain_mut(|Trouble { kind, member, is_symptom, .. }| {
+        let is_explained = kind.causes().iter().any(|cause| known.contains(&(*cause, member.clone())));
+        *is_symptom |= is_explained;
+        !is_explained || *kind == TroubleKind::Failed
     });
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use swim_core::{Addr, DropReason, Fact, Instant, Member, Name, Node, State, Stats};
 
-use crate::departures::Failure;
+use crate::departures::{Departures, Failure};
+use crate::trouble::history::History;
 use crate::trouble::{Observation, TROUBLES_MAX, Trouble, TroubleKind};
 
 /// Time after the last event until a trouble is over. The node repeats most such events once a minute.
@@ -46,6 +47,7 @@ pub(crate) struct Evidence {
     pub(super) drops: Drops,
     pub(super) connectivity: Connectivity,
     pub(super) outages: Outages,
+    pub(super) history: History,
 }
 
 impl Evidence {
@@ -69,6 +71,7 @@ impl Evidence {
             _ => {}
         }
         self.outages.handle_fact(now, fact, missing);
+        self.history.handle_fact(now, fact);
     }
 
     pub(super) fn record(&mut self, now: Instant, trouble: Trouble, expiry: Duration) {
@@ -79,10 +82,42 @@ impl Evidence {
         }
     }
 
-    /// Reads the counters of the node. Call this about once a second.
-    pub(crate) fn observe(&mut self, seen: &Observation<'_>) {
-        self.drops.observe(seen.now, seen.node.stats());
-        self.connectivity.observe(seen, &self.outages.unreachable_zones(seen));
+    /// Sets or clears a trouble of this node.
+    pub(crate) fn report(&mut self, kind: TroubleKind, what: &str, cause: Option<String>) {
+        match cause {
+            Some(cause) => self.reports.insert((kind, what.into()), cause),
+            None => self.reports.remove(&(kind, what.into())),
+        };
+    }
+
+    pub(crate) fn set_comparison(&mut self, found: Vec<Trouble>) {
+        self.comparison = found;
+    }
+
+    /// Reads the counters of the node, and confirms failures. Call this about once a second.
+    pub(crate) fn observe<'a>(
+        &mut self,
+        now: Instant,
+        node: &'a Node,
+        bound: &'a Addr,
+        departures: &Departures,
+    ) -> Observation<'a> {
+        let mut seen = Observation::new(now, node, bound, departures);
+        self.history.observe(&seen);
+        let mut has_confirmed = false;
+        for (failure, is_of_this_side) in self.history.outvoted(&seen) {
+            // When a partition ends, a majority responds before the last members have returned.
+            if is_of_this_side || !self.connectivity.awaits_return(now, failure) {
+                departures.confirm(node, &failure.name);
+                has_confirmed = true;
+            }
+        }
+        if has_confirmed {
+            seen = Observation::new(now, node, bound, departures);
+        }
+        self.drops.observe(now, node.stats());
+        self.connectivity.observe(&seen, &self.outages.unreachable_zones(&seen));
+        seen
     }
 }
 
@@ -176,7 +211,8 @@ impl Connectivity {
     }
 
     fn measure_reach(&self, seen: &Observation<'_>, lost_zones: &[&str]) -> Reach {
-        let Observation { now, node, ref failures, .. } = *seen;
+        let Observation { now, node, .. } = *seen;
+        let failures: Vec<_> = seen.unconfirmed().collect();
         let timeout = ISOLATED_AFTER_MIN.max(node.config().probe_interval * ISOLATED_AFTER);
         let (others, silence) = (node.members().len().saturating_sub(1), self.silence(now));
         if silence > timeout && others + failures.iter().filter(|failure| failure.age < silence).count() > 1 {
@@ -186,7 +222,7 @@ impl Connectivity {
         let responds = |member: &Member<'_>| member.state() == State::Alive && !is_lost(member.zone());
         let reached = node.members().filter(responds).count().saturating_sub(1);
         // Failures that are far apart in time are not a partition, however many they are.
-        let (of_zones, single): (Vec<_>, Vec<_>) =
+        let (of_zones, single): (Vec<&Failure>, Vec<&Failure>) =
             failures.iter().partition(|failure| is_lost(failure.zone.as_deref()));
         let outages = single.chunk_by(|later, earlier| earlier.age - later.age < SAME_OUTAGE);
         let mut lost = of_zones.len() + outages.map(<[_]>::len).max().unwrap_or(0);
@@ -205,17 +241,22 @@ impl Connectivity {
         }
     }
 
-    /// Whether a member has failed, rather than the network of this node: at that time or later, other members were
-    /// reached, and hardly any was suspected.
-    pub(super) fn confirms(
+    /// Whether an unconfirmed failure is probably that of the member, rather than of the network of this node: at that
+    /// time or later, other members were reached, and hardly any was suspected. In a large cluster, a confirmation takes
+    /// minutes.
+    pub(super) fn indicates(
         &self,
         failure: &Failure,
         &Observation { now, node, .. }: &Observation<'_>,
     ) -> bool {
         let is_connected = self.silence(now) <= failure.age.max(node.config().probe_interval * CONNECTED_FOR);
-        let may_return = |until: Instant| now.since(until) <= failure.age && now.since(until) < RETURN_TIME;
         let is_settled = now.since(self.settled) <= failure.age || failure.age >= SAME_OUTAGE;
-        (is_connected || node.members().len() == 1) && is_settled && !self.isolated.is_some_and(may_return)
+        (is_connected || node.members().len() == 1) && is_settled && !self.awaits_return(now, failure)
+    }
+
+    /// Whether this node was isolated after a member had failed, and so recently that the member may still return.
+    fn awaits_return(&self, now: Instant, failure: &Failure) -> bool {
+        self.isolated.is_some_and(|until| now.since(until) <= failure.age && now.since(until) < RETURN_TIME)
     }
 
     /// Whether members keep suspecting this node, although they respond to each of its probes. They respond to the source

@@ -8,11 +8,13 @@ use swim_core::DropReason;
 pub(crate) enum TroubleKind {
     Zone,
     Failed,
+    CrashLoop,
     Unreachable,
     CutOff,
     Alone,
     Blocked,
     TcpBlocked,
+    Slow,
     Apart,
     WrongKey,
     OtherCluster,
@@ -60,7 +62,7 @@ const fn with_drops(drops: &'static [DropReason], info: TroubleInfo) -> TroubleI
 }
 
 /// All kinds, in the order of the enum.
-pub(crate) const ALL: [TroubleInfo; 20] = [
+pub(crate) const ALL: [TroubleInfo; 22] = [
     info(
         TroubleKind::Zone,
         "zone",
@@ -68,6 +70,7 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
         "check the network between them, and the hosts of this zone",
     ),
     info(TroubleKind::Failed, "failed", "does not respond", "check its process, host and network"),
+    printed(info(TroubleKind::CrashLoop, "crash-loop", "crashes repeatedly", "check its log for the cause")),
     with_drops(
         &[DropReason::LoopedBack],
         info(
@@ -77,12 +80,12 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
             "check its firewall, and its setting `advertise`",
         ),
     ),
-    info(
+    printed(info(
         TroubleKind::CutOff,
         "cut-off",
         "reaches at most half of the cluster",
         "check the network, and the missing hosts",
-    ),
+    )),
     info(
         TroubleKind::Alone,
         "alone",
@@ -100,6 +103,12 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
         "tcp-blocked",
         "TCP connections to it fail",
         "check that firewalls pass TCP to its port",
+    )),
+    printed(info(
+        TroubleKind::Slow,
+        "slow",
+        "TCP connections succeed, but responses take over 5 s",
+        "check the bandwidth, load and MTU of its link",
     )),
     printed(info(
         TroubleKind::Apart,
@@ -231,6 +240,15 @@ impl TroubleKind {
     /// Returns the names of all kinds, separated by commas.
     pub(crate) fn names() -> String {
         ALL.iter().map(|info| info.name).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the kinds that explain this one if they concern the same member.
+    pub(crate) const fn causes(self) -> &'static [Self] {
+        match self {
+            Self::Failed | Self::CutOff | Self::Blocked => &[Self::Unreachable],
+            Self::TcpBlocked | Self::Slow => &[Self::Unreachable, Self::Apart, Self::CrashLoop, Self::Busy],
+            _ => &[],
+        }
     }
 
     /// Returns advice that is more specific than that of the kind.

@@ -8,7 +8,10 @@
 
 mod diagnosis;
 mod evidence;
+mod history;
 mod kind;
+mod series;
+mod streams;
 
 use std::cmp;
 use std::sync::Arc;
@@ -23,11 +26,15 @@ use crate::sync::Mutex;
 pub(crate) use diagnosis::{Observation, diagnose};
 pub(crate) use evidence::Evidence;
 pub(crate) use kind::TroubleKind;
+pub(crate) use series::Series;
+pub(crate) use streams::{Silence, SilentMembers};
 
 /// Name of the event about a trouble.
 pub(crate) const TROUBLE: &str = "trouble";
 /// Maximum length of the list.
 pub(crate) const TROUBLES_MAX: usize = 256;
+/// Cause and advice for a failed member that has exited.
+pub(crate) const EXITED: &str = "its process has ended, and its host responds; check its log, and start it";
 
 /// A trouble. Two troubles are equal if they have the same kind, member and subject, even if their causes differ.
 #[derive(Clone, Debug)]
@@ -152,16 +159,12 @@ impl Troubles {
 
     /// Sets or clears a trouble of this node. `what` distinguishes several of one kind.
     pub(crate) fn report(&self, kind: TroubleKind, what: &str, cause: Option<String>) {
-        let mut evidence = self.evidence.lock();
-        match cause {
-            Some(cause) => drop(evidence.reports.insert((kind, what.into()), cause)),
-            None => drop(evidence.reports.remove(&(kind, what.into()))),
-        }
+        self.evidence.lock().report(kind, what, cause);
     }
 
     /// Replaces the result of the last comparison with other members.
     pub(crate) fn set_comparison(&self, found: Vec<Trouble>) {
-        self.evidence.lock().comparison = found;
+        self.evidence.lock().set_comparison(found);
     }
 
     /// Whether the failure or return of a member is part of an outage of its zone.
@@ -183,12 +186,19 @@ impl Troubles {
     /// Returns the current troubles, and then their symptoms. Call this about once a second, because it also observes the
     /// counters.
     pub(crate) fn with_symptoms(&self) -> Vec<Trouble> {
+        self.observe(diagnose)
+    }
+
+    pub(crate) fn series(&self) -> Series {
+        self.observe(Series::new)
+    }
+
+    fn observe<T>(&self, derive: fn(&Evidence, &Observation<'_>) -> T) -> T {
         let now = self.handle.now();
         self.handle.with_node(|node| {
-            let observation = Observation::new(now, node, self.handle.local_addr(), &self.departures);
             let mut evidence = self.evidence.lock();
-            evidence.observe(&observation);
-            diagnose(&evidence, &observation)
+            let observation = evidence.observe(now, node, self.handle.local_addr(), &self.departures);
+            derive(&evidence, &observation)
         })
     }
 }

@@ -76,11 +76,12 @@ def member(
         cluster = await swim.member("shop", "alice", key="cluster.key")
 
     `key`: the file with the key that all members share, or its 32 bytes. It authenticates messages, and encrypts them
-    only if it was created with `swim keygen --suite chacha20-poly1305` or `aes-256-gcm`. For a list of keys, see
-    `Cluster.set_keys`. `None` disables authentication, which is only for experiments on one host.
+    only if it is from `serf keygen`, or `swim keygen --suite chacha20-poly1305` or `aes-256-gcm`. For a list of keys,
+    see `Cluster.set_keys`. `None` disables authentication, which is only for experiments on one host.
 
     `bind`: the address to listen on, or a port for all addresses. The default is port 7946. `advertise`: the address
-    that the other members use, if it differs.
+    that the other members use, if it differs. Both also take an interface or a range, such as `"eth1"` or
+    `"10.0.0.0/8"`; `advertise` then follows its changes.
 
     `join`: members to join, by address or host name.
 

@@ -288,6 +288,13 @@ fn the_command_on_a_page_can_be_pasted_into_a_shell() {
 }
 
 #[test]
+fn a_file_without_an_end_is_refused() {
+    for command in ["run", "replay"] {
+        Ended::of(program().args([command, "/dev/zero"])).refused(2, "it does not end within 256 MiB");
+    }
+}
+
+#[test]
 fn an_output_error_exits_with_2_except_for_a_closed_pipe() {
     for line in ["list", "--help", "run crash --nodes 4", "sweep --seeds 0..2 --class s --json"] {
         let to = |output: Stdio| Ended::of(program().args(line.split(' ')).stdout(output));

@@ -128,7 +128,9 @@ fn members_with_identities_are_held_to_the_laws_of_messages() {
 
 #[test]
 fn an_indented_command_is_refused_and_not_taken_for_output() {
-    let error =
-        sim::scenario::Scenario::parse("story", "cluster 3\n    true after 1 s\n  crash n1\n", None).err();
-    assert!(error.is_some_and(|error| error.line == 3 && error.to_string().contains("must not be indented")));
+    for command in ["  crash n1", "    carsh n1", "\tcrsh n1"] {
+        let text = format!("cluster 3\n    true after 1 s\n{command}\n");
+        let error = sim::scenario::Scenario::parse("story", &text, None).expect_err(command);
+        assert!(error.line == 3 && error.to_string().contains("must not be indented"), "{error}");
+    }
 }

@@ -21,19 +21,21 @@ fn ip(text: &str) -> IpAddr {
 #[derive(Default)]
 struct Table {
     own: Vec<IpAddr>,
+    /// An address on the loopback interface.
+    on_loopback: Option<IpAddr>,
     routes: Vec<(&'static str, IpAddr)>,
 }
 
 impl Table {
     fn new(own: &[&str], routes: &[(&'static str, &str)]) -> Self {
         let routes = routes.iter().map(|(prefix, source)| (*prefix, ip(source))).collect();
-        Self { own: own.iter().copied().map(ip).collect(), routes }
+        Self { own: own.iter().copied().map(ip).collect(), on_loopback: None, routes }
     }
 }
 
 impl Routes for Table {
     fn has(&self, ip: IpAddr) -> bool {
-        ip.is_loopback() || self.own.contains(&ip)
+        ip.is_loopback() || self.own.contains(&ip) || self.on_loopback == Some(ip)
     }
 
     fn source_to(&self, to: IpAddr) -> Option<IpAddr> {
@@ -43,7 +45,11 @@ impl Routes for Table {
     }
 
     fn addresses(&self) -> Vec<IpAddr> {
-        self.own.clone()
+        self.on_loopback.iter().chain(&self.own).copied().collect()
+    }
+
+    fn is_on_loopback(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() || self.on_loopback == Some(ip)
     }
 }
 
@@ -96,6 +102,7 @@ impl World {
                 last_ack: None,
                 is_alone: false,
                 has_remote_members: true,
+                leads_back: false,
             },
             now: Instant::ZERO,
             unreached: 0,
@@ -234,6 +241,7 @@ fn a_member_without_others_follows_its_host_and_returns() {
         last_ack: None,
         is_alone: true,
         has_remote_members: false,
+        leads_back: false,
     };
     let (private, public) = ("10.9.8.3", "203.0.113.5");
     let steps: [(&[&str], _); 5] = [
@@ -248,6 +256,28 @@ fn a_member_without_others_follows_its_host_and_returns() {
         assert_eq!(next.map(|addr| addr.ip()), expected.map(ip), "{addresses:?}");
         evidence.own = next.map_or(evidence.own, Into::into);
     }
+}
+
+#[test]
+fn an_address_on_the_loopback_interface_is_given_up_if_it_leads_back() {
+    let (shared, real) = ("10.9.9.9", "10.9.8.3");
+    let table = Table { on_loopback: Some(ip(shared)), ..Table::new(&[BRIDGE, real], &[("10.9.8.", real)]) };
+    let update = |own: &str, leads_back| {
+        let seeds = [shared, "10.9.8.1"].map(|seed| SocketAddr::new(ip(seed), PORT));
+        let evidence = Evidence {
+            own: SocketAddr::new(ip(own), PORT).into(),
+            is_unreachable: false,
+            last_ack: None,
+            is_alone: false,
+            has_remote_members: false,
+            leads_back,
+        };
+        let mut choice = OwnAddress::new((ip("0.0.0.0"), PORT).into(), ip(own), seeds.into());
+        choice.update(&table, &evidence).map(|addr| addr.ip())
+    };
+    assert_eq!(update(shared, true), Some(ip(real)));
+    assert_eq!(update(shared, false), None, "a routed host has its own address there");
+    assert_eq!(update(BRIDGE, true), None, "it was taken over from a member that has ended");
 }
 
 #[test]

@@ -17,6 +17,9 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("the_address_that_the_program_set_stays", the_address_that_the_program_set_stays),
     ("the_lost_address_of_bind_is_named", the_lost_address_of_bind_is_named),
     ("program_and_library_start_with_the_same_address", program_and_library_start_with_the_same_address),
+    ("an_interface_or_a_range_selects_the_address", an_interface_or_a_range_selects_the_address),
+    ("an_address_that_every_host_has_is_given_up", an_address_that_every_host_has_is_given_up),
+    ("the_members_in_the_state_count_as_seeds", the_members_in_the_state_count_as_seeds),
 ];
 
 const TUNNEL: &str = "link add tun0 type veth peer name far\nlink set tun0 up\nlink set far up\n\
@@ -36,13 +39,24 @@ struct Both<'a> {
 impl<'a> Both<'a> {
     fn start(hosts: &'a mut Hosts, host: usize, seeds: &'static [&str]) -> Self {
         let join: String = seeds.iter().map(|seed| format!(" --join {seed}")).collect();
-        hosts.spawn(
-            host,
-            &format!("run --name n{host} --plain --bind [::]:7946 --rpc {}{join}", hosts.socket(host)),
-        );
+        let options = format!("--bind [::]:7946{join}");
+        Self::start_with(hosts, host, &options, move |builder| {
+            seeds.iter().fold(builder.bind(7000), Builder::join)
+        })
+    }
+
+    fn start_with(
+        hosts: &'a mut Hosts,
+        host: usize,
+        options: &str,
+        configure: impl FnOnce(Builder) -> Builder + Send + 'static,
+    ) -> Self {
+        hosts.spawn(host, &format!("run --name n{host} --plain --rpc {} {options}", hosts.socket(host)));
         let library = hosts.namespace(host).run(move || {
-            let builder = member("swim", &format!("library{host}"), Keyring::plain()).bind(7000);
-            seeds.iter().fold(builder, Builder::join).spawn().expect("a member").0
+            configure(member("swim", &format!("library{host}"), Keyring::plain()))
+                .spawn()
+                .expect("a member")
+                .0
         });
         Self { hosts, host, library }
     }
@@ -161,5 +175,73 @@ fn program_and_library_start_with_the_same_address() -> Result<(), String> {
     let route = || hosts.namespace(4).command("ip route get fd01::9", "").unwrap_or_default();
     wait_until(route, |route| route.contains("src fd01::") && !route.contains("src fd01::4 "));
     Both::start(&mut hosts, 4, &["[fd01::9]"]).wait_for("fd01::4");
+    Ok(())
+}
+
+fn an_interface_or_a_range_selects_the_address() -> Result<(), String> {
+    let mut hosts = Hosts::new(4)?;
+    for (host, selector) in [(1, "docker0"), (2, "172.16.0.0/12")] {
+        ip(&hosts, host, BRIDGE)?;
+        let options = format!("--advertise {selector}");
+        let both = Both::start_with(&mut hosts, host, &options, move |it| it.bind(7000).advertise(selector));
+        both.wait_for("172.17.0.1");
+        ip(both.hosts, host, "addr del 172.17.0.1/16 dev docker0\naddr add 172.18.0.1/16 dev docker0\n")?;
+        both.wait_for("172.18.0.1");
+    }
+
+    ip(&hosts, 3, BRIDGE)?;
+    Both::start_with(&mut hosts, 3, "--bind docker0", |it| it.bind("172.16.0.0/12:7000"))
+        .wait_for("172.17.0.1");
+
+    // The library refuses, and the program waits.
+    ip(&hosts, 4, "addr add 10.9.7.4/24 dev eth0\n")?;
+    for (selector, why) in
+        [("eth0", "several"), ("10.0.0.0/8", "several"), ("eth7", "no"), ("11.0.0.0/8", "no")]
+    {
+        let start = move || member("swim", "a", Keyring::plain()).advertise(selector).spawn().map(drop);
+        let error = hosts.namespace(4).run(start).expect_err(selector).to_string();
+        assert!(error.contains(&format!("has {why} ")) && error.contains("eth0 10.9.8.4"), "{error}");
+    }
+    hosts.spawn(4, &format!("run --name n4 --plain --bind eth7 --rpc {}", hosts.socket(4)));
+    pause(Duration::from_secs(1));
+    ip(&hosts, 4, &BRIDGE.replace("docker0", "eth7"))?;
+    hosts.wait_for_check(4, "--expect 1", TIMEOUT);
+    Ok(())
+}
+
+/// The address of a load balancer with direct server return is on `lo` of each host, and is one of the seeds.
+fn an_address_that_every_host_has_is_given_up() -> Result<(), String> {
+    let mut hosts = Hosts::new(3)?;
+    for host in 1..=3 {
+        ip(&hosts, host, "addr add 10.9.9.9/32 dev lo\n")?;
+        let join = if host == 1 { "10.9.9.9" } else { "10.9.9.9,10.9.8.1" };
+        let rpc = hosts.socket(host);
+        hosts.spawn(host, &format!("run --name n{host} --preset local --plain --join {join} --rpc {rpc}"));
+    }
+    hosts.wait_for_check(1, "--expect 3", TIMEOUT);
+    Ok(())
+}
+
+/// The first node has no seeds, and the default route leads through an address that the others cannot reach.
+fn the_members_in_the_state_count_as_seeds() -> Result<(), String> {
+    let mut hosts = Hosts::new(2)?;
+    let start = |hosts: &'_ mut Hosts, is_first: bool| {
+        let (program, library) = (hosts.file("program"), hosts.file("library"));
+        let options = format!("--state {}", program.display());
+        let both = Both::start_with(hosts, 1, &options, |it| it.bind(7000).state_file(library));
+        if is_first {
+            both.hosts.wait_for_check(2, "--expect 3", TIMEOUT);
+            // The state is saved within a second.
+            pause(DECISIONS);
+        }
+        wait_until(|| both.advertised(), |[program, _]| !program.is_empty());
+        both.advertised()
+    };
+    let join = "--join 10.9.8.1:7946,10.9.8.1:7000";
+    hosts.spawn(2, &format!("run --name n2 --preset local --plain {join} --rpc {}", hosts.socket(2)));
+    start(&mut hosts, true);
+    hosts.kill(1);
+    ip(&hosts, 1, TUNNEL)?;
+    assert_eq!(start(&mut hosts, false), ["10.9.8.1"; 2]);
     Ok(())
 }

@@ -40,6 +40,12 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("alarms_of_0_3_0_are_still_raised", || alarms_are_still_raised("e95c3cb8", &["failed"])),
     ("alarms_of_0_4_0_are_still_raised", || alarms_are_still_raised("9a035194", &["failed", "cut-off"])),
     ("a_host_whose_ports_were_closed_reports_no_other", a_host_whose_ports_were_closed_reports_no_other),
+    ("replaced_killed_and_crashing_hosts_are_named", replaced_killed_and_crashing_hosts_are_named),
+    ("two_of_four_hosts_without_power_are_named", two_of_four_hosts_without_power_are_named),
+    ("a_congested_link_is_not_a_firewall", a_congested_link_is_not_a_firewall),
+    ("nodes_behind_one_nat_are_not_ready", nodes_behind_one_nat_are_not_ready),
+    ("a_node_without_free_descriptors_says_so", a_node_without_free_descriptors_says_so),
+    ("a_state_that_is_a_mounted_file_gets_advice", a_state_that_is_a_mounted_file_gets_advice),
     ("a_cut_between_two_hosts_is_one_finding", a_cut_between_two_hosts_is_one_finding),
     ("a_node_that_listens_on_ipv4_only_is_named", a_node_that_listens_on_ipv4_only_is_named),
     ("an_address_that_every_host_has_is_reported", an_address_that_every_host_has_is_reported),
@@ -113,8 +119,9 @@ impl Hosts {
     fn start(&mut self, host: usize, options: &str) {
         let named =
             if options.contains("--name ") { String::new() } else { format!("--name {} ", name(host)) };
+        let preset = if options.contains("--preset ") { "" } else { "--preset local " };
         let fixed = format!(
-            "run --preset local {named}--join {}:7946,{}:7946 --http {}:7980 --rpc {}",
+            "run {preset}{named}--join {}:7946,{}:7946 --http {}:7980 --rpc {}",
             address(1),
             address(2),
             address(host),
@@ -141,12 +148,17 @@ impl Hosts {
     }
 
     /// `kill -9`
-    fn kill(&mut self, host: usize) {
+    pub(crate) fn kill(&mut self, host: usize) {
         if let Some(mut node) = self.nodes[host - 1].take() {
             // Fails only if it has already ended.
             let _ = node.kill();
             let _ = node.wait();
         }
+    }
+
+    /// Returns the path of a file that is removed with the hosts.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
     }
 
     pub(crate) fn socket(&self, host: usize) -> String {
@@ -192,11 +204,15 @@ impl Hosts {
     /// The metrics of a node, as Prometheus reads them over a separate network. A node that has just started may not
     /// serve them yet.
     fn metrics(&self, host: usize) -> std::io::Result<String> {
+        self.get(host, "/metrics")
+    }
+
+    fn get(&self, host: usize, path: &'static str) -> std::io::Result<String> {
         let addr = SocketAddr::from((address(host), 7980));
         self.hosts[host - 1].run(move || {
             let mut stream = TcpStream::connect(addr)?;
             stream.set_read_timeout(Some(TIMEOUT))?;
-            write!(stream, "GET /metrics HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n")?;
+            write!(stream, "GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n")?;
             let mut answer = String::new();
             stream.read_to_string(&mut answer).map(|_| answer)
         })
@@ -297,7 +313,8 @@ impl Scrapes {
         let series = self.series.clone().into_iter().map(|(series, mut values)| {
             values.resize(self.count, None);
             let last = values.last().cloned().flatten().unwrap_or_else(|| "_".into());
-            let values = values.into_iter().map(|value| value.unwrap_or_else(|| "_".into()));
+            // Prometheus marks a series as stale at the first scrape without it.
+            let values = values.into_iter().map(|value| value.unwrap_or_else(|| "stale".into()));
             let values = values.chain([format!("{last}x{REPEATED}")]).collect::<Vec<_>>().join(" ");
             json!({"series": series, "values": values})
         });
@@ -377,6 +394,182 @@ fn an_even_split_is_one_alert() -> Result<(), String> {
     Ok(())
 }
 
+/// Twelve hosts are replaced twice, then half of the processes are killed, and one crashes in a loop.
+fn replaced_killed_and_crashing_hosts_are_named() -> Result<(), String> {
+    const COUNT: usize = 12;
+    let mut hosts = Hosts::new(3 * COUNT)?;
+    let start = |hosts: &mut Hosts, host: usize, seed: usize| {
+        hosts.start(host, &format!("--plain --bind {}:7946 --join {}", address(host), address(seed)));
+    };
+    let wait_for_members = |hosts: &Hosts, host: usize, count: usize| {
+        let (line, end) = (format!("swim_members{{state=\"alive\"}} {count}\n"), now() + TIMEOUT);
+        while !hosts.metrics(host).is_ok_and(|text| text.contains(&line)) {
+            assert!(now() < end, "{} does not know {count} members", name(host));
+            pause(Duration::from_millis(200));
+        }
+    };
+    (1..=COUNT).for_each(|host| start(&mut hosts, host, 1));
+    (1..=COUNT).for_each(|host| wait_for_members(&hosts, host, COUNT));
+    let (rules, mut scrapes) = (fs::read_to_string(ALERTS).expect("the rules"), Scrapes::default());
+    for old in 1..=2 * COUNT {
+        let new = old + COUNT;
+        start(&mut hosts, new, new - 1);
+        wait_for_members(&hosts, new, COUNT + 1);
+        // Every third host is switched off.
+        if old % 3 == 0 {
+            hosts.connect(old, "other");
+        }
+        hosts.kill(old);
+        pause(SCRAPE);
+        wait_for_members(&hosts, new, COUNT);
+        scrapes.add(&hosts, &rules);
+    }
+    let (last_killed, crashing) = (2 * COUNT + COUNT / 2, 3 * COUNT);
+    (2 * COUNT + 1..=last_killed).for_each(|host| hosts.kill(host));
+    for _ in 0..5 {
+        hosts.kill(crashing);
+        pause(SCRAPE);
+        scrapes.add(&hosts, &rules);
+        start(&mut hosts, crashing, crashing - 1);
+        wait_for_members(&hosts, crashing, COUNT / 2);
+        pause(SCRAPE);
+        scrapes.add(&hosts, &rules);
+    }
+    let mut alerts: Vec<_> = (1..=last_killed).map(|host| ("SwimMemberFailed", Some(host))).collect();
+    alerts.push(("SwimCrashLoop", Some(crashing)));
+    scrapes.expect_alerts(&hosts, &alerts);
+    Ok(())
+}
+
+fn two_of_four_hosts_without_power_are_named() -> Result<(), String> {
+    let mut hosts = Hosts::with_cluster(4, |_| String::new())?;
+    for host in [3, 4] {
+        hosts.connect(host, "other");
+    }
+    for host in [3, 4] {
+        hosts.kill(host);
+    }
+    let scrapes = scrape(&hosts, || {});
+    let failed = [3, 4].map(|host| ("SwimMemberFailed", Some(host)));
+    scrapes.expect_alerts(&hosts, &[failed[0], failed[1], ("SwimPartition", None)]);
+    let metrics = hosts.metrics(1).map_err(|error| error.to_string())?;
+    assert!(!metrics.contains(r#"kind="failed",member="n1""#), "{metrics}");
+    Ok(())
+}
+
+/// Events wait for a link of 256 kbit/s, and the responses to queries wait behind them.
+fn a_congested_link_is_not_a_firewall() -> Result<(), String> {
+    let hosts = Hosts::with_cluster(3, |_| "--preset lan".into())?;
+    hosts.namespace(3).command("tc qdisc add dev eth0 root tbf rate 256kbit burst 4kb latency 200ms", "")?;
+    let (payload, end) = ("x".repeat(9_000), now() + TIMEOUT);
+    let mut reported = BTreeSet::new();
+    while reported.is_empty() {
+        assert!(now() < end, "the link is not reported");
+        let event = ["event", "--rpc", &hosts.socket(3), "load", &payload];
+        for _ in 0..8 {
+            let sent = Command::new(PROGRAM).args(event).output().expect("it runs");
+            assert!(sent.status.success(), "{}", String::from_utf8_lossy(&sent.stderr));
+        }
+        pause(Duration::from_secs(1));
+        reported.extend((1..=3).flat_map(|host| hosts.troubles(host)));
+    }
+    assert_eq!(reported, ["slow n3".to_owned()].into());
+    for host in [1, 3] {
+        let found = hosts.check(host);
+        assert!(found.iter().all(|(_, text)| !text.contains("firewall")), "{found:?}");
+    }
+    Ok(())
+}
+
+/// Host 3 masquerades a private network with four nodes. They reach all members, and no node outside reaches them.
+fn nodes_behind_one_nat_are_not_ready() -> Result<(), String> {
+    let mut hosts = Hosts::new(7)?;
+    let private = |host: usize| format!("192.168.5.{host}");
+    let inside = 4..=7;
+    let router =
+        "link add inner link eth0 type macvlan\nlink set inner up\naddr add 192.168.5.3/24 dev inner\n";
+    hosts.namespace(3).command("ip -batch -", router)?;
+    let masquerade =
+        "table ip nat { chain out { type nat hook postrouting priority 100; oifname eth0 masquerade\n}\n}\n";
+    hosts.namespace(3).command("nft -f -", masquerade)?;
+    let forwards = hosts.namespace(3).run(|| fs::write("/proc/sys/net/ipv4/ip_forward", "1"));
+    forwards.map_err(|error| error.to_string())?;
+    for host in [1, 2] {
+        // A router that does not exist, so that the packets are lost without an error.
+        hosts.namespace(host).command("ip route add default via 10.9.8.254", "")?;
+        hosts.start(host, &format!("--plain --bind {}:7946", address(host)));
+    }
+    for host in inside.clone() {
+        let (public, private) = (address(host), private(host));
+        let lines = format!(
+            "addr del {public}/24 dev eth0\naddr add {public}/32 dev lo\naddr add {private}/24 dev eth0\n\
+             route add default via 192.168.5.3\n"
+        );
+        hosts.namespace(host).command("ip -batch -", &lines)?;
+        hosts.start(host, &format!("--plain --bind {private}:7946"));
+    }
+    // Each has to say so for longer than a comparison with others takes.
+    let (end, mut since) = (now() + TIMEOUT, now());
+    while now() < since + OUTAGE {
+        let responses: Vec<_> =
+            inside.clone().map(|host| hosts.get(host, "/ready").unwrap_or_default()).collect();
+        if !responses.iter().all(|response| response.contains("cannot reach its advertised address")) {
+            assert!(now() < end, "{:?}", responses.iter().map(|it| it.lines().last()).collect::<Vec<_>>());
+            since = now();
+        }
+        pause(Duration::from_secs(1));
+    }
+    Ok(())
+}
+
+fn a_node_without_free_descriptors_says_so() -> Result<(), String> {
+    let mut hosts = Hosts::new(1)?;
+    hosts.spawn(1, &format!("run --name n1 --plain --bind {} --rpc off --http {0}", address(1)));
+    let (addr, end) = (SocketAddr::from((address(1), 7980)), now() + TIMEOUT);
+    while hosts.metrics(1).is_err() {
+        assert!(now() < end, "the node does not start");
+        pause(Duration::from_millis(200));
+    }
+    // Opened before, because the node cannot accept it later.
+    let mut stream = hosts.namespace(1).run(move || TcpStream::connect(addr)).expect("it listens");
+    pause(Duration::from_secs(1));
+    let pid = hosts.nodes[0].as_ref().expect("it runs").id();
+    hosts.namespace(1).command(&format!("prlimit --pid {pid} --nofile=3:"), "")?;
+    pause(SCRAPE);
+    write!(stream, "GET /state HTTP/1.1\r\nHost: {addr}\r\n\r\n").expect("it is open");
+    let mut state = String::new();
+    stream.read_to_string(&mut state).expect("a response");
+    assert!(state.contains("no free file descriptor") && !state.contains("`bind`"), "{state}");
+    Ok(())
+}
+
+/// As with `docker run -v ./state:/state`.
+fn a_state_that_is_a_mounted_file_gets_advice() -> Result<(), String> {
+    let mut hosts = Hosts::new(1)?;
+    let (state, rpc) = (hosts.file("state"), hosts.socket(1));
+    fs::write(&state, "").map_err(|error| error.to_string())?;
+    let script = r#"mount --bind "$1" "$1" && exec "$0" run --name n1 --plain --state "$1" --rpc "$2""#;
+    let node = hosts.namespace(1).run(move || {
+        let mut command = Command::new("setpriv");
+        command
+            .args(["--pdeathsig", "KILL", "unshare", "--mount", "sh", "-c", script, PROGRAM])
+            .arg(state)
+            .arg(rpc);
+        command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+    });
+    hosts.nodes[0] = Some(node.map_err(|error| error.to_string())?);
+    let end = now() + TIMEOUT;
+    while !Path::new(&hosts.socket(1)).exists() {
+        assert!(now() < end, "the node does not start");
+        pause(Duration::from_millis(200));
+    }
+    while !hosts.check(1).iter().any(|(_, text)| text.contains("mount its directory")) {
+        assert!(now() < end, "{:?}", hosts.check(1));
+        pause(Duration::from_millis(500));
+    }
+    Ok(())
+}
+
 /// Hosts that crash, or are cut off from the others.
 #[derive(Debug)]
 struct Situation {
@@ -423,7 +616,12 @@ fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
         let story = format!("seed {seed}, {situation:?}: {commit} raises {old:?}, this program {new:?}");
         println!("{story}");
         assert!(old.0 || !old.1.is_empty(), "nothing to compare: {story}");
-        assert!(old.0 <= new.0 && old.1.is_subset(&new.1), "{story}");
+        // Processes that have exited are no partition. A host that took them for one now runs the handler for failures.
+        let handlers = old.1.iter().map(|ran| match situation.is_cut || new.1.contains(ran) {
+            true => ran.clone(),
+            false => ran.replace("cut-off", "failed"),
+        });
+        assert!(old.0 <= new.0 && handlers.collect::<BTreeSet<_>>().is_subset(&new.1), "{story}");
     }
     Ok(())
 }

@@ -533,6 +533,7 @@ fn a_failed_member_can_be_marked_as_left_or_removed() {
     assert!(eventually(|| alice.output("members --name bob").contains("\tleft\t")));
     alice.output("force-leave bob --prune");
     assert!(eventually(|| alice.output("members").lines().count() == 1));
+    assert!(alice.command("force-leave bob --prune").success().stderr.contains("unknown member bob"));
 }
 
 /// The termination hook of a host does this.

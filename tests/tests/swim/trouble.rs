@@ -250,7 +250,31 @@ fn two_crashes_of_three_run_the_handler_for_failed_members() {
     others.into_iter().for_each(Swim::crash);
     let read = |file: &str| fs::read_to_string(file).expect("a file");
     assert!(eventually(|| ["bob", "carol"].iter().all(|name| read(&failed).contains(name))));
+    let has_exited = |name: &str| {
+        let text = read(&all);
+        text.lines()
+            .any(|line| line.contains(name) && line.contains("its process has ended, and its host responds"))
+    };
+    assert!(eventually(|| has_exited("bob") && has_exited("carol")), "{}", read(&all));
+    assert_eq!(troubles(site(&mut alice)), ["failed bob", "failed carol"]);
+    assert!(!read(&all).contains("cut-off"));
+}
+
+#[test]
+fn a_node_whose_two_peers_are_silent_is_cut_off() {
+    let scratch = Scratch::new();
+    let [failed, all] = ["failed", "all"].map(|name| scratch.file(name, ""));
+    let rules = ["--on", &format!("trouble:failed=cat >>{failed}"), "--on", &format!("trouble=cat >>{all}")];
+    // Without watches, an exit looks like a host without power.
+    let mut alice = Swim::node_with("alice", "--plain --http 0 --watched-members 0", &rules);
+    let join = format!("--plain --join {}", alice.addr());
+    let others = ["bob", "carol"].map(|name| Swim::node(name, &join));
+    alice.output("check --expect 3 --wait 2m");
+    others.into_iter().for_each(Swim::crash);
+    let read = |file: &str| fs::read_to_string(file).expect("a file");
+    assert!(eventually(|| ["bob", "carol"].iter().all(|name| read(&failed).contains(name))));
     assert!(eventually(|| read(&all).contains(r#""trouble":"cut-off""#)));
+    alice.wait_for("trouble", |line| line["kind"] == "cut-off");
     let (addr, series) = (site(&mut alice), r#"kind="failed",member="alice",symptom="true"} 1"#);
     assert!(get(addr, "/metrics").1.contains(series));
     let shown = object(addr, "/state")["troubles"].take();
@@ -261,7 +285,10 @@ fn two_crashes_of_three_run_the_handler_for_failed_members() {
 #[test]
 fn a_failed_member_survives_the_restart_of_all_others() {
     let [mut alice, mut bob, carol] =
-        Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain")]);
+        Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain --set role=db")]);
+    for node in [&alice, &bob] {
+        assert!(eventually(|| node.output("members --name carol").contains("role=db")));
+    }
     carol.crash();
     alice.wait_for_member("failed", "carol");
     bob.wait_for_member("failed", "carol");
@@ -274,7 +301,7 @@ fn a_failed_member_survives_the_restart_of_all_others() {
     };
     let mut alice = restart(alice, "alice", bob.addr());
     let mut bob = restart(bob, "bob", alice.addr());
-    assert!(bob.output("members --status failed").starts_with("carol\t"));
+    assert!(bob.output("members --status failed --tag role=db").starts_with("carol\t"));
     assert!(bob.command("check").lines.iter().any(|line| line.starts_with("carol\tfailed ")));
     bob.output("force-leave carol");
     for addr in [site(&mut alice), site(&mut bob)] {

@@ -54,7 +54,7 @@ pub(crate) struct Options {
 
 pub(crate) fn replay(options: &Options) -> Result<Verdict, Misuse> {
     let invalid = |error: &dyn Display| file_error(&options.file, error);
-    let bytes = fs::read(&options.file).map_err(|error| invalid(&error))?;
+    let bytes = system::read(&options.file).map_err(|error| invalid(&error))?;
     if Trace::recognise(&bytes) {
         return replay_recording(options, &bytes);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
@@ -145,9 +145,21 @@ fn kernel_value(file: &str, field: &str) -> Option<f64> {
     Some(kib * 1_024.0)
 }
 
+/// Reads a file. A pipe or a device has no length and may never end, so it has a limit.
+pub(crate) fn read(file: &Path) -> io::Result<Vec<u8>> {
+    const STREAM_MAX: u64 = 256 << 20;
+    let file = fs::File::open(file)?;
+    let (limit, mut bytes) = (file.metadata()?.len() + STREAM_MAX, Vec::new());
+    if file.take(limit).read_to_end(&mut bytes)? as u64 == limit {
+        let why = format!("it does not end within {} MiB: give a regular file", STREAM_MAX >> 20);
+        return Err(io::Error::other(why));
+    }
+    Ok(bytes)
+}
+
 /// Reads a text file in UTF-8, or in UTF-16 with a byte order mark, as editors on Windows write it.
 pub(crate) fn read_text(file: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = fs::read(file)?;
+    let bytes = read(file.as_ref())?;
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, []) = bytes.as_chunks() else { return None };
         String::from_utf16(&pairs.iter().map(|&pair| unit(pair)).collect::<Vec<_>>()).ok()

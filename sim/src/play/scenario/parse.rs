@@ -62,7 +62,7 @@ impl Scenario {
             let error = |problem| ScenarioError { scenario: name.into(), line: number, problem };
             // Indented lines are output. A command among them would be skipped, and the run pass without it.
             if line.starts_with([' ', '\t']) {
-                if Words::new(line, &mut reader.known).verb().is_ok() {
+                if reader.resembles_command(line) {
                     return Err(error(Problem::Order { text: "a command must not be indented" }));
                 }
                 continue;
@@ -176,6 +176,7 @@ impl fmt::Display for Scenario {
 }
 
 /// Parses a scenario line by line.
+#[derive(Clone)]
 struct Parser {
     /// Size of the cluster, instead of the one in the text.
     size: Option<u32>,
@@ -189,6 +190,19 @@ struct Parser {
 }
 
 impl Parser {
+    /// Whether a line begins with a verb, or is a valid command after one typing error in its verb is corrected.
+    fn resembles_command(&mut self, line: &str) -> bool {
+        match Words::new(line, &mut self.known).verb() {
+            Ok(_) => true,
+            Err(Problem::UnknownCommand { word, similar: Some(verb) })
+                if strsim::damerau_levenshtein(&word, verb) == 1 =>
+            {
+                self.clone().read(line.replacen(&word, verb, 1).trim()).is_ok()
+            }
+            Err(_) => false,
+        }
+    }
+
     fn read(&mut self, line: &str) -> Result<Command, Problem> {
         let mut words = Words::new(line, &mut self.known);
         let verb = words.verb()?;
