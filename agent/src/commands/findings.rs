@@ -218,7 +218,7 @@ impl ClusterView {
             format!(" {} ago", humantime::format_duration(Duration::from_secs(since)))
         });
         let agreed = if self.known_views().count() > 1 { ", confirmed by all members" } else { "" };
-        let cause = if self.has_exited(name) { format!(": {EXITED}") } else { String::new() };
+        let cause = if self.has_exited(name) { format!("; {EXITED}") } else { String::new() };
         let text = format!("failed{since}{agreed}; last seen at {}{cause}", failed.socket_addr());
         Some(Finding::new(name, FAILED, text))
     }
