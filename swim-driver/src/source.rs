@@ -17,6 +17,8 @@ use swim_core::Instant;
 const LIFETIME: Duration = Duration::from_secs(10);
 /// Maximum number of destinations that are remembered.
 const DESTINATIONS_MAX: usize = 4_096;
+/// Port of the discard protocol. Any would do, because nothing is sent.
+pub(crate) const DISCARD: u16 = 9;
 
 #[derive(Default)]
 pub(crate) struct Source {
@@ -77,17 +79,15 @@ impl Source {
 
 /// Returns the address from which the system sends to another one.
 pub(crate) fn chosen_by_system(to: IpAddr) -> Option<IpAddr> {
-    chosen_for(unspecified(to), to)
+    chosen_for(unspecified(to), to).ok()
 }
 
 /// Returns the same for a socket that is bound to `bound`.
-pub(crate) fn chosen_for(bound: IpAddr, to: IpAddr) -> Option<IpAddr> {
-    /// Discard protocol. Any port would do, because nothing is sent.
-    const DISCARD: u16 = 9;
-    let socket = UdpSocket::bind((bound, 0)).ok()?;
+pub(crate) fn chosen_for(bound: IpAddr, to: IpAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((bound, 0))?;
     // Selects a route, but sends nothing.
-    socket.connect((to, DISCARD)).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    socket.connect((to, DISCARD))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 fn unspecified(like: IpAddr) -> IpAddr {

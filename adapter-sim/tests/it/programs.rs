@@ -474,7 +474,7 @@ fn a_handler_whose_own_call_finds_no_server_runs_once() {
 fn members_watch_each_other_and_know_at_once_of_an_exit() {
     let mut cluster = Cluster::new(1);
     cluster.network.set_kernel(adapter_sim::Kernel::Linux);
-    let idle = |_: Handle<Talk>| std::future::pending::<Result<(), Error>>();
+    let idle = |_: Handle<Talk>| std::future::pending();
     let [survivor, _, victim] = ["a", "b", "c"].map(|name| cluster.spawn(name, idle));
     cluster.run_for(secs(10));
     cluster.crash(victim);
