@@ -93,12 +93,12 @@ pub use swim_driver::{Elapsed, Error, Events, Handle, Task, Value, Watch};
 /// Messages between members, as in the other adapters.
 pub mod talk {
     pub use swim_driver::talk::{
-        Call, Incoming, Loss, MemberStore, OwnStore, Received, Requests, Response, ResponseSender, Responses,
-        StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
+        Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
+        ResponseSender, Responses, StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
     };
     pub use swim_talk::{
-        Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, Postcard, Raw, Request, StoreChange,
-        StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+        Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, LockError, Postcard, Raw, Request,
+        StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
     };
     // Hidden, because only programs that use the state machine directly need the rest.
     #[doc(hidden)]

@@ -29,14 +29,14 @@
 
 use swim_core::Keyring;
 pub use swim_driver::talk::{
-    Call, Incoming, Loss, MemberStore, OwnStore, Received, Requests, Response, ResponseSender, Responses,
-    StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
+    Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
+    ResponseSender, Responses, StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
 };
 #[cfg(feature = "json")]
 pub use swim_talk::Json;
 pub use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, OwnedDest, Postcard, Raw,
-    Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
+    Raw, Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
 };
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]

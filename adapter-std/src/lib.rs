@@ -129,6 +129,8 @@
 mod deprecated;
 mod driver;
 mod handle;
+#[cfg(feature = "talk")]
+mod locks;
 #[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "talk")]

@@ -33,14 +33,14 @@ use std::time::Duration;
 
 use swim_core::{Keyring, MemberId, RegisterError};
 pub use swim_driver::talk::{
-    Incoming, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent, TypedDelivery,
-    options,
+    Incoming, LockConfig, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent,
+    TypedDelivery, options,
 };
 #[cfg(feature = "json")]
 pub use swim_talk::Json;
 pub use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, OwnedDest, Postcard, Raw,
-    Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
+    Raw, Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
 };
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]
@@ -50,6 +50,7 @@ pub use swim_talk::*;
 #[allow(deprecated, reason = "former functions stay available")]
 pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};
+pub use crate::locks::{Lease, Locks};
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Events, Handle};
 

@@ -26,6 +26,16 @@ impl Clock {
     }
 }
 
+/// Returns a monotonic time that also counts a suspend of the host.
+#[cfg(unix)]
+pub(crate) fn since_boot() -> Duration {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    let clock = rustix::time::ClockId::Boottime;
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let clock = rustix::time::ClockId::Monotonic;
+    Duration::try_from(rustix::time::clock_gettime(clock)).unwrap_or_default()
+}
+
 /// Returns the date, which may jump in both directions.
 #[allow(clippy::disallowed_methods, reason = "this is the program's clock")]
 pub(crate) fn today() -> SystemTime {

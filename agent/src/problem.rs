@@ -22,6 +22,10 @@ pub(crate) enum Problem {
     /// Failure at run time: exit code 1.
     #[error("{0}")]
     Failed(String),
+    /// Another exit code, such as that of a command, and a message unless the command has printed its own.
+    #[cfg_attr(windows, expect(dead_code, reason = "`swim lock` runs no command there"))]
+    #[error("{}", .1.as_deref().unwrap_or_default())]
+    Status(u8, Option<String>),
     /// The reader of standard output has closed the pipe, as `head` does: exit code 0 without a message.
     #[error("standard output is closed")]
     OutputClosed,
@@ -49,6 +53,8 @@ impl Problem {
         let code = match self {
             Self::Usage(_) => 2,
             Self::Failed(_) => 1,
+            Self::Status(code, Some(_)) => *code,
+            Self::Status(code, None) => return ExitCode::from(*code),
             Self::OutputClosed => return ExitCode::SUCCESS,
         };
         print_message(Priority::Error, &self.to_string());

@@ -95,7 +95,7 @@ groups:
       - alert: SwimMisconfigured
         expr: >-
           max by (cluster, kind, member, what) (
-          swim_trouble{kind=~"cluster|identity|clock|key-file|state|port|busy|foreign|handler"})
+          swim_trouble{kind=~"cluster|identity|clock|key-file|state|port|busy|foreign|lock-voters|handler"})
         for: 15s
         labels: { severity: warning }
         annotations:

@@ -5,6 +5,7 @@ mod blocking;
 mod error;
 mod event_loop;
 mod fork;
+mod locks;
 mod member;
 mod messages;
 mod store;
@@ -21,6 +22,8 @@ mod _swim {
     use crate::event_loop::{Awaitable, Notifier};
     #[pymodule_export]
     use crate::fork::{after_fork_in_child, after_fork_in_parent, before_fork};
+    #[pymodule_export]
+    use crate::locks::{Lease, Locks};
     #[pymodule_export]
     use crate::member::Member;
     #[pymodule_export]

@@ -18,6 +18,7 @@ use swim_driver::{ChannelState, Handle, Membership as _, needs_operator};
 use crate::error::{error, register};
 use crate::event_loop::{Awaitable, EventLoop, Notifier};
 use crate::fork::{ForkGuard, register_member};
+use crate::locks::Locks;
 use crate::messages::Messages;
 use crate::store::Store;
 use crate::stream::Source;
@@ -203,6 +204,11 @@ impl Member {
     /// Opens the store of this member, unless it is open.
     fn store(&self) -> PyResult<Store> {
         Store::open(self.handle.get()?, &self.event_loop)
+    }
+
+    /// Opens locks, with a lease in seconds.
+    fn locks(&self, py: Python<'_>, voters: Vec<String>, lease: f64, file: Option<PathBuf>) -> PyResult<Locks> {
+        Locks::open(py, self.handle.get()?, &self.event_loop, voters, duration(lease)?, file)
     }
 
     /// Sends nothing to these addresses until the next call.

@@ -309,9 +309,15 @@ impl ServerSession {
 }
 
 /// Queries that agents respond to themselves and that do not change anything: the reachability of a member, its view of
-/// the cluster, and the key-values that programs publish.
-const READ_ONLY_QUERIES: [&str; 5] =
-    ["_serf_ping", "_serf_view", "_serf_store_keys", "_serf_store_value", "_serf_store_changes"];
+/// the cluster, the key-values that programs publish, and the list of locks.
+const READ_ONLY_QUERIES: [&str; 6] = [
+    "_serf_ping",
+    "_serf_view",
+    "_serf_store_keys",
+    "_serf_store_value",
+    "_serf_store_changes",
+    "_serf_lock_list",
+];
 
 /// Permissions of a client. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -319,7 +325,7 @@ const READ_ONLY_QUERIES: [&str; 5] =
 pub enum Right {
     /// Read members, key-values, counters, events, the log, and the names of keys.
     Read,
-    /// Send events and queries, and answer queries.
+    /// Send events and queries, answer queries, and take locks.
     Send,
     /// Change the cluster, its keys and the agent.
     All,
@@ -384,6 +390,7 @@ fn required_right(request: &Request) -> (Right, &'static str) {
         | Request::GetCoordinate(_) => (Right::Read, "read"),
         Request::Query(query) if READ_ONLY_QUERIES.contains(&&*query.name) => (Right::Read, "read"),
         Request::Event(_) => (Right::Send, "send events"),
+        Request::Query(query) if query.name.starts_with("_serf_lock_") => (Right::Send, "take locks"),
         Request::Query(_) => (Right::Send, "send queries"),
         Request::Respond(_) => (Right::Send, "answer queries"),
         Request::Tags(_) => (Right::All, "change values"),

@@ -113,6 +113,10 @@ pub enum Error {
     #[cfg(feature = "talk")]
     #[error(transparent)]
     Store(#[from] swim_talk::StoreError),
+    /// A lock was not acquired, or was lost.
+    #[cfg(feature = "talk")]
+    #[error(transparent)]
+    Lock(#[from] swim_talk::LockError),
 }
 
 /// Adds the cause and a remedy.

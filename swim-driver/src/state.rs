@@ -48,6 +48,7 @@ pub(crate) struct Shared<M: Machine> {
 }
 
 type Closer<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
+type ClockCheck<M> = Box<dyn FnMut(&mut M, Instant) -> Option<Instant> + Send>;
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
 // fields are always consistent.
@@ -79,6 +80,8 @@ pub(crate) struct State<M: Machine> {
     pub(crate) alarm: Option<Instant>,
     /// Returns the next warning of the machine for the log.
     pub(crate) next_warning: Option<fn(&mut M) -> Option<String>>,
+    /// Tells the machine if the host was suspended. Returns the time for the next check, while one is needed.
+    pub(crate) check_clock: Option<ClockCheck<M>>,
     /// Sends datagrams through the transport of the program, after its runtime has ended.
     pub(crate) last_sender: Option<Sender>,
     pub(crate) deferred: DeferredWakes,
@@ -150,6 +153,7 @@ impl<M: Machine> Shared<M> {
             delivering: None,
             alarm: None,
             next_warning: None,
+            check_clock: None,
             last_sender: None,
             deferred: DeferredWakes::default(),
         };
@@ -246,6 +250,7 @@ impl<M: Machine> Locked for State<M> {
 impl<M: Machine> State<M> {
     /// Steps 3 to 5 of a turn. Returns when the next turn is due, or `None` if the machine has ended.
     pub(crate) fn settle(&mut self, now: Instant) -> Option<Instant> {
+        let next_check = self.check_clock(now);
         let machine = &mut *self.machine;
         let io_deadline = match &mut self.phase {
             Phase::Running { io, .. } => {
@@ -268,7 +273,11 @@ impl<M: Machine> State<M> {
             return None;
         };
         self.alarm.take_if(|at| *at <= now);
-        Some(io_deadline.into_iter().chain(self.alarm).fold(deadline, Instant::min))
+        Some(io_deadline.into_iter().chain(self.alarm).chain(next_check).fold(deadline, Instant::min))
+    }
+
+    pub(crate) fn check_clock(&mut self, now: Instant) -> Option<Instant> {
+        self.check_clock.as_mut().and_then(|check| check(&mut self.machine, now))
     }
 
     /// Takes the next event from the machine if a task waits for one, and wakes the tasks whose condition is met.
@@ -398,7 +407,7 @@ impl<'a, M: Machine> EndWaiter<'a, M> {
     }
 }
 
-struct Unpark(Thread);
+pub(crate) struct Unpark(pub(crate) Thread);
 
 impl Wake for Unpark {
     fn wake(self: Arc<Self>) {

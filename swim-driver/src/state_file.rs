@@ -41,9 +41,9 @@ const LINKS_MAX: usize = 40;
 /// Interval for checking whether the state has an important change, which is saved at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that a start waits for the lock. It covers the last write of the previous run on a slow disk.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between attempts to take the lock. No system has a call that waits for it with a timeout.
-const LOCK_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A state file cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -32,6 +32,8 @@ pub(crate) const HOPS_MAX: u8 = 4;
 
 /// The topic of key-values.
 pub(crate) const STORE_TOPIC: TopicId = TopicId::new("talk/store", "1");
+/// The topic of locks.
+pub(crate) const LOCK_TOPIC: TopicId = TopicId::new("talk/locks", "1");
 
 const ID_LEN: usize = 8;
 /// Upper bound of all counters in headers, so that adding to a received one cannot overflow.
@@ -360,6 +362,7 @@ impl Cargo {
     fn of(header: &Header, body: &[u8]) -> Self {
         match *header {
             Header::Tell { topic, .. } if topic == STORE_TOPIC.raw() => Self::Tracked,
+            Header::Tell { topic, .. } if topic == LOCK_TOPIC.raw() => Self::Control,
             Header::Tell { .. } => Self::Message,
             Header::Ask { topic, .. } if topic == STORE_TOPIC.raw() => Self::Control,
             Header::Ask { .. } => Self::Tracked,

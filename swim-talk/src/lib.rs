@@ -6,7 +6,8 @@
 //! * [`broadcast`](Talk::broadcast) an event to all members, including those that are cut off for a while;
 //! * [`ask`](Talk::ask) one member, any member that serves a topic, or all of them;
 //! * [`open`](Talk::open) an inbox to subscribe to topics and to serve requests;
-//! * [publish key-values](Talk::open_store) of up to 1 MiB, with a copy on every member.
+//! * [publish key-values](Talk::open_store) of up to 1 MiB, with a copy on every member;
+//! * [claim a lock](Talk::claim_lock) with a fencing token, which most of a fixed list of voters grant.
 //!
 //! Every member knows all members and their topics, so each sender selects the receivers. Two members use at most two
 //! streams, which are opened for the first message and closed after a minute without messages.
@@ -49,6 +50,7 @@ mod flush_error;
 mod header;
 mod inbox;
 mod links;
+mod locks;
 mod message;
 mod names;
 mod owners;
@@ -75,6 +77,9 @@ pub use deprecated::OwnedKey;
 pub use dest::{Dest, OwnedDest, SendError};
 pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
+pub use locks::{
+    ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, VoterRecord, VoterState,
+};
 pub use message::{
     CallId, Deliveries, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp,
     TraceContext, WatchId,

@@ -106,6 +106,11 @@ pub(crate) fn can_talk(member: &Member<'_>) -> bool {
     member.register(REGISTERS[0]).is_some()
 }
 
+/// Returns whether a member has this very topic.
+pub(crate) fn has_topic(member: &Member<'_>, topic: &TopicId) -> bool {
+    usage_of(member, topic.raw()).is_some()
+}
+
 /// Returns whether a member accepts broadcasts, and forwards messages.
 pub(crate) fn can_forward(member: &Member<'_>) -> bool {
     let flags = member.register(REGISTERS[0]).and_then(|value| value.first_chunk());

@@ -16,7 +16,7 @@ const LAYERS: &[&[&str]] = &[
     &["links", "inbox"],
     &["context"],
     &["broadcast", "calls", "publish", "responder"],
-    &["store"],
+    &["locks", "store"],
     &["talk"],
     &["deprecated"],
 ];

@@ -6,6 +6,7 @@ mod check;
 mod findings;
 mod internal;
 mod keys;
+mod lock;
 mod maintenance;
 mod members;
 mod messages;
@@ -70,6 +71,9 @@ pub(crate) enum AgentCommand {
     /// Show the key-values that programs publish
     #[command(after_help = store::EXAMPLES)]
     Store(store::Args),
+    /// Run a command on one host at a time, under a lock
+    #[command(after_help = lock::EXAMPLES)]
+    Lock(lock::Args),
     /// Make a node join the cluster of other members
     #[command(after_help = members::JOIN_EXAMPLES)]
     Join(members::JoinArgs),
@@ -112,6 +116,7 @@ pub(crate) fn run(command: &AgentCommand) -> Result<(), Problem> {
         AgentCommand::Unset(args) => members::unset(args),
         AgentCommand::State(args) => state::run(args),
         AgentCommand::Store(args) => store::run(args),
+        AgentCommand::Lock(args) => lock::run(args),
         AgentCommand::Join(args) => members::join(args),
         AgentCommand::Maintenance(args) => maintenance::run(args),
         AgentCommand::Leave(client) => members::leave(client),
@@ -156,9 +161,9 @@ pub(crate) struct ClientArgs {
 }
 
 /// A TCP or a Unix socket.
-trait Socket: Read + Write {}
+trait Socket: Read + Write + Send {}
 
-impl<T: Read + Write> Socket for T {}
+impl<T: Read + Write + Send> Socket for T {}
 
 type Connection = Client<Box<dyn Socket>>;
 

@@ -46,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) state: Option<PathBuf>,
     pub(crate) state_interval: Duration,
     pub(crate) store: swim_talk::StoreConfig,
+    pub(crate) lock_voters: Vec<String>,
+    pub(crate) lock_lease: Duration,
     pub(crate) record: Option<PathBuf>,
     /// MiB.
     pub(crate) record_limit: u32,
@@ -87,6 +89,8 @@ impl Default for Settings {
             state: None,
             state_interval: Duration::from_secs(30),
             store: swim_talk::StoreConfig::new(),
+            lock_voters: Vec::new(),
+            lock_lease: swim_talk::LockSettings::DEFAULT_LEASE,
             record: None,
             record_limit: 1_024,
             http: None,

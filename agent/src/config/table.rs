@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use swim_core::{Name, read_zone};
+use swim_talk::LockSettings;
 
 use crate::config::local_service::LocalService;
 use crate::config::settings::{Change, Section, Setting, Settings, Shape};
@@ -408,6 +409,41 @@ const SETTINGS: &[Setting] = &[
         change: Change::Reload,
         set: |settings, values| file(one(values)).map(|file| settings.rpc_auth_file = Some(file)),
         show: |settings| settings.rpc_auth_file.as_ref().map(|file| quote(file.display())),
+        ..COMMON
+    },
+    Setting {
+        key: "lock_voters",
+        synonyms: &["voters"],
+        section: Section::Commands,
+        metavar: "NAME",
+        help: "Members that grant the locks of `swim lock`; the same on all nodes. A voter should have a state, beside which \
+               it keeps its counter",
+        sample: "[\"db-1\", \"db-2\", \"db-3\"]",
+        range: "1, 3 or 5 names",
+        shape: Shape::List,
+        set: |settings, values| {
+            if !values.is_empty() {
+                LockSettings::new(values, LockSettings::DEFAULT_LEASE).map_err(|error| error.to_string())?;
+            }
+            settings.lock_voters = values.iter().map(ToString::to_string).collect();
+            Ok(())
+        },
+        show: |settings| quote_all(&settings.lock_voters),
+        ..COMMON
+    },
+    Setting {
+        key: "lock_lease",
+        section: Section::Commands,
+        metavar: "TIME",
+        help: "Time after which the lock of a crashed holder is free; the same on all nodes",
+        range: "1s to 1m",
+        set: |settings, values| {
+            let lease = time(one(values))?;
+            LockSettings::new(["any"], lease).map_err(|error| refusal(one(values), error))?;
+            settings.lock_lease = lease;
+            Ok(())
+        },
+        show: |settings| Some(quote_time(settings.lock_lease)),
         ..COMMON
     },
     Setting {

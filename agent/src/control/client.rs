@@ -17,6 +17,7 @@ use smol::{Task, Timer};
 use swim_core::{Ban, Entry};
 use swim_talk::ResponseError;
 
+use super::locks::{self, ClientLock};
 use super::{Agent, channels, members, stores};
 use crate::clock::{show_log_date, today};
 use crate::credentials::{read_key, without_keys};
@@ -47,6 +48,7 @@ struct Client {
     /// Tasks that send records, by the sequence number of the request.
     streams: BTreeMap<u64, Task<()>>,
     queries: PendingQueries,
+    lock: ClientLock,
 }
 
 type PendingReply = Pin<Box<dyn Future<Output = Result<Reply, String>> + Send>>;
@@ -71,7 +73,8 @@ where
     let tokens_version = agent.tokens.version();
     let session = ServerSession::with_tokens(agent.tokens.all());
     let (streams, queries) = (BTreeMap::new(), PendingQueries::default());
-    let mut client = Client { agent, peer, slot, session, tokens_version, records, streams, queries };
+    let lock = ClientLock::default();
+    let mut client = Client { agent, peer, slot, session, tokens_version, records, streams, queries, lock };
     client.run(&mut stream, &queued_records).await
 }
 
@@ -180,8 +183,10 @@ impl Client {
                 self.start_stream(seq, log_records(&self.agent.feed, level));
             }
             Request::Query(query) => {
-                let Agent { handle, store, .. } = &*self.agent;
-                match stores::read(handle, *store, &query).or_else(|| channels::answer(handle, &query)) {
+                let Agent { handle, store, locks, .. } = &*self.agent;
+                let values =
+                    stores::read(handle, *store, &query).or_else(|| channels::answer(handle, &query));
+                match values.or_else(|| self.lock.answer(locks.as_ref(), &query)) {
                     Some(values) => self.start_stream(seq, values?),
                     None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),
                 }
@@ -221,6 +226,9 @@ impl Agent {
 fn describe(request: &Request) -> Option<String> {
     Some(match request {
         Request::Event(event) => format!("event {}", printable(&event.name)),
+        Request::Query(query) if query.name == locks::ACQUIRE => {
+            format!("lock {}", printable(&String::from_utf8_lossy(&query.payload)))
+        }
         Request::Query(query) if query.name.starts_with(INTERNAL) => return None,
         Request::Query(query) => format!("query {}", printable(&query.name)),
         Request::Tags(tags) => {

@@ -6,6 +6,7 @@
 pub(crate) mod channels;
 mod client;
 mod keys;
+pub(crate) mod locks;
 pub(crate) mod members;
 mod requests;
 pub(crate) mod stores;
@@ -69,6 +70,8 @@ struct Agent {
     /// Whether changes by commands survive a restart.
     keeps_state: bool,
     store: swim_talk::StoreConfig,
+    /// Set if the node has lock voters.
+    locks: Option<swim_driver::talk::Locks>,
     tokens: Tokens,
 }
 
@@ -109,6 +112,7 @@ impl Control {
             pending_replies: Mutex::new(Some(pending_replies)),
             keeps_state: settings.state.is_some(),
             store: settings.store,
+            locks: locks::open(settings, troubles)?,
             tokens: Tokens::default(),
         });
         tasks::spawn(keys::handle_internal_messages(Arc::clone(&agent))).detach();

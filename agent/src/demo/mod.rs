@@ -4,6 +4,7 @@
 //! except for the last one, in which the nodes exchange [messages].
 
 mod cluster;
+mod locks;
 mod messages;
 mod report;
 
@@ -68,7 +69,8 @@ pub(crate) fn run(args: &DemoArgs, clock: Clock) -> Result<(), Problem> {
     let report = DemoReport::open(args.json, &cluster, &roles, clock)?;
     let mut demo = Demo { clock, roles, cluster, report, times: Times::default() };
     let steps = steps(&demo.roles, demo.cluster.config());
-    let result = steps.iter().try_for_each(|step| demo.run(step)).and_then(|()| demo.exchange_messages());
+    let result = steps.iter().try_for_each(|step| demo.run(step)).and_then(|()| demo.hand_over_a_lock());
+    let result = result.and_then(|()| demo.exchange_messages());
     demo.report.close(&demo.times, &demo.roles, result.as_ref().err())?;
     result
 }

@@ -24,6 +24,7 @@ pub(crate) enum TroubleKind {
     Port,
     Busy,
     Foreign,
+    LockVoters,
     Service,
     Handler,
 }
@@ -60,7 +61,7 @@ const fn with_drops(drops: &'static [DropReason], info: TroubleInfo) -> TroubleI
 }
 
 /// All kinds, in the order of the enum.
-pub(crate) const ALL: [TroubleInfo; 20] = [
+pub(crate) const ALL: [TroubleInfo; 21] = [
     info(
         TroubleKind::Zone,
         "zone",
@@ -204,6 +205,12 @@ pub(crate) const ALL: [TroubleInfo; 20] = [
             "sends data that members cannot parse",
             "check which program there connects to the port of the cluster",
         ),
+    )),
+    printed(info(
+        TroubleKind::LockVoters,
+        "lock-voters",
+        "reaches no majority of the lock voters",
+        "start the missing voters, and compare lock_voters and lock_lease",
     )),
     info(TroubleKind::Service, "service", "a service is unhealthy", "check it on that host"),
     printed(info(

@@ -15,7 +15,8 @@ Values are encoded as JSON, which programs in other languages can read. `bytes` 
 
 from swim._swim import __version__
 from swim.cluster import Cluster, member
-from swim.faults import Fault, Refused, TimedOut, Unanswered
+from swim.faults import Fault, LockLost, Refused, TimedOut, Unanswered
+from swim.locks import Lease
 from swim.serving import Caller, caller
 from swim.stores import Store, StoreChange
 from swim.streams import Answer, Event, Member, Message, Missed, Stream
@@ -27,6 +28,8 @@ __all__ = [
     "Cluster",
     "Event",
     "Fault",
+    "Lease",
+    "LockLost",
     "Member",
     "Message",
     "Missed",

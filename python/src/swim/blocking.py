@@ -14,6 +14,7 @@ import atexit
 import os
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
 from functools import update_wrapper
 from multiprocessing import parent_process
 from multiprocessing.util import Finalize
@@ -24,6 +25,7 @@ from weakref import WeakSet
 import swim
 from swim import _swim, signals, streams
 from swim.cluster import Start
+from swim.locks import Lease, acquire
 from swim.running import Names, Running
 from swim.serving import Handler
 from swim.unwinding import running_loop
@@ -113,6 +115,19 @@ class Cluster(Running):
     watch_states = _reads(swim.Cluster.watch_states)
     stores_ready = _waits(swim.Cluster.stores_ready)
     events = _reads(swim.Cluster.events)
+
+    @contextmanager
+    def lock(self, name: str, *, timeout: float | None = None) -> Iterator[Lease]:
+        """Hold a lock for a block; see `swim.Cluster.lock`.
+
+        Nothing interrupts a thread, so call `lease.check()` before each step. The end of the block does, too.
+        """
+        lease = self._run(acquire(self._cluster._locks, name, timeout))
+        try:
+            yield lease
+            lease.check()
+        finally:
+            lease.release()
 
     def serve(self, topic: str | swim.Topic[Any, Any], handler: Handler, *, at_once: int = 16) -> Future[None]:
         """Serve the requests on a topic; see `swim.Cluster.serve`. Cancelling the returned future ends the service."""

@@ -7,13 +7,14 @@ import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
 from swim.bulk import KEPT, READS_ALL, Bulk
 from swim.faults import Fault, Refused, Unanswered
+from swim.locks import Lease, acquire, hold
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
@@ -68,6 +69,9 @@ def member(
     watch_exits: bool = True,
     max_value: int = 1 << 30,
     leave_within: float | None = None,
+    lock_voters: Names = (),
+    lock_lease: float = 10,
+    lock_file: str | os.PathLike[str] | None = None,
 ) -> "Start":
     """Start a member of `cluster`. Its `name` must be unique.
 
@@ -92,6 +96,10 @@ def member(
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
 
     `leave_within`: the maximum seconds for a leave, also at SIGTERM. See `Cluster.leave` for the default.
+
+    `lock_voters`: the names of the 1, 3 or 5 members that grant locks; see `Cluster.lock`. `lock_lease`: the seconds
+    after which the lock of a crashed holder is free, from 1 to 60. Both must be equal in all members. `lock_file`: the
+    file in which a voter keeps its counter, so that tokens rise whatever the clocks do.
 
     `identity`: the file with the identity of this member, so that no other member can use its name. Create it with
     `swim keygen --member NAME --signed-by OPERATOR-KEY FILE`. Once all members have one, set `require_identities` to
@@ -144,7 +152,12 @@ def member(
                         "cell of a notebook was run twice: stop it with `await cluster.leave()`, or continue to use it"
                     ) from error
             raise
-        return Cluster(name, started, int(max_value), leave_within)
+        try:
+            locks = None if lock_voters == () else started.locks(names_of(lock_voters), lock_lease, lock_file)
+        except Exception:
+            started.crash()  # a traceback would keep it running
+            raise
+        return Cluster(name, started, int(max_value), leave_within, locks)
 
     return Start(start)
 
@@ -191,12 +204,18 @@ class Cluster(Running):
     """
 
     def __init__(
-        self, name: str, started: _swim.Member, max_value: int = 1 << 30, leave_within: float | None = None
+        self,
+        name: str,
+        started: _swim.Member,
+        max_value: int = 1 << 30,
+        leave_within: float | None = None,
+        locks: _swim.Locks | None = None,
     ) -> None:
         """Wrap a running member. Use `swim.member` instead."""
         super().__init__(name, started)
         self._max_value = max_value
         self._leave_within = leave_within
+        self._locks = locks
         self._process = os.getpid()
         self._loop = asyncio.get_running_loop()
         self._block: asyncio.Task[Any] | None = None
@@ -241,6 +260,17 @@ class Cluster(Running):
     def watch_states(self, prefix: str = "") -> Stream[tuple[str, str | None]]:
         """Return a stream of names and values like `watch_state`, for all channels whose names start with `prefix`."""
         return Stream(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
+
+    def lock(self, name: str, *, timeout: float | None = None) -> AbstractAsyncContextManager[Lease]:
+        """Hold a lock for a block: `async with cluster.lock("job") as lease`. It needs `lock_voters` of `swim.member`.
+
+        Raises `swim.TimedOut` after `timeout`, with the holder or the missing voters; 0 takes only a free lock. If the
+        lease ends first, the block is cancelled at an `await`, and `swim.LockLost` is raised.
+
+        A holder can be paused before any write. So send `lease.token` along, and let the resource refuse a token below
+        the largest that it has seen.
+        """
+        return hold(lambda: acquire(self._locks, name, timeout))
 
     async def stores_ready(self, *, timeout: float | None = None) -> None:
         """Wait for the join, and until the copies of key-values have all that the live members had announced by then.

@@ -40,3 +40,7 @@ class TimedOut(Fault, TimeoutError):
 
 class Unanswered(Fault, ConnectionError):
     """No member accepted the request, or it failed before it responded or confirmed. Also a `ConnectionError`."""
+
+
+class LockLost(Fault):
+    """The lease of a lock has ended before its block, so another member may hold the lock."""

@@ -4,10 +4,12 @@
 //! the machine. This module encodes values, and wakes the tasks that wait.
 
 mod call;
+mod locks;
 mod schemas;
 mod serve;
 mod store;
 mod subscription;
+mod voter_file;
 
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -22,6 +24,7 @@ use swim_talk::{
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
+pub use self::locks::{Lease, LockConfig, Locks};
 pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
@@ -532,6 +535,11 @@ impl From<Elapsed> for CallError {
     fn from(error: Elapsed) -> Self {
         Self::because(error)
     }
+}
+
+/// Returns the next line of key-values or locks for the log.
+fn next_warning(talk: &mut Talk) -> Option<String> {
+    talk.next_store_warning().or_else(|| talk.next_lock_warning())
 }
 
 /// Logs that a message is sent. The simulator compares these logs, and reports the first message that differs between

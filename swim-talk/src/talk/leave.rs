@@ -71,6 +71,8 @@ impl Talk {
     /// rejected, too. Then it waits like a [flush](Self::flush), as long
     /// as bytes make progress and for up to 8 s, and leaves like [`Node::leave`](swim_core::Node::leave). In the end,
     /// [`undelivered`](Self::undelivered) returns what has not arrived.
+    ///
+    /// Leases of locks end at once. The leave waits for their release as it does for open requests.
     pub fn leave(&mut self, now: Instant) {
         let serve = self.cx.config.leave_time;
         self.start_leave(now, serve, SEND_TIME.max(serve), Patience::WhileProgress);
@@ -118,6 +120,9 @@ impl Talk {
                 self.cx.lifecycle = Lifecycle::Serving;
                 self.cx.subscriptions.clear(&mut self.cx.node, self.cx.now);
                 self.cx.links.start_flushing();
+                if let Some(locks) = &mut self.locks {
+                    locks.on_leave(&mut self.cx);
+                }
             }
         }
         self.process(now);
@@ -187,6 +192,7 @@ impl Talk {
         // Control messages, and an old change of the key-values, are not worth more than the time for requests.
         let is_idle = has_served_all
             && self.cx.links.is_idle()
+            && self.locks.as_ref().is_none_or(|locks| locks.is_released(now))
             && self.store.as_ref().is_none_or(|store| store.is_handed_off(&self.cx));
         if leave.is_complete && (is_idle || is_serving_over) {
             return true;

@@ -14,7 +14,7 @@ use swim_core::{
 use super::Talk;
 use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
-use crate::header::{Cargo, HOPS_MAX, Header, Id, Received, SeqNo};
+use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Received, SeqNo};
 use crate::inbox::{Audience, Series};
 use crate::links::{FIRST_BARRIER, LinkEvent};
 use crate::stats::count;
@@ -52,6 +52,9 @@ impl Talk {
         }
         self.responder.send_unsent(&mut self.cx);
         self.follow_join();
+        if let Some(locks) = &mut self.locks {
+            locks.review(&mut self.cx);
+        }
         self.dispatch();
         if self.next_keepalive.is_none()
             && (self.responder.awaiting_handlers(&self.cx).next().is_some() || self.calls.is_forwarding())
@@ -145,6 +148,9 @@ impl Talk {
         self.calls.retry_waiting(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
         self.flushes.on_members_changed(&self.cx);
+        if let Some(locks) = &mut self.locks {
+            locks.on_members_changed(&mut self.cx);
+        }
         self.broadcasts.start_sync(&mut self.cx);
     }
 
@@ -190,10 +196,13 @@ impl Talk {
         {
             self.apply_number_of_earlier_epoch(series, number);
         }
-        let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
+        let Self { cx, publisher, calls, responder, broadcasts, locks, .. } = self;
         let Received { peer, from, .. } = received;
         match received.header {
-            Header::Tell { .. } => cx.on_tell(received),
+            Header::Tell { topic, .. } => match locks {
+                Some(locks) if topic == LOCK_TOPIC.raw() => locks.on_message(cx, from, &received.body),
+                Some(_) | None => cx.on_tell(received),
+            },
             Header::FirstSeqNo { topic, number, reader_epoch, is_unicast, .. } => {
                 let to = if is_unicast { Audience::One } else { Audience::Subscribers };
                 // Not for an earlier epoch of this member, which the sender may still know.
@@ -392,6 +401,7 @@ impl Machine for Talk {
             self.responder.next_deadline(),
             self.broadcasts.next_deadline(),
             self.store.as_ref().and_then(|store| store.next_deadline(&self.cx)),
+            self.next_lock_deadline(),
             self.next_join_deadline(),
             self.flushes.next_deadline(),
             self.next_leave_deadline(),
@@ -455,6 +465,7 @@ impl Membership for Talk {
             "event",
             self.stats().iter(),
         );
+        self.add_lock_metrics(metrics);
         if let Some(usage) = self.store_usage() {
             let bytes =
                 [("own", usage.own_bytes), ("live", usage.live_bytes), ("departed", usage.departed_bytes)];

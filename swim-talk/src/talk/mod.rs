@@ -18,6 +18,7 @@ use crate::context::{Context, MAX_MESSAGE};
 use crate::dest::{Dest, SendError};
 use crate::header::{Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
+use crate::locks::Locks;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
@@ -33,6 +34,7 @@ mod farewell;
 mod flush;
 mod joining;
 mod leave;
+mod locks;
 mod long;
 mod machine;
 mod overtaking;
@@ -56,6 +58,7 @@ pub struct Talk {
     responder: Responder,
     broadcasts: Broadcasts,
     store: Option<Box<Store>>,
+    locks: Option<Box<Locks>>,
     early: Early,
     flushes: Flushes,
     /// Set from the command to leave on.
@@ -103,6 +106,7 @@ impl Talk {
             responder: Responder::default(),
             broadcasts: Broadcasts::new(node.now()),
             store: None,
+            locks: None,
             early: Early::default(),
             flushes: Flushes::default(),
             leave: None,

@@ -11,6 +11,7 @@ mod idle;
 mod jobs;
 mod lifetime;
 mod links;
+mod locks;
 mod long;
 mod many;
 mod messages;

@@ -24,6 +24,7 @@ mod http;
 mod identities;
 mod interface;
 mod keys;
+mod locks;
 mod maintenance;
 mod membership;
 mod mistakes;

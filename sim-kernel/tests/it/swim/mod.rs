@@ -3,6 +3,7 @@
 //! `CLUSTER_SEEDS=100..2000` replaces the seeds of the searches.
 
 mod channels;
+mod locks;
 mod nodes;
 mod programs;
 mod scripts;

@@ -1,0 +1,17 @@
+//! Windows has no process groups that could be ended with the lease.
+
+use std::ffi::{OsStr, OsString};
+use std::time::Duration;
+
+use crate::commands::Connection;
+use crate::problem::Problem;
+
+pub(super) fn run(
+    _: Connection,
+    _: &str,
+    _: Option<Duration>,
+    _: &OsStr,
+    _: &[OsString],
+) -> Result<(), Problem> {
+    Err(Problem::usage("swim lock cannot run commands on Windows; use the library in Rust or Python"))
+}

@@ -1,0 +1,94 @@
+//! `swim lock`
+
+#[cfg_attr(windows, path = "command_windows.rs")]
+mod command;
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use serde_json::json;
+use serf_rpc::{Query, Record};
+
+use super::internal::start_query;
+use super::{ClientArgs, Connection, failed, table};
+use crate::control::locks::{LIST, Listed};
+use crate::problem::Problem;
+use crate::text::printable;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  # Run a command on one host at a time
+  swim lock backup -- sh -c 'echo token $SWIM_LOCK_TOKEN'
+  # Skip the command if another host has the lock
+  swim lock backup --wait 0s -- date
+  # Show holders and waiters
+  swim lock --list
+
+All nodes need the same setting lock_voters. The command gets its own process group, the fencing token in SWIM_LOCK_TOKEN, \
+and the signals of swim lock; it cannot read a terminal. The lock is released when the whole group has ended. If the lease \
+is not renewed, the group gets SIGTERM 2 s before its end, or a fifth of a shorter lease, and SIGKILL at its end.
+
+The exit code is that of the command, or 75 if the lock was not acquired or was lost.";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Name of the lock
+    #[arg(required_unless_present = "list", requires = "command")]
+    name: Option<String>,
+    /// Give up after this time, such as 5s; with 0s, take the lock only if it is free. Without it, wait forever
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    wait: Option<Duration>,
+    /// List the locks that are held or awaited
+    #[arg(long, conflicts_with_all = ["name", "wait", "command"])]
+    list: bool,
+    /// The program and its arguments
+    #[arg(last = true)]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+pub(super) fn run(args: &Args) -> Result<(), Problem> {
+    match (&args.name, args.command.split_first()) {
+        (Some(name), Some((program, arguments))) => {
+            command::run(args.client.connect()?, name, args.wait, program, arguments)
+        }
+        _ => list(&args.client),
+    }
+}
+
+fn list(client: &ClientArgs) -> Result<(), Problem> {
+    let records = ask(&mut client.connect()?, Query { name: LIST.into(), ..Query::default() })?;
+    let locks: Vec<Listed> =
+        records.iter().map(Record::msgpack).collect::<Result<_, _>>().map_err(malformed)?;
+    let text = || {
+        let row = |(name, holder, waiters): &Listed| {
+            let (holder, token) =
+                holder.as_ref().map_or(("-", "-".into()), |(name, token)| (name, token.to_string()));
+            vec![printable(name), printable(holder), token, printable(&waiters.join(","))]
+        };
+        table(&["LOCK", "HOLDER", "TOKEN", "WAITERS"], &locks.iter().map(row).collect::<Vec<_>>())
+    };
+    let object = |(name, holder, waiters): &Listed| {
+        let (holder, token) = holder.clone().unzip();
+        json!({"name": name, "holder": holder, "token": token, "waiters": waiters})
+    };
+    client.print(text, || json!({"locks": locks.iter().map(object).collect::<Vec<_>>()}))
+}
+
+/// Sends a query about locks, and returns its responses.
+fn ask(node: &mut Connection, query: Query) -> Result<Vec<Record>, Problem> {
+    start_query(node, query, "locks")?;
+    let mut responses = Vec::new();
+    loop {
+        match node.next_record().map_err(failed)?.1 {
+            Record::Done => return Ok(responses),
+            Record::Failed { why, .. } => return Err(Problem::failed(printable(&why))),
+            record => responses.push(record),
+        }
+    }
+}
+
+fn malformed(error: impl ToString) -> Problem {
+    Problem::failed(error.to_string())
+}

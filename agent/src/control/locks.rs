@@ -1,0 +1,185 @@
+//! Locks for clients, as internal queries with one record each. A connection holds at most one lock.
+//!
+//! Only [`RELEASE`] releases it. A client that disconnects may have left its command running, so its lease runs out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serf_rpc::{Query, Record, to_msgpack};
+use smol::Timer;
+use smol::stream::{self, Boxed, StreamExt};
+use swim_driver::internal::with_suffix;
+use swim_driver::talk::{Lease, LockConfig, Locks};
+use swim_talk::{LockError, VoterState};
+
+use crate::config::Settings;
+use crate::problem::Problem;
+use crate::sync::Mutex;
+use crate::tasks;
+use crate::trouble::{TroubleKind, Troubles};
+
+/// Query that waits for the lock whose name is its payload, for its timeout if it has one. The response is a [`Grant`].
+pub(crate) const ACQUIRE: &str = "_serf_lock_acquire";
+/// Query for the microseconds that are left of the lease; 0 once it is lost. The client counts them from its request.
+pub(crate) const TIME_LEFT: &str = "_serf_lock_time_left";
+/// Query that releases the lock.
+pub(crate) const RELEASE: &str = "_serf_lock_release";
+/// Query for all locks. The payload of each response is a [`Listed`].
+pub(crate) const LIST: &str = "_serf_lock_list";
+
+/// The token and the lease in milliseconds, or why the lock was not free in time.
+pub(crate) type Grant = Result<(u64, u64), String>;
+/// The name of a lock, its holder with the token, and its waiters.
+pub(crate) type Listed = (String, Option<(String, u64)>, Vec<String>);
+
+/// Suffix of a voter's file, which is beside its state.
+const FILE_SUFFIX: &str = ".voter";
+/// Interval for checking the voters.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Opens locks if the node has voters, and reports a trouble while no majority of them responds.
+pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<Locks>, Problem> {
+    if settings.lock_voters.is_empty() {
+        return Ok(None);
+    }
+    let mut config = LockConfig::new(&settings.lock_voters).lease(settings.lock_lease);
+    if let Some(state) = &settings.state {
+        config = config.file(with_suffix(state, FILE_SUFFIX));
+    }
+    let locks = troubles.handle().locks(config).map_err(|error| Problem::failed(error.to_string()))?;
+    let (watched, troubles) = (locks.clone(), troubles.clone());
+    tasks::spawn(async move {
+        loop {
+            Timer::after(CHECK_INTERVAL).await;
+            let status = watched.status();
+            let silent = status.voters.iter().filter(|(_, state)| *state != VoterState::Ready);
+            let causes: Vec<String> = silent.map(|(name, state)| format!("{name} {state}")).collect();
+            troubles.report(TroubleKind::LockVoters, "", status.lacks_majority.then(|| causes.join(", ")));
+        }
+    })
+    .detach();
+    Ok(Some(locks))
+}
+
+/// The lock of one connection.
+#[derive(Clone, Default)]
+pub(super) struct ClientLock(Arc<Mutex<State>>);
+
+#[derive(Default)]
+enum State {
+    #[default]
+    Unused,
+    Requested,
+    /// The client has not learned how long it may work, so it has started nothing.
+    Granted(Lease),
+    InUse(LeaseInUse),
+}
+
+/// Abandons its lease when it is dropped.
+struct LeaseInUse(Option<Lease>);
+
+impl Drop for LeaseInUse {
+    fn drop(&mut self) {
+        if let Some(lease) = self.0.take() {
+            lease.abandon();
+        }
+    }
+}
+
+impl ClientLock {
+    /// Returns the records for one of the queries above, or `None` for another query.
+    pub(super) fn answer(
+        &self,
+        locks: Option<&Locks>,
+        query: &Query,
+    ) -> Option<Result<Boxed<Record>, String>> {
+        if ![ACQUIRE, TIME_LEFT, RELEASE, LIST].contains(&&*query.name) {
+            return None;
+        }
+        let Some(locks) = locks.cloned() else {
+            return Some(Err(
+                "this node has no lock voters; give all nodes the same setting lock_voters".into()
+            ));
+        };
+        let records = match &*query.name {
+            ACQUIRE => self.acquire(locks, query),
+            TIME_LEFT => Ok(stream::once(response(to_msgpack(&self.micros_left()).ok())).boxed()),
+            RELEASE => {
+                if let State::InUse(mut in_use) = std::mem::take(&mut *self.0.lock()) {
+                    drop(in_use.0.take());
+                }
+                Ok(stream::empty().boxed())
+            }
+            _ => Ok(stream::once_future(list(locks)).flat_map(stream::iter).boxed()),
+        };
+        Some(records.map(|records| records.chain(stream::once(Record::Done)).boxed()))
+    }
+
+    fn acquire(&self, locks: Locks, query: &Query) -> Result<Boxed<Record>, String> {
+        let name =
+            String::from_utf8(query.payload.clone()).map_err(|_| LockError::InvalidName.to_string())?;
+        let timeout = u64::try_from(query.timeout_nanos).ok().filter(|&nanos| nanos > 0);
+        let mut state = self.0.lock();
+        if !matches!(*state, State::Unused) {
+            return Err("this connection has requested a lock already; use one connection for each".into());
+        }
+        *state = State::Requested;
+        let own = self.clone();
+        let record = async move {
+            let acquired = match timeout {
+                Some(nanos) => locks.lock_within(&name, Duration::from_nanos(nanos)).await,
+                None => locks.lock(&name).await,
+            };
+            let grant: Grant = match acquired {
+                Ok(lease) => {
+                    let token = lease.token();
+                    // Not in place of a lease that the client has got since, after a release.
+                    if let state @ State::Requested = &mut *own.0.lock() {
+                        *state = State::Granted(lease);
+                        Ok((token, u64::try_from(locks.settings().lease().as_millis()).unwrap_or(0)))
+                    } else {
+                        Err("the request was released".into())
+                    }
+                }
+                Err(error @ (LockError::Held { .. } | LockError::NoMajority { .. } | LockError::Leaving)) => {
+                    Err(error.to_string())
+                }
+                Err(error) => return failure(&error),
+            };
+            response(to_msgpack(&grant).ok())
+        };
+        Ok(stream::once_future(record).boxed())
+    }
+
+    fn micros_left(&self) -> u64 {
+        let mut state = self.0.lock();
+        *state = match std::mem::take(&mut *state) {
+            State::Granted(lease) => State::InUse(LeaseInUse(Some(lease))),
+            other => other,
+        };
+        match &*state {
+            State::InUse(LeaseInUse(Some(lease))) => {
+                u64::try_from(lease.time_left().as_micros()).unwrap_or(0)
+            }
+            _ => 0,
+        }
+    }
+}
+
+async fn list(locks: Locks) -> Vec<Record> {
+    match locks.list().await {
+        Ok(locks) => {
+            let listed = locks.into_iter().map(|lock| (lock.name, lock.holder, lock.waiters));
+            listed.map(|lock: Listed| response(to_msgpack(&lock).ok())).collect()
+        }
+        Err(error) => vec![failure(&error)],
+    }
+}
+
+fn response(payload: Option<Vec<u8>>) -> Record {
+    Record::Response { from: String::new(), payload: payload.unwrap_or_default() }
+}
+
+fn failure(error: &LockError) -> Record {
+    Record::Failed { from: String::new(), why: error.to_string() }
+}

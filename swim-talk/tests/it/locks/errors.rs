@@ -1,0 +1,257 @@
+//! Claims that fail, leases that end, and lists that change.
+
+use std::time::Duration;
+
+use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, VoterState};
+
+use super::{World, host, settings};
+use crate::app::ms;
+
+const LEASE: Duration = Duration::from_secs(2);
+
+/// Starts one host for each of the settings, and waits until the voters may be ready.
+fn world_of(settings: &[&LockSettings]) -> World {
+    let mut world =
+        World::new(1, settings.iter().enumerate().map(|(number, settings)| host(number, settings)));
+    world.run(2 * LEASE);
+    world
+}
+
+/// Three voters, and two other members.
+fn world() -> World {
+    world_of(&[&settings(0..3, LEASE); 5])
+}
+
+impl World {
+    fn claim(&mut self, number: usize, name: &str, timeout: Option<Duration>) -> ClaimId {
+        let claim = self.with(number, |talk, now| talk.claim_lock(now, name, timeout)).unwrap();
+        self.run(ms(50));
+        claim
+    }
+
+    fn state(&mut self, number: usize, claim: ClaimId) -> ClaimState {
+        self.with(number, |talk, now| talk.claim_state(now, claim))
+    }
+
+    #[track_caller]
+    fn token(&mut self, number: usize, claim: ClaimId) -> u64 {
+        match self.state(number, claim) {
+            ClaimState::Held { token, .. } => token,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Returns the error of a claim with a timeout of one lease.
+    #[track_caller]
+    fn error(&mut self, number: usize) -> String {
+        let claim = self.claim(number, "job", Some(LEASE));
+        self.run(LEASE);
+        match self.state(number, claim) {
+            ClaimState::Ended(error) => error.to_string(),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_claim_without_time_gets_a_free_lock_or_names_the_holder() {
+    let mut world = world();
+    let first = world.claim(3, "job", Some(Duration::ZERO));
+    world.token(3, first);
+    let second = world.claim(4, "job", Some(Duration::ZERO));
+    assert_eq!(world.state(4, second), ClaimState::Ended(LockError::Held { by: "m3".into() }));
+}
+
+#[test]
+fn a_claim_without_a_majority_names_the_silent_voters() {
+    let mut world = world();
+    world.cluster.crash(world.nodes[0]);
+    world.cluster.vanish(world.nodes[2]);
+    let expected = "no majority of the lock voters is ready: m0 does not respond, m2 does not respond";
+    assert_eq!(world.error(3), expected);
+    assert!(world.with(1, |talk, _| talk.lock_status().unwrap().lacks_majority));
+    let listing = world.with(3, Talk::list_locks).unwrap();
+    world.run(ms(2_000));
+    assert_eq!(
+        world.with(3, |talk, _| talk.poll_lock_listing(listing)).unwrap().unwrap_err().to_string(),
+        expected
+    );
+}
+
+#[test]
+fn the_first_start_needs_all_voters() {
+    let settings = settings([0, 1, 7], LEASE);
+    let error = world_of(&[&settings; 3]).error(2);
+    assert!(error.contains("m1 has no saved counter") && error.ends_with("m7 does not respond"), "{error}");
+}
+
+#[test]
+fn another_lease_or_list_is_an_error_that_shows_both() {
+    let usual = settings(0..3, LEASE);
+    for other in [settings(0..3, 2 * LEASE), settings(0..1, LEASE), settings(0..5, LEASE)] {
+        let error = world_of(&[&usual, &usual, &usual, &other]).error(3);
+        assert!(error.contains(&format!("this member has {other}")), "{error}");
+        assert!(error.contains(&usual.to_string()) || error.contains("includes itself"), "{error}");
+        let error = world_of(&[&usual, &usual, &other, &usual]).error(3);
+        assert_eq!(
+            error,
+            format!("the lock voter m2 has {other}, and this member has {usual}; make them equal")
+        );
+    }
+}
+
+#[test]
+fn members_that_each_list_only_themselves_get_no_grant() {
+    let mut world = world_of(&[&settings([0], LEASE), &settings([1], LEASE)]);
+    assert!(world.error(0).starts_with("the lock voter m1 has a list of voters that includes itself"));
+    assert!(world.error(1).starts_with("the lock voter m0 has"));
+}
+
+/// An earlier release treats the messages of locks in the same way: as those of an unknown topic.
+#[test]
+fn a_voter_without_locks_is_named() {
+    let mut world = world_of(&[&settings([0], LEASE); 2]);
+    world.host(0).opens_locks = false;
+    world.restart(0);
+    world.run(2 * LEASE);
+    assert!(world.error(1).ends_with("m0 is not set up as a voter or runs a release before 0.6"));
+}
+
+#[test]
+fn a_voter_that_cannot_write_grants_nothing_until_it_can() {
+    let mut world = world_of(&[&settings([0], LEASE); 2]);
+    world.restart(0);
+    world.host(0).is_disk_failing = true;
+    world.run(2 * LEASE);
+    assert!(world.error(1).ends_with("m0 cannot write its lock file"));
+    let claim = world.claim(1, "job", None);
+    world.host(0).is_disk_failing = false;
+    world.run(LEASE);
+    world.token(1, claim);
+}
+
+#[test]
+fn invalid_names_and_too_many_claims_are_refused() {
+    let mut world = world();
+    for name in ["", "two\nlines", &"x".repeat(129)] {
+        assert_eq!(world.with(3, |talk, now| talk.claim_lock(now, name, None)), Err(LockError::InvalidName));
+    }
+    let claims: Vec<_> = world
+        .with(3, |talk, now| (0..=4_096).map(|lock| talk.claim_lock(now, &lock.to_string(), None)).collect());
+    assert_eq!(claims[4_096], Err(LockError::TooManyClaims { member: "m3".into(), max: 4_096 }));
+    world.run(ms(200));
+    assert_eq!(world.with(3, |talk, _| talk.lock_status().unwrap().held), 4_096);
+}
+
+#[test]
+fn a_listing_has_the_holder_and_the_waiters_in_their_order() {
+    let mut world = world();
+    let claims = [3, 1, 4, 3].map(|number| world.claim(number, "job", None));
+    let token = world.token(3, claims[0]);
+    let listing = world.with(4, Talk::list_locks).unwrap();
+    world.run(ms(10));
+    let locks = world.with(4, |talk, _| talk.poll_lock_listing(listing)).unwrap().unwrap();
+    assert_eq!((locks.len(), &*locks[0].name, &locks[0].holder), (1, "job", &Some(("m3".into(), token))));
+    assert_eq!(locks[0].waiters, ["m1", "m4", "m3"]);
+}
+
+#[test]
+fn a_leave_ends_the_lease_and_waits_for_its_release() {
+    let mut world = world();
+    let (first, second) = (world.claim(3, "job", None), world.claim(4, "job", None));
+    world.with(3, Talk::leave);
+    world.run(ms(500));
+    assert_eq!(world.state(3, first), ClaimState::Ended(LockError::Lost));
+    assert_eq!(world.state(4, second), ClaimState::Waiting);
+    world.with(3, |talk, now| talk.release_claim(now, first));
+    world.run(ms(5));
+    world.token(4, second);
+}
+
+#[test]
+fn a_suspend_ends_the_lease() {
+    let mut world = world();
+    let claim = world.claim(3, "job", None);
+    world.with(3, Talk::on_host_suspended);
+    world.run(ms(50));
+    assert_eq!(world.state(3, claim), ClaimState::Ended(LockError::Lost));
+}
+
+#[test]
+fn a_member_that_reaches_a_minority_does_not_block_it() {
+    let mut world = world();
+    world.cluster.crash(world.nodes[2]);
+    // Relays would hide a cut from one voter, but not a pause of the other.
+    world.cluster.pause(world.nodes[1]);
+    world.claim(3, "job", None);
+    world.run(LEASE + ms(100));
+    world.cluster.pause(world.nodes[3]);
+    world.restart(2);
+    world.run(ms(500));
+    let listing = world.with(0, Talk::list_locks).unwrap();
+    world.run(ms(100));
+    assert_eq!(world.with(0, |talk, _| talk.poll_lock_listing(listing)), Some(Ok(Vec::new())));
+}
+
+#[test]
+fn a_member_without_claims_sends_nothing_to_the_voters() {
+    let mut world = world();
+    let claim = world.claim(3, "job", None);
+    world.with(3, |talk, now| talk.release_claim(now, claim));
+    world.run(ms(50));
+    let before = world.with(3, |talk, _| talk.stats().messages_sent);
+    world.run(2 * LEASE);
+    assert_eq!(world.with(3, |talk, _| talk.stats().messages_sent), before);
+    let voters = world.with(3, |talk, _| talk.lock_status().unwrap().voters);
+    assert!(voters.iter().all(|(_, state)| *state == VoterState::Unasked), "{voters:?}");
+}
+
+#[test]
+fn the_laws_hold_while_the_list_and_the_lease_change() {
+    let steps: [(&[usize], u32); 6] = [
+        (&[0], 2),
+        (&[0, 1, 2], 2),
+        (&[0, 1, 3], 4),
+        (&[0, 1, 3], 1),
+        (&[0, 1, 2, 3, 4], 2),
+        (&[2, 3, 4], 2),
+    ];
+    crate::app::for_each_seed(4, |seed, rng| {
+        let hosts =
+            (0..5).map(|number| super::Host { loses_date: true, ..host(number, &settings([0], LEASE)) });
+        let mut world = World::new(seed, hosts);
+        let mut last: Option<(usize, ClaimId, u64)> = None;
+        for (voters, secs) in steps {
+            let mut order = [0, 1, 2, 3, 4];
+            rng.shuffle(&mut order);
+            let mut claim = None;
+            // The holder restarts last of all, if at all, so its lease under the earlier settings goes on.
+            let holder = last.map(|(holder, ..)| holder);
+            let claimant = *order.iter().find(|&&number| Some(number) != holder).unwrap();
+            for number in order.into_iter().filter(|&number| Some(number) != holder).chain(holder) {
+                world.host(number).settings = settings(voters.iter().copied(), ms(1_000) * secs);
+                world.restart(number);
+                for _ in 0..rng.below(60) {
+                    world.run(ms(100));
+                    let Some((holder, held, _)) = last.filter(|&(holder, ..)| holder != number) else {
+                        continue;
+                    };
+                    let claim = claim.get_or_insert_with(|| world.claim(claimant, "job", None));
+                    let states = [world.state(holder, held), world.state(claimant, *claim)];
+                    assert!(
+                        !states.iter().all(|state| matches!(state, ClaimState::Held { .. })),
+                        "{states:?}"
+                    );
+                }
+            }
+            if let Some(claim) = claim {
+                world.with(claimant, |talk, now| talk.release_claim(now, claim));
+            }
+            world.run(ms(10_000));
+            let claim = world.claim(claimant, "job", None);
+            let token = world.token(claimant, claim);
+            assert!(last.is_none_or(|(.., before)| before < token), "{token} follows {last:?}");
+            last = Some((claimant, claim, token));
+        }
+    });
+}

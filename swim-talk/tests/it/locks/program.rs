@@ -1,0 +1,378 @@
+//! A program whose workers take locks in a loop, and the journal that checks the laws on what they see.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+use std::time::Duration;
+
+use sim::{Rng, Seed};
+use swim_core::{Addr, Event, Instant, Machine, StreamId, StreamInput, Transmit};
+use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, TalkConfig, VoterRecord};
+
+use crate::app::{ms, node, sealed};
+
+/// The longest one on the network of these tests.
+const ROUND_TRIP: Duration = Duration::from_millis(4);
+
+/// The parts of a host that outlast its programs.
+pub(super) struct Host {
+    pub(super) number: usize,
+    pub(super) settings: LockSettings,
+    /// In thousandths of the true rate.
+    pub(super) clock_rate: u32,
+    pub(super) has_disk: bool,
+    pub(super) file: Option<Vec<u8>>,
+    pub(super) is_disk_failing: bool,
+    /// Whether the wall clock shows 1970 after the first start.
+    pub(super) loses_date: bool,
+    pub(super) opens_locks: bool,
+    pub(super) is_leaving: bool,
+    pub(super) starts: u64,
+    /// The lock of each worker.
+    pub(super) workers: Vec<&'static str>,
+}
+
+/// What the workers of all hosts do and see, in true time.
+pub(super) struct Journal {
+    pub(super) work: RangeInclusive<Duration>,
+    /// Whether workers also use timeouts, and abandon their leases.
+    pub(super) is_erratic: bool,
+    pub(super) has_wrong_clocks: bool,
+    pub(super) forbids_losses: bool,
+    /// Set while there is no fault: the start of that time.
+    pub(super) calm_since: Option<Instant>,
+    pub(super) locks: BTreeMap<&'static str, History>,
+}
+
+/// A host, one of its starts, and a claim.
+type Key = (usize, u64, ClaimId);
+
+#[derive(Default)]
+pub(super) struct History {
+    pub(super) tokens: Vec<u64>,
+    /// The last grant, and the end of its lease. It stays after a crash: children and writes outlive a process.
+    pub(super) holder: Option<(Key, Instant)>,
+    granted_at: Vec<Instant>,
+    released_at: Option<Instant>,
+    /// Time of each waiting claim, and the number of tokens then.
+    waiters: BTreeMap<Key, (Instant, usize)>,
+    pub(super) workers: usize,
+}
+
+impl Journal {
+    pub(super) fn new(work: RangeInclusive<Duration>) -> Self {
+        let locks = BTreeMap::new();
+        Self {
+            work,
+            is_erratic: false,
+            has_wrong_clocks: false,
+            forbids_losses: false,
+            calm_since: None,
+            locks,
+        }
+    }
+
+    fn on_grant(&mut self, now: Instant, name: &'static str, key: Key, token: u64, until: Instant) {
+        let lock = self.locks.entry(name).or_default();
+        let (claimed_at, tokens_before) = lock.waiters[&key];
+        let earlier = if self.has_wrong_clocks { &lock.tokens[..tokens_before] } else { &lock.tokens };
+        assert!(
+            earlier.iter().all(|&before| before < token) && !lock.tokens.contains(&token),
+            "broken law: tokens rise: {key:?} has {token} at {now}, after {:?}",
+            earlier.iter().max(),
+        );
+        if let Some((other, until)) = lock.holder {
+            assert!(
+                until <= now || self.has_wrong_clocks,
+                "broken law: one holder: {key:?} has {name} at {now}, and {other:?} until {until}"
+            );
+        }
+        if self.calm_since.is_some_and(|since| since <= claimed_at) {
+            // No voter can order a claim before it has arrived with its ticket.
+            let passed = lock.granted_at[tokens_before..]
+                .iter()
+                .filter(|&&at| claimed_at + 2 * ROUND_TRIP < at)
+                .count();
+            assert!(
+                passed < 2 * lock.workers,
+                "broken law: fairness: {key:?} has waited for {passed} grants"
+            );
+            // A claim waits once it has its ticket.
+            let first_waiter = lock.waiters.values().map(|&(at, _)| at + ROUND_TRIP).min();
+            let wait = now.since(lock.released_at.max(first_waiter).unwrap_or(now));
+            assert!(wait <= 3 * ROUND_TRIP, "broken law: progress: {name} was free for {wait:?} at {now}");
+        }
+        lock.waiters.remove(&key);
+        lock.tokens.push(token);
+        lock.granted_at.push(now);
+        lock.holder = Some((key, until));
+    }
+}
+
+enum Worker {
+    Resting {
+        until: Instant,
+    },
+    Waiting(ClaimId),
+    Working {
+        claim: ClaimId,
+        until: Instant,
+    },
+    /// The lease is lost, and the work has not ended yet.
+    Stopping {
+        claim: ClaimId,
+        until: Instant,
+    },
+    Done,
+}
+
+pub(super) struct Program {
+    pub(super) talk: Talk,
+    host: Rc<RefCell<Host>>,
+    journal: Rc<RefCell<Journal>>,
+    start: u64,
+    rng: Rng,
+    workers: Vec<(&'static str, Worker)>,
+    /// A record on its way to the disk, and when it is flushed.
+    writing: Option<(VoterRecord, Instant)>,
+    /// Numbers that `poll_ready` has returned.
+    ready: BTreeSet<u64>,
+}
+
+impl Program {
+    pub(super) fn start(
+        shared: &Rc<RefCell<Host>>,
+        journal: &Rc<RefCell<Journal>>,
+        seeds: &[Addr],
+        seed: [u8; 32],
+        now: Instant,
+    ) -> Self {
+        let mut host = shared.borrow_mut();
+        host.starts += 1;
+        host.is_leaving = false;
+        let node = node(host.number, host.starts, sealed(), seed, now);
+        let name = node.local().name().clone();
+        let mut talk = Talk::new(node, TalkConfig::default()).unwrap();
+        talk.join(now, seeds);
+        let record = (host.has_disk && host.settings.voters().contains(&name))
+            .then(|| VoterRecord::for_start(&host.settings, &name, host.file.as_deref()).unwrap());
+        host.file = record.as_ref().map(VoterRecord::encode);
+        let date = Duration::from_secs(1_800_000_000) + host.true_time(now).since(Instant::ZERO);
+        let date = if host.loses_date && host.starts > 1 { Duration::ZERO } else { date };
+        if host.opens_locks {
+            talk.open_locks(now, host.settings.clone(), record, date).unwrap();
+        }
+        Self {
+            talk,
+            host: Rc::clone(shared),
+            journal: Rc::clone(journal),
+            start: host.starts,
+            rng: Rng::new(Seed::from(seed)),
+            workers: host.workers.iter().map(|&name| (name, Worker::Resting { until: now })).collect(),
+            writing: None,
+            ready: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn step(&mut self, now: Instant) {
+        loop {
+            let mut has_changed = self.write_file(now);
+            for index in 0..self.workers.len() {
+                if let Some(next) = self.step_worker(now, index) {
+                    self.workers[index].1 = next;
+                    has_changed = true;
+                }
+            }
+            if !has_changed {
+                return;
+            }
+        }
+    }
+
+    /// Ends the work under each lease now.
+    pub(super) fn finish_work(&mut self, now: Instant) {
+        for (_, worker) in &mut self.workers {
+            if let Worker::Working { until, .. } = worker {
+                *until = now;
+            }
+        }
+        self.step(now);
+    }
+
+    fn write_file(&mut self, now: Instant) -> bool {
+        let mut host = self.host.borrow_mut();
+        if let Some((record, _)) = self.writing.take_if(|(_, at)| *at <= now) {
+            if !host.is_disk_failing {
+                host.file = Some(record.encode());
+            }
+            self.talk.on_voter_record_written(now, Some(&record).filter(|_| !host.is_disk_failing));
+            return true;
+        }
+        if self.writing.is_none() {
+            let record = self.talk.unsaved_voter_record();
+            self.writing = record.map(|record| (record, now + self.rng.duration(&(ms(1)..=ms(200)))));
+        }
+        false
+    }
+
+    /// Returns the next state of a worker, if it changes.
+    fn step_worker(&mut self, now: Instant, index: usize) -> Option<Worker> {
+        let (host, mut journal) = (self.host.borrow(), self.journal.borrow_mut());
+        let (name, worker) = &self.workers[index];
+        let key = |claim| (host.number, self.start, claim);
+        let true_now = host.true_time(now);
+        let rest = Worker::Resting { until: now };
+        let (Worker::Waiting(claim) | Worker::Working { claim, .. } | Worker::Stopping { claim, .. }) =
+            *worker
+        else {
+            if !matches!(*worker, Worker::Resting { until } if until <= now) {
+                return None;
+            }
+            let timeout =
+                (journal.is_erratic && self.rng.chance(0.2)).then(|| self.rng.duration(&(ms(0)..=ms(3_000))));
+            let claim = match self.talk.claim_lock(now, name, timeout) {
+                Err(LockError::Leaving) => return Some(Worker::Done),
+                claim => claim.unwrap(),
+            };
+            let lock = journal.locks.entry(name).or_default();
+            lock.waiters.insert(key(claim), (true_now, lock.tokens.len()));
+            return Some(Worker::Waiting(claim));
+        };
+        let state = self.talk.claim_state(now, claim);
+        self.ready.extend(std::iter::from_fn(|| self.talk.poll_ready()));
+        let has_ended = self.talk.poll_timeout().is_none();
+        let mut expect_wake =
+            || assert!(self.ready.remove(&claim.number()) || has_ended, "no wake for {state:?}");
+        match (worker, &state) {
+            (Worker::Waiting(_), ClaimState::Waiting) => None,
+            (Worker::Waiting(_), &ClaimState::Held { token, until }) => {
+                expect_wake();
+                journal.on_grant(true_now, name, key(claim), token, host.true_time(until));
+                Some(Worker::Working { claim, until: now + self.rng.duration(&journal.work) })
+            }
+            (Worker::Waiting(_), ClaimState::Ended(error)) => {
+                expect_wake();
+                let is_expected = matches!(
+                    error,
+                    LockError::Held { .. } | LockError::NoMajority { .. } | LockError::Leaving
+                );
+                assert!(is_expected, "{error}");
+                journal.locks.entry(name).or_default().waiters.remove(&key(claim));
+                self.talk.release_claim(now, claim);
+                Some(Worker::Resting { until: now + ms(10) })
+            }
+            (Worker::Working { until: work_end, .. }, &ClaimState::Held { until, .. }) => {
+                let abandons = *work_end <= now && journal.is_erratic && self.rng.chance(0.02);
+                let has_wrong_clocks = journal.has_wrong_clocks;
+                let lock = journal.locks.entry(name).or_default();
+                match &mut lock.holder {
+                    Some((holder, end)) if *holder == key(claim) => *end = host.true_time(until),
+                    other => {
+                        assert!(has_wrong_clocks, "broken law: one holder: {:?} and {other:?}", key(claim))
+                    }
+                }
+                if now < *work_end {
+                    return None;
+                }
+                if abandons {
+                    self.talk.abandon_claim(now, claim);
+                } else {
+                    lock.on_release(true_now, key(claim));
+                    self.talk.release_claim(now, claim);
+                }
+                Some(rest)
+            }
+            (Worker::Working { .. }, ClaimState::Ended(_)) => {
+                expect_wake();
+                assert!(
+                    !journal.forbids_losses,
+                    "broken law: no needless loss: {:?} at {true_now}",
+                    key(claim)
+                );
+                // Until then, or the end of the lease, a grant to another member would break the law of one holder.
+                Some(Worker::Stopping { claim, until: now + self.rng.duration(&(ms(1)..=ms(800))) })
+            }
+            (Worker::Stopping { until, .. }, ClaimState::Ended(_)) if now < *until => None,
+            (Worker::Stopping { .. }, ClaimState::Ended(_)) => {
+                journal.locks.entry(name).or_default().on_release(true_now, key(claim));
+                self.talk.release_claim(now, claim);
+                Some(rest)
+            }
+            _ => panic!("broken law: lost is final: {:?} is {state:?} at {true_now}", key(claim)),
+        }
+    }
+}
+
+impl History {
+    fn on_release(&mut self, now: Instant, key: Key) {
+        if self.holder.take_if(|(holder, _)| *holder == key).is_some() {
+            self.released_at = Some(now);
+        }
+    }
+}
+
+impl Host {
+    fn true_time(&self, shown: Instant) -> Instant {
+        Instant::from_nanos(shown.as_nanos() * 1_000 / u64::from(self.clock_rate))
+    }
+}
+
+/// A crash.
+impl Drop for Program {
+    fn drop(&mut self) {
+        let (Ok(mut host), Ok(mut journal)) = (self.host.try_borrow_mut(), self.journal.try_borrow_mut())
+        else {
+            return;
+        };
+        if let Some((record, _)) = self.writing.take().filter(|_| self.rng.chance(0.5)) {
+            host.file = Some(record.encode());
+        }
+        for lock in journal.locks.values_mut() {
+            lock.waiters.retain(|&(number, start, _), _| (number, start) != (host.number, self.start));
+        }
+    }
+}
+
+impl Machine for Program {
+    type Event = Event;
+
+    fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
+        self.talk.handle_datagram(now, from, datagram);
+        self.step(now);
+    }
+
+    fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
+        self.talk.handle_stream(now, stream, input);
+        self.step(now);
+    }
+
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        self.talk.handle_refusal(now, stream);
+        self.step(now);
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.talk.handle_timeout(now);
+        self.step(now);
+    }
+
+    fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
+        self.talk.poll_transmit(buf)
+    }
+
+    fn poll_event(&mut self) -> Option<Event> {
+        self.talk.poll_event()
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        let workers = self.workers.iter().filter_map(|(_, worker)| match *worker {
+            Worker::Resting { until } | Worker::Working { until, .. } | Worker::Stopping { until, .. } => {
+                Some(until)
+            }
+            Worker::Waiting(_) | Worker::Done => None,
+        });
+        let writing = self.writing.as_ref().map(|&(_, at)| at);
+        Some(workers.chain(writing).fold(self.talk.poll_timeout()?, Instant::min))
+    }
+}

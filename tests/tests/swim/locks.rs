@@ -1,0 +1,153 @@
+//! `swim lock`: commands under a lock, and what ends them.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, test_kill_process_group};
+
+use crate::process::{Ended, PATIENT, Swim, eventually};
+use crate::scratch::Scratch;
+
+/// A voter grants nothing for one lease, and a command is ended if its node gets no processor for 0.4 of one.
+const ALONE: &str = "--plain --lock-voters alice --lock-lease 3s";
+/// Prints its group and its token, and waits with a child. Both ignore SIGTERM.
+const STUBBORN: &str = "trap '' TERM; sleep 600 & trap 'echo terminated' TERM; echo started $$ $SWIM_LOCK_TOKEN; while :; do wait; done";
+
+fn alice(more: &str) -> Swim {
+    let mut alice = Swim::node("alice", &format!("{ALONE} {more}"));
+    alice.addr();
+    alice
+}
+
+/// Starts `swim lock job` with these options and this script.
+fn lock(node: &Swim, options: &str, script: &str) -> Swim {
+    let socket = node.socket();
+    let start = ["lock", "job", "--rpc", &socket].into_iter().chain(options.split_whitespace());
+    Swim::start(start.chain(["--", "sh", "-c", script]))
+}
+
+/// Waits for the first line of [`STUBBORN`], and returns its group and its token.
+fn started(command: &mut Swim) -> (Pid, u64) {
+    let line = command.wait_for_text("started");
+    let words: Vec<&str> = line.split(' ').collect();
+    (Pid::from_raw(words[1].parse().expect("a group")).expect("not 0"), words[2].parse().expect("a token"))
+}
+
+fn token(command: Ended) -> u64 {
+    command.success().lines[0].parse().expect("a token")
+}
+
+/// Returns a script that prints its token, and fails if a process of this group runs. Zombies have no command line.
+fn after(group: Pid) -> String {
+    format!("! pgrep -g {group} -f 'sleep|trap' && echo $SWIM_LOCK_TOKEN")
+}
+
+#[test]
+fn a_command_gets_a_rising_token_and_decides_the_exit_code() {
+    let scratch = Scratch::new();
+    let state = format!("--state {}", scratch.path("state"));
+    let node = alice(&state);
+    let first = token(lock(&node, "", "echo $SWIM_LOCK_TOKEN").end());
+    let failed = lock(&node, "", "exit 7").end();
+    assert_eq!((failed.code(), &*failed.stderr), (Some(7), ""));
+    assert_eq!(lock(&node, "", "kill -9 $$").end().code(), Some(137));
+    let missing = Swim::run(["lock", "job", "--rpc", &node.socket(), "--", "/no/such/program"]);
+    assert!(missing.refused(127).contains("cannot run /no/such/program"));
+    // The lock is released only after the last process.
+    let file = scratch.path("late");
+    lock(&node, "--wait 0s", &format!("(sleep 0.2; echo late > {file}) > /dev/null 2>&1 &")).end().success();
+    assert_eq!(fs::read_to_string(&file).expect("a file"), "late\n");
+
+    node.crash();
+    let second = token(lock(&alice(&state), "", "echo $SWIM_LOCK_TOKEN").end());
+    assert!(
+        first < second && second < first + 3_000_000,
+        "{second} does not continue from the file, after {first}"
+    );
+}
+
+#[test]
+fn a_second_command_waits_or_gives_up_and_signals_reach_the_first() {
+    let voters = format!("--plain {PATIENT} --lock-voters alice,bob,carol --lock-lease 3s");
+    let [alice, bob, carol] = Swim::cluster([("alice", &*voters), ("bob", &voters), ("carol", &voters)]);
+    let mut first =
+        lock(&alice, "", "trap 'exit 3' USR1; echo started $$ $SWIM_LOCK_TOKEN; while :; do sleep 0.1; done");
+    let (group, held) = started(&mut first);
+    assert!(lock(&bob, "--wait 0s", "true").end().refused(75).ends_with("the lock is held by alice"));
+    let second = lock(&bob, "", &after(group));
+    assert!(eventually(|| carol.output("lock --list") == format!("job\talice\t{held}\tbob")));
+    assert_eq!(carol.command("lock --list --json").success().json()["locks"][0]["token"], held);
+    assert!(alice.output("debug").contains("state=\"held\"} 1"));
+    first.signal(Signal::USR1);
+    assert_eq!(first.end().code(), Some(3));
+    assert!(token(second.end()) > held);
+}
+
+#[test]
+fn no_process_of_a_command_outlives_its_node_or_waits_for_one_that_hangs() {
+    let nodes = [Signal::KILL, Signal::STOP, Signal::TERM].map(|signal| (signal, alice("")));
+    let commands = nodes.each_ref().map(|(signal, node)| {
+        let mut command = lock(node, "", STUBBORN);
+        let (group, _) = started(&mut command);
+        node.signal(*signal);
+        (command, group)
+    });
+    for (command, group) in commands {
+        let ended = command.end();
+        assert!(ended.refused(75).contains("the lock job was lost"), "{}", ended.stderr);
+        assert!(ended.lines.contains(&"terminated".into()), "no SIGTERM came first: {:?}", ended.lines);
+        assert!(test_kill_process_group(group).is_err(), "a process is left");
+    }
+}
+
+#[test]
+fn a_command_is_killed_with_swim_lock_and_its_lease_runs_out() {
+    let node = alice("");
+    let mut first = lock(&node, "", STUBBORN);
+    let (group, held) = started(&mut first);
+    first.crash();
+    assert!(lock(&node, "--wait 0s", "true").end().refused(75).ends_with("held by alice"));
+    assert!(token(lock(&node, "", &after(group)).end()) > held);
+}
+
+#[test]
+fn a_node_without_a_majority_reports_it_and_runs_no_command() {
+    let mut alice = Swim::node("alice", "--plain --lock-voters alice,bob,carol --lock-lease 1s");
+    let trouble = alice.wait_for("trouble", |trouble| trouble["kind"] == "lock-voters");
+    assert!(
+        trouble["cause"].as_str().is_some_and(|cause| cause.ends_with("carol does not respond")),
+        "{trouble}"
+    );
+    assert!(lock(&alice, "--wait 0s", "true").end().refused(75).contains("bob does not respond"));
+    assert!(alice.command("lock --list").refused(1).contains("no majority"));
+}
+
+#[test]
+fn a_token_that_may_only_read_lists_locks_and_takes_none() {
+    let scratch = Scratch::new();
+    let tokens = scratch.file("tokens", "viewer read 0123456789abcdef\ncron send fedcba9876543210\n");
+    let node = alice(&format!("--rpc-auth-file {tokens}"));
+    let viewer = format!("--rpc-auth-file {}", scratch.file("viewer", "0123456789abcdef"));
+    assert!(lock(&node, &viewer, "true").end().refused(1).contains("viewer may not take locks"));
+    node.command(&format!("lock --list {viewer}")).success();
+    lock(&node, &format!("--rpc-auth-file {tokens}"), "true").end().success();
+}
+
+#[test]
+fn wrong_settings_and_files_of_locks_are_refused_with_their_cause() {
+    let scratch = Scratch::new();
+    let damaged = scratch.file("state.voter", "SWIMLOCK1 and more");
+    for (options, code, cause) in [
+        ("--lock-voters a,b", 2, "1, 3 or 5 voters"),
+        ("--lock-voters a --lock-lease 100ms", 2, "from 1 s to 60 s"),
+        (&format!("--lock-voters alice --state {}", scratch.path("state")), 1, "it is damaged"),
+    ] {
+        let ended = Swim::node("alice", &format!("--plain {options}")).end();
+        assert!(ended.refused(code).contains(cause), "{}", ended.stderr);
+    }
+    assert_eq!(fs::read_to_string(damaged).expect("a file"), "SWIMLOCK1 and more");
+
+    let mut node = Swim::node("alice", "--plain");
+    node.addr();
+    assert!(lock(&node, "", "true").end().refused(1).contains("lock_voters"));
+    Swim::run(["lock", "job"]).refused(2);
+}
