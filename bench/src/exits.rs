@@ -90,7 +90,7 @@ struct Line {
 }
 
 /// Killed when it is dropped.
-struct Process(Child);
+pub(crate) struct Process(pub(crate) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {

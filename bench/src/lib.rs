@@ -9,6 +9,7 @@ mod exits;
 mod figures;
 mod foca;
 mod instructions;
+mod locks;
 mod pings;
 mod processes;
 mod silence;
@@ -161,6 +162,8 @@ pub(crate) enum Part {
     Talk,
     /// A job queue with eight workers, compared with the broker and the library `zeromq` as for `talk`; takes three minutes
     Jobs,
+    /// Locks from three voters, compared with the program etcd and the client that bench/peers/build builds; takes three minutes
+    Locks,
     /// Key-values of eleven members, compared with chitchat
     Stores,
     /// Idle clusters of two hundred nodes on real sockets, also of other libraries; needs `unshare` and `ip`
@@ -197,6 +200,7 @@ impl Part {
                 | Self::Streams
                 | Self::Talk
                 | Self::Jobs
+                | Self::Locks
                 | Self::Stores
                 | Self::Real
                 | Self::Exits
@@ -220,6 +224,7 @@ impl Part {
             Self::Streams => Table::or_missing("streams", attacks::measure_streams(effort)).into(),
             Self::Talk => talk::measure(effort).into(),
             Self::Jobs => talk::jobs::measure(effort).into(),
+            Self::Locks => locks::measure(effort).into(),
             Self::Stores => stores::measure(effort).into(),
             Self::Real => processes::measure(effort).into(),
             Self::Exits => exits::measure(effort).into(),

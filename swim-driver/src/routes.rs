@@ -86,7 +86,8 @@ pub fn is_interface(name: &str) -> bool {
 
 /// Returns the address that a selector chooses for a member with this bound address, or one line with the cause.
 pub fn select_address(selector: &Selector, bound: Option<&Addr>) -> Result<IpAddr, String> {
-    let is_usable = |ip| bound.is_none_or(|bound| can_reach(bound, &SocketAddr::new(ip, source::DISCARD).into()));
+    let is_usable =
+        |ip| bound.is_none_or(|bound| can_reach(bound, &SocketAddr::new(ip, source::DISCARD).into()));
     selector.select(&host_addresses(), is_usable)
 }
 

@@ -23,7 +23,8 @@ impl Resource {
 
 fn write_in_a_loop(name: &'static str, resource: &Mutex<Resource>) -> Result<(), Error> {
     let builder = member("test", name, Key::from_bytes([7; 32]));
-    let (cluster, _) = NAMES.iter().fold(builder, |builder, seed| builder.join(format!("{seed}:7946"))).spawn()?;
+    let (cluster, _) =
+        NAMES.iter().fold(builder, |builder, seed| builder.join(format!("{seed}:7946"))).spawn()?;
     let locks = cluster.locks(LockConfig::new(NAMES).lease(2 * SECOND).file("/var/tmp/swim/locks"))?;
     loop {
         let before = resource.lock().unwrap().largest();
