@@ -52,7 +52,8 @@ pub(crate) fn measure(effort: Effort) -> Table {
     for (runs, (name, _)) in runs.iter().zip(SYSTEMS) {
         match succeeded(runs) {
             Ok(runs) => {
-                let [free, handover, grants] = [0, 1, 2].map(|at| median(runs.iter().map(|run| run[at]).collect()));
+                let [free, handover, grants] =
+                    [0, 1, 2].map(|at| median(runs.iter().map(|run| run[at]).collect()));
                 table.push([name.into(), digits(free * 1e3), digits(handover * 1e3), digits(grants)]);
             }
             Err(why) => table.push_missing(name, &why),
@@ -66,10 +67,11 @@ fn run_swim(workload: Workload, folder: &Path) -> io::Result<Figures> {
     let mut seed = None;
     let mut members = Vec::new();
     for name in VOTERS.into_iter().map(String::from).chain(contenders) {
-        let builder = member("bench", &name, keyring(Some(Suite::Aes256Gcm))).bind("127.0.0.1:0");
+        let builder = member("bench", &name, keyring(Suite::Aes256Gcm)).bind("127.0.0.1:0");
         let (cluster, _) = builder.spawn().map_err(io::Error::other)?;
         cluster.join(&[seed.get_or_insert(cluster.local_addr().clone()).clone()]);
-        members.push(cluster.locks(LockConfig::new(VOTERS).file(folder.join(name))).map_err(io::Error::other)?);
+        members
+            .push(cluster.locks(LockConfig::new(VOTERS).file(folder.join(name))).map_err(io::Error::other)?);
     }
     contend(workload, &members[VOTERS.len()..]).map_err(io::Error::other)
 }
@@ -114,7 +116,8 @@ fn contend(workload: Workload, contenders: &[Locks]) -> Result<Figures, LockErro
         Ok(grants)
     };
     let grants = thread::scope(|scope| {
-        let threads: Vec<_> = contenders.iter().map(|locks| scope.spawn(move || count_grants(locks))).collect();
+        let threads: Vec<_> =
+            contenders.iter().map(|locks| scope.spawn(move || count_grants(locks))).collect();
         threads.into_iter().map(|thread| thread.join().expect("no panic")).sum::<Result<u32, LockError>>()
     })?;
     Ok([median(free), median(handovers), f64::from(grants) / start.elapsed().as_secs_f64()])
@@ -132,17 +135,23 @@ fn run_etcd(workload: Workload, folder: &Path) -> io::Result<Figures> {
     for server in 0..3 {
         let (name, peers, clients) = (format!("s{server}"), url(server, peer_port), url(server, client_port));
         let mut command = Command::new("etcd");
-        command.args(["--name", &name, "--initial-cluster", &cluster]).arg("--data-dir").arg(folder.join(&name));
+        command
+            .args(["--name", &name, "--initial-cluster", &cluster])
+            .arg("--data-dir")
+            .arg(folder.join(&name));
         command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        servers.push(Process(child.map_err(|error| io::Error::other(format!("cannot start etcd: {error}")))?));
+        servers
+            .push(Process(child.map_err(|error| io::Error::other(format!("cannot start etcd: {error}")))?));
     }
     let mut client = Command::new(CLIENT);
     client.arg([0, 1, 2].map(|server| url(server, client_port)).join(","));
     client.args([workload.rounds, CONTENDERS].map(|number| number.to_string()));
     let output = client.arg(workload.duration.as_millis().to_string()).output();
-    let output = output.map_err(|error| io::Error::other(format!("not built: run bench/peers/build: {error}")))?;
-    let numbers: Vec<f64> = String::from_utf8_lossy(&output.stdout).split_whitespace().flat_map(str::parse).collect();
+    let output =
+        output.map_err(|error| io::Error::other(format!("not built: run bench/peers/build: {error}")))?;
+    let numbers: Vec<f64> =
+        String::from_utf8_lossy(&output.stdout).split_whitespace().flat_map(str::parse).collect();
     numbers.try_into().map_err(|_| io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
 }

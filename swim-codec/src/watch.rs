@@ -74,7 +74,7 @@ impl FrameWriter<'_> {
                 writer.put(&epoch.get().to_be_bytes());
             }),
             WatchMessage::Keepalive { interval_ms } => {
-                writer.message(kind::KEEPALIVE, |writer| writer.put(&interval_ms.to_be_bytes()))
+                writer.message(kind::KEEPALIVE, |writer| writer.put(&interval_ms.to_be_bytes()));
             }
         })
     }

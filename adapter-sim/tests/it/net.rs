@@ -287,6 +287,8 @@ fn a_port_has_one_listener_and_is_free_again() {
 #[test]
 fn a_listener_may_be_dropped_while_connections_wait_for_it() {
     let mut cluster = Cluster::new(1);
+    // The only streams are those of the programs.
+    cluster.config.watched_members = 0;
     cluster.spawn("server", |cluster| async move {
         let listener = TcpListener::bind("0.0.0.0:80").await?;
         cluster.sleep(secs(5)).await;

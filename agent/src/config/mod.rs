@@ -264,7 +264,7 @@ mod tests {
             .map(|(name, _)| name);
         let protocol =
             all_settings().filter(|setting| setting.section == Section::Protocol).map(|setting| setting.key);
-        let protocol: Vec<_> = protocol.filter(|&key| key != "preset").collect();
-        assert_eq!(fields.collect::<Vec<_>>(), protocol);
+        let protocol: std::collections::BTreeSet<_> = protocol.filter(|&key| key != "preset").collect();
+        assert_eq!(protocol, fields.collect());
     }
 }

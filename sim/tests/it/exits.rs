@@ -138,7 +138,7 @@ fn a_leave_is_no_exit_for_a_watcher_that_was_paused_meanwhile() {
     assert!(nodes.machines().get(NodeId(2)).unwrap().has_left());
     nodes.resume(NodeId(0));
     nodes.run_for(SECOND * 10);
-    assert_eq!(kinds(&nodes, 0, "n2"), ["joined", "left"]);
+    assert_eq!(kinds(&nodes, 0, "n2"), ["joined", "left"], "{:?}", nodes.events());
 }
 
 #[test]

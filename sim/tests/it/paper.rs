@@ -81,8 +81,11 @@ fn every_crash_is_detected_by_every_live_member() {
 
 /// SWIM §3.1: the expected time to the first detection is e/(e − 1) protocol periods, whatever the size: the chance
 /// that no node chooses a given member in one period is (1 − 1/(n − 1))^(n − 1), which is about 1/e.
+///
+/// Here the predecessor probes in every other period. So a second period is needed only if it is not its turn, and the
+/// random probes of half of the nodes miss: 1/2 · e^(−1/2). A third one never is.
 #[test]
-fn a_crashed_member_is_first_probed_after_e_over_e_minus_one_periods() {
+fn a_crashed_member_is_first_probed_sooner_than_after_e_over_e_minus_one_periods() {
     for nodes in [8, 32] {
         let mut cluster = group(2, nodes, &Config::lan());
         let pings = watch_pings(&mut cluster);
@@ -98,11 +101,12 @@ fn a_crashed_member_is_first_probed_after_e_over_e_minus_one_periods() {
             let pings = pings.borrow();
             let to_victim = pings.iter().filter(|((_, to), _)| to == victim).flat_map(|(_, times)| times);
             let first = to_victim.filter(|&&at| at >= crash).min().expect("all are probed");
+            assert!(first.since(crash) <= SECOND * 2, "{victim} waits for {:?}", first.since(crash));
             periods += seconds(first.since(crash)).ceil();
         }
         let (mean, e) = (periods / f64::from(samples), std::f64::consts::E);
         // Probing in turn hits a little more evenly than at random, the more so in a small group.
-        let theory = e / (e - 1.0);
+        let theory = 1.0 + 0.5 / e.sqrt();
         assert!(
             (theory * 0.9..theory * 1.1).contains(&mean),
             "{nodes} nodes: {mean} periods, {theory} expected"
@@ -203,7 +207,8 @@ fn a_member_that_is_unreachable_for_a_moment_is_suspected_but_not_declared_dead(
 }
 
 /// SWIM §4.3: with round-robin probing every failure is detected by every member within 2n − 1 periods at most, and
-/// each member is still probed once per n − 1 periods on average.
+/// each member is still probed once per n − 1 periods on average. Here both times double, because every other probe
+/// goes to the successor.
 #[test]
 fn every_member_probes_every_other_one_within_two_rounds() {
     let nodes = 16;
@@ -212,13 +217,21 @@ fn every_member_probes_every_other_one_within_two_rounds() {
     cluster.run_for(SECOND * 900);
     let pings = pings.borrow();
     assert_eq!(pings.len(), nodes * (nodes - 1));
+    let mut successors = 0;
     for ((from, to), times) in pings.iter() {
         let gaps = times.windows(2).map(|pair| seconds(pair[1].since(pair[0])));
         let (longest, mean) =
             (gaps.clone().fold(0.0, f64::max), gaps.sum::<f64>() / (times.len() - 1) as f64);
-        assert!(longest <= (2 * nodes - 1) as f64, "{from} left {to} alone for {longest} periods");
-        assert!((mean - (nodes - 1) as f64).abs() < 1.0, "{from} probes {to} each {mean} periods");
+        assert!(longest <= (2 * (2 * nodes - 1)) as f64, "{from} left {to} alone for {longest} periods");
+        if longest <= 2.0 {
+            successors += 1;
+        } else {
+            // The turn of the successor in a random round replaces one of its own.
+            let round = 2 * (nodes - 1) - 1;
+            assert!((mean - round as f64).abs() < 2.0, "{from} probes {to} each {mean} periods");
+        }
     }
+    assert_eq!(successors, nodes);
 }
 
 /// The name in such a fact.

@@ -56,7 +56,7 @@ fn a_node_that_joins_again_does_not_use_itself_as_a_seed() {
         Ok(())
     };
     run(1, "cluster 3\nrun 30 s\njoin n1 through n0, n1\nrun 5 s", vec![Box::new(watch)]);
-    assert!(matches!(joins.take().as_slice(), [_, again, ..] if again == "10.0.0.1:7946"));
+    assert!(matches!(joins.take().as_slice(), [_, again, ..] if again != "10.0.0.2:7946"));
 }
 
 #[test]

@@ -90,6 +90,8 @@ impl Detector {
         self.record_false_alarm(cx, index, &before);
         if has_restarted {
             cx.clear_registers(index);
+            // No event reports the restart of a member that had departed, and has departed again.
+            cx.store_changes += 1;
             // The member has lost the certificate of this node.
             let member = cx.table.get(index).map(|row| row.id);
             member.into_iter().for_each(|member| cx.keyring.set_mutual(member, false));

@@ -29,6 +29,8 @@ const SUCCESSORS: usize = 2;
 const SUSPECTS_MAX: usize = 8;
 /// Maximum number of random turns in a row that suspects take.
 const TAKEN_MAX: u8 = 3;
+/// Maximum number of suspects that one random turn skips.
+const SKIPPED_MAX: u8 = 4;
 
 #[derive(Default)]
 pub(super) struct ProbeOrder {
@@ -60,16 +62,18 @@ impl Detector {
 
     /// Returns the target of the next probe.
     pub(super) fn next_target(&mut self, cx: &mut Context) -> Option<MemberIndex> {
-        let target = self.due_successor(cx).or_else(|| self.next_suspect(cx)).or_else(|| {
-            self.order.taken = 0;
-            cx.table.next_to_probe(|zone| self.zone_checks.is_unreachable(zone), &mut cx.rng)
-        });
+        let target =
+            self.due_successor(cx).or_else(|| self.next_suspect(cx)).or_else(|| self.next_random(cx));
         self.order.last = target;
         target
     }
 
-    /// Returns the first successor that is not suspected yet, unless it had the last turn.
+    /// Returns the first successor that is not suspected yet, unless it had the last turn. After a mass failure, all turns
+    /// are needed for members whose predecessors have failed, too.
     fn due_successor(&mut self, cx: &Context) -> Option<MemberIndex> {
+        if self.suspicions.are_many(cx) {
+            return None;
+        }
         let is_alive =
             |&index: &MemberIndex| cx.table.get(index).is_some_and(|row| row.state() == State::Alive);
         let successor =
@@ -88,8 +92,29 @@ impl Detector {
         None
     }
 
-    /// Handles a new suspicion that its accuser has sent. A node with a bad health score leaves it to others.
-    pub(crate) fn on_accusation(&mut self, cx: &mut Context, suspect: MemberIndex) {
+    /// Returns the next member of the random round. After a mass failure, most probes would go to suspects that have enough
+    /// accusers, so a few of those are skipped.
+    fn next_random(&mut self, cx: &mut Context) -> Option<MemberIndex> {
+        self.order.taken = 0;
+        let mut skips = if self.suspicions.are_many(cx) { SKIPPED_MAX } else { 0 };
+        loop {
+            let member = cx.table.next_to_probe(|zone| self.zone_checks.is_unreachable(zone), &mut cx.rng)?;
+            if skips == 0 || !self.suspicions.is_settled(cx, member) {
+                return Some(member);
+            }
+            skips -= 1;
+        }
+    }
+
+    /// Handles a suspicion that its accuser has sent. A node with a bad health score leaves it to others.
+    pub(crate) fn on_accusation(&mut self, cx: &mut Context, suspect: MemberIndex, accuser: MemberId) {
+        // If the suspect's own ring accuses it of nothing, its whole zone may be cut off. That takes longer to find out,
+        // and is reported before the death of any member.
+        let zone = cx.table.zone_of(suspect);
+        let is_outsider = cx.table.find_id(accuser).is_some_and(|accuser| cx.table.zone_of(accuser) != zone);
+        if is_outsider && has_ring(&cx.table, zone) {
+            return;
+        }
         let is_fit = cx.health.score() == 0 && cx.lifecycle == Lifecycle::Running;
         let has_room = self.order.suspects.len() < SUSPECTS_MAX && !self.order.suspects.contains(&suspect);
         if !is_fit || !has_room || !self.suspicions.lacks_confirmation(cx, suspect) {
@@ -140,12 +165,14 @@ fn successors(table: &Table) -> Vec<Successor> {
 /// Returns a function from a member to its ring. Each zone with enough members has its own. All other members are in the
 /// ring of the first such zone by name, because a single one would have no predecessor otherwise.
 fn rings(table: &Table) -> impl Fn(MemberIndex) -> ZoneIndex {
-    let (zones, own) = (table.others(), table.zone_of(MemberIndex::LOCAL));
-    let has_ring = move |zone: ZoneIndex| {
-        zone != ZoneIndex::NONE
-            && zones.members(zone).map_or(0, Ring::len) + usize::from(zone == own) > SUCCESSORS
-    };
-    let with_rings = zones.orders().map(|(zone, _)| zone).filter(|&zone| has_ring(zone));
+    let zones = table.others();
+    let with_rings = zones.orders().map(|(zone, _)| zone).filter(|&zone| has_ring(table, zone));
     let shared = with_rings.min_by_key(|&zone| zones.name(zone)).unwrap_or(ZoneIndex::NONE);
-    move |member| Some(table.zone_of(member)).filter(|&zone| has_ring(zone)).unwrap_or(shared)
+    move |member| Some(table.zone_of(member)).filter(|&zone| has_ring(table, zone)).unwrap_or(shared)
+}
+
+fn has_ring(table: &Table, zone: ZoneIndex) -> bool {
+    let is_own = zone == table.zone_of(MemberIndex::LOCAL);
+    zone != ZoneIndex::NONE
+        && table.others().members(zone).map_or(0, Ring::len) + usize::from(is_own) > SUCCESSORS
 }

@@ -60,6 +60,8 @@ pub(crate) struct Probe {
     /// Nonce of repeated pings. It differs, so that only the first ping measures a round trip.
     repeat_nonce: Option<Nonce>,
     sent: Instant,
+    /// The timeout, stretched like the interval at the start of the probe, so that it ends before the interval does.
+    timeout: Duration,
     /// `None` until the direct ack is late.
     helpers: Option<Helpers>,
     /// Set if the timeout was extended after a stall, once for the direct ping and once for the helpers.
@@ -212,6 +214,7 @@ impl Detector {
             nonce,
             repeat_nonce: None,
             sent: cx.now,
+            timeout: cx.stretch(cx.config.probe_timeout),
             helpers: None,
             is_extended: false,
             is_dropped: !is_sent,
@@ -240,7 +243,7 @@ impl Detector {
         cx.timers.clear(Timer::ProbeTimeout);
         let repeat_nonce = *probe.repeat_nonce.get_or_insert_with(|| PingPurpose::Probe.nonce(&mut cx.rng));
         cx.send(Outgoing::Ping { to: target, nonce: repeat_nonce, piggyback: Piggyback::Allowed });
-        let timeout = probe.sent + cx.stretch(cx.config.probe_timeout);
+        let timeout = probe.sent + probe.timeout;
         // Without a known round trip, the first timeout is also the last.
         if probe.helpers.is_some() || timeout <= cx.now {
             cx.ping_with_cluster_key(target, repeat_nonce);
@@ -274,6 +277,13 @@ impl Detector {
     /// Handles an ack. Returns `false` if it answers neither the probe nor a ping to a zone that may be unreachable.
     pub(crate) fn on_probe_ack(&mut self, cx: &mut Context, sender: MemberId, nonce: Nonce) -> bool {
         let Some(probe) = self.probe.as_ref().filter(|probe| probe.is_answered_by(sender, nonce)) else {
+            // On a slow link, the ack of a helper may arrive first. The direct one still shows that the path works.
+            if PingPurpose::of(nonce) == Some(PingPurpose::Probe)
+                && let Some(member) = cx.table.find_id(sender)
+                && cx.table.get(member).is_some_and(|row| row.detours() > 0)
+            {
+                cx.table.set_detours(member, 0);
+            }
             return self.zone_checks.contains(nonce);
         };
         let &Probe { target, id, sent, nonce: first_nonce, .. } = probe;

@@ -41,9 +41,9 @@ const SEARCHED_MAX: usize = 64;
 const FALSE_ALARM_SUSPICIONS: u32 = 10;
 /// Number of members to ping in a zone. If half of a zone has crashed at once, three would too often all be among the dead.
 const PINGED: usize = 8;
-/// Minimum number of suspects for the check of a zone.
+/// Minimum number of suspects that indicate a mass failure, in the cluster or in a zone.
 const SUSPECTS_MIN: usize = 3;
-/// At least one of this many members of the zone must be suspected.
+/// At least one of this many members must be suspected for that.
 const SUSPECTS_ONE_IN: usize = 10;
 
 #[derive(Default)]
@@ -99,6 +99,11 @@ impl Suspicion {
         }
     }
 
+    /// Returns whether further accusers would not shorten the suspicion.
+    fn is_confirmed(&self, cx: &Context) -> bool {
+        self.accusers.len() > usize::from(cx.config.confirmations_wanted(cx.table.live()))
+    }
+
     /// Adds an accuser. Returns `false` if it is known, or if there are enough.
     fn confirm(&mut self, accuser: MemberId, wanted: u8) -> bool {
         let is_new = self.accusers.len() <= usize::from(wanted) && !self.accusers.contains(&accuser);
@@ -116,9 +121,17 @@ impl Suspicions {
 
     /// Returns whether a member is suspected, and a probe of this node could shorten that.
     pub(super) fn lacks_confirmation(&self, cx: &Context, member: MemberIndex) -> bool {
-        let wanted = usize::from(cx.config.confirmations_wanted(cx.table.live()));
-        let suspicion = self.by_member.get(&member);
-        suspicion.is_some_and(|it| it.accusers.len() <= wanted && !it.accusers.contains(&cx.id()))
+        self.by_member.get(&member).is_some_and(|it| !it.is_confirmed(cx) && !it.accusers.contains(&cx.id()))
+    }
+
+    /// Returns whether so many members are suspected that more have probably failed.
+    pub(super) fn are_many(&self, cx: &Context) -> bool {
+        self.by_member.len() >= SUSPECTS_MIN.max(cx.table.live() / SUSPECTS_ONE_IN)
+    }
+
+    /// Returns whether a member is suspected, and a probe of this node would add nothing.
+    pub(super) fn is_settled(&self, cx: &Context, member: MemberIndex) -> bool {
+        self.by_member.contains_key(&member) && !self.lacks_confirmation(cx, member)
     }
 
     fn start(&mut self, member: MemberIndex, suspicion: Suspicion) {
@@ -151,14 +164,18 @@ impl Detector {
         self.check_zone(cx, zone);
     }
 
-    /// Schedules the next ping of a suspect. A random part of a gossip interval prevents a burst: one datagram may bring
-    /// many suspicions.
     fn schedule_final_probe(&mut self, cx: &mut Context, member: MemberIndex) {
-        let (Some(suspicion), Some(deadline)) =
-            (self.suspicions.by_member.get(&member), self.suspicion_deadline(cx, member))
-        else {
-            return violated!("a suspect has a suspicion");
-        };
+        match self.next_ping_time(cx, member) {
+            Some(start) => cx.timers.set(Timer::Member(member), start),
+            None => violated!("a suspect has a suspicion"),
+        }
+    }
+
+    /// Returns when to ping a suspect next. A random part of a gossip interval prevents a burst: one datagram may bring
+    /// many suspicions.
+    fn next_ping_time(&self, cx: &mut Context, member: MemberIndex) -> Option<Instant> {
+        let (suspicion, deadline) =
+            (self.suspicions.by_member.get(&member)?, self.suspicion_deadline(cx, member)?);
         let jitter = cx.rng.duration_up_to(cx.config.gossip_interval);
         let start = match cx.config.tolerated_pause {
             // The final probe ends at the deadline. A member that responds without refuting is not probed again at once,
@@ -173,7 +190,7 @@ impl Detector {
             Some(_) if suspicion.silent_since < suspicion.since => deadline,
             Some(_) => deadline + jitter.min(cx.config.probe_interval / 2),
         };
-        cx.timers.set(Timer::Member(member), start);
+        Some(start)
     }
 
     /// Handles a failed probe of a suspect, which was sent at this time. A tolerated pause counts from then.
@@ -229,8 +246,9 @@ impl Detector {
         {
             cx.send(Outgoing::Gossip { to });
         }
-        if !has_final_probe {
-            self.schedule_final_probe(cx, member);
+        // A confirmation never delays the final probe.
+        if !has_final_probe && let Some(start) = self.next_ping_time(cx, member) {
+            cx.bring_forward_to(Timer::Member(member), start);
         }
     }
 
@@ -295,10 +313,8 @@ impl Detector {
         cx.ping_with_cluster_key(member, nonce);
         // This node leaves helpers to others if enough accusers have tried to reach the member through helpers, and other
         // nodes do so now. Otherwise a thousand nodes would cause ten thousand pings and nacks within a second.
-        let (local, wanted) = (cx.id(), cx.config.confirmations_wanted(cx.table.live()));
-        let is_confirmed = self.suspicions.by_member.get(&member).is_some_and(|suspicion| {
-            suspicion.accusers.len() > usize::from(wanted) && !suspicion.accusers.contains(&local)
-        });
+        let suspicion = self.suspicions.by_member.get(&member);
+        let is_confirmed = suspicion.is_some_and(|it| it.is_confirmed(cx) && !it.accusers.contains(&cx.id()));
         let needs_helpers = !is_confirmed || cx.is_one_of_few();
         let helpers =
             if needs_helpers { Helpers::ask(cx, member, target, nonce) } else { Helpers::default() };
@@ -392,6 +408,9 @@ impl Detector {
     /// on one side may know of the suspicion, while the other side considers the suspect alive. Fingerprints are then
     /// equal, and nothing else would notify it. Only accusers do so, so that a suspect does not receive gossip from a
     /// thousand members at once.
+    ///
+    /// A suspicion that is neither refuted nor confirmed in the shortest time is gossiped to all again. The suspect may be
+    /// reachable only through a few members, which the first gossip has missed.
     pub(crate) fn gossip_to_suspect(&mut self, cx: &mut Context) {
         let local = cx.id();
         let Suspicions { by_member, last_notified, .. } = &mut self.suspicions;
@@ -401,6 +420,11 @@ impl Detector {
             *last_notified = Some(member);
             if suspicion.accusers.contains(&local) {
                 cx.send(Outgoing::Gossip { to: member });
+                let is_overdue =
+                    cx.now.since(suspicion.since) > cx.config.suspicion_time(cx.table.live(), u8::MAX);
+                if is_overdue && suspicion.accusers.len() == 1 && cx.receives_datagrams() {
+                    cx.gossip_confirmation(member);
+                }
                 return;
             }
         }

@@ -390,10 +390,10 @@ mod tests {
     }
 
     #[test]
-    fn one_of_ten_probes_goes_to_another_zone() {
+    fn one_of_five_random_probes_goes_to_another_zone() {
         let (mut zones, mut rng) = zones(&[20, 30, 10]);
         let counts = drawn(&mut zones, 4_000, |zones| next(zones, &mut rng));
-        assert_eq!(counts, BTreeMap::from([(1, 3_600), (2, 300), (3, 100)]));
+        assert_eq!(counts, BTreeMap::from([(1, 3_200), (2, 600), (3, 200)]));
     }
 
     #[test]
@@ -402,7 +402,7 @@ mod tests {
         let mut last = BTreeMap::new();
         for turn in 0..20_000_u32 {
             let member = next(&mut zones, &mut rng).expect("there are members");
-            let longest = if zone_of(&zones, member) == 1 { 2 * 20 * 10 / 9 + 1 } else { 2 * 40 * 10 };
+            let longest = if zone_of(&zones, member) == 1 { 2 * 20 * 5 / 4 + 1 } else { 2 * 40 * 5 };
             let waited = turn - last.insert(member, turn).unwrap_or(0);
             assert!(waited <= longest, "{member:?} waited {waited} turns");
         }

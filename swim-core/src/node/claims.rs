@@ -7,6 +7,7 @@ use swim_codec::{Claim, Incarnation, MemberId, Name, State, Status};
 use crate::detector::suspicion::schedule_rounds;
 use crate::gossip::Relay;
 use crate::members::row::{Precedence, Source, belief_of, is_implausible_epoch, is_implausible_incarnation};
+use crate::members::zones::ZoneIndex;
 use crate::members::{MemberIndex, NameHash};
 use crate::node::Node;
 use crate::stats::{DropReason, add};
@@ -86,6 +87,10 @@ impl Node {
             // This node's own suspicion returns for a while after the suspect has responded.
             (Ordering::Equal, Status::Suspect { by }) if by != self.cx.id() => {
                 self.detector.confirm_suspicion(&mut self.cx, index, by);
+                // In a zone, the first accuser may not have counted.
+                if by == sender && self.cx.table.zone_of(index) != ZoneIndex::NONE {
+                    self.detector.on_accusation(&mut self.cx, index, by);
+                }
             }
             // A leave is always gossiped as often as the limit allows, because a member that misses it detects a
             // failure instead.
@@ -112,7 +117,7 @@ impl Node {
                 let belief = belief_of(claim);
                 self.verify.adopt(&mut self.cx, &mut self.detector, index, belief, relay, is_own_claim);
                 if claim.status == (Status::Suspect { by: sender }) {
-                    self.detector.on_accusation(&mut self.cx, index);
+                    self.detector.on_accusation(&mut self.cx, index, sender);
                 }
             }
         }

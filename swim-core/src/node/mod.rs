@@ -406,7 +406,8 @@ impl Node {
         self.cx.events.version()
     }
 
-    /// Returns a number that rises with the [`version`](Self::version), and with each change of a register `talk/store`.
+    /// Returns a number that rises with the [`version`](Self::version), with each change of a register `talk/store`, and
+    /// with each restart of a member.
     #[must_use]
     pub fn internal_version(&self) -> u64 {
         self.version() + self.cx.store_changes

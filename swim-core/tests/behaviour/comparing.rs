@@ -84,7 +84,8 @@ fn a_lasting_difference_leads_to_a_digest_after_the_settle_time() {
 
 #[test]
 fn a_matching_fingerprint_in_between_ends_the_difference() {
-    let (mut lab, puppets) = settled(5);
+    // With few members, each one acks a probe often enough.
+    let (mut lab, puppets) = settled(2);
     for _ in 0..60 {
         lab.receive(puppets[0], &[ping(1)]);
         lab.pass_with(SECOND, &puppets);

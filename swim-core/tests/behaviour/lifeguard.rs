@@ -25,11 +25,12 @@ fn long_suspicions(config: &mut Config) {
 #[test]
 fn each_confirmation_shortens_the_time_to_refute() {
     let all = group(9);
-    // With the default interval, the node's own failed probe confirms each suspicion before the difference shows.
+    // With the default interval, the node's own failed probe confirms each suspicion before the difference shows. So it
+    // does if the first accuser sends the suspicion itself.
     let settings = |config: &mut Config| (config.probe_interval, config.health_max) = (SECOND * 2, 0);
     let tenths = |witnesses: usize| {
         let mut lab = Lab::with_members(Config::lan().with(settings), &all);
-        all[1..=witnesses].iter().for_each(|witness| lab.receive_suspicions(*witness, &all[..1]));
+        all[1..=witnesses].iter().for_each(|witness| lab.receive(all[8], &[all[0].suspected(0, *witness)]));
         while lab.state(all[0]) != Some(State::Dead) {
             lab.pass_with(SECOND / 10, &all[1..]);
             assert!(lab.now.as_nanos() < 200_000_000_000, "never declared dead");
@@ -220,7 +221,8 @@ fn an_unhealthy_node_stretches_the_interval_and_the_timeout_of_its_probes() {
     };
     let asked = at(|message| matches!(message, Message::PingReq(_)));
     let gaps: Vec<_> = asked.windows(2).map(|pair| pair[1].since(pair[0])).collect();
-    assert!(gaps.contains(&(SECOND * 9)), "{gaps:?}");
+    // Helpers are asked twice in each probe.
+    assert!(gaps.windows(2).any(|pair| pair[0] + pair[1] == SECOND * 9), "{gaps:?}");
     let pinged = at(|message| matches!(message, Message::Ping(_)));
     // The wait for a member that responds within milliseconds is a quarter of the timeout, times nine.
     let waits = pinged.iter().flat_map(|ping| asked.iter().map(|ask| ask.since(*ping)));
@@ -261,7 +263,7 @@ fn a_node_gossips_its_own_suspicions_to_the_suspects() {
     let all = group(40);
     let config = Config::lan().with(|config| config.health_max = 0);
     let mut lab = Lab::with_members(config, &all);
-    lab.receive_suspicions(all[39], &all[..8]);
+    all[..8].iter().for_each(|bob| lab.receive(all[38], &[bob.suspected(0, all[39])]));
     // The node's own probes fail meanwhile.
     lab.pass(SECOND * 9);
     let suspects = |fact: &Fact, bob: Puppet| {

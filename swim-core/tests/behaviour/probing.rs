@@ -8,30 +8,38 @@ use swim_core::{Addr, DropReason, Fact, Machine as _, State};
 
 use crate::lab::{Lab, MS, Puppet, SECOND, ack, addr, count, nack, name, ping, ping_req, the_node};
 
-/// SWIM §3.1 and §4.3.
+/// Returns the targets of the pings so far, and the most frequent one, which is the successor.
+fn order_of_probes(lab: &Lab) -> (Vec<Addr>, Addr) {
+    let pings = lab.datagrams().filter(|(.., messages)| matches!(messages.first(), Some(Message::Ping(_))));
+    let order: Vec<_> = pings.map(|(to, ..)| to.clone()).collect();
+    let successor = order.iter().max_by_key(|&addr| order.iter().filter(|&it| it == addr).count());
+    let successor = successor.expect("there are pings").clone();
+    (order, successor)
+}
+
+/// SWIM §3.1.
 #[test]
-fn one_member_is_probed_per_interval_and_every_member_once_per_round() {
-    let (mut lab, all) = Lab::in_group(5);
-    lab.pass_with(SECOND * 5, &all);
-    lab.clear();
-    lab.pass_with(SECOND * 10, &all);
-    for puppet in all {
-        assert_eq!(lab.pings(puppet).len(), 2, "{}", puppet.name);
+fn one_member_is_probed_per_interval_and_the_successor_in_every_other_one() {
+    for members in 2..10 {
+        let (mut lab, all) = Lab::settled(members);
+        lab.pass_with(SECOND * 100, &all);
+        let (order, successor) = order_of_probes(&lab);
+        assert_eq!((order.len(), lab.node.stats().probes_failed), (100, 0));
+        assert!(order.windows(2).all(|pair| pair.contains(&successor)), "{order:?}");
     }
-    assert_eq!(lab.node.stats().probes_failed, 0);
 }
 
 /// SWIM §4.3.
 #[test]
-fn each_round_of_probes_has_a_new_order() {
+fn the_other_members_are_probed_once_per_round_and_each_round_has_a_new_order() {
     let (mut lab, all) = Lab::settled(8);
-    lab.pass_with(SECOND * 80, &all);
-    let pings = lab.datagrams().filter(|(.., messages)| matches!(messages.first(), Some(Message::Ping(_))));
-    let order: Vec<_> = pings.map(|(to, ..)| to.clone()).collect();
+    lab.pass_with(SECOND * 160, &all);
+    let (mut order, successor) = order_of_probes(&lab);
+    order.retain(|addr| *addr != successor);
     // A round may be in progress at first.
-    let is_round = |round: &[Addr]| round.iter().collect::<BTreeSet<_>>().len() == all.len();
-    let start = (0..8).find(|&start| order[start..].chunks_exact(8).all(is_round)).expect("rounds");
-    let rounds: BTreeSet<_> = order[start..].chunks_exact(8).collect();
+    let is_round = |round: &[Addr]| round.iter().collect::<BTreeSet<_>>().len() == 7;
+    let start = (0..7).find(|&start| order[start..].chunks_exact(7).all(is_round)).expect("rounds");
+    let rounds: BTreeSet<_> = order[start..].chunks_exact(7).collect();
     assert!(rounds.len() > 7, "{} different orders", rounds.len());
 }
 
@@ -48,7 +56,8 @@ fn a_new_member_is_inserted_at_a_random_position_of_the_probe_order() {
         let begun = lab.now;
         lab.until_pinged(new_member, &known);
         let wait = lab.now.since(begun).as_secs();
-        assert!(wait < 2 * 9, "{wait} periods");
+        // Two rounds, in which every other probe goes to the successor.
+        assert!(wait < 2 * 2 * 9, "{wait} periods");
         waits.insert(wait);
     }
     assert!(waits.len() > 3, "{waits:?}");
@@ -111,7 +120,8 @@ fn different_helpers_are_asked_once_the_direct_ping_has_timed_out() {
         let (bob, others) = (all[0], &all[1..]);
         let nonce = lab.until_pinged(bob, others);
         lab.clear();
-        lab.pass_with(MS * 490, others);
+        // All have responded at once so far, so an ack is late after a quarter of the timeout.
+        lab.pass_with(MS * 115, others);
         assert!(all.iter().all(|helper| lab.ping_reqs(*helper).is_empty()));
         lab.pass_with(MS * 20, others);
         let asked: Vec<_> = others.iter().flat_map(|helper| lab.ping_reqs(*helper)).collect();
@@ -136,6 +146,19 @@ fn a_member_that_only_helpers_reach_is_marked_until_it_responds_directly() {
     let nonce = lab.until_pinged(bob, &[carol]);
     lab.receive(bob, &[ack(nonce)]);
     assert!(!is_apart(&lab));
+}
+
+#[test]
+fn a_member_whose_ack_arrives_after_that_of_a_helper_is_not_marked() {
+    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+    for _ in 0..5 {
+        lab.clear();
+        let nonce = lab.until_pinged(bob, &[carol]);
+        lab.pass_with(MS * 510, &[carol]);
+        lab.receive(carol, &[ack(nonce)]);
+        lab.receive(bob, &[ack(nonce)]);
+        assert!(!lab.known(bob).is_reached_by_others_only());
+    }
 }
 
 /// Lets bob respond to `times` probes, each after `rtt`.
@@ -179,8 +202,12 @@ fn the_wait_for_the_first_ack_of_a_member_follows_the_first_acks_of_others() {
     let (bob, carol) = (Puppet::new("bob", 2), Puppet::new("carol", 3));
     for (first, usual) in [(MS, 125), (MS * 80, 200), (MS * 100, 250), (MS * 300, 500)] {
         let mut lab = Lab::knowing(&[bob, carol]);
-        answered(&mut lab, carol, first, 1, &[bob]);
-        let waited = wait(&mut lab, bob, &[carol]);
+        // Only the successor is certain to be probed first.
+        lab.pass(SECOND);
+        let (early, late) = if lab.pings(carol).is_empty() { (bob, carol) } else { (carol, bob) };
+        let mut lab = Lab::knowing(&[bob, carol]);
+        answered(&mut lab, early, first, 1, &[]);
+        let waited = wait(&mut lab, late, &[early]);
         assert!((MS * usual..MS * (usual + 5)).contains(&waited), "{waited:?} after {first:?}");
     }
 }
@@ -197,13 +224,14 @@ fn the_wait_for_an_ack_never_exceeds_the_timeout() {
 #[test]
 fn a_relayed_ack_does_not_change_the_wait() {
     let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+    answered(&mut lab, bob, MS * 2, 5, &[carol]);
     for _ in 0..10 {
         lab.clear();
         let nonce = lab.until_pinged(bob, &[carol]);
         lab.pass_with(MS * 510, &[carol]);
         lab.receive(carol, &[ack(nonce), Message::Coordinate(Coordinate::from_bits([0; 11]))]);
     }
-    assert_eq!(wait(&mut lab, bob, &[carol]), MS * 500);
+    assert_eq!(wait(&mut lab, bob, &[carol]), MS * 125);
 }
 
 #[test]

@@ -46,7 +46,9 @@ fn nine_of_ten_probes_stay_in_the_zone_and_none_forgets_a_member() {
     lab.pass_with(SECOND * 30, &all(&members));
     lab.clear();
     lab.pass_with(SECOND * 400, &all(&members));
-    assert_eq!(pings(&lab, &members), BTreeMap::from([("a", 360), ("b", 40)]));
+    // If a random turn goes to the successor, the next one is random, too.
+    let pings = pings(&lab, &members);
+    assert!(pings["a"] + pings["b"] == 400 && (40..=43).contains(&pings["b"]), "{pings:?}");
     assert!(members.iter().all(|(puppet, _)| lab.pings(*puppet).len() >= 3));
 }
 
@@ -98,7 +100,8 @@ fn an_invalid_zone_counts_as_none() {
         lab.clear();
         lab.pass_with(SECOND * 400, &all(&members));
         let probed = pings(&lab, &members)[zone];
-        assert!((190..=210).contains(&probed), "{probed} of 400 in {zone:?}");
+        // Half of the random probes. The others go to the successor, which is in the zone.
+        assert!((95..=110).contains(&probed), "{probed} of 400 in {zone:?}");
     }
 }
 

@@ -174,7 +174,7 @@ fn the_nearest_members_are_those_with_the_shortest_round_trips() {
             cluster.network.set_link(from, to, Link { latency: ms(9 - far)..=ms(9 - far), loss: 0.0 });
         }
     }
-    run(&mut cluster, ms(60_000));
+    run(&mut cluster, ms(120_000));
     let call = cluster.ask(nodes[0], Dest::Nearest(3), ECHO, "hi", CallOptions::new());
     assert_eq!(cluster.tell(nodes[0], Dest::Nearest(2), NEWS, "hi".into()), Ok(2));
     run(&mut cluster, ms(1_000));

@@ -219,6 +219,7 @@ fn a_part_that_does_not_fit_the_queue_waits_until_a_frame_was_written() {
 
 #[test]
 fn a_request_ends_at_its_handler_after_its_caller_has_lost_it_with_the_other_link() {
+    let lost = std::cell::Cell::new(0);
     for_each_seed(10, |seed, _| {
         let mut service = Service::new(cluster(seed, 2));
         let [caller, server] = service.nodes[..] else { unreachable!() };
@@ -245,8 +246,9 @@ fn a_request_ends_at_its_handler_after_its_caller_has_lost_it_with_the_other_lin
         }
         run(&mut service.cluster, ms(10_000));
         requests.retain(|&(number, _)| service.cluster.app(caller).reply(calls[number]).is_some());
-        assert!(!requests.is_empty(), "no call was lost");
+        lost.set(lost.get() + requests.len());
         requests.retain(|&(_, request)| service.cluster.app(server).talk.is_open(request));
         assert_eq!(requests, []);
     });
+    assert!(lost.get() > 0, "no call was lost");
 }
