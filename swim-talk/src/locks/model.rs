@@ -456,7 +456,9 @@ const FIRST_HOLDS: &[Step] = &[
 
 #[test]
 fn the_laws_hold_while_two_claims_race() {
-    check(&Bounds { steps: 9, budget: Budget { ends: 1, ..Budget::default() }, ..Bounds::default() });
+    // No time passes, so a later claim equals one whose requests arrive later. A handover takes eight more steps.
+    let budget = Budget { ends: 1, ..Budget::default() };
+    check(&Bounds { start: &[Step::Claim(0), Step::Claim(1)], steps: 8, budget, ..Bounds::default() });
 }
 
 #[test]
