@@ -38,7 +38,7 @@ impl LockConfig {
     }
 
     /// Sets the time after which the lock of a crashed holder is free, from 1 s to 60 s. A holder keeps its lock through
-    /// pauses of up to 0.6 leases.
+    /// pauses of half a lease.
     #[must_use]
     pub fn lease(self, lease: Duration) -> Self {
         Self { lease, ..self }
@@ -154,7 +154,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`LockError::NoMajority`] after 2 s, and [`LockError::Leaving`] after the end of this member.
+    /// [`LockError::NoMajority`] or [`LockError::Mismatch`] after 2 s, and [`LockError::Leaving`] after the end of this member.
     pub async fn list(&self) -> Result<Vec<LockInfo>, LockError> {
         /// Ends the listing, also if its future is dropped.
         struct Open<'a>(&'a Shared<Talk>, u64);

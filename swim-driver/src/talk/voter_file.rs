@@ -52,7 +52,11 @@ impl VoterFile {
         };
         let record =
             VoterRecord::for_start(settings, name, content).map_err(|reason| refused(&path, reason))?;
-        replace(&path, &record.encode()).map_err(failed)?;
+        let bytes = record.encode();
+        // A full disk must not prevent a restart. The last run may have ended before it had flushed the folder.
+        let written =
+            if content == Some(&bytes) { sync_folder(folder_of(&path)) } else { replace(&path, &bytes) };
+        written.map_err(failed)?;
         Ok((Self { path, _lock: lock }, record))
     }
 
@@ -70,7 +74,7 @@ impl VoterFile {
         while let Some(record) = next_record(shared) {
             let written = replace(&self.path, &record.encode());
             shared.while_running(|talk, now| {
-                talk.on_voter_record_written(now, written.is_ok().then_some(&record))
+                talk.on_voter_record_written(now, written.is_ok().then_some(&record));
             });
             if let Err(error) = &written {
                 if !is_failing {

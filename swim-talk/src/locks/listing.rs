@@ -18,13 +18,15 @@ pub(super) struct Listing {
     pub(super) until: Instant,
     /// Positions of the voters that have responded.
     pub(super) voters: BTreeSet<usize>,
+    /// A voter with other settings, and those in words.
+    pub(super) mismatch: Option<(MemberId, String)>,
     /// By member, run and id.
     claims: BTreeMap<(Id, u64, u64), Claim>,
 }
 
 impl Listing {
     pub(super) fn new(now: Instant) -> Self {
-        Self { until: now + TIMEOUT, voters: BTreeSet::new(), claims: BTreeMap::new() }
+        Self { until: now + TIMEOUT, voters: BTreeSet::new(), mismatch: None, claims: BTreeMap::new() }
     }
 
     pub(super) fn add(&mut self, voter: usize, rows: Vec<Row>) {

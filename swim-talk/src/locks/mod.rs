@@ -44,7 +44,7 @@ use self::listing::Listing;
 pub use self::record::VoterRecord;
 pub use self::types::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, VoterState};
 use self::voter::{Setup, Voter};
-use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX, is_valid_name};
+use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX};
 
 /// Maximum number of warnings that the program has not taken.
 const WARNINGS_MAX: usize = 64;
@@ -119,9 +119,7 @@ impl Locks {
         name: &str,
         timeout: Option<Duration>,
     ) -> Result<ClaimId, LockError> {
-        if !is_valid_name(name) {
-            return Err(LockError::InvalidName);
-        }
+        LockSettings::check_name(name)?;
         // All claims travel in one message.
         let max = CLAIMS_MAX.min(cx.config.max_message / CLAIM_BYTES - 1);
         if self.holder.states().len() >= max {
@@ -214,6 +212,9 @@ impl Locks {
         if cx.now < listing.until {
             return None;
         }
+        if let Some((member, settings)) = &listing.mismatch {
+            return Some(Err(self.mismatch(cx, *member, settings)));
+        }
         let mut states = self.holder.voter_states(cx.now);
         for (index, state) in states.iter_mut().enumerate() {
             if listing.voters.contains(&index) {
@@ -261,12 +262,14 @@ impl Locks {
         let index = self.voters.iter().position(|&(voter, _)| voter == from);
         match (message, index) {
             (Message::Mismatch { run, settings }, _) if run == self.run => {
-                self.on_mismatch(cx, from, settings)
+                self.on_mismatch(cx, from, settings);
             }
-            (Message::Claims(wire::Claims { request: wire::RequestTag { run, .. }, .. }), _)
-            | (Message::CounterRequest { run } | Message::ListRequest { run, .. }, _)
-                if digest != self.digest =>
-            {
+            (
+                Message::Claims(wire::Claims { request: wire::RequestTag { run, .. }, .. })
+                | Message::CounterRequest { run }
+                | Message::ListRequest { run, .. },
+                _,
+            ) if digest != self.digest => {
                 self.send(cx, from, &Message::Mismatch { run, settings: self.settings.to_string() });
             }
             // A response to an earlier run of this member.
@@ -281,7 +284,7 @@ impl Locks {
                 }
             }
             (Message::Counter(counter), Some(index)) => {
-                self.step_voter(cx, voter::Input::Counter(index, counter))
+                self.step_voter(cx, voter::Input::Counter(index, counter));
             }
             (Message::ListRequest { run, listing }, _) => {
                 if let Some(voter) = &self.voter {
@@ -347,6 +350,9 @@ impl Locks {
     fn on_mismatch(&mut self, cx: &mut Context, member: MemberId, settings: String) {
         if !core::mem::replace(&mut self.has_warned_of_mismatch, true) {
             self.warn(self.mismatch(cx, member, &settings).to_string());
+        }
+        for listing in self.listings.values_mut() {
+            listing.mismatch = Some((member, settings.clone()));
         }
         let index = self.voters.iter().position(|&(voter, _)| voter == member);
         self.step_holder(cx, holder::Input::Mismatch { member, index, settings });

@@ -58,7 +58,8 @@ impl VoterRecord {
         if staying < before.voters.len().div_ceil(2) {
             let voters = before.voters.join(",");
             return Err(format!(
-                "it is for the voters {voters:?}, most of which must stay; change fewer at a time"
+                "it is for the voters {voters:?}, most of which must stay; or stop all members for one lease, and \
+                 delete this file on each voter"
             ));
         }
         record.saved = Saved {

@@ -9,6 +9,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, Name, RegisterError};
 
+use crate::locks::wire::is_valid_name;
 use crate::sha256::first_bits;
 
 /// Maximum number of voters.
@@ -64,6 +65,15 @@ impl LockSettings {
         }
         names.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
         Ok(Self { voters: names, lease: Duration::new(lease.as_secs(), lease.subsec_millis() * 1_000_000) })
+    }
+
+    /// Checks the name of a lock.
+    ///
+    /// # Errors
+    ///
+    /// [`LockError::InvalidName`].
+    pub fn check_name(name: &str) -> Result<(), LockError> {
+        if is_valid_name(name) { Ok(()) } else { Err(LockError::InvalidName) }
     }
 
     /// Returns the names of the voters, sorted.

@@ -383,12 +383,11 @@ impl Voter {
     /// Returns the response to another voter in this run, if there is one yet.
     pub(super) fn counter_for(&self, run: u64) -> Option<Counter> {
         let is_certain = self.recovery.is_none();
-        // After a change of the list, this voter's grants under the earlier one must end before any under the new one.
-        (is_certain || self.silent_until.is_none()).then_some(Counter {
-            run,
-            value: self.counter,
-            is_certain,
-        })
+        // After a change of the list or to a shorter lease, this voter's earlier grants must end before any under the new
+        // settings. The other voter may have lost its file, and then has not been silent for the longer lease.
+        let is_shortened = self.saved.is_some_and(|saved| saved.lease > self.setup.lease);
+        let is_withheld = self.silent_until.is_some() && (!is_certain || is_shortened);
+        (!is_withheld).then_some(Counter { run, value: self.counter, is_certain })
     }
 
     /// Returns what the file should contain, if that differs from what it has.

@@ -101,6 +101,16 @@ fn another_lease_or_list_is_an_error_that_shows_both() {
 }
 
 #[test]
+fn a_listing_with_other_settings_shows_both() {
+    let (usual, other) = (settings(0..3, LEASE), settings(0..3, LEASE / 2));
+    let mut world = world_of(&[&usual, &usual, &usual, &other]);
+    let listing = world.with(3, Talk::list_locks).unwrap();
+    world.run(ms(2_000));
+    let error = world.with(3, |talk, _| talk.poll_lock_listing(listing)).unwrap().unwrap_err().to_string();
+    assert!(error.contains(&format!("has {usual}, and this member has {other}")), "{error}");
+}
+
+#[test]
 fn members_that_each_list_only_themselves_get_no_grant() {
     let mut world = world_of(&[&settings([0], LEASE), &settings([1], LEASE)]);
     assert!(world.error(0).starts_with("the lock voter m1 has a list of voters that includes itself"));
@@ -175,6 +185,52 @@ fn a_suspend_ends_the_lease() {
     world.with(3, Talk::on_host_suspended);
     world.run(ms(50));
     assert_eq!(world.state(3, claim), ClaimState::Ended(LockError::Lost));
+}
+
+/// `swim lock` relies on the time that is left, too.
+#[test]
+fn a_holder_survives_a_pause_of_half_a_lease_at_any_time() {
+    let mut world = world();
+    let claim = world.claim(3, "job", None);
+    for hundredths in 0..=20 {
+        for _ in 0..20 + hundredths {
+            world.run(LEASE / 100);
+            let left = world.with(3, |talk, now| match talk.claim_state(now, claim) {
+                ClaimState::Held { until, .. } => until.since(now),
+                other => panic!("{other:?} before pause {hundredths}"),
+            });
+            assert!(left > LEASE * 59 / 100, "{left:?} are left before pause {hundredths}");
+        }
+        world.cluster.pause(world.nodes[3]);
+        world.run(LEASE / 2);
+        world.cluster.resume(world.nodes[3]);
+        world.run(ms(20));
+        world.token(3, claim);
+    }
+}
+
+#[test]
+fn a_shorter_lease_starts_after_the_longer_one_also_if_a_voter_has_lost_its_file() {
+    let (long, short) = (settings(0..3, 5 * LEASE), settings(0..3, LEASE / 2));
+    let mut world = world_of(&[&long; 4]);
+    world.run(5 * LEASE);
+    let first = world.claim(3, "job", None);
+    world.host(2).settings = short.clone();
+    world.restart(2);
+    world.run(6 * LEASE);
+    let token = world.token(3, first);
+    world.host(0).file = None;
+    for number in 0..2 {
+        world.host(number).settings = short.clone();
+        world.restart(number);
+    }
+    let second = world.claim(2, "job", None);
+    for _ in 0..120 {
+        world.run(ms(100));
+        let states = [world.state(3, first), world.state(2, second)];
+        assert!(!states.iter().all(|state| matches!(state, ClaimState::Held { .. })), "{states:?}");
+    }
+    assert!(world.token(2, second) > token);
 }
 
 #[test]

@@ -269,7 +269,7 @@ impl Program {
                 match &mut lock.holder {
                     Some((holder, end)) if *holder == key(claim) => *end = host.true_time(until),
                     other => {
-                        assert!(has_wrong_clocks, "broken law: one holder: {:?} and {other:?}", key(claim))
+                        assert!(has_wrong_clocks, "broken law: one holder: {:?} and {other:?}", key(claim));
                     }
                 }
                 if now < *work_end {
