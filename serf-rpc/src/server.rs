@@ -309,13 +309,15 @@ impl ServerSession {
 }
 
 /// Queries that agents respond to themselves and that do not change anything: the reachability of a member, its view of
-/// the cluster, the key-values that programs publish, and the list of locks.
-const READ_ONLY_QUERIES: [&str; 6] = [
+/// the cluster, the key-values that programs publish, state channels, and the list of locks.
+const READ_ONLY_QUERIES: [&str; 8] = [
     "_serf_ping",
     "_serf_view",
     "_serf_store_keys",
     "_serf_store_value",
     "_serf_store_changes",
+    "_serf_state_list",
+    "_serf_state_changes",
     "_serf_lock_list",
 ];
 
@@ -323,7 +325,7 @@ const READ_ONLY_QUERIES: [&str; 6] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Right {
-    /// Read members, key-values, counters, events, the log, and the names of keys.
+    /// Read members, key-values, state channels, counters, events, the log, and the names of keys.
     Read,
     /// Send events and queries, answer queries, and take locks.
     Send,

@@ -135,7 +135,9 @@ fn a_token_limits_what_its_client_may_do() {
 
 #[test]
 fn queries_that_only_read_need_no_right_to_send() {
-    for name in ["_serf_ping", "_serf_view", "_serf_store_keys", "_serf_store_value", "_serf_store_changes"] {
+    let stores = ["_serf_store_keys", "_serf_store_value", "_serf_store_changes"];
+    let others = ["_serf_ping", "_serf_view", "_serf_state_list", "_serf_state_changes"];
+    for name in stores.into_iter().chain(others) {
         let query = Request::Query(Query { name: name.into(), ..Query::default() });
         let mut agent = ServerSession::with_tokens([Token::named("watch", Right::Read, "t")]);
         let (errors, _) = errors(&mut agent, &encode(&[handshake(), auth("t"), query]));
