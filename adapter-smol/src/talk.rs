@@ -36,7 +36,8 @@ pub use swim_driver::talk::{
 pub use swim_talk::Json;
 pub use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
-    Raw, Request, StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
+    Raw, Request, Schema, Stamp, StoreChange, StoreConfig, StoreError, StoreWrite, SubscribeOptions, Talk,
+    TalkConfig, Topic, WhenFull,
 };
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]
