@@ -62,6 +62,10 @@ use crate::problem::Problem;
 /// Runs the command in the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
+    #[cfg(unix)]
+    if let Some(code) = commands::lock::guard::run_if_requested() {
+        return code;
+    }
     let clock = Clock::start();
     let cli = match cli::parse() {
         Ok(cli) => cli,

@@ -76,6 +76,12 @@ pub(crate) fn warn(text: &str) {
     print_message(Priority::Warning, text);
 }
 
+/// Prints a line that is neither an error nor a result.
+#[cfg(unix)]
+pub(crate) fn inform(text: &str) {
+    print(Priority::Info, "notice", text, || text.into());
+}
+
 /// Clock for the time stamps on standard error; set once messages are printed as JSON.
 static JSON_CLOCK: OnceLock<Clock> = OnceLock::new();
 

@@ -123,12 +123,8 @@ impl SignalSource {
     }
 
     fn new(signals: &[i32]) -> io::Result<Self> {
-        // Only Linux has this file.
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
         Ok(Self {
-            ignores_hangup: ignored >> (SIGHUP - 1) & 1 == 1,
+            ignores_hangup: is_ignored(SIGHUP),
             had_terminal: has_terminal(),
             signals: Signals::new(signals)?,
         })
@@ -155,6 +151,14 @@ impl SignalSource {
             }
         }
     }
+}
+
+/// Whether this process ignores a signal. Only Linux shows that.
+pub(crate) fn is_ignored(signal: i32) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
+    ignored >> (signal - 1) & 1 == 1
 }
 
 fn has_terminal() -> bool {

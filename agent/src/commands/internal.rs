@@ -12,14 +12,18 @@ use crate::text::{printable, printable_bytes};
 /// Beginning of the refusal by agents that do not know an internal query: those of Serf and of earlier releases.
 const UNSUPPORTED: &str = "Queries cannot contain";
 
-/// Sends a query about `what`, which is named if the node does not support it.
-pub(super) fn start_query(node: &mut Connection, query: Query, what: &str) -> Result<(), Problem> {
-    node.query(Query { until_answered: true, ..query }).map(drop).map_err(|error| match error {
+/// Sends a query, and returns its number. `action` is named if the node does not support it.
+pub(super) fn start_query(node: &mut Connection, query: Query, action: &str) -> Result<u64, Problem> {
+    node.query(Query { until_answered: true, ..query }).map_err(|error| refusal_of_query(error, action))
+}
+
+pub(super) fn refusal_of_query(error: Error, action: &str) -> Problem {
+    match error {
         Error::Refused(refusal) if refusal.text.starts_with(UNSUPPORTED) => Problem::failed(format!(
-            "this node cannot show {what}: it is an agent of Serf, or an earlier release of swim"
+            "this node cannot {action}: it is an agent of Serf, or an earlier release of swim"
         )),
         error => failed(error),
-    })
+    }
 }
 
 /// Returns the next response and the member that it is about; `None` after the last.

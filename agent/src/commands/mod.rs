@@ -6,7 +6,7 @@ mod check;
 pub(crate) mod findings;
 mod internal;
 mod keys;
-mod lock;
+pub(crate) mod lock;
 mod maintenance;
 mod members;
 mod messages;
@@ -161,24 +161,38 @@ pub(crate) struct ClientArgs {
 }
 
 /// A TCP or a Unix socket.
+#[cfg(unix)]
+trait Socket: Read + Write + Send + std::os::fd::AsFd {}
+#[cfg(windows)]
 trait Socket: Read + Write + Send {}
 
-impl<T: Read + Write + Send> Socket for T {}
+impl Socket for TcpStream {}
+#[cfg(unix)]
+impl Socket for std::os::unix::net::UnixStream {}
 
 type Connection = Client<Box<dyn Socket>>;
 
 impl ClientArgs {
     fn connect(&self) -> Result<Connection, Problem> {
+        self.connect_or(Problem::Failed)
+    }
+
+    /// `absent` makes the error if the node does not run or does not respond.
+    fn connect_or(&self, absent: fn(String) -> Problem) -> Result<Connection, Problem> {
         let token = match &self.rpc_auth_file {
             Some(file) => Some(read_token(file)?),
             None => variable(&["SWIM_RPC_AUTH", "SERF_RPC_AUTH"]),
         };
         let addr = self.rpc.clone().or_else(|| variable(&["SWIM_RPC_ADDR", "SERF_RPC_ADDR"]));
         let addr = match addr {
-            Some(name) if !name.contains(['/', ':', MAIN_SEPARATOR]) => find_named(&name, token.as_deref())?,
-            Some(addr) => addr,
-            None => find_only()?,
+            Some(name) if !name.contains(['/', ':', MAIN_SEPARATOR]) => find_named(&name, token.as_deref()),
+            Some(addr) => Ok(addr),
+            None => find_only(),
         };
+        let addr = addr.map_err(|problem| match problem {
+            Problem::Failed(why) => absent(why),
+            problem => problem,
+        })?;
         connect(&addr, token.as_deref()).map_err(|error| {
             Problem::failed(match error {
                 Error::Refused(refusal) if refusal.text == TOKEN_REQUIRED => {
@@ -190,7 +204,7 @@ impl ClientArgs {
                     "no node accepts commands at {addr}: {}. Use the name of the node, or the address in its setting rpc",
                     describe(&error)
                 ),
-                error => format!("cannot connect to a node at {addr}: {error}"),
+                error => return absent(format!("cannot connect to a node at {addr}: {error}")),
             })
         })
     }

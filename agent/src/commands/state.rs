@@ -165,7 +165,7 @@ fn query(client: &ClientArgs, name: &str, payload: &[u8]) -> Result<Connection, 
     start_query(
         &mut node,
         Query { name: name.into(), payload: payload.into(), ..Query::default() },
-        "state channels",
+        "show state channels",
     )?;
     Ok(node)
 }

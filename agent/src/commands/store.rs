@@ -144,5 +144,5 @@ fn connect(client: &ClientArgs, names: &[String]) -> Result<Connection, Problem>
 fn query(node: &mut Connection, name: &str, key: &str, members: &[String]) -> Result<(), Problem> {
     let query =
         Query { name: name.into(), payload: key.into(), filter_nodes: members.into(), ..Query::default() };
-    start_query(node, query, "key-values")
+    start_query(node, query, "show key-values").map(drop)
 }

@@ -423,6 +423,14 @@ const SETTINGS: &[Setting] = &[
         range: "1, 3 or 5 names",
         shape: Shape::List,
         set: |settings, values| {
+            if let [list] = values
+                && list.contains([' ', ',', ';'])
+            {
+                return Err(refusal(
+                    list,
+                    "this is one name; give a list, such as a,b,c or [\"a\", \"b\", \"c\"]",
+                ));
+            }
             if !values.is_empty() {
                 LockSettings::new(values, LockSettings::DEFAULT_LEASE).map_err(|error| error.to_string())?;
             }

@@ -1,12 +1,14 @@
 //! Locks for clients, as internal queries with one record each. A connection holds at most one lock.
 //!
 //! Only [`RELEASE`] releases it. A client that disconnects may have left its command running, so its lease runs out.
+//! So does that of a client which has not asked for [`TIME_LEFT`] for a lease, because it is stopped.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serf_rpc::{Query, Record, to_msgpack};
 use smol::Timer;
+use smol::channel::{self, Receiver, Sender};
 use smol::stream::{self, Boxed, StreamExt};
 use swim_driver::internal::with_suffix;
 use swim_driver::talk::{Lease, LockConfig, Locks};
@@ -22,13 +24,15 @@ use crate::trouble::{TroubleKind, Troubles};
 pub(crate) const ACQUIRE: &str = "_serf_lock_acquire";
 /// Query for the microseconds that are left of the lease; 0 once it is lost. The client counts them from its request.
 pub(crate) const TIME_LEFT: &str = "_serf_lock_time_left";
+/// Query without a response, which ends when the lease is lost.
+pub(crate) const LOST: &str = "_serf_lock_lost";
 /// Query that releases the lock.
 pub(crate) const RELEASE: &str = "_serf_lock_release";
 /// Query for all locks. The payload of each response is a [`Listed`].
 pub(crate) const LIST: &str = "_serf_lock_list";
 
-/// The token and the lease in milliseconds, or why the lock was not free in time.
-pub(crate) type Grant = Result<(u64, u64), String>;
+/// The token and the lease in milliseconds; or whether another claim has the lock, and why this one has failed.
+pub(crate) type Grant = Result<(u64, u64), (bool, String)>;
 /// The name of a lock, its holder with the token, and its waiters.
 pub(crate) type Listed = (String, Option<(String, u64)>, Vec<String>);
 
@@ -71,8 +75,23 @@ enum State {
     Unused,
     Requested,
     /// The client has not learned how long it may work, so it has started nothing.
-    Granted(Lease),
-    InUse(LeaseInUse),
+    Granted(Lease, Heartbeats),
+    InUse(LeaseInUse, Heartbeats),
+}
+
+/// Reports each request of the client to [`expire`].
+type Heartbeats = Sender<()>;
+
+/// Drops the lease of a client that has been silent for this time.
+async fn expire(state: Weak<Mutex<State>>, heartbeats: Receiver<()>, time: Duration) {
+    while tasks::within(Some(time), heartbeats.recv()).await == Some(Ok(())) {}
+    if let Some(state) = state.upgrade() {
+        let mut state = state.lock();
+        // After a release, the state may have a later lease.
+        if !heartbeats.is_closed() {
+            *state = State::Unused;
+        }
+    }
 }
 
 /// Abandons its lease when it is dropped.
@@ -93,7 +112,7 @@ impl ClientLock {
         locks: Option<&Locks>,
         query: &Query,
     ) -> Option<Result<Boxed<Record>, String>> {
-        if ![ACQUIRE, TIME_LEFT, RELEASE, LIST].contains(&&*query.name) {
+        if ![ACQUIRE, TIME_LEFT, LOST, RELEASE, LIST].contains(&&*query.name) {
             return None;
         }
         let Some(locks) = locks.cloned() else {
@@ -104,8 +123,14 @@ impl ClientLock {
         let records = match &*query.name {
             ACQUIRE => self.acquire(locks, query),
             TIME_LEFT => Ok(stream::once(response(to_msgpack(&self.micros_left()).ok())).boxed()),
+            LOST => Ok(match &*self.0.lock() {
+                State::InUse(LeaseInUse(Some(lease)), _) => {
+                    stream::once_future(lease.lost()).filter_map(|()| None).boxed()
+                }
+                _ => stream::empty().boxed(),
+            }),
             RELEASE => {
-                if let State::InUse(mut in_use) = std::mem::take(&mut *self.0.lock()) {
+                if let State::InUse(mut in_use, _) = std::mem::take(&mut *self.0.lock()) {
                     drop(in_use.0.take());
                 }
                 Ok(stream::empty().boxed())
@@ -135,16 +160,16 @@ impl ClientLock {
                     let token = lease.token();
                     // Not in place of a lease that the client has got since, after a release.
                     if let state @ State::Requested = &mut *own.0.lock() {
-                        *state = State::Granted(lease);
-                        Ok((token, u64::try_from(locks.settings().lease().as_millis()).unwrap_or(0)))
+                        let (heartbeat, heartbeats) = channel::bounded(1);
+                        *state = State::Granted(lease, heartbeat);
+                        let time = locks.settings().lease();
+                        tasks::spawn(expire(Arc::downgrade(&own.0), heartbeats, time)).detach();
+                        Ok((token, u64::try_from(time.as_millis()).unwrap_or(0)))
                     } else {
-                        Err("the request was released".into())
+                        Err((false, "the request was released".into()))
                     }
                 }
-                Err(error @ (LockError::Held { .. } | LockError::NoMajority { .. } | LockError::Leaving)) => {
-                    Err(error.to_string())
-                }
-                Err(error) => return failure(&error),
+                Err(error) => Err((matches!(error, LockError::Held { .. }), error.to_string())),
             };
             response(to_msgpack(&grant).ok())
         };
@@ -154,11 +179,13 @@ impl ClientLock {
     fn micros_left(&self) -> u64 {
         let mut state = self.0.lock();
         *state = match std::mem::take(&mut *state) {
-            State::Granted(lease) => State::InUse(LeaseInUse(Some(lease))),
+            State::Granted(lease, heartbeats) => State::InUse(LeaseInUse(Some(lease)), heartbeats),
             other => other,
         };
         match &*state {
-            State::InUse(LeaseInUse(Some(lease))) => {
+            State::InUse(LeaseInUse(Some(lease)), heartbeats) => {
+                // One that is queued suffices.
+                let _ = heartbeats.try_send(());
                 u64::try_from(lease.time_left().as_micros()).unwrap_or(0)
             }
             _ => 0,

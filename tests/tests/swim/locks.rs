@@ -1,13 +1,14 @@
 //! `swim lock`: commands under a lock, and what ends them.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt as _;
 
 use rustix::process::{Pid, Signal, test_kill_process_group};
 
-use crate::process::{Ended, PATIENT, Swim, eventually};
+use crate::process::{Ended, NO_ROOM, PATIENT, Swim, eventually};
 use crate::scratch::Scratch;
 
-/// A voter grants nothing for one lease, and a command is ended if its node gets no processor for 0.4 of one.
+/// A voter grants nothing for one lease, and a command is ended if its node gets no processor for a third of one.
 const ALONE: &str = "--plain --lock-voters alice --lock-lease 3s";
 /// Prints its group and its token, and waits with a child. Both ignore SIGTERM.
 const STUBBORN: &str = "trap '' TERM; sleep 600 & trap 'echo terminated' TERM; echo started $$ $SWIM_LOCK_TOKEN; while :; do wait; done";
@@ -36,9 +37,9 @@ fn token(command: Ended) -> u64 {
     command.success().lines[0].parse().expect("a token")
 }
 
-/// Returns a script that prints its token, and fails if a process of this group runs. Zombies have no command line.
+/// Returns a script that prints its token, and fails if a process of this group runs. Zombies have no arguments.
 fn after(group: Pid) -> String {
-    format!("! pgrep -g {group} -f 'sleep|trap' && echo $SWIM_LOCK_TOKEN")
+    format!("! pgrep -g {group} -f 'sleep 600|trap' && echo $SWIM_LOCK_TOKEN")
 }
 
 #[test]
@@ -110,6 +111,90 @@ fn a_command_is_killed_with_swim_lock_and_its_lease_runs_out() {
 }
 
 #[test]
+fn a_stopped_holder_loses_its_command_and_its_lock() {
+    let node = alice("");
+    let mut first = lock(&node, "", STUBBORN);
+    let (group, held) = started(&mut first);
+    first.signal(Signal::STOP);
+    assert!(token(lock(&node, "--wait 30s", &after(group)).end()) > held);
+    first.signal(Signal::CONT);
+    assert!(first.end().refused(75).contains("the lock job was lost"));
+}
+
+#[test]
+fn a_stopped_waiter_loses_its_turn() {
+    let node = alice("");
+    let mut first = lock(&node, "", "echo started $$ $SWIM_LOCK_TOKEN; exec sleep 600");
+    let (_, held) = started(&mut first);
+    let second = lock(&node, "", "echo ran");
+    assert!(eventually(|| node.output("lock --list") == format!("job\talice\t{held}\talice")));
+    second.signal(Signal::STOP);
+    first.signal(Signal::TERM);
+    lock(&node, "--wait 30s", "true").end().success();
+    second.signal(Signal::CONT);
+    let second = second.end();
+    assert!(second.refused(75).contains("before the command could start") && second.lines.is_empty());
+}
+
+#[test]
+fn ctrl_c_ends_a_command_that_the_terminal_has_stopped_and_then_swim_lock() {
+    let node = alice("");
+    // A read of /dev/tty causes this signal.
+    let command = lock(&node, "", "kill -TTIN $$; exec sleep 600");
+    command.wait_for_warning("cannot use the terminal");
+    command.signal(Signal::INT);
+    assert_eq!(command.end().status.signal(), Some(Signal::INT.as_raw()));
+    lock(&node, "--wait 0s", "true").end().success();
+}
+
+#[test]
+fn a_signal_that_was_ignored_stays_ignored() {
+    if cfg!(not(target_os = "linux")) {
+        tests::cannot_run("only Linux shows which signals are ignored");
+    }
+    let node = alice("");
+    let args = ["lock", "job", "--rpc", &node.socket(), "--", "sh", "-c", "kill -HUP $PPID $$; echo alive"];
+    assert_eq!(Swim::start_wrapped(&["nohup"], args).end().success().lines, ["alive"]);
+}
+
+#[test]
+fn a_waiter_whose_node_dies_has_not_acquired_the_lock() {
+    let node = alice("");
+    let mut first = lock(&node, "", STUBBORN);
+    let (_, held) = started(&mut first);
+    let taken = lock(&node, "--wait 0s", "true").end();
+    assert_eq!(taken.refused(75), "the command was skipped: the lock is held by alice");
+    let taken = lock(&node, "--wait 0s --json", "true").end();
+    assert_eq!(taken.refused(75), "notice: the command was skipped: the lock is held by alice");
+    let second = lock(&node, "", "true");
+    assert!(eventually(|| node.output("lock --list") == format!("job\talice\t{held}\talice")));
+    node.signal(Signal::KILL);
+    assert!(second.end().refused(75).contains("the lock was not acquired"));
+    assert!(lock(&node, "", "true").end().refused(75).contains("cannot connect"));
+}
+
+#[test]
+fn other_settings_than_those_of_a_voter_acquire_no_lock() {
+    let other = "--plain --lock-voters alice --lock-lease 2s";
+    let [_alice, bob] = Swim::cluster([("alice", ALONE), ("bob", other)]);
+    assert!(lock(&bob, "", "true").end().refused(75).ends_with("make them equal"));
+    assert!(bob.command("lock --list").refused(1).ends_with("make them equal"));
+}
+
+#[test]
+fn a_voter_restarts_on_a_full_disk_and_grants_nothing() {
+    let scratch = Scratch::new();
+    let state = format!("--state {}", scratch.path("state"));
+    let node = alice(&state);
+    lock(&node, "", "true").end().success();
+    node.leave();
+    let options = format!("run --name alice --bind 127.0.0.1:0 --json {ALONE} {state}");
+    let mut node = Swim::start_wrapped(&NO_ROOM, options.split_whitespace());
+    node.addr();
+    assert!(lock(&node, "--wait 0s", "true").end().refused(75).ends_with("cannot write its lock file"));
+}
+
+#[test]
 fn a_node_without_a_majority_reports_it_and_runs_no_command() {
     let mut alice = Swim::node("alice", "--plain --lock-voters alice,bob,carol --lock-lease 1s");
     let trouble = alice.wait_for("trouble", |trouble| trouble["kind"] == "lock-voters");
@@ -129,6 +214,7 @@ fn a_token_that_may_only_read_lists_locks_and_takes_none() {
     let viewer = format!("--rpc-auth-file {}", scratch.file("viewer", "0123456789abcdef"));
     assert!(lock(&node, &viewer, "true").end().refused(1).contains("viewer may not take locks"));
     node.command(&format!("lock --list {viewer}")).success();
+    node.command(&format!("state list {viewer}")).success();
     lock(&node, &format!("--rpc-auth-file {tokens}"), "true").end().success();
 }
 
@@ -150,4 +236,9 @@ fn wrong_settings_and_files_of_locks_are_refused_with_their_cause() {
     node.addr();
     assert!(lock(&node, "", "true").end().refused(1).contains("lock_voters"));
     Swim::run(["lock", "job"]).refused(2);
+    assert!(
+        Swim::run(["lock", "", "--rpc", &node.socket(), "--", "true"]).refused(2).contains("1 to 128 bytes")
+    );
+    let list = Swim::node_with("alice", "--plain", &["--lock-voters", "a b c"]).end();
+    assert!(list.refused(2).contains("this is one name"), "{}", list.stderr);
 }

@@ -1,28 +1,34 @@
 //! Runs a command under a lock, and ends its process group before the lease ends.
 //!
 //! One thread asks the node how much of the lease is left, and may block for any time. The main thread keeps the deadline
-//! on its own clock, so a node that hangs or dies cannot extend it. A shell beside them kills the group if this process dies.
+//! on its own clock, so a node that hangs or dies cannot extend it. A [`Guard`] keeps it too, in case this process is stopped
+//! or killed.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, PipeReader, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid};
-use serf_rpc::Query;
+use serf_rpc::{Query, Record};
 use signal_hook::consts::{
-    SIGALRM, SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2, SIGWINCH,
+    SIGALRM, SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2, SIGWINCH,
 };
 use signal_hook::iterator::Signals;
+use signal_hook::low_level::emulate_default_handler;
 
-use super::{ask, malformed};
+use super::guard::Guard;
+use super::{ACTION, ask, malformed, responses};
 use crate::clock::since_boot;
-use crate::commands::{Connection, GREETING_TIMEOUT};
-use crate::control::locks::{ACQUIRE, Grant, RELEASE, TIME_LEFT};
-use crate::problem::{Problem, warn};
+use crate::commands::internal::refusal_of_query;
+use crate::commands::{ClientArgs, Connection, GREETING_TIMEOUT};
+use crate::control::locks::{ACQUIRE, Grant, LOST, RELEASE, TIME_LEFT};
+use crate::problem::{Problem, inform, warn};
+use crate::system;
 use crate::tasks::spawn_thread;
 use crate::text::printable;
 
@@ -30,17 +36,16 @@ use crate::text::printable;
 const NOT_HELD: u8 = 75;
 /// Time between SIGTERM and the end of a lease of 10 s or more.
 const NOTICE_MAX: Duration = Duration::from_secs(2);
-/// Interval for asking the node about the lease.
-const ASK_INTERVAL: Duration = Duration::from_millis(50);
-/// Interval for checking the deadline and the group. No timer counts a suspend, and no signal reports an empty group.
+/// Time after which a terminal shows that the lock is awaited.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
+/// Interval for checking the deadline while the command runs. No timer counts a suspend.
+const SUSPEND_CHECK: Duration = Duration::from_millis(100);
+/// Interval for checking the deadline and the group while it ends. No signal reports an empty group.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for killed processes to end, and for the node to confirm a release.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 const NOT_RENEWED: &str = "its lease was not renewed in time";
 const FORWARDED: [i32; 8] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
-/// Reads the id of a group, and kills it unless a second line follows.
-const GUARD: &str =
-    r#"trap '' HUP INT QUIT TERM; read group && { read ended || kill -s KILL -- "-$group"; }"#;
 
 enum Event {
     /// With the end of the lease, in the time since boot.
@@ -66,33 +71,41 @@ enum Phase {
 }
 
 pub(super) fn run(
-    node: Connection,
+    client: &ClientArgs,
     name: &str,
     wait: Option<Duration>,
     program: &OsStr,
     arguments: &[OsString],
 ) -> Result<(), Problem> {
+    let node = client.connect_or(|why| not_acquired(&why))?;
     let (sender, events) = mpsc::channel();
-    let (release, released) = mpsc::channel();
+    let (released, mut release) =
+        io::pipe().map_err(|error| Problem::failed(format!("cannot create a pipe: {error}")))?;
     let (lock, node_events) = (name.to_owned(), sender.clone());
     spawn_thread("swim-lock", move || {
         let last =
-            hold(node, &lock, wait, &node_events, &released).map_or_else(Event::Failed, |()| Event::Released);
+            hold(node, &lock, wait, &node_events, released).map_or_else(Event::Failed, |()| Event::Released);
         let _ = node_events.send(last);
     })?;
     let name = printable(name);
-    let (token, lease, until) =
-        match events.recv_timeout(wait.map_or(Duration::MAX, |wait| wait.saturating_add(GREETING_TIMEOUT))) {
-            Ok(Event::Acquired { token, lease, until }) => (token, lease, until),
-            Ok(Event::Failed(problem)) => return Err(problem),
-            _ => return Err(not_acquired("the node does not respond")),
-        };
+    let mut first = events.recv_timeout(QUIET_WAIT);
+    if let Err(RecvTimeoutError::Timeout) = first {
+        if io::stderr().is_terminal() && wait.is_none_or(|wait| wait > QUIET_WAIT) {
+            inform(&format!("waiting for the lock {name}; `swim lock --list` shows its holder"));
+        }
+        first = events.recv_timeout(wait.map_or(Duration::MAX, |wait| wait.saturating_add(GREETING_TIMEOUT)));
+    }
+    let (token, lease, until) = match first {
+        Ok(Event::Acquired { token, lease, until }) => (token, lease, until),
+        Ok(Event::Failed(problem)) => return Err(problem),
+        _ => return Err(not_acquired("the node does not respond")),
+    };
     let outcome = forward_signals(sender).and_then(|()| {
         // This process may have been paused since the response.
         if until < since_boot() + notice(lease) {
             return Err(not_acquired("its lease has ended before the command could start"));
         }
-        let mut group = Group::start(program, arguments, token)?;
+        let mut group = Group::start(program, arguments, token, until)?;
         Ok((supervise(&mut group, &events, lease, until), group))
     });
     // A process that cannot be killed may go on working. Without a release, it at least keeps the rest of the lease.
@@ -100,14 +113,20 @@ pub(super) fn run(
         let text = format!("the lock {name} was lost, and the process group {id} cannot be killed");
         return Err(Problem::Status(NOT_HELD, Some(text)));
     }
-    if release.send(()).is_ok() {
+    if release.write_all(&[0]).is_ok() {
         let deadline = since_boot() + END_TIMEOUT;
         let next = || events.recv_timeout(deadline.saturating_sub(since_boot()));
         while let Ok(Event::Signal(_) | Event::Renewed { .. }) = next() {}
     }
     match outcome? {
         (Phase::Running, Group { status: Some(0), .. }) => Ok(()),
-        (Phase::Running, group) => Err(Problem::Status(group.status.unwrap_or(1), None)),
+        (Phase::Running, group) => {
+            // A shell ends its script after Ctrl-C only if the program has died of that signal.
+            if group.is_interrupted && group.fatal_signal == Some(SIGINT) {
+                let _ = emulate_default_handler(SIGINT);
+            }
+            Err(Problem::Status(group.status.unwrap_or(1), None))
+        }
         (Phase::Terminating(why) | Phase::Killed(why), _) => Err(Problem::Status(
             NOT_HELD,
             Some(format!("the lock {name} was lost, so the command was ended: {why}")),
@@ -115,44 +134,78 @@ pub(super) fn run(
     }
 }
 
-/// Acquires the lock and reports its lease, until the main thread releases it.
+/// Acquires the lock and reports its lease, until the main thread writes a byte to release it.
 fn hold(
     mut node: Connection,
     name: &str,
     wait: Option<Duration>,
     events: &Sender<Event>,
-    released: &Receiver<()>,
+    mut released: PipeReader,
 ) -> Result<(), Problem> {
-    let query = |name: &str| Query { name: name.into(), ..Query::default() };
+    let is_gone = |error: Problem| format!("the node is gone: {error}");
+    let (token, lease) = acquire(&mut node, name, wait)?;
+    let mut until = lease_end(&mut node).map_err(|error| not_acquired(&is_gone(error)))?;
+    let _ = events.send(Event::Acquired { token, lease, until: until.unwrap_or_default() });
+    node.query(query(LOST)).map_err(|error| Problem::failed(is_gone(crate::commands::failed(error))))?;
+    while let Some(end) = until {
+        if is_released_within(ask_delay(lease, end.saturating_sub(since_boot())), &released, &node) {
+            break;
+        }
+        until = lease_end(&mut node).map_err(|error| Problem::failed(is_gone(error)))?;
+        let _ = events.send(match until {
+            Some(until) => Event::Renewed { until },
+            None => Event::Failed(Problem::failed("the node is leaving, or its lease has ended")),
+        });
+    }
+    released.read_exact(&mut [0]).map_or(Ok(()), |()| ask(&mut node, query(RELEASE)).map(drop))
+}
+
+fn query(name: &str) -> Query {
+    Query { name: name.into(), until_answered: true, ..Query::default() }
+}
+
+/// Waits for the lock, and returns the token and the lease.
+fn acquire(node: &mut Connection, name: &str, wait: Option<Duration>) -> Result<(u64, Duration), Problem> {
     // A timeout of zero would mean none.
     let timeout = wait.map_or(Duration::ZERO, |wait| wait.max(Duration::from_nanos(1)));
-    let responses = ask(&mut node, Query { payload: name.into(), ..query(ACQUIRE) }.with_timeout(timeout))?;
-    let grant: Grant = responses.first().ok_or_else(no_response)?.msgpack().map_err(malformed)?;
-    let (token, millis) = grant.map_err(|why| not_acquired(&printable(&why)))?;
-    let lease_end = |node: &mut Connection| {
-        // From the request, because the response may be delayed.
-        let asked = since_boot();
-        let responses = ask(node, query(TIME_LEFT))?;
-        let micros: u64 = responses.first().ok_or_else(no_response)?.msgpack().map_err(malformed)?;
-        Ok::<_, Problem>((micros > 0).then(|| asked + Duration::from_micros(micros)))
-    };
-    let until = lease_end(&mut node)?.unwrap_or_default();
-    let _ = events.send(Event::Acquired { token, lease: Duration::from_millis(millis), until });
-    loop {
-        match released.recv_timeout(ASK_INTERVAL) {
-            Ok(()) => return ask(&mut node, query(RELEASE)).map(drop),
-            Err(RecvTimeoutError::Disconnected) => return Ok(()),
-            Err(RecvTimeoutError::Timeout) => {}
+    let request = Query { payload: name.into(), ..query(ACQUIRE) }.with_timeout(timeout);
+    let seq = node.query(request).map_err(|error| match error {
+        serf_rpc::Error::Refused(_) => refusal_of_query(error, ACTION),
+        error => not_acquired(&error.to_string()),
+    })?;
+    let records = responses(node, seq).map_err(|error| not_acquired(&error.to_string()))?;
+    let grant: Grant = first(&records)?.msgpack().map_err(malformed)?;
+    match grant {
+        Ok((token, millis)) => Ok((token, Duration::from_millis(millis))),
+        // That is no error: the caller has asked to skip the command then.
+        Err((true, why)) => {
+            inform(&format!("the command was skipped: {}", printable(&why)));
+            Err(Problem::Status(NOT_HELD, None))
         }
-        let Some(until) =
-            lease_end(&mut node).map_err(|error| Problem::failed(format!("the node is gone: {error}")))?
-        else {
-            let _ =
-                events.send(Event::Failed(Problem::failed("the node is leaving, or its lease has ended")));
-            return released.recv().map_or(Ok(()), |()| ask(&mut node, query(RELEASE)).map(drop));
-        };
-        let _ = events.send(Event::Renewed { until });
+        Err((false, why)) => Err(not_acquired(&printable(&why))),
     }
+}
+
+/// Returns the end of the lease in the time since boot, unless it is lost.
+fn lease_end(node: &mut Connection) -> Result<Option<Duration>, Problem> {
+    // From the request, because the response may be delayed.
+    let asked = since_boot();
+    let micros: u64 = first(&ask(node, query(TIME_LEFT))?)?.msgpack().map_err(malformed)?;
+    Ok((micros > 0).then(|| asked + Duration::from_micros(micros)))
+}
+
+/// Returns early, and with `false`, if the node has reported a loss or has closed the connection.
+fn is_released_within(time: Duration, released: &PipeReader, node: &Connection) -> bool {
+    let mut sources = [PollFd::new(released, PollFlags::IN), PollFd::new(node.socket(), PollFlags::IN)];
+    // An interruption only causes an early request.
+    let _ = poll(&mut sources, Some(&Timespec::try_from(time).unwrap_or_default()));
+    !sources[0].revents().is_empty()
+}
+
+/// Returns the time until the next request. The node renews a lease when 0.6 of it are left, so one request shortly after
+/// that usually suffices.
+fn ask_delay(lease: Duration, left: Duration) -> Duration {
+    left.saturating_sub(lease * 58 / 100).max(lease / 50)
 }
 
 /// Returns when the group is gone, or has outlasted SIGKILL.
@@ -160,16 +213,22 @@ fn supervise(group: &mut Group, events: &Receiver<Event>, lease: Duration, mut u
     let mut phase = Phase::Running;
     loop {
         let mut failure = None;
-        let first = events.recv_timeout(CHECK_INTERVAL).ok();
+        let is_running = matches!(phase, Phase::Running);
+        let interval = if is_running && group.status.is_none() {
+            until.saturating_sub(since_boot() + notice(lease)).min(SUSPEND_CHECK)
+        } else {
+            CHECK_INTERVAL
+        };
+        let first = events.recv_timeout(interval).ok();
         for event in first.into_iter().chain(events.try_iter()) {
             match event {
-                Event::Renewed { until: later } if matches!(phase, Phase::Running) => {
-                    until = until.max(later)
+                // A later renewal could reach the guard after its deadline.
+                Event::Renewed { until: later } if is_running && since_boot() + CHECK_INTERVAL < until => {
+                    until = until.max(later);
+                    group.guard.kill_at(group.id, until);
                 }
                 Event::Failed(problem) => failure = Some(problem.to_string()),
-                Event::Signal(signal) if FORWARDED.contains(&signal) => {
-                    group.signal(Signal::from_named_raw(signal))
-                }
+                Event::Signal(signal) if FORWARDED.contains(&signal) => group.forward(signal),
                 _ => {}
             }
         }
@@ -177,7 +236,7 @@ fn supervise(group: &mut Group, events: &Receiver<Event>, lease: Duration, mut u
         let now = since_boot();
         if group.is_gone {
             // This process was paused, and the command may have worked without the lock.
-            let is_late = until <= now && matches!(phase, Phase::Running);
+            let is_late = until <= now && is_running;
             return if is_late { Phase::Killed(NOT_RENEWED.into()) } else { phase };
         }
         let why = || failure.clone().unwrap_or_else(|| NOT_RENEWED.into());
@@ -186,18 +245,16 @@ fn supervise(group: &mut Group, events: &Receiver<Event>, lease: Duration, mut u
         phase = match phase {
             // This process was paused, so no time is left for a notice.
             Phase::Running if is_over => {
-                group.signal(Some(Signal::KILL));
+                group.signal(Signal::KILL);
                 until = now;
                 Phase::Killed(why())
             }
             Phase::Running if failure.is_some() || until <= now + notice(lease) => {
-                group.signal(Some(Signal::TERM));
-                // A stopped process handles no signal.
-                group.signal(Some(Signal::CONT));
+                group.forward(SIGTERM);
                 Phase::Terminating(why())
             }
             Phase::Terminating(why) if is_over => {
-                group.signal(Some(Signal::KILL));
+                group.signal(Signal::KILL);
                 until = now;
                 Phase::Killed(why)
             }
@@ -214,7 +271,9 @@ fn notice(lease: Duration) -> Duration {
 
 /// Also catches SIGTSTP, which would stop the deadline but not the command, and SIGCHLD, to check the group at once.
 fn forward_signals(events: Sender<Event>) -> Result<(), Problem> {
-    let signals = Signals::new(FORWARDED.into_iter().chain([SIGTSTP, SIGCHLD]));
+    // The command inherits an ignored signal, as under `nohup`, only if it is not caught here.
+    let caught = FORWARDED.into_iter().chain([SIGTSTP]).filter(|&signal| !system::is_ignored(signal));
+    let signals = Signals::new(caught.chain([SIGCHLD]));
     let mut signals =
         signals.map_err(|error| Problem::failed(format!("cannot install signal handlers: {error}")))?;
     spawn_thread("swim-signals", move || {
@@ -229,25 +288,21 @@ struct Group {
     id: Pid,
     /// Exit code of the command itself, as a shell reports it.
     status: Option<u8>,
+    /// The signal that has ended the command itself.
+    fatal_signal: Option<i32>,
+    /// Whether SIGINT was forwarded.
+    is_interrupted: bool,
+    has_used_terminal: bool,
     is_gone: bool,
-    guard: Option<Child>,
+    guard: Guard,
 }
 
 impl Group {
-    fn start(program: &OsStr, arguments: &[OsString], token: u64) -> Result<Self, Problem> {
+    fn start(program: &OsStr, arguments: &[OsString], token: u64, until: Duration) -> Result<Self, Problem> {
         // The first process of a container may never reap orphans, which would stay in the group.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
-        let mut guard = Command::new("/bin/sh");
-        guard
-            .args(["-c", GUARD])
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let guard = guard.spawn().inspect_err(|error| {
-            warn(&format!("cannot start /bin/sh: {error}. If swim lock is killed, its command will go on"));
-        });
+        let mut guard = Guard::start();
         let mut command = Command::new(program);
         command.args(arguments).env("SWIM_LOCK_TOKEN", token.to_string()).process_group(0);
         // A group in the background would be stopped at its first read.
@@ -261,36 +316,55 @@ impl Group {
                 Some(format!("cannot run {}: {error}", printable(&program.to_string_lossy()))),
             )
         })?;
-        let mut group = Self { id: Pid::from_child(&child), status: None, is_gone: false, guard: guard.ok() };
-        group.tell_guard(&child.id().to_string());
-        Ok(group)
+        let id = Pid::from_child(&child);
+        guard.kill_at(id, until);
+        Ok(Self {
+            id,
+            status: None,
+            fatal_signal: None,
+            is_interrupted: false,
+            has_used_terminal: false,
+            is_gone: false,
+            guard,
+        })
     }
 
-    fn signal(&self, signal: Option<Signal>) {
-        if let Some(signal) = signal {
-            // A process that is left shows in `reap`.
-            let _ = kill_process_group(self.id, signal);
+    fn signal(&self, signal: Signal) {
+        // A process that is left shows in `reap`.
+        let _ = kill_process_group(self.id, signal);
+    }
+
+    fn forward(&mut self, number: i32) {
+        let Some(signal) = Signal::from_named_raw(number) else { return };
+        self.is_interrupted |= number == SIGINT;
+        self.signal(signal);
+        // A stopped process handles no signal.
+        if number != SIGWINCH {
+            self.signal(Signal::CONT);
         }
     }
 
     fn reap(&mut self) {
-        while let Ok(Some((process, status))) = waitpgid(self.id, WaitOptions::NOHANG) {
-            if process == self.id {
-                let code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
+        while let Ok(Some((process, status))) = waitpgid(self.id, WaitOptions::NOHANG | WaitOptions::UNTRACED)
+        {
+            if let Some(signal) = status.stopping_signal() {
+                if [SIGTTIN, SIGTTOU].contains(&signal)
+                    && !std::mem::replace(&mut self.has_used_terminal, true)
+                {
+                    warn(
+                        "the command is stopped, because it cannot use the terminal under swim lock; end it with Ctrl-C",
+                    );
+                }
+            } else if process == self.id {
+                self.fatal_signal = status.terminating_signal();
+                let code = status.exit_status().or(self.fatal_signal.map(|signal| 128 + signal));
                 self.status = code.and_then(|code| u8::try_from(code).ok());
             }
         }
         if test_kill_process_group(self.id) == Err(Errno::SRCH) {
             self.is_gone = true;
             // Another group may get the id now.
-            self.tell_guard("ended");
-        }
-    }
-
-    fn tell_guard(&mut self, line: &str) {
-        if let Some(input) = self.guard.as_mut().and_then(|guard| guard.stdin.as_mut()) {
-            // Somebody has killed the guard, and the deadline still holds.
-            let _ = input.write_all(format!("{line}\n").as_bytes());
+            self.guard.dismiss();
         }
     }
 }
@@ -299,6 +373,55 @@ fn not_acquired(why: &str) -> Problem {
     Problem::Status(NOT_HELD, Some(format!("the lock was not acquired: {why}")))
 }
 
-fn no_response() -> Problem {
-    Problem::failed("the node has sent no response")
+fn first(responses: &[Record]) -> Result<&Record, Problem> {
+    responses.first().ok_or_else(|| Problem::failed("the node has sent no response"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Simulates five leases in 1 000 steps each, with a node that is paused during some. It renews as the tests of
+    /// `swim-talk` show, and its round trips take 0.01 leases. Returns the number of requests, or `None` at SIGTERM.
+    fn requests(lease: Duration, pause: std::ops::Range<u32>) -> Option<u32> {
+        let mut node_until = lease * 4 / 5;
+        let (mut renewal, mut until) = (lease / 5, node_until);
+        let mut ask_at = ask_delay(lease, until);
+        let mut requests = 0;
+        for step in 0..5_000 {
+            let now = lease * step / 1_000;
+            if until <= now + notice(lease) {
+                return None;
+            }
+            if pause.contains(&step) {
+                renewal = renewal.max(now);
+                continue;
+            }
+            if renewal + lease / 100 <= now {
+                node_until = renewal + lease * 4 / 5;
+                renewal += lease / 5;
+            }
+            if ask_at <= now {
+                requests += 1;
+                until = until.max(ask_at + node_until.saturating_sub(now));
+                ask_at = now + ask_delay(lease, until - now);
+            }
+        }
+        Some(requests)
+    }
+
+    #[test]
+    fn a_command_survives_a_pause_of_a_third_of_a_lease_at_any_time() {
+        for lease in [1, 10, 60].map(Duration::from_secs) {
+            for start in (1_000..1_250).step_by(5) {
+                assert!(requests(lease, start..start + 334).is_some(), "{lease:?}, from step {start}");
+            }
+            assert_eq!(requests(lease, 1_000..1_800), None);
+        }
+    }
+
+    #[test]
+    fn the_node_is_asked_once_for_each_renewal() {
+        assert_eq!(requests(Duration::from_secs(10), 0..0), Some(24));
+    }
 }

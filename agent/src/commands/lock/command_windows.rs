@@ -3,11 +3,11 @@
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
-use crate::commands::Connection;
+use crate::commands::ClientArgs;
 use crate::problem::Problem;
 
 pub(super) fn run(
-    _: Connection,
+    _: &ClientArgs,
     _: &str,
     _: Option<Duration>,
     _: &OsStr,

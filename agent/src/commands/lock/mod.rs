@@ -2,18 +2,25 @@
 
 #[cfg_attr(windows, path = "command_windows.rs")]
 mod command;
+#[cfg(unix)]
+pub(crate) mod guard;
 
 use std::ffi::OsString;
 use std::time::Duration;
 
 use serde_json::json;
 use serf_rpc::{Query, Record};
+use swim_talk::LockSettings;
 
 use super::internal::start_query;
 use super::{ClientArgs, Connection, failed, table};
+use crate::clock::Clock;
 use crate::control::locks::{LIST, Listed};
-use crate::problem::Problem;
+use crate::problem::{Problem, print_json};
 use crate::text::printable;
+
+/// What a node without locks cannot do.
+const ACTION: &str = "take or list locks";
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -25,7 +32,7 @@ Examples:
   swim lock --list
 
 All nodes need the same setting lock_voters. The command gets its own process group, the fencing token in SWIM_LOCK_TOKEN, \
-and the signals of swim lock; it cannot read a terminal. The lock is released when the whole group has ended. If the lease \
+and the signals of swim lock; it cannot read a terminal, and gets /dev/null in place of one. The lock is released when the whole group has ended. If the lease \
 is not renewed, the group gets SIGTERM 2 s before its end, or a fifth of a shorter lease, and SIGKILL at its end.
 
 The exit code is that of the command, or 75 if the lock was not acquired or was lost.";
@@ -51,7 +58,12 @@ pub(crate) struct Args {
 pub(super) fn run(args: &Args) -> Result<(), Problem> {
     match (&args.name, args.command.split_first()) {
         (Some(name), Some((program, arguments))) => {
-            command::run(args.client.connect()?, name, args.wait, program, arguments)
+            // Standard output belongs to the command.
+            if args.client.json {
+                print_json(Clock::start());
+            }
+            LockSettings::check_name(name).map_err(|error| Problem::usage(error.to_string()))?;
+            command::run(&args.client, name, args.wait, program, arguments)
         }
         _ => list(&args.client),
     }
@@ -78,17 +90,24 @@ fn list(client: &ClientArgs) -> Result<(), Problem> {
 
 /// Sends a query about locks, and returns its responses.
 fn ask(node: &mut Connection, query: Query) -> Result<Vec<Record>, Problem> {
-    start_query(node, query, "locks")?;
+    let seq = start_query(node, query, ACTION)?;
+    responses(node, seq)
+}
+
+/// Returns the responses to the query with this number, and skips other records.
+fn responses(node: &mut Connection, seq: u64) -> Result<Vec<Record>, Problem> {
     let mut responses = Vec::new();
     loop {
-        match node.next_record().map_err(failed)?.1 {
-            Record::Done => return Ok(responses),
-            Record::Failed { why, .. } => return Err(Problem::failed(printable(&why))),
-            record => responses.push(record),
+        match node.next_record().map_err(failed)? {
+            (other, _) if other != seq => {}
+            (_, Record::Done) => return Ok(responses),
+            (_, Record::Failed { why, .. }) => return Err(Problem::failed(printable(&why))),
+            (_, record) => responses.push(record),
         }
     }
 }
 
+#[allow(clippy::needless_pass_by_value, reason = "it maps errors")]
 fn malformed(error: impl ToString) -> Problem {
     Problem::failed(error.to_string())
 }
