@@ -58,6 +58,8 @@ pub struct OwnAddress {
     last_ack: Option<(IpAddr, Instant)>,
     /// The source address towards its sender, unless that has changed since.
     last_source: Option<IpAddr>,
+    /// The member that acked before, and the source address towards it. Probes alternate between the successor and others.
+    earlier: Option<(IpAddr, IpAddr)>,
     pub(crate) seeds: Vec<SocketAddr>,
 }
 
@@ -65,7 +67,7 @@ impl OwnAddress {
     /// Starts with the address that the member advertises now.
     #[must_use]
     pub fn new(bound: SocketAddr, ip: IpAddr, seeds: Vec<SocketAddr>) -> Self {
-        Self { bound, ip, former: Vec::new(), last_ack: None, last_source: None, seeds }
+        Self { bound, ip, former: Vec::new(), last_ack: None, last_source: None, earlier: None, seeds }
     }
 
     /// Collects the observations of a node.
@@ -139,15 +141,21 @@ impl OwnAddress {
         guessed.or_else(|| routes.addresses().into_iter().find(is_usable))
     }
 
-    /// Returns the address through which a new ack and the one before it came. One ack proves nothing, because the
+    /// Returns the address through which a new ack and one of the two before it came. One ack proves nothing, because the
     /// route may have changed after it arrived.
     fn answered_through(&mut self, routes: &impl Routes, evidence: &Evidence) -> Option<IpAddr> {
         let (member, _) = evidence.last_ack?;
         let source = routes.source_to(member);
         let is_same = source == self.last_source;
-        let is_new = mem::replace(&mut self.last_ack, evidence.last_ack) != evidence.last_ack;
-        self.last_source = source.filter(|_| is_new || is_same);
-        source.filter(|_| is_new && is_same)
+        let last_ack = mem::replace(&mut self.last_ack, evidence.last_ack);
+        self.earlier.take_if(|&mut (member, source)| routes.source_to(member) != Some(source));
+        if last_ack == evidence.last_ack {
+            self.last_source = source.filter(|_| is_same);
+            return None;
+        }
+        let last = last_ack.map(|(member, _)| member).zip(mem::replace(&mut self.last_source, source));
+        let earlier = mem::replace(&mut self.earlier, last);
+        source.filter(|&source| is_same || earlier == Some((member, source)))
     }
 }
 

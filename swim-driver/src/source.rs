@@ -4,7 +4,7 @@
 //! temporary one. If the advertised address is on the same interface, it is used instead: the path stays the same. Across
 //! interfaces the choice of the system stays, because routers drop packets with the source of another network.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) struct Source {
     /// The other addresses of the interface that has the advertised one, once they were needed.
     siblings: Option<Vec<IpAddr>>,
     /// Whether the system would send from a sibling, by destination.
-    is_overruled: HashMap<IpAddr, bool>,
+    is_overruled: BTreeMap<IpAddr, bool>,
     sender: Option<UdpSocketState>,
 }
 

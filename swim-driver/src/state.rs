@@ -48,7 +48,7 @@ pub(crate) struct Shared<M: Machine> {
 }
 
 type Closer<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
-type ClockCheck<M> = Box<dyn FnMut(&mut M, Instant) -> Option<Instant> + Send>;
+type ClockCheck<M> = Box<dyn FnMut(&mut M, Instant) -> Option<Instant> + Send + Sync>;
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
 // fields are always consistent.

@@ -44,6 +44,7 @@ impl Proxies {
         self.proxied.contains(&node)
     }
 
+    #[cfg(any(test, feature = "scenarios"))]
     pub(crate) fn set_down(&mut self, node: NodeId, is_down: bool) {
         if is_down && self.contains(node) {
             self.down.insert(node);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use swim_codec::{Header, Nonce, Status};
-use swim_core::{Addr, DropReason, Instant, Name, State, Transmit};
+use swim_core::{Addr, DropReason, Name, State, Transmit};
 
 use super::step::{Input, NodeStep};
 use super::view::{Row, Version};
@@ -113,7 +113,6 @@ pub(super) fn returned_pings_are_recognised(
 pub(super) struct Retransmissions {
     version: Version,
     status: Status,
-    since: Instant,
     count: u64,
     bound: u64,
     /// A ping was acknowledged since, perhaps by the subject of the claim.
@@ -125,7 +124,7 @@ pub(super) struct Retransmissions {
 ///
 /// Counts the claims on probes, acks and gossip rounds. Not counted are responses to anti-entropy, corrections, suspicions
 /// in datagrams to the suspect (Lifeguard §IV-C), the claim with which a node introduces itself, and those of a leaving node.
-/// Nor is the node's own suspicion once it is overdue: the end of the suspicion bounds that.
+/// Nor is the node's own accusation: it is repeated while nobody refutes or confirms it, which the suspicion's end bounds.
 pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
     sent_claims: &mut BTreeMap<Name, Retransmissions>,
     step: &NodeStep<'_>,
@@ -170,21 +169,17 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
             let WireMessage::Claim { member, addr, version, status } = message else { continue };
             let is_for_subject =
                 receiver == Some(member) || to == addr || destination == Some(member.id().destination());
-            if is_for_subject || (introduces_sender && member == step.observer) {
+            let is_own_accusation = *status == (Status::Suspect { by: step.observer.id() });
+            if is_for_subject || is_own_accusation || (introduces_sender && member == step.observer) {
                 continue;
             }
             let known = sent_claims.get_mut(member);
             let Some(sent) = known.filter(|sent| (sent.version, sent.status) == (*version, *status)) else {
                 let (version, status) = (*version, *status);
-                let first =
-                    Retransmissions { version, status, since: step.now, count: 1, bound, has_ack: false };
+                let first = Retransmissions { version, status, count: 1, bound, has_ack: false };
                 sent_claims.insert(member.clone(), first);
                 continue;
             };
-            let is_overdue = step.now.since(sent.since) > step.config.suspicion_time(1, u8::MAX) / 2;
-            if is_overdue && *status == (Status::Suspect { by: step.observer.id() }) {
-                continue;
-            }
             sent.count += 1;
             sent.bound = sent.bound.max(bound);
             if sent.count > sent.bound {
@@ -209,8 +204,7 @@ fn is_live(addr: &Addr, step: &NodeStep<'_>) -> bool {
 /// suspect may have refuted in between. Streams may bring either.
 fn forget_confirmed_suspicions(sent_claims: &mut BTreeMap<Name, Retransmissions>, step: &NodeStep<'_>) {
     if matches!(step.arrival, Some((_, Arrival::Data(_)))) {
-        let suspicions = sent_claims.values_mut().filter(|sent| sent.status.state() == State::Suspect);
-        suspicions.for_each(|sent| sent.count = 0);
+        sent_claims.retain(|_, sent| sent.status.state() != State::Suspect);
     }
     for message in step.received.into_iter().flatten() {
         match message {
@@ -219,8 +213,8 @@ fn forget_confirmed_suspicions(sent_claims: &mut BTreeMap<Name, Retransmissions>
                 let is_update = |sent: &Retransmissions| {
                     sent.version == *version && (sent.status != *status || sent.has_ack)
                 };
-                if let Some(sent) = sent_claims.get_mut(member).filter(|sent| is_update(sent)) {
-                    (sent.count, sent.has_ack) = (0, false);
+                if sent_claims.get(member).is_some_and(is_update) {
+                    sent_claims.remove(member);
                 }
             }
             _ => {}

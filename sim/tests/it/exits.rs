@@ -138,7 +138,9 @@ fn a_leave_is_no_exit_for_a_watcher_that_was_paused_meanwhile() {
     assert!(nodes.machines().get(NodeId(2)).unwrap().has_left());
     nodes.resume(NodeId(0));
     nodes.run_for(SECOND * 10);
-    assert_eq!(kinds(&nodes, 0, "n2"), ["joined", "left"], "{:?}", nodes.events());
+    // A probe may fail while the leave is verified.
+    let kinds = kinds(&nodes, 0, "n2");
+    assert!(matches!(kinds[..], ["joined", "left"] | ["joined", "suspected", "left"]), "{kinds:?}");
 }
 
 #[test]

@@ -190,7 +190,9 @@ impl Sync {
             duration >= interval.saturating_mul(rounds).min(cx.config.settle_time(cx.table.live()))
         };
         if self.has_differed_for_long(cx, sender) || is_lasting {
-            self.compare_with(cx, sender);
+            // Only the member whose answer was lost can tell that from the repetition, and answer the other way.
+            let unanswered = self.comparison.awaited.filter(|&member| needs_repeat && cx.is_live(member));
+            self.compare_with(cx, unanswered.unwrap_or(sender));
             self.comparison.is_repeated = needs_repeat;
         }
     }

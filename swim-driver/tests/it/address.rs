@@ -68,6 +68,8 @@ struct World {
     paths: [Path; 4],
     /// Set if a member runs in a container of this host, and always answers through the bridge.
     has_container: bool,
+    /// Set if that member has every other probe, as a successor, and no ack is lost.
+    alternates: bool,
     choice: OwnAddress,
     evidence: Evidence,
     now: Instant,
@@ -88,6 +90,7 @@ impl World {
         let (mut rng, first) = (Rng::with_seed(seed), SocketAddr::new(ip(ADDRESSES[0]), PORT));
         Self {
             has_container: rng.u8(..4) == 0,
+            alternates: seed.is_multiple_of(2),
             rng,
             table: Table::new(&[ADDRESSES[0], BRIDGE], &[("172.17.", BRIDGE), ("", ADDRESSES[0])]),
             paths: [Path::Reaches, Path::Reaches, Path::Answers, Path::Dead],
@@ -142,10 +145,12 @@ impl World {
     /// One probe, perhaps a change after its ack, and the decision with the laws that hold at each step.
     fn step(&mut self, has_change: bool) -> Result<(), &'static str> {
         self.now = self.now + Duration::from_secs(1);
-        let member = ip(if self.has_container && self.rng.u8(..3) == 0 { "172.17.0.2" } else { "10.9.8.1" });
+        let is_even = self.now.since(Instant::ZERO).as_secs().is_multiple_of(2);
+        let has_turn = if self.alternates { is_even } else { self.rng.u8(..3) == 0 };
+        let member = ip(if self.has_container && has_turn { "172.17.0.2" } else { "10.9.8.1" });
         let source =
             self.table.source_to(member).filter(|own| *own == ip(BRIDGE) || self.path(*own) > Path::Dead);
-        if let Some(source) = source.filter(|_| self.rng.u8(..5) > 0) {
+        if let Some(source) = source.filter(|_| self.alternates || self.rng.u8(..5) > 0) {
             self.evidence.last_ack = Some((member, self.now));
             self.answered.push(source);
         }
@@ -158,7 +163,7 @@ impl World {
 
         let Some(next) = self.choice.update(&self.table, &self.evidence) else { return Ok(()) };
         let returns_to = self.lost.iter().position(|lost| *lost == next.ip());
-        let is_answered = self.answered.iter().rev().take(2).any(|source| *source == next.ip());
+        let is_answered = self.answered.iter().rev().take(3).any(|source| *source == next.ip());
         if self.is_set_by_user {
             return Err("it replaced the address that the user set");
         } else if self.path(own) == Path::Reaches && returns_to.is_none() {

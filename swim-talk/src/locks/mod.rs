@@ -278,7 +278,12 @@ impl Locks {
             (Message::Verdicts(verdicts), Some(index)) => {
                 self.step_holder(cx, holder::Input::Verdicts(index, verdicts));
             }
-            (Message::CounterRequest { run }, Some(_)) => {
+            (Message::CounterRequest { run }, Some(index)) => {
+                // At the first start, the response may complete a majority, and then any voter may crash. So this one
+                // asks first, or it could wait for that voter's counter for ever.
+                if self.voter.as_ref().is_some_and(|voter| voter.lacks_counter_of(index)) {
+                    self.send(cx, from, &Message::CounterRequest { run: self.run });
+                }
                 if let Some(counter) = self.voter.as_ref().and_then(|voter| voter.counter_for(run)) {
                     self.send(cx, from, &Message::Counter(counter));
                 }

@@ -63,6 +63,30 @@ fn a_claim_without_time_gets_a_free_lock_or_names_the_holder() {
 }
 
 #[test]
+fn a_voter_may_crash_as_soon_as_the_first_lock_is_granted() {
+    for seed in 0..60 {
+        let settings = settings(0..3, LEASE);
+        let mut world = World::new(seed, (0..4).map(|number| host(number, &settings)));
+        // The voters start one after the other, so they ask for counters at different times.
+        for (number, delay) in [(1, seed * 7 % 200), (2, seed * 31 % 200)] {
+            world.run(ms(delay));
+            world.restart(number);
+        }
+        let first = world.claim(3, "job", None);
+        let is_held = (0..10_000).any(|_| {
+            world.run(ms(1));
+            matches!(world.state(3, first), ClaimState::Held { .. })
+        });
+        assert!(is_held, "seed {seed}");
+        world.cluster.crash(world.nodes[usize::try_from(seed % 3).unwrap()]);
+        let second = world.claim(3, "other", None);
+        world.run(2 * LEASE);
+        let state = world.state(3, second);
+        assert!(matches!(state, ClaimState::Held { .. }), "seed {seed}: {state:?}");
+    }
+}
+
+#[test]
 fn a_claim_without_a_majority_names_the_silent_voters() {
     let mut world = world();
     world.cluster.crash(world.nodes[0]);
