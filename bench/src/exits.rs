@@ -36,7 +36,7 @@ pub(crate) fn measure(effort: Effort) -> Table {
         ("Erlang, a connection between each pair", System::Erlang),
     ];
     for (name, system) in systems {
-        match fail_in_turn(system, MEMBERS, effort.pick(3, 20), |child| child.kill()) {
+        match fail_in_turn(system, MEMBERS, effort.pick(3, 20), Child::kill) {
             Ok(times) => {
                 let (kills, longest) = (times.len(), times.iter().copied().fold(0.0, f64::max));
                 table.push([name.into(), kills.to_string(), digits(median(times)), digits(longest)]);

@@ -102,7 +102,7 @@ pub fn run() -> ExitCode {
         }
         Command::Host { cluster, nodes } => processes::host(cluster, nodes),
         Command::Member { name, addr, seed, tolerated_pause } => {
-            exits::member(&name, addr, seed, tolerated_pause)
+            exits::member(&name, addr, seed, tolerated_pause);
         }
         Command::Instructions { base } => return instructions::gate(&base),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),

@@ -218,7 +218,13 @@ impl Member {
     }
 
     /// Opens locks, with a lease in seconds.
-    fn locks(&self, py: Python<'_>, voters: Vec<String>, lease: f64, file: Option<PathBuf>) -> PyResult<Locks> {
+    fn locks(
+        &self,
+        py: Python<'_>,
+        voters: Vec<String>,
+        lease: f64,
+        file: Option<PathBuf>,
+    ) -> PyResult<Locks> {
         Locks::open(py, self.handle.get()?, &self.event_loop, voters, duration(lease)?, file)
     }
 

@@ -23,11 +23,14 @@ async def test_a_second_member_gets_the_lock_after_the_block_with_a_larger_token
 
 
 async def test_a_loss_cancels_the_block_and_raises(member):
+    async def hold_while_cut_off():
+        async with bob.lock("job"):
+            bob._member.cut_off([alice.address])
+            await asyncio.Event().wait()
+
     async with member("alice", **LOCKS) as alice, member("bob", alice, **LOCKS) as bob:
         with pytest.raises(swim.LockLost, match="'job'"):
-            async with bob.lock("job"):
-                bob._member.cut_off([alice.address])
-                await asyncio.Event().wait()
+            await hold_while_cut_off()
         assert asyncio.current_task().cancelling() == 0
 
 
@@ -43,27 +46,33 @@ async def test_the_lock_is_released_only_after_the_cleanup_of_a_cancelled_block(
                 await asyncio.sleep(0.1)
                 steps.append("cleaned up")
 
+    async def second():
+        async with alice.lock("job"):
+            assert steps == ["cleaned up"]
+            raise TimeoutError("the block's own")
+
     async with member("alice", **LOCKS) as alice:
         holds = asyncio.Event()
         task = asyncio.create_task(first(holds))
         await holds.wait()
         task.cancel()
         with pytest.raises(TimeoutError, match="own"):
-            async with alice.lock("job"):
-                assert steps == ["cleaned up"]
-                raise TimeoutError("the block's own")
+            await second()
         await asyncio.wait([task])
         assert task.cancelled()
 
 
 def test_a_blocking_holder_learns_of_a_loss_from_a_check_and_at_the_end_of_its_block(key):
+    def leave_and_check(lease):
+        alice.leave()
+        with pytest.raises(swim.LockLost):
+            lease.check()
+
     with swim.blocking.member("tests", "alice", key=key, bind="127.0.0.1:0", **LOCKS) as alice:
         with alice.lock("job") as first:
             first.check()
         with pytest.raises(swim.LockLost), alice.lock("job", timeout=0) as second:
-            alice.leave()
-            with pytest.raises(swim.LockLost):
-                second.check()
+            leave_and_check(second)
         assert second.token > first.token
 
 

@@ -94,7 +94,7 @@ def member(
 
     `preset`: the network for which timeouts are configured. All members of a cluster should use the same one.
     `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
-    or 15 with `"wan"`. All know of one that stays silent within that minimum more. By default it grows with the cluster.
+    or 15 with `"wan"`. All know of a silent one within that minimum more. By default it grows with the cluster.
     `watch_exits`: keep idle connections to two members, so that all know at once when a process ends.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.

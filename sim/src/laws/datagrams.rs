@@ -33,14 +33,15 @@ pub(super) fn datagrams_are_valid_frames(step: &NodeStep<'_>) -> Result<(), Stri
 #[derive(Default)]
 pub(super) struct Unverified {
     pinged: BTreeMap<Nonce, Addr>,
-    /// Addresses that have acknowledged a ping.
+    challenged: BTreeSet<Addr>,
+    /// Addresses that have acknowledged a ping, or echoed a challenge.
     verified: BTreeSet<Addr>,
 }
 
-/// B10: an address that never belonged to a member receives no more bytes than it sent until it has acknowledged a ping, so
-/// that a node cannot be used to amplify an attack.
+/// B10: an address that never belonged to a member receives no more bytes than it sent until it has acknowledged a ping or
+/// echoed a challenge, so that a node cannot be used to amplify an attack.
 pub(super) fn unverified_addresses_are_not_amplified(
-    Unverified { pinged, verified }: &mut Unverified,
+    Unverified { pinged, challenged, verified }: &mut Unverified,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     for message in step.received.into_iter().flatten() {
@@ -48,12 +49,17 @@ pub(super) fn unverified_addresses_are_not_amplified(
             verified.extend(pinged.remove(nonce));
         }
     }
+    let has_echo = matches!(step.received, Some([WireMessage::Echo(_), ..]));
     let is_unknown = |to: &&Addr| step.truth.member_at(to).is_none();
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
         let Some(to) = sent.to().filter(is_unknown) else { continue };
         for message in messages.iter().flatten() {
-            if let WireMessage::Ping(nonce) = message {
-                pinged.insert(*nonce, to.clone());
+            match message {
+                WireMessage::Ping(nonce) => drop(pinged.insert(*nonce, to.clone())),
+                WireMessage::Challenge { .. } => _ = challenged.insert(to.clone()),
+                // The node acks only if the echo is valid for the address.
+                WireMessage::Ack(_) if has_echo && challenged.contains(to) => _ = verified.insert(to.clone()),
+                _ => {}
             }
         }
     }

@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_codec::limits::STREAM_FRAME_MAX;
-use swim_codec::{Addr, Epoch, Incarnation, MemberId, StreamDecoder};
+use swim_codec::{Addr, Epoch, Incarnation, MemberId, StreamDecoder, WatchMessage};
 
 use crate::context::{Context, Lifecycle};
 use crate::detector::order::Successor;
@@ -127,10 +127,16 @@ pub(crate) enum WatchState {
 }
 
 impl Watches {
-    /// Returns whether this node offers watches. A member that gets no offer dials again only after minutes.
+    /// Returns the messages with which this node offers a watch. A member that gets no offer dials again only after minutes.
     #[inline]
-    pub(crate) fn is_offered(&self, cx: &Context) -> bool {
-        self.is_wanted(cx) && self.path != (Path::Doubtful { forwarded: FORWARDED_MAX })
+    pub(crate) fn offer(&self, cx: &Context) -> &'static [WatchMessage] {
+        match self.path {
+            _ if !self.is_wanted(cx) => &[],
+            Path::Direct => &[WatchMessage::Watch],
+            Path::Doubtful { forwarded: FORWARDED_MAX } => &[],
+            // Not yet. A dialer of 0.5 reads only the first message, and its watch is closed at once.
+            Path::Doubtful { .. } => &[WatchMessage::Watch, WatchMessage::Unwatch],
+        }
     }
 
     #[inline]

@@ -12,6 +12,9 @@ use crate::members::{MemberIndex, NameHash};
 use crate::node::Node;
 use crate::stats::{DropReason, add};
 
+/// Up to this number of members, each one that learns of a suspicion probes the suspect next.
+const ALL_CONFIRM_MAX: usize = 8;
+
 impl Node {
     /// Merges the claim of another member. Returns the claim's subject if the sender needs a correction: one that has
     /// missed a refutation would otherwise never learn of it, and one that leaves waits until a few members have
@@ -116,8 +119,11 @@ impl Node {
             (Ordering::Greater, _) => {
                 let belief = belief_of(claim);
                 self.verify.adopt(&mut self.cx, &mut self.detector, index, belief, relay, is_own_claim);
-                if claim.status == (Status::Suspect { by: sender }) {
-                    self.detector.on_accusation(&mut self.cx, index, sender);
+                // In a small cluster, another member often passes the suspicion on before its accuser has told enough.
+                if let Status::Suspect { by } = claim.status
+                    && (by == sender || self.cx.table.live() <= ALL_CONFIRM_MAX)
+                {
+                    self.detector.on_accusation(&mut self.cx, index, by);
                 }
             }
         }

@@ -453,7 +453,7 @@ impl Node {
     /// Writes the next frame of a stream: a part of the handshake, the request or response, and as many records as fit.
     fn write_stream(&mut self, stream: StreamId, buf: &mut Vec<u8>) -> Option<Transmit> {
         let slot = self.cx.exchanges.find(stream)?;
-        let offers_watch = self.watches.is_offered(&self.cx);
+        let offer = self.watches.offer(&self.cx);
         let Context { keyring, table, registers, channels, exchanges, stats, headers, switches, now, .. } =
             &mut self.cx;
         let exchange = exchanges.get_mut(slot)?;
@@ -502,7 +502,7 @@ impl Node {
             let _fits = certificate.is_some_and(|certificate| frame.push_proof(&certificate));
             // The dialer of a link then waits until this node has accepted it.
             let _fits = self.has_links && frame.push_link(LinkOpen::new(0, 0));
-            let _fits = offers_watch && frame.push_watch(WatchMessage::Watch);
+            let _fits = offer.iter().all(|&message| frame.push_watch(message));
         }
         frame.seal();
         self.extend_stream(slot, buf.len());

@@ -90,6 +90,11 @@ pub(super) fn has_watch(frame: &Frame<'_>) -> bool {
     WatchMessages::new(frame.body).next() == Some(Ok(WatchMessage::Watch))
 }
 
+/// Returns whether a frame withdraws its offer of a watch, for the time being.
+pub(super) fn has_unwatch(frame: &Frame<'_>) -> bool {
+    WatchMessages::new(frame.body).any(|message| message == Ok(WatchMessage::Unwatch))
+}
+
 /// Returns the interval of a keepalive, or of those that a frame requests.
 pub(super) fn keepalive_ms(frame: &Frame<'_>) -> Option<u32> {
     WatchMessages::new(frame.body).map_while(Result::ok).find_map(|message| match message {

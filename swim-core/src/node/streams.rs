@@ -11,12 +11,13 @@ use crate::limits::Inbound;
 use crate::machine::{StreamId, StreamInput};
 use crate::members::row::Source;
 use crate::node::Node;
-use crate::node::exits::{has_watch, keepalive_ms};
+use crate::node::exits::{has_unwatch, has_watch, keepalive_ms};
 use crate::stats::{DropReason, add};
 use crate::timers::Timer;
 use crate::transport::Outgoing;
 use crate::transport::exchange::{
-    Exchange, Handshake, INBOUND_MAX, INBOUND_WITH_LINKS_MAX, Opening, Phase, Purpose, Request, Step, Writing,
+    Exchange, Handshake, INBOUND_MAX, INBOUND_WITH_LINKS_MAX, Opening, Phase, Purpose, Request, Step,
+    WatchOffer, Writing,
 };
 
 /// First bytes of a memberlist ping, read as the length of a frame. `swim run` sends one to an address that did not
@@ -122,9 +123,9 @@ impl Node {
         self.watches.has_connected |= peer.is_some() && exchange.inbound.is_none();
         match exchange.phase {
             Phase::Connected(Purpose::Watch { member, .. })
-                if peer.is_some_and(|peer| peer != member || !exchange.handshake.offers_watch) =>
+                if peer.is_some_and(|peer| peer != member || exchange.handshake.watch != WatchOffer::Now) =>
             {
-                if peer == Some(member) {
+                if peer == Some(member) && exchange.handshake.watch == WatchOffer::None {
                     self.watches.on_declined(exchange.stream);
                 }
                 self.abort_exchange(slot, exchange, JoinFailure::Refused);
@@ -361,7 +362,11 @@ impl Node {
         }
         let read = handshake.read(&frame).or_else(|reason| self.reject(reason))?;
         if !handshake.is_done() {
-            handshake.offers_watch = has_watch(&frame);
+            handshake.watch = match (has_watch(&frame), has_unwatch(&frame)) {
+                (false, _) => WatchOffer::None,
+                (true, true) => WatchOffer::Later,
+                (true, false) => WatchOffer::Now,
+            };
             return Ok(());
         }
         if self.watches.is_enabled

@@ -387,8 +387,16 @@ pub(crate) struct Handshake {
     pub(crate) is_paired: bool,
     /// Set if the peer has an identity and this node, which dialed it, has none.
     pub(crate) lacks_identity: bool,
-    /// Set if the acceptor has offered a watch.
-    pub(crate) offers_watch: bool,
+    /// What the acceptor has offered.
+    pub(crate) watch: WatchOffer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WatchOffer {
+    None,
+    /// The acceptor does not know yet whether it is behind a proxy.
+    Later,
+    Now,
 }
 
 pub(crate) enum Step {
@@ -405,7 +413,7 @@ pub(crate) enum Step {
 impl Handshake {
     pub(crate) fn new(step: Step, rng: &mut Rng) -> Self {
         let ours = Cookie::from_bytes(rng.u64().to_be_bytes());
-        Self { ours, step, is_paired: false, lacks_identity: false, offers_watch: false }
+        Self { ours, step, is_paired: false, lacks_identity: false, watch: WatchOffer::None }
     }
 
     /// The peer's id, once a frame of it has arrived.

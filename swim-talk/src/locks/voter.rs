@@ -383,7 +383,8 @@ impl Voter {
     /// Returns whether this voter asks for counters, and has none of the voter at this position.
     pub(super) fn lacks_counter_of(&self, index: usize) -> bool {
         let recovery = self.recovery.as_ref().filter(|_| self.silent_until.is_none());
-        recovery.is_some_and(|recovery| recovery.responses.get(index) == Some(&None))
+        index != self.setup.index
+            && recovery.is_some_and(|recovery| recovery.responses.get(index) == Some(&None))
     }
 
     /// Returns the response to another voter in this run, if there is one yet.
