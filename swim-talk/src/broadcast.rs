@@ -432,6 +432,8 @@ struct Stored {
 
 /// The progress of the broadcasts of one origin.
 struct Progress {
+    /// Number of the first broadcast that is stored here, or that is missing although others may store it.
+    first: u64,
     /// Number of the next broadcast to deliver.
     next: u64,
     /// Time until which later broadcasts wait for `next`.
@@ -481,7 +483,7 @@ impl Store {
         }
         // `before` lets a new member start with the first broadcast that others still store.
         let next = number.saturating_sub(before.into());
-        let start = Progress { next, waits_until: None, last_received: now, count: 0, bytes: 0 };
+        let start = Progress { first: next, next, waits_until: None, last_received: now, count: 0, bytes: 0 };
         let progress = self.origins.entry(origin).or_insert(start);
         if number < progress.next || self.all.contains_key(&(origin, number)) {
             return false;
@@ -538,6 +540,7 @@ impl Store {
         self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
         self.bytes -= stored.size();
         if let Some(progress) = self.origins.get_mut(&origin) {
+            progress.first = progress.first.max(number.saturating_add(1));
             progress.count -= 1;
             progress.bytes -= stored.size();
         }
@@ -574,7 +577,10 @@ impl Store {
     fn payload(&self, now: Instant, stored: &Stored) -> Payload {
         let Stored { header, ids, body, expires } = stored;
         let age = RETENTION.saturating_sub(expires.since(now)).as_millis();
-        let before = self.oldest(header.origin).map_or(0, |oldest| header.number.saturating_sub(oldest));
+        // Those that are missing here count, too. A receiver would otherwise start after them, and not report their loss.
+        let first = self.origins.get(&header.origin).map(|progress| progress.first);
+        let oldest = self.oldest(header.origin).into_iter().chain(first).min();
+        let before = oldest.map_or(0, |oldest| header.number.saturating_sub(oldest));
         let header = BroadcastHeader {
             age: u32::try_from(age).unwrap_or(u32::MAX),
             before: u16::try_from(before).unwrap_or(u16::MAX),

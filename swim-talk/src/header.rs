@@ -199,7 +199,7 @@ pub(crate) struct BroadcastHeader {
     pub(crate) origin: Origin,
     /// Number of the broadcast, counted from 1 by its origin.
     pub(crate) number: u64,
-    /// How many earlier broadcasts of this origin the sender still stores.
+    /// How many earlier broadcasts of this origin the sender still stores, or lacks although they are recent.
     pub(crate) before: u16,
     /// Time on the logical clock; see [`Stamp`](crate::Stamp).
     pub(crate) stamp: u64,

@@ -212,8 +212,7 @@ impl Watches {
                 Dial::Started(stream) => {
                     let is_open = self.open.iter().any(|watch| watch.stream == stream);
                     if !is_open && cx.exchanges.find(stream).is_none() {
-                        target.dial = Dial::Waiting { intervals: target.backoff };
-                        target.backoff = (target.backoff * 2 + 1).min(BACKOFF_MAX);
+                        target.back_off();
                     }
                 }
                 Dial::Declined => {}
@@ -238,6 +237,11 @@ impl Watches {
         for target in self.targets.iter_mut().filter(|target| target.dial == Dial::Started(stream)) {
             target.dial = Dial::Declined;
         }
+    }
+
+    /// Handles the challenge on an outbound stream whose offer is for later.
+    pub(crate) fn on_postponed(&mut self, stream: StreamId) {
+        self.targets.iter_mut().filter(|target| target.dial == Dial::Started(stream)).for_each(Target::back_off);
     }
 
     /// Takes over a stream whose handshake is complete.
@@ -328,6 +332,11 @@ impl Watches {
 }
 
 impl Target {
+    fn back_off(&mut self) {
+        self.dial = Dial::Waiting { intervals: self.backoff };
+        self.backoff = (self.backoff * 2 + 1).min(BACKOFF_MAX);
+    }
+
     fn dial(&mut self, cx: &mut Context) {
         let Successor { member, epoch, .. } = self.successor;
         let interval = cx.config.probe_interval * KEEPALIVE_INTERVALS;

@@ -125,8 +125,10 @@ impl Node {
             Phase::Connected(Purpose::Watch { member, .. })
                 if peer.is_some_and(|peer| peer != member || exchange.handshake.watch != WatchOffer::Now) =>
             {
-                if peer == Some(member) && exchange.handshake.watch == WatchOffer::None {
-                    self.watches.on_declined(exchange.stream);
+                match exchange.handshake.watch {
+                    _ if peer != Some(member) => {}
+                    WatchOffer::Later => self.watches.on_postponed(exchange.stream),
+                    WatchOffer::None | WatchOffer::Now => self.watches.on_declined(exchange.stream),
                 }
                 self.abort_exchange(slot, exchange, JoinFailure::Refused);
             }

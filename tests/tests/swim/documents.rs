@@ -71,16 +71,16 @@ fn the_tutorial_shows_what_happens() {
         if command.starts_with("swim run ") {
             cluster.start(command.trim_end_matches(" &"));
         } else if command == "kill -9 $!" {
+            // A reader needs longer than the watches do.
+            cluster.run_until("swim info --rpc carol", &["watches = 4"]);
             cluster.nodes.last_mut().expect("a node was started").kill();
         } else {
             cluster.run_until(command, &output);
         }
         for event in output.iter().filter(|line| has_date_and_time(line)) {
-            // Its kind and member. Unlike a reader, this test may kill a node before it is watched.
+            // Its kind and member.
             let words: Vec<_> = event.split_whitespace().skip(2).take(2).collect();
-            if words[0] != "exited" {
-                cluster.nodes[0].wait_for(&words);
-            }
+            cluster.nodes[0].wait_for(&words);
         }
     }
 }

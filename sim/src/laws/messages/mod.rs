@@ -257,6 +257,7 @@ pub(crate) struct Trouble {
     repaired: Rc<Cell<Instant>>,
     faults: Rc<Cell<u32>>,
     streams: Rc<Cell<StreamHealth>>,
+    has_moves: Rc<Cell<bool>>,
 }
 
 /// The worst that has happened to streams so far.
@@ -281,6 +282,11 @@ impl Trouble {
     /// Announces a fault during which streams may make no progress.
     pub(crate) fn may_stall(&self) {
         self.streams.set(self.streams.get().max(StreamHealth::Stalled));
+    }
+
+    /// Announces that a member has another address. Messages for it go through relays until that is known.
+    pub(crate) fn member_moves(&self) {
+        self.has_moves.set(true);
     }
 
     /// Announces that open streams have died without a sign.
@@ -423,7 +429,7 @@ impl MessageJudge {
             streams: self.trouble.streams.get(),
             running: &self.running,
             has_few_handlers: self.has_few_handlers,
-            has_relays: self.has_relays,
+            has_relays: self.has_relays || self.trouble.has_moves.get(),
             store_limits: self.store_limits,
         };
         self.laws.iter_mut().try_for_each(|(rule, check)| {

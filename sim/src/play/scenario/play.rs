@@ -11,7 +11,7 @@ use super::command::{Act, Command, Repetition, START, Wait};
 use super::format::NodeSet;
 use super::parse::{Line, Scenario};
 use super::settings::{Settings, Setup};
-use super::verbs::{AttackFault, FOR_EVER, Fault, NetworkFault};
+use super::verbs::{AttackFault, FOR_EVER, Fault, MemberFault, NetworkFault};
 use super::{expect, messages, report};
 use crate::laws::messages::{MessageJudge, Trouble};
 use crate::laws::theft::{Guard, Theft};
@@ -20,6 +20,9 @@ use crate::world::population::Population;
 use crate::world::program::{Program, ProgramConfig};
 use crate::world::{NewAddress, Participant, ProgramCommand, Startup, World, exit};
 use crate::{Checker, Happened, Kernel, Link, NodeId, Rng, Seed, TraceHash, Traffic, Violation};
+
+/// Time before the last attempt of a first join.
+const JOIN_TIME: Duration = Duration::from_millis(3_600);
 
 /// Events of larger clusters need too much memory.
 const EVENTS_MAX: u32 = 64;
@@ -535,8 +538,16 @@ impl<M: Participant> Stage<M> {
             match fault {
                 Fault::Network(NetworkFault::Throttle(_)) => {}
                 Fault::Network(NetworkFault::BlackHole(_)) => self.trouble.black_hole(),
+                Fault::Member(MemberFault::Readdress { .. }) => {
+                    self.trouble.member_moves();
+                    self.trouble.may_stall();
+                }
                 _ => self.trouble.may_stall(),
             }
+        }
+        // A seed that reaches no other one during its join takes itself for the first member.
+        if matches!(act, Act::Launch { cut_off: Some(time), .. } if *time >= JOIN_TIME) {
+            self.trouble.may_stall();
         }
         match act.breaks_for() {
             Some(time) => self.trouble.fault(self.now() + time),
