@@ -241,7 +241,10 @@ impl Watches {
 
     /// Handles the challenge on an outbound stream whose offer is for later.
     pub(crate) fn on_postponed(&mut self, stream: StreamId) {
-        self.targets.iter_mut().filter(|target| target.dial == Dial::Started(stream)).for_each(Target::back_off);
+        self.targets
+            .iter_mut()
+            .filter(|target| target.dial == Dial::Started(stream))
+            .for_each(Target::back_off);
     }
 
     /// Takes over a stream whose handshake is complete.
