@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swim_codec::Status;
+use swim_codec::{MemberId, Status};
 use swim_core::{Addr, Fact, Instant, Name, State};
 
 use super::step::{Input, NodeStep};
@@ -124,6 +124,8 @@ pub(super) struct IndirectProbes {
     /// Versions of members that each node was said to suspect, by updates that it received or verified with the member.
     /// They stem from an earlier epoch of the node. It adopts them if the member does not refute.
     attributed: BTreeSet<(NodeId, Name, Version)>,
+    /// When each node last asked helpers about a member. The check of an exit does so beside the probes.
+    asked_about: BTreeMap<(NodeId, MemberId), Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -148,6 +150,18 @@ pub(super) fn suspicions_follow_indirect_probes(
     let current = probes.current.entry(step.node).or_insert(next);
     let sent = step.datagrams.iter().flatten().flatten();
     current.has_asked |= sent.clone().any(|message| matches!(message, WireMessage::PingReq(_)));
+    for message in sent.clone() {
+        if let WireMessage::PingReq(target) = message {
+            probes.asked_about.insert((step.node, *target), step.now);
+        }
+    }
+    let longest_round = step.config.probe_timeout * (u32::from(step.config.health_max) + 1);
+    let was_checked = |member: &Name| {
+        probes
+            .asked_about
+            .get(&(step.node, member.id()))
+            .is_some_and(|&at| step.now.since(at) <= longest_round)
+    };
 
     let suspect = step.events.iter().find_map(|event| match &event.fact {
         Fact::Suspected { member, by: Some(by) } if by == step.observer => {
@@ -171,7 +185,7 @@ pub(super) fn suspicions_follow_indirect_probes(
         *current = next;
     }
     match suspect {
-        Some(suspect) if asked_nobody && step.input == Input::Timeout => {
+        Some(suspect) if asked_nobody && !was_checked(suspect) && step.input == Input::Timeout => {
             Err(format!("suspects {suspect} without an indirect probe"))
         }
         _ => Ok(()),
