@@ -81,6 +81,17 @@ impl Proxies {
         }
     }
 
+    /// Returns the source that a node at `to` sees of a datagram from outside the cluster; `None` if its proxy is down.
+    pub(crate) fn source_at(&mut self, (receiver, to): (NodeId, &Addr), from: Addr) -> Option<Addr> {
+        if self.is_down(receiver) {
+            None
+        } else if self.contains(receiver) {
+            Some(self.addr(Alias::Session { front: to.clone(), client: from }))
+        } else {
+            Some(from)
+        }
+    }
+
     fn addr(&mut self, alias: Alias) -> Addr {
         let number = u32::try_from(self.addrs.len()).unwrap_or(u32::MAX);
         let new = || Addr::from(SocketAddr::from((Ipv4Addr::from(ALIASES.wrapping_add(number)), 7946)));

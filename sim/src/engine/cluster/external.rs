@@ -78,6 +78,7 @@ impl Mailbox {
 impl<M: Machine> Cluster<M> {
     /// Delivers a datagram to a node now, from any address.
     pub fn inject(&mut self, from: Addr, to: NodeId, bytes: &[u8]) {
+        let Some(from) = self.network.proxies.source_at((to, self.machines.addr(to)), from) else { return };
         let Some(to) = self.machines.index_of(self.machines.addr(to)) else { return };
         let bytes = self.pool.copy_of(bytes);
         self.calendar.schedule(self.now(), Task::Datagram { from, to, bytes });
