@@ -43,6 +43,7 @@ pub(super) struct TestStep {
     pub(super) load: Load,
     pub(super) attacker: Attacker,
     pub(super) exits: Vec<Exit>,
+    pub(super) streams_are_watches: bool,
     pub(super) me: Name,
 }
 
@@ -81,6 +82,7 @@ impl TestStep {
             load: Load::default(),
             attacker: Attacker::None,
             exits: Vec::new(),
+            streams_are_watches: false,
             me,
         }
     }
@@ -166,7 +168,7 @@ impl TestStep {
             steady_since: self.steady_since,
             attacker: self.attacker,
             exits: &self.exits,
-            is_watch: &|_| false,
+            is_watch: &|_| self.streams_are_watches,
             watches: 0,
         })
     }

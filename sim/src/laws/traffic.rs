@@ -18,17 +18,25 @@ const RECONNECTS: u64 = 4;
 
 #[derive(Default)]
 pub(super) struct Quiescence {
-    /// Pings that each node has sent since the cluster is quiet.
-    pings: BTreeMap<NodeId, u128>,
+    /// What each node has sent since the cluster is quiet.
+    sent: BTreeMap<NodeId, Initiatives>,
     /// Nodes that still look for a seed, because all of theirs had failed. Until they have joined, other nodes have streams
     /// with them, and the cluster is not quiet.
     joining: BTreeSet<NodeId>,
 }
 
+/// Outputs that respond to nothing.
+#[derive(Default)]
+struct Initiatives {
+    pings: u128,
+    /// Watches that were opened again after a backoff, because faults had broken them.
+    watches: u128,
+}
+
 /// S12: where nothing changes, nodes probe each other, try to reconnect to dead or left members, and challenge a peer of
 /// which they hear for the first time. They send nothing else.
 pub(super) fn quiet_nodes_only_probe(
-    Quiescence { pings, joining }: &mut Quiescence,
+    Quiescence { sent, joining }: &mut Quiescence,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     // A stream that hangs may report this long after the cluster became quiet.
@@ -38,7 +46,7 @@ pub(super) fn quiet_nodes_only_probe(
         joining.insert(step.node);
     }
     let Some(since) = step.quiet_since else {
-        pings.clear();
+        sent.clear();
         let last = step.events.iter().rfind(|event| has_joined(event) || failed_to_join(event));
         if step.input == Input::Start || step.has_ended || last.is_some_and(has_joined) {
             joining.remove(&step.node);
@@ -48,19 +56,29 @@ pub(super) fn quiet_nodes_only_probe(
     if !joining.is_empty() {
         return Ok(());
     }
-    let pings = pings.entry(step.node).or_default();
+    let initiatives = sent.entry(step.node).or_default();
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
-        *pings += u128::from(is_ping(step, sent, messages.as_deref().unwrap_or_default())?);
+        if opens_watch(step, sent) {
+            initiatives.watches += 1;
+        } else if is_ping(step, sent, messages.as_deref().unwrap_or_default())? {
+            initiatives.pings += 1;
+        }
     }
+    // The backoffs of all watches may end at once. Further attempts count like reconnects.
+    let pings = initiatives.pings + initiatives.watches.saturating_sub(step.config.watched_members.into());
     let quiet = step.time.since(since).as_nanos();
     let rounds = |interval: Duration| quiet / interval.as_nanos() + 1;
     let live = u32::try_from(step.live).unwrap_or(HEAL_TURNS);
     let heal_turn = step.config.heal_interval * live.clamp(1, HEAL_TURNS) / HEAL_TURNS;
     let bound = rounds(step.config.probe_interval) + rounds(heal_turn) * u128::from(RECONNECTS);
-    if *pings > bound {
+    if pings > bound {
         return Err(format!("sent {pings} pings since {since}, {bound} were due"));
     }
     Ok(())
+}
+
+fn opens_watch(step: &NodeStep<'_>, sent: &Sent) -> bool {
+    matches!(&sent.transmit, Transmit::Connect { stream, to } if is_live(step, to) && (step.is_watch)(*stream))
 }
 
 /// Whether an output is a ping, rather than a response to one. Returns an error for outputs without a cause in a quiet
@@ -69,8 +87,6 @@ fn is_ping(step: &NodeStep<'_>, sent: &Sent, messages: &[WireMessage]) -> Result
     let to = match &sent.transmit {
         Transmit::Datagram { to } => to,
         Transmit::Connect { to, .. } if !is_live(step, to) => return Ok(false),
-        // A watch that faults have broken is opened again after a backoff, which counts like a reconnect.
-        Transmit::Connect { stream, .. } if (step.is_watch)(*stream) => return Ok(true),
         // A keepalive, or the end of a watch that is renewed.
         Transmit::Write { stream } if (step.is_watch)(*stream) => return Ok(false),
         // Whether an exchange has a cause is decided when its stream is opened.
@@ -368,6 +384,16 @@ mod tests {
         let law = &mut all_nodes(quiet_nodes_only_probe);
         (0..6).for_each(|_| sends(&[ping()]).obeys(law));
         sends(&[ping()]).violates(law, "sent 7 pings since 9.000000s, 6 were due");
+    }
+
+    #[test]
+    fn each_watch_may_be_opened_once_beside_the_pings_that_are_due() {
+        let law = &mut all_nodes(quiet_nodes_only_probe);
+        let connect = Transmit::Connect { stream: StreamId::Dialed(0), to: addr(2) };
+        let opens = TestStep { streams_are_watches: true, ..quiet(Alive).sends(connect, Vec::new()) };
+        (0..6).for_each(|_| sends(&[ping()]).obeys(law));
+        (0..opens.config.watched_members).for_each(|_| opens.obeys(law));
+        opens.violates(law, "sent 7 pings");
     }
 
     #[test]
