@@ -77,7 +77,14 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     if report.is_healthy() {
         return Ok(());
     }
-    Err(Problem::failed("the cluster is unhealthy. After a restart or an upgrade, use --wait 1m"))
+    let mut message = String::from("the cluster is unhealthy");
+    if report.findings.iter().any(Finding::is_failed_member) {
+        message += ". If a failed host will not return, run `swim force-leave NAME`";
+    }
+    if args.wait.is_none() {
+        message += ". After a restart or an upgrade, use --wait 1m";
+    }
+    Err(Problem::failed(message))
 }
 
 /// Checks until the cluster is healthy, or until the time to wait has passed.

@@ -26,6 +26,8 @@ const MISSING: &str = "missing";
 const TOO_OLD: &str = "too-old";
 /// An operator has banned the member.
 const BANNED: &str = "banned";
+/// Holders of locks cannot count on its voter, so no other voter may stop.
+const VOTER: &str = "voter";
 
 /// The views of the members.
 #[derive(Default)]
@@ -63,6 +65,10 @@ impl Finding {
         self.is_fault
     }
 
+    pub(super) fn is_failed_member(&self) -> bool {
+        self.is_fault && self.kind == FAILED
+    }
+
     pub(super) fn object(&self) -> Value {
         json!({"member": self.member, "kind": self.kind, "fault": self.is_fault(), "text": self.text})
     }
@@ -90,6 +96,7 @@ impl ClusterView {
         findings.extend(self.other_keys());
         findings.extend(self.other_operators());
         findings.extend(self.clocks());
+        findings.extend(self.voters());
         findings.extend(self.troubles());
         self.remove_symptoms(&mut findings);
         self.attribute_to_connected_node(&mut findings);
@@ -270,6 +277,13 @@ impl ClusterView {
             Some(Finding::new(name, trouble.kind.as_str(), trouble.text()))
         });
         off.collect()
+    }
+
+    /// Finds lock voters that grant nothing, or have only just begun to.
+    fn voters(&self) -> Vec<Finding> {
+        let text = |state| format!("its lock voter {}: do not stop another voter yet", printable(state));
+        let unready = self.known_views().filter_map(|(name, view)| Some((name, view.voter.as_deref()?)));
+        unready.map(|(name, state)| Finding::new(name, VOTER, text(state))).collect()
     }
 
     /// Returns the troubles that members report, each once.

@@ -186,7 +186,7 @@ impl Client {
                 let Agent { handle, store, locks, .. } = &*self.agent;
                 let values =
                     stores::read(handle, *store, &query).or_else(|| channels::answer(handle, &query));
-                match values.or_else(|| self.lock.answer(locks.as_ref(), &query)) {
+                match values.or_else(|| self.lock.answer(locks.as_ref().map(|node| &node.locks), &query)) {
                     Some(values) => self.start_stream(seq, values?),
                     None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),
                 }

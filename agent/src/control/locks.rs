@@ -10,10 +10,12 @@ use serf_rpc::{Query, Record, to_msgpack};
 use smol::Timer;
 use smol::channel::{self, Receiver, Sender};
 use smol::stream::{self, Boxed, StreamExt};
+use swim_core::Instant;
 use swim_driver::internal::with_suffix;
 use swim_driver::talk::{Lease, LockConfig, Locks};
 use swim_talk::{LockError, VoterState};
 
+use crate::adapter::{Handle, own_name};
 use crate::config::Settings;
 use crate::problem::Problem;
 use crate::sync::Mutex;
@@ -40,9 +42,31 @@ pub(crate) type Listed = (String, Option<(String, u64)>, Vec<String>);
 const FILE_SUFFIX: &str = ".voter";
 /// Interval for checking the voters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time in which holders renew their leases with a voter that has become ready.
+const RENEWAL: Duration = Duration::from_secs(2);
+
+/// The locks of a node that has voters.
+pub(super) struct NodeLocks {
+    pub(super) locks: Locks,
+    /// Until then, holders may not have a grant from this node's voter.
+    renewed_at: Instant,
+}
+
+impl NodeLocks {
+    /// Returns the state of this node's voter, if it has one and holders cannot count on it.
+    pub(super) fn unready_voter(&self, handle: &Handle) -> Option<VoterState> {
+        let own = own_name(handle);
+        let (_, state) = self.locks.status().voters.into_iter().find(|(name, _)| *name == own)?;
+        match state {
+            VoterState::Ready | VoterState::Unasked if handle.now() >= self.renewed_at => None,
+            VoterState::Ready | VoterState::Unasked => Some(VoterState::Starting),
+            state => Some(state),
+        }
+    }
+}
 
 /// Opens locks if the node has voters, and reports a trouble while no majority of them responds.
-pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<Locks>, Problem> {
+pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<NodeLocks>, Problem> {
     if settings.lock_voters.is_empty() {
         return Ok(None);
     }
@@ -51,6 +75,7 @@ pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<Lo
         config = config.file(with_suffix(state, FILE_SUFFIX));
     }
     let locks = troubles.handle().locks(config).map_err(|error| Problem::failed(error.to_string()))?;
+    let renewed_at = troubles.handle().now() + settings.lock_lease + RENEWAL;
     let (watched, troubles) = (locks.clone(), troubles.clone());
     tasks::spawn(async move {
         loop {
@@ -62,7 +87,7 @@ pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<Lo
         }
     })
     .detach();
-    Ok(Some(locks))
+    Ok(Some(NodeLocks { locks, renewed_at }))
 }
 
 /// The lock of one connection.

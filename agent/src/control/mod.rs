@@ -71,7 +71,7 @@ struct Agent {
     keeps_state: bool,
     store: swim_talk::StoreConfig,
     /// Set if the node has lock voters.
-    locks: Option<swim_driver::talk::Locks>,
+    locks: Option<locks::NodeLocks>,
     tokens: Tokens,
 }
 

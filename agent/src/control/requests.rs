@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use serf_rpc::{Coordinate, ForceLeave, Join, Query, Reply, Request, Tags};
+use serf_rpc::{Coordinate, ForceLeave, Join, Query, Reply, Request, Status, Tags};
 use smol::Timer;
-use swim_core::{Addr, Ban, BanOutcome, Entry, Fact, JoinFailure, Member, Node, State, Suite};
+use swim_core::{Addr, Ban, BanOutcome, Entry, Fact, JoinFailure, Member, Node, Suite};
 
 use super::Agent;
 use super::client::{OpenQuery, stamp};
@@ -236,15 +236,18 @@ impl Agent {
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let io = self.handle.stats();
         let (swim, serf, tags) = self.handle.with_node(|node| {
-            let count = |state| node.departed().filter(|member| member.state() == state).count();
+            // As `swim members` lists them, also after `swim force-leave`.
+            let status = |member: Member<'_>| self.troubles.departures().status_of(&member.to_peer());
+            let departed: Vec<Status> = node.departed().filter_map(status).collect();
+            let count = |status| departed.iter().filter(|listed| **listed == status).count();
             let time = self.messages.time().to_string();
             // HMAC authenticates frames, but does not encrypt them.
             let is_encrypted =
                 node.keyring().keys().next().is_some_and(|key| key.suite() != Suite::HmacSha256);
             let serf = [
-                ("members", (node.members().count() + node.departed().count()).to_string()),
-                ("failed", count(State::Dead).to_string()),
-                ("left", count(State::Left).to_string()),
+                ("members", (node.members().count() + departed.len()).to_string()),
+                ("failed", count(Status::Failed).to_string()),
+                ("left", count(Status::Left).to_string()),
                 ("health_score", node.health().to_string()),
                 ("member_time", node.version().to_string()),
                 ("event_time", time.clone()),

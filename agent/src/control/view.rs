@@ -54,6 +54,8 @@ pub(crate) struct View {
     /// Its date in milliseconds since 1970. Early releases do not send it.
     pub(crate) time: Option<u64>,
     pub(crate) troubles: Vec<RemoteTrouble>,
+    /// State of its lock voter in words, while holders cannot count on it.
+    pub(crate) voter: Option<String>,
 }
 
 /// A trouble that another member reports.
@@ -92,6 +94,7 @@ impl View {
             alive: view["alive"].as_u64()?,
             time: view["time"].as_u64(),
             troubles: view["troubles"].as_array()?.iter().filter_map(trouble).collect(),
+            voter: text(&view["voter"]),
         })
     }
 
@@ -105,8 +108,8 @@ impl View {
                 troubles.push(fields);
             }
         }
-        let Self { key, operator, alive, time, .. } = self;
-        json!({"key": key, "operator": operator, "alive": alive, "time": time, "troubles": troubles})
+        let Self { key, operator, alive, time, voter, .. } = self;
+        json!({"key": key, "operator": operator, "alive": alive, "time": time, "troubles": troubles, "voter": voter})
             .to_string()
     }
 }
@@ -135,12 +138,14 @@ impl Agent {
             let key = node.keyring().identity()?.operator().to_string();
             Some(key.chars().take(OPERATOR_DIGITS).collect())
         };
+        let voter = self.locks.as_ref().and_then(|locks| locks.unready_voter(&self.handle));
         let view = View {
             key: self.fingerprints().into_iter().next(),
             operator: self.handle.with_node(operator),
             alive: self.handle.with_node(hash_of_members),
             time: Some(clock::now()),
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
+            voter: voter.map(|state| state.to_string()),
         };
         view.to_json()
     }

@@ -529,10 +529,17 @@ fn a_failed_member_can_be_marked_as_left_or_removed() {
     bob.crash();
     alice.wait_for_member("failed", "bob");
     assert!(alice.output("members --status failed").starts_with("bob\t"));
+    let counts = || {
+        let info = alice.output("info");
+        ["members = 2", "failed = 1", "left = 1"].map(|count| info.contains(count))
+    };
+    assert_eq!(counts(), [true, true, false]);
     alice.output("force-leave bob");
     assert!(eventually(|| alice.output("members --name bob").contains("\tleft\t")));
+    assert_eq!(counts(), [true, false, true]);
     alice.output("force-leave bob --prune");
     assert!(eventually(|| alice.output("members").lines().count() == 1));
+    assert_eq!(counts(), [false; 3]);
     assert!(alice.command("force-leave bob --prune").success().stderr.contains("unknown member bob"));
 }
 

@@ -195,6 +195,20 @@ fn a_voter_restarts_on_a_full_disk_and_grants_nothing() {
 }
 
 #[test]
+fn a_check_waits_until_a_voter_that_has_started_grants_locks() {
+    let mut starting = Swim::node("bob", "--plain --lock-voters bob --lock-lease 1m");
+    starting.addr();
+    let check = starting.command("check");
+    assert_eq!(check.code(), Some(1));
+    let finding = "bob\tits lock voter has started less than a lease ago";
+    assert!(check.lines.iter().any(|line| line.starts_with(finding)), "{:?}", check.lines);
+
+    let node = alice("");
+    node.output("check --wait 1m");
+    assert!(node.output("debug").contains("swim_lock_voter_ready{voter=\"alice\"} 1"));
+}
+
+#[test]
 fn a_node_without_a_majority_reports_it_and_runs_no_command() {
     let mut alice = Swim::node("alice", "--plain --lock-voters alice,bob,carol --lock-lease 1s");
     let trouble = alice.wait_for("trouble", |trouble| trouble["kind"] == "lock-voters");

@@ -230,6 +230,7 @@ fn a_check_succeeds_until_a_member_fails() {
     let failed = alice.command("check");
     assert_eq!(failed.code(), Some(1));
     assert!(failed.stderr.starts_with("error: the cluster is unhealthy"), "{}", failed.stderr);
+    assert!(failed.stderr.contains("swim force-leave"), "{}", failed.stderr);
     let of_carol = failed.lines.iter().find(|line| line.starts_with("carol\tfailed "));
     assert!(
         of_carol.is_some_and(|line| line.contains(" ago, confirmed by all members; ")),
