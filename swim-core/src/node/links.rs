@@ -27,8 +27,11 @@ use crate::node::Node;
 use crate::node::commands::JournalInput;
 use crate::node::compose::write_certificate;
 use crate::stats::DropReason;
+use crate::transport::Outgoing;
 use crate::transport::exchange::{Exchange, Phase, Request};
-use crate::transport::{Outgoing, PAYLOADS_MAX};
+
+/// Maximum number of received payloads that wait for [`Node::next_payload`].
+const PAYLOADS_MAX: usize = 64;
 
 /// Maximum length of a received frame, in bytes. With its prefix, it fits one read of a driver.
 const FRAME_MAX: usize = 65_535 - STREAM_PREFIX_LEN;

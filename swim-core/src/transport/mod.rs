@@ -24,8 +24,8 @@ pub(crate) mod exchange;
 const OUTBOX_MAX: usize = 1_024;
 /// Maximum length of the queue for adding a response, so that a flood of requests does not block this node's own pings.
 const RESPONSES_MAX: usize = OUTBOX_MAX - 64;
-/// Maximum length of the queue for adding a payload, and maximum number of received payloads.
-pub(crate) const PAYLOADS_MAX: usize = 64;
+/// Maximum length of the queue for adding a payload. A member that leaves sends one to each of 256 readers at once.
+const PAYLOADS_MAX: usize = OUTBOX_MAX / 2;
 
 /// Maximum number of datagrams with records in response to one message. More records are sent over a stream.
 const TRANSFER_DATAGRAMS_MAX: usize = 8;

@@ -35,6 +35,37 @@ fn ten_thousand_calls_at_once_are_answered_and_others_are_not_delayed() {
 }
 
 #[test]
+fn a_member_has_at_most_1024_calls_at_one_service_and_further_ones_end_as_busy() {
+    let (mut cluster, nodes, _) = cluster(308, 2);
+    cluster.with(nodes[1], |app, now| {
+        app.talk.close(now, app.inboxes.remove(0));
+        app.open(now, &[ECHO], SubscribeOptions::new().max_active(2_000));
+        app.handling = ms(20_000);
+    });
+    run(&mut cluster, ms(2_000));
+    let calls: Vec<CallId> = (0..1_100)
+        .map(|call| {
+            let timeout = if call < 1_024 { ms(60_000) } else { ms(10_000) };
+            cluster.ask(
+                nodes[0],
+                Dest::One(id(1)),
+                ECHO,
+                format!("{call}"),
+                CallOptions::new().timeout(timeout),
+            )
+        })
+        .collect();
+    run(&mut cluster, ms(30_000));
+    assert_eq!(count_answered(&cluster, nodes[0], &calls[..1_024]), 1_024);
+    for &call in &calls[1_024..] {
+        let reply = cluster.app(nodes[0]).reply(call);
+        let is_busy =
+            matches!(reply, Some(CallEvent::Fault(_, fault)) if fault.kind() == CallErrorKind::Busy);
+        assert!(is_busy, "{reply:?}");
+    }
+}
+
+#[test]
 fn large_calls_wait_for_the_connection() {
     let (mut cluster, nodes, _) = cluster(301, 2);
     let ask = CallOptions::new().timeout(Duration::from_secs(60));

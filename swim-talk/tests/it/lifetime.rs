@@ -145,6 +145,16 @@ fn readers_behind_a_forwarder_count_the_messages_that_a_leave_has_cut() {
 }
 
 #[test]
+fn a_leave_that_is_cut_short_tells_256_readers() {
+    let (mut cluster, nodes, _) = cluster(4, 260);
+    cluster.network.set_stream_bandwidth(Some(50_000));
+    cluster.tell(nodes[0], Dest::All, NEWS, body(200_000)).unwrap();
+    assert!(leave(&mut cluster, nodes[0], Some(ms(500))).1.is_some());
+    run(&mut cluster, ms(5_000));
+    assert_eq!(nodes[1..].iter().filter(|&&reader| missed(cluster.app(reader)) == 1).count(), 256);
+}
+
+#[test]
 fn a_message_that_a_leave_has_given_up_before_the_join_is_not_sent() {
     let (mut cluster, nodes, runs) = slow_cluster(1, 10_000);
     let script = script(&mut cluster, &runs);
