@@ -37,6 +37,8 @@ pub(super) struct Flushes {
     losses: BTreeMap<MemberId, Loss>,
     /// Number of messages that were sent while no seed responded, and the time of the last.
     sent_alone: (u64, Instant),
+    /// Losses that a flush has reported during a leave. They fail the leave, like any other open flush.
+    lost_in_leave: Lost,
 }
 
 struct Flush {
@@ -188,7 +190,8 @@ impl Talk {
         self.process(now);
     }
 
-    /// Returns what has not arrived so far, unless a flush has reported it as lost. After a leave, that is final.
+    /// Returns what has not arrived so far, unless a flush has reported it as lost before a leave began. After a
+    /// leave, that is final.
     #[must_use]
     pub fn undelivered(&self) -> Option<FlushError> {
         self.undelivered_with(Some(self.cx.now))
@@ -199,6 +202,7 @@ impl Talk {
         // After a complete leave, only responses of late handlers are left. Later calls end with an error.
         let is_complete = self.leave.as_ref().is_some_and(|leave| leave.is_complete);
         let mut lost = self.flushes.lost(&self.cx);
+        lost.add(&self.flushes.lost_in_leave);
         if !is_complete || matches!(self.cx.join, JoinStatus::Failed(_)) {
             return self.report(Goal { ticket: None, write: self.recent_write(), channels }, lost);
         }
@@ -261,6 +265,9 @@ impl Talk {
             self.flushes.sent_alone.0 = 0;
             for other in self.flushes.open.values_mut() {
                 other.lost.add(&lost);
+            }
+            if self.leave.is_some() {
+                self.flushes.lost_in_leave.add(&lost);
             }
             flush.lost.add(&lost);
             let error = self.report(flush.goal, flush.lost);

@@ -353,6 +353,19 @@ fn without_a_seed_each_operation_ends_with_an_error_that_names_it() {
 }
 
 #[test]
+fn a_loss_during_a_leave_fails_it_although_a_flush_reports_it_too() {
+    let (mut cluster, _, runs) = cluster(13, 2);
+    let script = script(&mut cluster, &runs);
+    cluster.network.isolate(script);
+    cluster.tell(script, Dest::All, NEWS, body(1)).unwrap();
+    let flush = cluster.with(script, |app, now| app.talk.flush(now, ms(30_000))).unwrap();
+    let (_, missing) = leave(&mut cluster, script, None);
+    assert_eq!(missing.as_ref().map(|missing| missing.unsent), Some(1));
+    let flushed = cluster.with(script, |app, _| app.talk.poll_flush(flush)).unwrap();
+    assert_eq!(flushed.and_then(Result::err).map(|missing| missing.unsent), Some(1));
+}
+
+#[test]
 fn a_member_calls_itself_while_its_seeds_are_down() {
     let (mut cluster, runs) = (Cluster::new(14), Runs::default());
     let first = cluster.add(addr(0), |seed, now| member(0, 1, true, &runs, seed, now));
