@@ -33,7 +33,8 @@ pub(super) fn datagrams_are_valid_frames(step: &NodeStep<'_>) -> Result<(), Stri
 #[derive(Default)]
 pub(super) struct Unverified {
     pinged: BTreeMap<Nonce, Addr>,
-    challenged: BTreeSet<Addr>,
+    /// Addresses by the cookie of their challenge.
+    challenged: BTreeMap<[u8; 8], Addr>,
     /// Addresses that have acknowledged a ping, or echoed a challenge.
     verified: BTreeSet<Addr>,
 }
@@ -45,20 +46,19 @@ pub(super) fn unverified_addresses_are_not_amplified(
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     for message in step.received.into_iter().flatten() {
-        if let WireMessage::Ack(nonce) = message {
-            verified.extend(pinged.remove(nonce));
+        match message {
+            WireMessage::Ack(nonce) => verified.extend(pinged.remove(nonce)),
+            WireMessage::Echo(cookie) => verified.extend(challenged.remove(cookie.as_bytes())),
+            _ => {}
         }
     }
-    let has_echo = matches!(step.received, Some([WireMessage::Echo(_), ..]));
     let is_unknown = |to: &&Addr| step.truth.member_at(to).is_none();
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
         let Some(to) = sent.to().filter(is_unknown) else { continue };
         for message in messages.iter().flatten() {
             match message {
                 WireMessage::Ping(nonce) => drop(pinged.insert(*nonce, to.clone())),
-                WireMessage::Challenge { .. } => _ = challenged.insert(to.clone()),
-                // The node acks only if the echo is valid for the address.
-                WireMessage::Ack(_) if has_echo && challenged.contains(to) => _ = verified.insert(to.clone()),
+                WireMessage::Challenge(cookie) => drop(challenged.insert(*cookie.as_bytes(), to.clone())),
                 _ => {}
             }
         }
@@ -274,6 +274,17 @@ mod tests {
         let acks = |nonce| answers(1400, Some(vec![WireMessage::Ack(Nonce::from_u64(nonce))]));
         acks(2).violates(law, "answers 60 bytes with 1400");
         acks(1).obeys(law);
+    }
+
+    #[test]
+    fn an_address_that_echoed_its_challenge_may_receive_more_than_it_sent() {
+        let law = &mut all_nodes(unverified_addresses_are_not_amplified);
+        let cookie = |byte| swim_codec::Cookie::from_bytes([byte; 8]);
+        let challenge = swim_codec::Challenge { nonce: Nonce::from_u64(1), cookie: cookie(1) };
+        TestStep::new().datagram(addr(9), frame(&[swim_codec::Message::Challenge(challenge)])).obeys(law);
+        let echoes = |byte| answers(1400, Some(vec![WireMessage::Echo(cookie(byte))]));
+        echoes(2).violates(law, "answers 60 bytes with 1400");
+        echoes(1).obeys(law);
     }
 
     #[test]
