@@ -87,6 +87,15 @@ impl Node {
             {
                 self.check_address(index, sender, claim, relay);
             }
+            // Others reject an implausible incarnation, so they never pass it on. A member that has moved since then can
+            // learn of it only from this node.
+            (Ordering::Less, Status::Alive)
+                if claim.addr != row.addr_ref()
+                    && claim.epoch == row.epoch
+                    && is_implausible_incarnation(claim.incarnation, row.incarnation) =>
+            {
+                self.check_address(index, sender, claim, relay);
+            }
             // This node's own suspicion returns for a while after the suspect has responded.
             (Ordering::Equal, Status::Suspect { by }) if by != self.cx.id() => {
                 self.detector.confirm_suspicion(&mut self.cx, index, by);

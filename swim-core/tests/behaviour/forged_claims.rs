@@ -130,6 +130,16 @@ fn a_member_with_a_forged_incarnation_that_none_can_refute_comes_back_after_a_pa
 }
 
 #[test]
+fn a_member_that_has_moved_receives_the_forged_incarnation_that_others_reject() {
+    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+    lab.receive(bob, &[bob.alive(u64::MAX)]);
+    let moved = bob.at(66);
+    lab.receive(carol, &[moved.alive(1)]);
+    lab.pass_with(SECOND * 3, &[carol, moved]);
+    assert!(lab.claims(moved, "bob").iter().any(|claim| claim.incarnation.get() == u64::MAX));
+}
+
+#[test]
 fn a_member_with_a_forged_epoch_beyond_its_own_comes_back_after_a_partition() {
     for epoch in [20 + (1 << 41), 20 + (2 << 41), 10 + (3 << 41)] {
         let mut world = plain_world(4);
