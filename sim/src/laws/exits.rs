@@ -42,7 +42,7 @@ pub(super) fn find<M: HasNode>(
 
 /// S21: a node declares a member dead without a suspicion only if its process has ended, whatever pauses, partitions,
 /// resets and losses there are. Only a firewall that rejects, together with a proxy or an attacker that imitates the end
-/// of a watch, can deceive it.
+/// of a watch, can deceive it; or a proxy that stops while the watches that its node has dialed are closed, too.
 pub(super) fn exits_are_real(step: &NodeStep<'_>) -> Result<(), String> {
     match step.exits.iter().find(|exit| exit.is_false) {
         Some(exit) => Err(format!("reports that the process of {} has ended, which runs", exit.member)),

@@ -188,14 +188,20 @@ pub(super) struct Announced {
     pub(super) members: Vec<(Name, Addr)>,
     /// Set once a firewall has rejected connections.
     has_firewall: bool,
-    /// Set once a proxy has closed watches.
-    has_proxy: bool,
+    /// Set once a proxy has closed the watches that a node has accepted, and refused connections and datagrams.
+    has_stopped_proxy: bool,
+    /// Set once a proxy has also closed the watches that a node has dialed.
+    has_hangup: bool,
 }
 
 impl Announced {
     /// Whether a live member may show all signs of an exit: a FIN or a hint, a refusal, and silence.
     pub(super) fn can_imitate_exits(&self) -> bool {
-        self.has_firewall && (self.has_proxy || self.attacker != Attacker::None)
+        if self.has_firewall {
+            self.has_stopped_proxy || self.has_hangup || self.attacker != Attacker::None
+        } else {
+            self.has_stopped_proxy && self.has_hangup
+        }
     }
 }
 
@@ -218,10 +224,16 @@ impl Lies {
         self.0.borrow().has_firewall
     }
 
-    /// A proxy closes watches.
+    /// The proxy in front of a node stops.
     #[cfg(feature = "scenarios")]
-    pub(crate) fn note_proxy(&self) {
-        self.0.borrow_mut().has_proxy = true;
+    pub(crate) fn note_stopped_proxy(&self) {
+        self.0.borrow_mut().has_stopped_proxy = true;
+    }
+
+    /// A proxy closes all watches of a node.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn note_hangup(&self) {
+        self.0.borrow_mut().has_hangup = true;
     }
 
     /// The attacker takes part as this member, which is not a node.

@@ -387,13 +387,13 @@ impl NetworkFault {
             }
             Self::Reset(node) => world.cluster.reset_streams(node),
             Self::HangUp(node) => {
-                world.lies.note_proxy();
+                world.lies.note_hangup();
                 finish_watches(&mut world.cluster, node, |_| true);
             }
             Self::StopProxy(node) if !network.proxies.contains(node) => {}
             Self::StopProxy(node) => {
                 network.proxies.set_down(node, true);
-                world.lies.note_proxy();
+                world.lies.note_stopped_proxy();
                 finish_watches(&mut world.cluster, node, |stream| matches!(stream, StreamId::Accepted(_)));
             }
             Self::Mtu { bytes, paths } => network.add_rule(Mtu::new(bytes, paths)),
