@@ -257,7 +257,9 @@ impl Program {
                     error,
                     LockError::Held { .. } | LockError::NoMajority { .. } | LockError::Leaving
                 );
-                assert!(is_expected, "{error}");
+                // One call can grant the lock to a member that was paused, and end the lease for its leave.
+                let is_ended_by_leave = host.is_leaving && matches!(error, LockError::Lost);
+                assert!(is_expected || is_ended_by_leave, "{error}");
                 journal.locks.entry(name).or_default().waiters.remove(&key(claim));
                 self.talk.release_claim(now, claim);
                 Some(Worker::Resting { until: now + ms(10) })
