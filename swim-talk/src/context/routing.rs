@@ -125,6 +125,14 @@ impl Context {
         if is_valid && !self.links.has_link(to, lane) { Some(member) } else { None }
     }
 
+    /// Dials a member that has a relay, which is no longer used once that succeeds.
+    pub(crate) fn dial_past_relay(&mut self, to: MemberId, lane: Lane) {
+        if self.relay_to(to, lane).is_some() && self.is_live(to) {
+            let (links, cx) = self.split_links();
+            links.try_dial(cx, to, lane);
+        }
+    }
+
     /// Chooses another relay to a live member, preferably one with a link.
     pub(crate) fn choose_relay(&mut self, to: MemberId) -> Option<MemberId> {
         if !self.is_live(to) {

@@ -99,6 +99,15 @@ impl<T: Transport> Links<T> {
         Ok(())
     }
 
+    /// Dials a member once without a message, unless the lane has a link or has been dialled just now.
+    pub(crate) fn try_dial(&mut self, mut cx: LinkContext<'_, T>, to: MemberId, lane: Lane) {
+        let key = (to, lane);
+        if self.lanes.get(key).is_none() {
+            self.lanes.get_or_insert(key).epoch = self.epoch_of(to).or_else(|| cx.node.epoch_of(to));
+            self.step_dial(&mut cx, key, DialInput::Queued);
+        }
+    }
+
     /// Queues encoded messages on a lane with a link and [room](super::Lanes::room_on_link) for them.
     pub(crate) fn push_run(&mut self, stats: &mut TalkStats, key: LaneKey, topic: TopicKey, run: Run) {
         stats.messages_sent = stats.messages_sent.saturating_add(run.len() as u64);

@@ -258,6 +258,23 @@ fn a_shorter_lease_starts_after_the_longer_one_also_if_a_voter_has_lost_its_file
 }
 
 #[test]
+fn a_holder_keeps_its_lock_if_the_relay_of_an_earlier_partition_fails() {
+    let mut world = world_of(&[&settings(0..1, LEASE); 3]);
+    let [voter, holder, relay] = [0, 1, 2].map(|number| world.nodes[number]);
+    world.cluster.network.partition_oneway(&[holder], &[voter]);
+    world.cluster.network.partition_oneway(&[voter], &[holder]);
+    world.cluster.reset_streams(voter);
+    let claim = world.claim(1, "job", None);
+    world.run(10 * LEASE);
+    let token = world.token(1, claim);
+    world.cluster.network.repair();
+    world.run(5 * LEASE);
+    drop(world.cluster.vanish(relay));
+    world.run(5 * LEASE);
+    assert_eq!(world.token(1, claim), token);
+}
+
+#[test]
 fn a_member_that_reaches_a_minority_does_not_block_it() {
     let mut world = world();
     world.cluster.crash(world.nodes[2]);
