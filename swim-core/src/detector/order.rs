@@ -10,6 +10,9 @@
 //!
 //! A suspicion is short only once others have confirmed it. So the few nodes that hear of it from the accuser itself
 //! give their next random turn to the suspect.
+//!
+//! Few turns go to other zones, so a small one that is cut off could lose its first member before three are suspected. So
+//! after a failed probe there, the next random turn goes to the same zone.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,6 +21,7 @@ use swim_codec::{Bucket, Epoch, Incarnation, MemberId, State};
 
 use crate::context::{Context, Lifecycle};
 use crate::detector::Detector;
+use crate::detector::suspicion::members_to_ping;
 use crate::members::zones::{Ring, ZoneIndex};
 use crate::members::{MemberIndex, Table};
 use crate::timers::Timer;
@@ -40,7 +44,9 @@ pub(super) struct ProbeOrder {
     /// Target of the last probe.
     last: Option<MemberIndex>,
     suspects: VecDeque<MemberIndex>,
-    /// Number of turns that suspects have taken since the last random one.
+    /// A member of another zone that has missed a probe of this node.
+    silent_in_zone: Option<MemberIndex>,
+    /// Number of turns that suspects and their zones have taken since the last random one.
     taken: u8,
 }
 
@@ -62,8 +68,11 @@ impl Detector {
 
     /// Returns the target of the next probe.
     pub(super) fn next_target(&mut self, cx: &mut Context) -> Option<MemberIndex> {
-        let target =
-            self.due_successor(cx).or_else(|| self.next_suspect(cx)).or_else(|| self.next_random(cx));
+        let target = self
+            .due_successor(cx)
+            .or_else(|| self.next_suspect(cx))
+            .or_else(|| self.next_in_silent_zone(cx))
+            .or_else(|| self.next_random(cx));
         self.order.last = target;
         target
     }
@@ -90,6 +99,28 @@ impl Detector {
             }
         }
         None
+    }
+
+    /// Returns a member that is not suspected yet in the zone of the last failed probe, unless that zone is being checked.
+    fn next_in_silent_zone(&mut self, cx: &mut Context) -> Option<MemberIndex> {
+        let zone = cx.table.zone_of(self.order.silent_in_zone.take()?);
+        if self.order.taken >= TAKEN_MAX || !cx.table.others().is_other(zone) || self.zone_checks.has(zone) {
+            return None;
+        }
+        let member = *members_to_ping(cx, zone).first()?;
+        if cx.table.get(member)?.state() != State::Alive {
+            return None;
+        }
+        self.order.taken += 1;
+        Some(member)
+    }
+
+    /// Handles a probe of this node without an ack.
+    pub(super) fn on_silent(&mut self, cx: &Context, member: MemberIndex) {
+        let zone = cx.table.zone_of(member);
+        if cx.table.others().is_other(zone) && has_ring(&cx.table, zone) {
+            self.order.silent_in_zone = Some(member);
+        }
     }
 
     /// Returns the next member of the random round. After a mass failure, most probes would go to suspects that have enough

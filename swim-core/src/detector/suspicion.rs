@@ -518,6 +518,10 @@ impl ZoneChecks {
         })
     }
 
+    pub(super) fn has(&self, zone: ZoneIndex) -> bool {
+        self.0.contains_key(&zone)
+    }
+
     pub(super) fn is_unreachable(&self, zone: ZoneIndex) -> bool {
         matches!(self.0.get(&zone), Some(ZoneCheck::Unreachable))
     }
@@ -532,7 +536,7 @@ impl Detector {
         let suspects = self.suspicions.by_zone.get(&zone).copied().unwrap_or(0);
         let is_suspicious = cx.table.others().is_other(zone) && suspects >= suspects_min;
         // A node that receives nothing is cut off itself.
-        if is_suspicious && !self.zone_checks.0.contains_key(&zone) && cx.receives_datagrams() {
+        if is_suspicious && !self.zone_checks.has(zone) && cx.receives_datagrams() {
             cx.table.others_mut().retain(zone);
             self.zone_checks.0.insert(zone, ZoneCheck::Scheduled);
             let delay = cx.rng.duration_up_to(cx.config.gossip_interval);
@@ -595,7 +599,7 @@ fn report_zone(cx: &mut Context, zone: ZoneIndex, fact: fn(Arc<str>) -> Fact) {
 }
 
 /// Returns some random members of a zone, those that are not suspected first.
-fn members_to_ping(cx: &mut Context, zone: ZoneIndex) -> Vec<MemberIndex> {
+pub(super) fn members_to_ping(cx: &mut Context, zone: ZoneIndex) -> Vec<MemberIndex> {
     let Some(members) = cx.table.others().members(zone) else { return Vec::new() };
     let first = cx.rng.below(members.len());
     let places = (first..first + members.len().min(SEARCHED_MAX)).map(|place| place % members.len());

@@ -165,6 +165,25 @@ fn an_unreachable_zone_is_one_event_and_one_more_when_a_member_responds_again() 
 }
 
 #[test]
+fn after_a_failed_probe_the_next_random_turns_go_to_the_same_zone() {
+    let (mut lab, near, far) = settled();
+    let suspects = |lab: &Lab| far.iter().filter(|puppet| lab.state(**puppet) != Some(State::Alive)).count();
+    let wait_for = |lab: &mut Lab, count: usize| {
+        for _ in 0..3_000 {
+            if suspects(lab) < count {
+                lab.pass_with(MS * 100, &near);
+            }
+        }
+        assert_eq!(suspects(lab), count);
+    };
+    wait_for(&mut lab, 1);
+    lab.clear();
+    wait_for(&mut lab, 3);
+    let probes_at_home: usize = near.iter().map(|puppet| lab.pings(*puppet).len()).sum();
+    assert!(probes_at_home <= 3, "only the successor has turns in between, not {probes_at_home} members");
+}
+
+#[test]
 fn a_zone_in_which_other_members_respond_is_not_unreachable() {
     let (mut lab, near, far) = settled();
     let running = [&near[..], &far[10..]].concat();

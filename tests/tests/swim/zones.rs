@@ -7,6 +7,8 @@ use crate::http::{object, site, troubles};
 use crate::process::Swim;
 use crate::scratch::Scratch;
 
+/// Suspecting three members and checking their zone takes up to 5 s, which must be less than a suspicion.
+const HERE: &str = "--plain --preset lan --zone eu-1 --suspicion-multiplier 8";
 /// Members without watches, so that the others cannot tell their crash from the loss of their zone.
 const THERE: &str = "--plain --preset lan --zone us-1 --watched-members 0";
 
@@ -58,13 +60,12 @@ fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
     let scratch = Scratch::new();
     let (pipe, lines) = pipe(&scratch);
     let on = format!("member-failed=cat > {pipe}");
-    let here = "--plain --preset lan --zone eu-1";
-    let mut alice = Swim::node_with("alice", &format!("{here} --http 0"), &["--on", &on]);
+    let mut alice = Swim::node_with("alice", &format!("{HERE} --http 0"), &["--on", &on]);
     let join = alice.addr();
-    let bob = format!("run --name bob --bind 127.0.0.1:0 {here} --join {join}");
+    let bob = format!("run --name bob --bind 127.0.0.1:0 {HERE} --join {join}");
     let mut bob = Swim::start(bob.split(' '));
     // Half of the members remain, so they do not consider their own zone isolated.
-    let _carol = Swim::node("carol", &format!("{here} --join {join}"));
+    let _carol = Swim::node("carol", &format!("{HERE} --join {join}"));
     alice.wait_for_member("joined", "carol");
     let lost = LOST.map(|name| {
         let node = Swim::node(name, &format!("{THERE} --join {join}"));
@@ -89,10 +90,9 @@ fn a_zone_that_is_lost_is_one_line_one_trouble_and_one_run_of_a_command() {
 
 #[test]
 fn a_zone_may_fail_while_all_its_members_are_in_maintenance() {
-    let here = "--plain --preset lan --zone eu-1";
-    let mut alice = Swim::node("alice", &format!("{here} --http 0"));
+    let mut alice = Swim::node("alice", &format!("{HERE} --http 0"));
     let (join, addr) = (alice.addr(), site(&mut alice));
-    let _bob = Swim::node("bob", &format!("{here} --join {join}"));
+    let _bob = Swim::node("bob", &format!("{HERE} --join {join}"));
     let there = format!("{THERE} --set maintenance=2999-12-31T00:00:00Z --join {join}");
     let lost = ["u1", "u2", "u3"].map(|name| {
         let node = Swim::node(name, &there);
