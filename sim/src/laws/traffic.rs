@@ -23,6 +23,9 @@ pub(super) struct Quiescence {
     /// Nodes that still look for a seed, because all of theirs had failed. Until they have joined, other nodes have streams
     /// with them, and the cluster is not quiet.
     joining: BTreeSet<NodeId>,
+    /// End of a probe whose target has challenged it from a second address. The echo to that address has no room for the
+    /// ping, so helpers are asked.
+    indirect_until: Option<Instant>,
 }
 
 /// Outputs that respond to nothing.
@@ -36,7 +39,7 @@ struct Initiatives {
 /// S12: where nothing changes, nodes probe each other, try to reconnect to dead or left members, and challenge a peer of
 /// which they hear for the first time. They send nothing else.
 pub(super) fn quiet_nodes_only_probe(
-    Quiescence { sent, joining }: &mut Quiescence,
+    Quiescence { sent, joining, indirect_until }: &mut Quiescence,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     // A stream that hangs may report this long after the cluster became quiet.
@@ -53,11 +56,16 @@ pub(super) fn quiet_nodes_only_probe(
         }
         return Ok(());
     };
-    if !joining.is_empty() {
+    if !joining.is_empty() || indirect_until.is_some_and(|until| step.time < until) {
         return Ok(());
     }
     let initiatives = sent.entry(step.node).or_default();
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
+        if let Some([WireMessage::Echo(_)]) = messages.as_deref()
+            && sent.to().is_some_and(|to| !is_live(step, to))
+        {
+            *indirect_until = Some(step.time + step.config.probe_interval);
+        }
         if opens_watch(step, sent) {
             initiatives.watches += 1;
         } else if is_ping(step, sent, messages.as_deref().unwrap_or_default())? {
@@ -322,6 +330,16 @@ mod tests {
         sends(&[echo(), ping(), claim("x")]).violates(law, "without a cause");
         sends(&[echo(), ping(), ping()]).violates(law, "without a cause");
         TestStep { input: Input::Timeout, ..sends(&[echo(), ping()]) }.violates(law, "without a cause");
+    }
+
+    #[test]
+    fn a_challenge_from_a_second_address_excuses_the_rest_of_a_probe() {
+        let law = &mut all_nodes(quiet_nodes_only_probe);
+        let echo = Message::Echo(Echo { cookie: Cookie::from_bytes([1; 8]) });
+        let nacks = || sends(&[Message::Nack(Nack { nonce: Nonce::from_u64(1) })]);
+        quiet(Alive).datagram(addr(9), frame(&[echo])).obeys(law);
+        nacks().obeys(law);
+        TestStep { now: at(11), ..nacks() }.violates(law, "Nack");
     }
 
     #[test]
