@@ -3,7 +3,7 @@
 use swim_core::{Member, Name, Node, State};
 
 use super::HasNode;
-use super::step::NodeStep;
+use super::step::{Announced, NodeStep};
 use super::view::{Change, Row};
 use crate::Machines;
 
@@ -14,12 +14,12 @@ pub(super) struct Exit {
     pub(super) is_false: bool,
 }
 
-/// Returns the exits among the changes of a node's table. With `is_imitated`, faults may cause all signs of an exit.
+/// Returns the exits among the changes of a node's table.
 pub(super) fn find<M: HasNode>(
     node: &Node,
     changes: &[Change],
     machines: &Machines<M>,
-    is_imitated: bool,
+    faults: &Announced,
 ) -> Vec<Exit> {
     let is_death = |change: &&Change| {
         change.before.as_ref().is_some_and(Row::is_live)
@@ -30,7 +30,9 @@ pub(super) fn find<M: HasNode>(
         let Some(member) = node.member(change.subject.as_str()).filter(Member::has_exited) else {
             continue;
         };
-        let process = machines.at(&member.addr()).and_then(|host| machines.get(host)).map(M::node);
+        let host = machines.at(&member.addr());
+        let is_imitated = host.is_some_and(|host| faults.can_imitate_exit(host));
+        let process = host.and_then(|host| machines.get(host)).map(M::node);
         let runs = process.is_some_and(|process| {
             let local = process.local();
             !process.has_left() && (local.name(), local.epoch()) == (member.name(), member.epoch())

@@ -279,8 +279,7 @@ impl<M: HasNode> Checker<M> for Judge {
         }
         let received_on_stream = self.reader.receive(step.node, step.call, &mut self.keyring, cluster);
 
-        let is_imitated = self.lies.0.borrow().can_imitate_exits();
-        let exits = exits::find(node, view.changes(), step.machines, is_imitated);
+        let exits = exits::find(node, view.changes(), step.machines, &self.lies.0.borrow());
 
         let step = NodeStep {
             now,

@@ -1,7 +1,7 @@
 //! One call of a node and its results, as plain values for the laws to judge.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use swim_core::{Addr, ClusterId, Config, Event, Instant, Load, Local, Name, State, Stats, StreamId};
@@ -188,19 +188,19 @@ pub(super) struct Announced {
     pub(super) members: Vec<(Name, Addr)>,
     /// Set once a firewall has rejected connections.
     has_firewall: bool,
-    /// Set once a proxy has closed the watches that a node has accepted, and refused connections and datagrams.
-    has_stopped_proxy: bool,
-    /// Set once a proxy has also closed the watches that a node has dialed.
-    has_hangup: bool,
+    /// Nodes whose proxy has closed the watches that they had accepted, and refused connections and datagrams.
+    stopped_proxies: BTreeSet<NodeId>,
+    /// Nodes whose proxy has also closed the watches that they had dialed.
+    hangups: BTreeSet<NodeId>,
 }
 
 impl Announced {
-    /// Whether a live member may show all signs of an exit: a FIN or a hint, a refusal, and silence.
-    pub(super) fn can_imitate_exits(&self) -> bool {
+    /// Whether a node that runs may show all signs of an exit: a FIN or a hint, a refusal, and silence.
+    pub(super) fn can_imitate_exit(&self, node: NodeId) -> bool {
         if self.has_firewall {
-            self.has_stopped_proxy || self.has_hangup || self.attacker != Attacker::None
+            !self.stopped_proxies.is_empty() || !self.hangups.is_empty() || self.attacker != Attacker::None
         } else {
-            self.has_stopped_proxy && self.has_hangup
+            self.stopped_proxies.contains(&node) && self.hangups.contains(&node)
         }
     }
 }
@@ -226,14 +226,14 @@ impl Lies {
 
     /// The proxy in front of a node stops.
     #[cfg(feature = "scenarios")]
-    pub(crate) fn note_stopped_proxy(&self) {
-        self.0.borrow_mut().has_stopped_proxy = true;
+    pub(crate) fn note_stopped_proxy(&self, node: NodeId) {
+        self.0.borrow_mut().stopped_proxies.insert(node);
     }
 
     /// A proxy closes all watches of a node.
     #[cfg(feature = "scenarios")]
-    pub(crate) fn note_hangup(&self) {
-        self.0.borrow_mut().has_hangup = true;
+    pub(crate) fn note_hangup(&self, node: NodeId) {
+        self.0.borrow_mut().hangups.insert(node);
     }
 
     /// The attacker takes part as this member, which is not a node.

@@ -23,9 +23,9 @@ pub(super) struct Quiescence {
     /// Nodes that still look for a seed, because all of theirs had failed. Until they have joined, other nodes have streams
     /// with them, and the cluster is not quiet.
     joining: BTreeSet<NodeId>,
-    /// End of a probe whose target has challenged it from a second address. The echo to that address has no room for the
-    /// ping, so helpers are asked.
-    indirect_until: Option<Instant>,
+    /// For each node, the end of a probe whose target has challenged it from a second address. The echo to that address
+    /// has no room for the ping, so helpers are asked.
+    indirect_until: BTreeMap<NodeId, Instant>,
 }
 
 /// Outputs that respond to nothing.
@@ -56,19 +56,22 @@ pub(super) fn quiet_nodes_only_probe(
         }
         return Ok(());
     };
-    if !joining.is_empty() || indirect_until.is_some_and(|until| step.time < until) {
+    if !joining.is_empty() {
         return Ok(());
     }
+    indirect_until.retain(|_, until| step.time < *until);
     let initiatives = sent.entry(step.node).or_default();
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
-        if let Some([WireMessage::Echo(_)]) = messages.as_deref()
-            && sent.to().is_some_and(|to| !is_live(step, to))
-        {
-            *indirect_until = Some(step.time + step.config.probe_interval);
+        let messages = messages.as_deref().unwrap_or_default();
+        if matches!(messages, [WireMessage::Echo(_)]) && sent.to().is_some_and(|to| !is_live(step, to)) {
+            indirect_until.insert(step.node, step.time + step.config.probe_interval);
+        }
+        if !indirect_until.is_empty() && is_of_indirect_probe(step, sent, messages, indirect_until) {
+            continue;
         }
         if opens_watch(step, sent) {
             initiatives.watches += 1;
-        } else if is_ping(step, sent, messages.as_deref().unwrap_or_default())? {
+        } else if is_ping(step, sent, messages)? {
             initiatives.pings += 1;
         }
     }
@@ -83,6 +86,23 @@ pub(super) fn quiet_nodes_only_probe(
         return Err(format!("sent {pings} pings since {since}, {bound} were due"));
     }
     Ok(())
+}
+
+/// Whether an output belongs to an indirect probe of one of these nodes: its requests and its stream, or the part of a
+/// helper.
+fn is_of_indirect_probe(
+    step: &NodeStep<'_>,
+    sent: &Sent,
+    messages: &[WireMessage],
+    probers: &BTreeMap<NodeId, Instant>,
+) -> bool {
+    match (&sent.transmit, messages) {
+        (Transmit::Datagram { .. }, [WireMessage::Ping(_)]) => step.input == Input::Datagram,
+        (Transmit::Datagram { .. }, [WireMessage::Nack(_)]) => true,
+        (Transmit::Datagram { .. }, [WireMessage::PingReq(_)]) => probers.contains_key(&step.node),
+        (Transmit::Datagram { .. }, _) => false,
+        _ => probers.contains_key(&step.node),
+    }
 }
 
 fn opens_watch(step: &NodeStep<'_>, sent: &Sent) -> bool {
@@ -339,6 +359,7 @@ mod tests {
         let nacks = || sends(&[Message::Nack(Nack { nonce: Nonce::from_u64(1) })]);
         quiet(Alive).datagram(addr(9), frame(&[echo])).obeys(law);
         nacks().obeys(law);
+        sends(&[claim("x")]).violates(law, "without a cause");
         TestStep { now: at(11), ..nacks() }.violates(law, "Nack");
     }
 

@@ -387,13 +387,13 @@ impl NetworkFault {
             }
             Self::Reset(node) => world.cluster.reset_streams(node),
             Self::HangUp(node) => {
-                world.lies.note_hangup();
+                world.lies.note_hangup(node);
                 finish_watches(&mut world.cluster, node, |_| true);
             }
             Self::StopProxy(node) if !network.proxies.contains(node) => {}
             Self::StopProxy(node) => {
                 network.proxies.set_down(node, true);
-                world.lies.note_stopped_proxy();
+                world.lies.note_stopped_proxy(node);
                 finish_watches(&mut world.cluster, node, |stream| matches!(stream, StreamId::Accepted(_)));
             }
             Self::Mtu { bytes, paths } => network.add_rule(Mtu::new(bytes, paths)),
