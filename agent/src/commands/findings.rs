@@ -96,7 +96,8 @@ impl ClusterView {
         findings.extend(self.other_keys());
         findings.extend(self.other_operators());
         findings.extend(self.clocks());
-        findings.extend(self.voters());
+        findings.extend(self.unready_voters());
+        findings.extend(self.absent_voters());
         findings.extend(self.troubles());
         self.remove_symptoms(&mut findings);
         self.attribute_to_connected_node(&mut findings);
@@ -280,10 +281,20 @@ impl ClusterView {
     }
 
     /// Finds lock voters that grant nothing, or have only just begun to.
-    fn voters(&self) -> Vec<Finding> {
+    fn unready_voters(&self) -> Vec<Finding> {
         let text = |state| format!("its lock voter {}: do not stop another voter yet", printable(state));
         let unready = self.known_views().filter_map(|(name, view)| Some((name, view.voter.as_deref()?)));
         unready.map(|(name, state)| Finding::new(name, VOTER, text(state))).collect()
+    }
+
+    /// Finds lock voters that have left, or have not joined. Those that have failed have a finding already.
+    fn absent_voters(&self) -> Vec<Finding> {
+        let mut absent: BTreeSet<&String> = self.known_views().flat_map(|(_, view)| &view.voters).collect();
+        for member in self.members() {
+            absent.remove(&member.name);
+        }
+        let text = "this lock voter is not a member: start it, and do not stop another voter yet";
+        absent.into_iter().map(|name| Finding::new(name, VOTER, text.into())).collect()
     }
 
     /// Returns the troubles that members report, each once.
@@ -334,6 +345,8 @@ fn key(fingerprint: Option<&str>) -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use std::net::SocketAddr;
+
+    use proptest::prelude::*;
 
     use super::*;
 
@@ -534,6 +547,30 @@ pub(super) mod tests {
             cluster.view(name).troubles = vec![Trouble::new(TroubleKind::Apart, "db-2").of("db-3").into()];
         }
         assert_eq!(cluster.kinds(), [kind("db-2", TroubleKind::Apart.as_str())]);
+    }
+
+    proptest! {
+        #[test]
+        fn a_cluster_is_healthy_only_while_all_its_voters_are_ready(states in [0..6_u8, 0..6_u8, 0..6_u8]) {
+            let voters = ["db-1", "db-2", "db-3"];
+            let mut cluster = healthy(&["db-1", "db-2", "db-3", "web"]);
+            cluster.view("web").voters = voters.map(String::from).into();
+            for (name, state) in voters.into_iter().zip(states) {
+                match state {
+                    0 => {}
+                    1 => cluster.view(name).voter = Some("is starting".into()),
+                    2 => cluster.fail(name),
+                    3 => drop(cluster.views.remove(name)),
+                    4 => {
+                        cluster.views.remove(name);
+                        cluster.members.get_mut(name).expect("a member").status = Status::Left;
+                    }
+                    _ => drop((cluster.views.remove(name), cluster.members.remove(name))),
+                }
+            }
+            let findings = cluster.findings();
+            prop_assert_eq!(findings.iter().any(Finding::is_fault), states != [0; 3], "{:?}", findings);
+        }
     }
 
     #[test]

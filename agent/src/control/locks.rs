@@ -53,6 +53,10 @@ pub(super) struct NodeLocks {
 }
 
 impl NodeLocks {
+    pub(super) fn voters(&self) -> Vec<String> {
+        self.locks.status().voters.iter().map(|(name, _)| name.to_string()).collect()
+    }
+
     /// Returns the state of this node's voter, if it has one and holders cannot count on it.
     pub(super) fn unready_voter(&self, handle: &Handle) -> Option<VoterState> {
         let own = own_name(handle);

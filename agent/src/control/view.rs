@@ -56,6 +56,8 @@ pub(crate) struct View {
     pub(crate) troubles: Vec<RemoteTrouble>,
     /// State of its lock voter in words, while holders cannot count on it.
     pub(crate) voter: Option<String>,
+    /// Names of all lock voters in its settings.
+    pub(crate) voters: Vec<String>,
 }
 
 /// A trouble that another member reports.
@@ -95,6 +97,7 @@ impl View {
             time: view["time"].as_u64(),
             troubles: view["troubles"].as_array()?.iter().filter_map(trouble).collect(),
             voter: text(&view["voter"]),
+            voters: view["voters"].as_array().into_iter().flatten().filter_map(text).collect(),
         })
     }
 
@@ -108,9 +111,17 @@ impl View {
                 troubles.push(fields);
             }
         }
-        let Self { key, operator, alive, time, voter, .. } = self;
-        json!({"key": key, "operator": operator, "alive": alive, "time": time, "troubles": troubles, "voter": voter})
-            .to_string()
+        let Self { key, operator, alive, time, voter, voters, .. } = self;
+        let view = json!({
+            "key": key,
+            "operator": operator,
+            "alive": alive,
+            "time": time,
+            "troubles": troubles,
+            "voter": voter,
+            "voters": voters,
+        });
+        view.to_string()
     }
 }
 
@@ -146,6 +157,7 @@ impl Agent {
             time: Some(clock::now()),
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
             voter: voter.map(|state| state.to_string()),
+            voters: self.locks.as_ref().map(|locks| locks.voters()).unwrap_or_default(),
         };
         view.to_json()
     }
@@ -332,6 +344,7 @@ mod tests {
         let troubles = |count: usize| (0..count).map(trouble).collect();
         let mut view =
             View { key: Some("b9eb".into()), alive: u64::MAX, troubles: troubles(3), ..View::default() };
+        view.voters = vec!["db-1".into()];
         let read = |view: &View| View::read(&[&[1], view.to_json().as_bytes()].concat());
         assert_eq!(read(&view).as_ref(), Some(&view));
         view.troubles = troubles(1_000);

@@ -209,6 +209,22 @@ fn a_check_waits_until_a_voter_that_has_started_grants_locks() {
 }
 
 #[test]
+fn a_check_fails_while_a_voter_has_left() {
+    let voters = "--plain --lock-voters alice,bob,carol --lock-lease 1s";
+    let mut alice = Swim::node("alice", voters);
+    let join = format!("{voters} --join {}", alice.addr());
+    let [_bob, carol] = ["bob", "carol"].map(|name| Swim::node(name, &join));
+    assert!(alice.output("check --wait 1m").contains("3 of 3 members are alive"));
+
+    carol.leave();
+    alice.wait_for_member("left", "carol");
+    let check = alice.command("check");
+    assert_eq!(check.code(), Some(1));
+    let finding = "carol\tthis lock voter is not a member";
+    assert!(check.lines.iter().any(|line| line.starts_with(finding)), "{:?}", check.lines);
+}
+
+#[test]
 fn a_node_without_a_majority_reports_it_and_runs_no_command() {
     let mut alice = Swim::node("alice", "--plain --lock-voters alice,bob,carol --lock-lease 1s");
     let trouble = alice.wait_for("trouble", |trouble| trouble["kind"] == "lock-voters");
