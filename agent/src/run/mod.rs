@@ -1,5 +1,6 @@
 //! `swim run`: one node as a process.
 
+mod hidden;
 mod last_member;
 mod reload;
 mod session;
@@ -28,6 +29,7 @@ use crate::losses::warn_of_losses;
 use crate::problem::{self, Problem};
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
+use crate::run::hidden::HiddenLines;
 use crate::run::last_member::LastMemberMark;
 use crate::run::reload::{Reloader, reload_before_start};
 use crate::run::session::Session;
@@ -150,7 +152,15 @@ pub(crate) fn run_with<B>(
         running.state_writer = Some(writer.map_err(|error| thread_error(&error))?);
     }
     running.bridge = Some(start_bridge(&settings, &handle)?);
-    let mut session = Session::new(&settings, output.clone(), handle.clone(), feed.clone(), troubles.clone());
+    let hidden = HiddenLines::default();
+    let mut session = Session::new(
+        &settings,
+        output.clone(),
+        handle.clone(),
+        feed.clone(),
+        troubles.clone(),
+        hidden.clone(),
+    );
 
     // The parts below print lines, too. Those wait until `session` has printed the first one.
     let first_line = output.hold();
@@ -158,6 +168,7 @@ pub(crate) fn run_with<B>(
         Handlers::start(&settings.on, settings.on_timeout, troubles.clone(), serf_events.clone(), clock)?;
     status::watch_troubles(
         troubles.clone(),
+        hidden,
         overrides.keys.clone(),
         serf_events,
         feed.clone(),

@@ -18,6 +18,7 @@ use crate::problem::Problem;
 use crate::registers::is_tag;
 use crate::reports::output::{FirstLine, Output};
 use crate::reports::{Feed, Membership, Report};
+use crate::run::hidden::HiddenLines;
 use crate::text::{self, Label, Line, printable, readable};
 use crate::trouble::{TroubleKind, Troubles};
 
@@ -28,6 +29,7 @@ pub(crate) struct Session<'a> {
     handle: Handle,
     feed: Feed,
     troubles: Troubles,
+    hidden: HiddenLines,
     roster: Roster,
     eviction: Option<Eviction>,
     join_failures: JoinFailures,
@@ -53,6 +55,7 @@ impl<'a> Session<'a> {
         handle: Handle,
         feed: Feed,
         troubles: Troubles,
+        hidden: HiddenLines,
     ) -> Self {
         let name = own_name(&handle);
         Self {
@@ -62,6 +65,7 @@ impl<'a> Session<'a> {
             handle,
             feed,
             troubles,
+            hidden,
             roster: Roster::new(),
             eviction: None,
             join_failures: JoinFailures::default(),
@@ -225,17 +229,8 @@ impl<'a> Session<'a> {
 
     /// Whether the line about a zone outage or another trouble replaces the line for this fact.
     fn is_covered_by_trouble(&self, fact: &Fact) -> bool {
-        match fact {
-            Fact::DatagramsBlocked { .. } => true,
-            Fact::Suspected { .. }
-            | Fact::Refuted { .. }
-            | Fact::Failed { .. }
-            | Fact::Joined { .. }
-            | Fact::Updated { .. } => {
-                fact.member().is_some_and(|member| self.troubles.is_in_zone_outage(member))
-            }
-            _ => false,
-        }
+        let is_in_outage = fact.member().is_some_and(|member| self.troubles.is_in_zone_outage(member));
+        self.hidden.hides(fact, is_in_outage) || matches!(fact, Fact::DatagramsBlocked { .. })
     }
 
     fn line(&self, fact: &Fact, leave_confirmations: usize) -> Line {

@@ -19,6 +19,7 @@ use crate::overrides::KeyOverrides;
 use crate::registers::is_tag;
 use crate::reports::Feed;
 use crate::reports::output::Output;
+use crate::run::hidden::HiddenLines;
 use crate::serf_events::{Audience, SerfEvent};
 use crate::sync::Hub;
 use crate::tasks;
@@ -83,6 +84,7 @@ pub(super) fn watch_recording(recording: Recording, output: Output) {
 /// Publishes the beginning and the end of each trouble, until the node has left.
 pub(super) fn watch_troubles(
     troubles: Troubles,
+    hidden: HiddenLines,
     keys: KeyOverrides,
     events: Hub<SerfEvent>,
     feed: Feed,
@@ -107,8 +109,9 @@ pub(super) fn watch_troubles(
             }
             let without_symptoms = current.iter().filter(|trouble| !trouble.is_symptom).cloned().collect();
             for (trouble, begins) in shown.update(handle.now(), without_symptoms) {
-                // The session prints a line for the events behind other troubles.
-                if trouble.kind.info().is_printed {
+                // The session prints a line for the events behind other troubles, unless a zone was lost then.
+                let is_failure = begins && trouble.kind == TroubleKind::Failed;
+                if trouble.kind.info().is_printed || (is_failure && hidden.reveal(&trouble.member)) {
                     print_trouble(&trouble, begins, &feed, &output);
                 }
                 events.publish(&Arc::new(SerfEvent::Trouble {
