@@ -207,12 +207,15 @@ pub(super) fn rapid(trial: Trial) -> Vec<Row> {
         }
         cluster.run_for(TIME);
     });
+    // A member that is silent for longer than a tolerated pause must be declared dead, so once in each outage.
+    let outages_per_minute = 60.0 / (2 * FLIP_FLOP).as_secs_f64();
+    let flip_flops_max = if trial.tolerated_pause.is_some() { outages_per_minute } else { FLAPS_MAX };
     vec![
         healthy_removals(&format!("10 of {nodes} crash at once"), &crashes),
         healthy_removals(&format!("1 % of {nodes} hear nothing every other 20 s"), &flip_flop),
-        flaps(&flip_flop),
+        flaps(&flip_flop, flip_flops_max),
         healthy_removals(&format!("1 % of {nodes} lose 80 % of what they send"), &loss),
-        flaps(&loss),
+        flaps(&loss, FLAPS_MAX),
     ]
 }
 
@@ -224,10 +227,10 @@ fn healthy_removals(what: &str, runs: &[Removals]) -> Row {
         .demand("0 by healthy ones", by_healthy == 0)
 }
 
-fn flaps(runs: &[Removals]) -> Row {
+fn flaps(runs: &[Removals], max: f64) -> Row {
     let flaps = runs.iter().map(|run| run.flaps).fold(0.0, f64::max);
     Row::new("  deaths of a bad member per observer and minute", runs.len(), format!("max {flaps:.2}"))
-        .demand("<= 1", flaps <= FLAPS_MAX)
+        .demand(format!("<= {max}"), flaps <= max)
 }
 
 fn run_with_fault(
