@@ -131,7 +131,8 @@ impl Connection {
             StreamInput::Written => self.send.since = None,
             StreamInput::Finished if is_peer_off => {
                 self.lose_peer(now);
-                self.must_abort = true;
+                // A stream that both ends have finished is gone already.
+                self.must_abort = self.send.end != End::Finished;
             }
             StreamInput::Finished => self.receive.is_finished = true,
             StreamInput::Failed => self.handle_failure(now, is_peer_off),

@@ -166,6 +166,30 @@ fn a_power_cut_is_silence_for_a_reader_and_a_reset_for_a_writer_once_the_host_is
 }
 
 #[test]
+fn a_power_cut_is_silence_for_a_reader_that_has_shut_down() {
+    let mut cluster = Cluster::new(1);
+    cluster.network.set_kernel(Kernel::Linux);
+    let server = cluster.spawn("server", |_cluster| async move {
+        let listener = TcpListener::bind("0.0.0.0:7").await?;
+        let _connection = listener.accept().await?;
+        std::future::pending().await
+    });
+    let steps: &AtomicUsize = kept();
+    cluster.spawn("client", move |cluster| async move {
+        cluster.sleep(secs(1)).await;
+        let mut stream = TcpStream::connect(("server", 7)).await?;
+        stream.shutdown().await?;
+        steps.fetch_add(1, Ordering::Relaxed);
+        let _ended = stream.read_u8().await;
+        steps.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    });
+    crash_at(5)(&mut cluster, server);
+    cluster.run_for(secs(60));
+    assert_eq!(steps.load(Ordering::Relaxed), 1, "the client still reads");
+}
+
+#[test]
 fn a_write_to_a_closed_connection_is_a_broken_pipe() {
     let found: &Mutex<_> = kept();
     let mut cluster = Cluster::new(1);
