@@ -14,6 +14,7 @@ use swim_core::{Member, Name, Node};
 
 use super::Agent;
 use super::keys::response_text;
+use super::locks::NodeLocks;
 use crate::adapter::own_name;
 use crate::clock::{self, Skew, skew};
 use crate::registers::VERSION;
@@ -157,7 +158,7 @@ impl Agent {
             time: Some(clock::now()),
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
             voter: voter.map(|state| state.to_string()),
-            voters: self.locks.as_ref().map(|locks| locks.voters()).unwrap_or_default(),
+            voters: self.locks.as_ref().map(NodeLocks::voters).unwrap_or_default(),
         };
         view.to_json()
     }
@@ -215,7 +216,9 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
         let mut is_beside_unreachable = false;
         let earlier_hashes = std::mem::take(&mut hashes);
         let mut silent: BTreeSet<_> = queried.iter().cloned().collect();
+        let (asked_at, mut quickest) = (agent.handle.now(), None);
         while let Some((from, said)) = answers.next().await {
+            quickest.get_or_insert(agent.handle.now().since(asked_at));
             silent.remove(&from);
             if let QueryReply::Answer(response) = said
                 && let Some(view) = View::read(&response)
@@ -229,7 +232,8 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
         }
         let own = own_name(&agent.handle).to_string();
         let mut found = wrong_clocks(&clocks, &own);
-        found.extend(silent_members.update(&own, queried.len(), test_connections(&agent, silent).await));
+        let silent = test_connections(&agent, silent).await;
+        found.extend(silent_members.update(&own, queried.len(), quickest, silent));
         // A list that still changes is being gossiped, and lists of large clusters are expensive to fetch.
         let own_hash = agent.handle.with_node(hash_of_members);
         let differing = hashes

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swim_core::Fact;
+use swim_core::{Fact, Name};
 
 use crate::sync::Mutex;
 
@@ -26,7 +26,7 @@ impl HiddenLines {
     /// Records a fact, and returns whether its line is omitted. `is_in_outage` tells that of its member.
     pub(super) fn hides(&self, fact: &Fact, is_in_outage: bool) -> bool {
         let State { missing, returned } = &mut *self.0.lock();
-        let Some(name) = fact.member().map(|name| name.as_str()) else {
+        let Some(name) = fact.member().map(Name::as_str) else {
             // The lost events may include returns.
             if let Fact::Lagged { .. } = fact {
                 missing.clear();
@@ -66,7 +66,7 @@ mod tests {
 
     use proptest::collection::vec;
     use proptest::prelude::*;
-    use swim_core::{Epoch, Incarnation, Name, Peer};
+    use swim_core::{Epoch, Incarnation, Peer};
 
     use super::*;
 
