@@ -83,8 +83,8 @@ mod drawn {
     /// An enabled site fires one in this many times, on average.
     const ONE_IN: usize = 4;
 
-    /// Reserved kinds of messages: one of each range, and the last.
-    const RESERVED: [u8; 7] = [5, 18, 35, 49, 64, 82, 255];
+    /// Reserved kinds of messages: the last of each range, because new kinds take the first that is free.
+    const RESERVED: [u8; 7] = [15, 31, 47, 63, 79, 95, 255];
     /// Maximum length of such a message, in bytes.
     const LEN_MAX: usize = 200;
 
