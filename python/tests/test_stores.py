@@ -13,6 +13,12 @@ async def until_equal(read, expected):
         await asyncio.sleep(0.01)
 
 
+async def until_it_raises(call):
+    while True:
+        await call()
+        await asyncio.sleep(0.01)
+
+
 async def test_other_members_read_what_a_member_has_set_and_removed(member):
     async with member("alice") as alice, member("bob", alice) as bob:
         store = alice.store()
@@ -135,8 +141,9 @@ async def test_copies_are_complete_once_they_are_ready_or_exceed_a_limit(member)
         await until_equal(lambda: bob.stores("mod"), {"alice": {"model": bytes(5000)}})
         await bob.stores_ready()
         await until_equal(lambda: carol.store_status("alice"), "refused")
+        # The values can arrive before their announcement, and only what was announced is awaited.
         with pytest.raises(ValueError, match="max_bytes"):
-            await carol.stores_ready()
+            await until_it_raises(carol.stores_ready)
         assert "swim_store_refused 1" in carol.metrics()
         assert bob.store_status("alcie") == "unknown"
 
