@@ -44,6 +44,12 @@ impl Draw {
 
     fn leave_for_a_while(&mut self) -> String {
         let (member, down) = (self.other(NodeId(0)), self.rng.scaled(100..=10_000));
+        if self.rng.chance(0.4) {
+            // More than it can begin during its leave. Calls to any member would wait at their caller instead.
+            let (from, job) = (self.other(member), Time(self.rng.scaled(2_000..=8_000)));
+            self.line(&format!("ask {from} -> {member} 12 with jobs of {job} within 1 min"));
+            self.now_ms += self.rng.scaled(1..=1_000);
+        }
         if self.send_away(member, 10_000 + down) {
             format!("leave {member} with a job of 10 ms down {}", Time(down))
         } else {
@@ -57,7 +63,9 @@ impl Draw {
         let (to, rate) = (self.member(), self.rng.scaled(500_000..=4_000_000));
         self.line(&format!("throttle {} for 2 min", Size(rate)));
         for _ in 0..self.rng.number(1..=2) {
-            let (from, bytes) = (self.other(to), self.rng.number(4_000_000..=8_000_000));
+            // Up to 4 MiB, a queue has room for short messages beside it, however it orders them.
+            let max = if self.rng.chance(0.5) { 4_100_000 } else { 8_000_000 };
+            let (from, bytes) = (self.other(to), self.rng.number(4_000_000..=max));
             self.line(&format!("tell {from} -> {to} 1 of {}", Size(bytes)));
             self.now_ms += self.rng.scaled(1..=500);
             self.line(&format!("publish {from} 20 of 8 B every {}", Time(bytes * 50 / rate)));
