@@ -123,6 +123,8 @@ pub enum Note {
     Handlers { count: u32 },
     /// The next message has this length, which is more than 1 KiB.
     Large { bytes: u64 },
+    /// The publisher of a message of at most 1 KiB has to wait.
+    WaitsForRoom { topic: Topic },
 }
 
 /// Result of a flush or a leave.
@@ -230,6 +232,7 @@ impl fmt::Display for Note {
             Self::StoresReady { error: Some(error) } => write!(f, "lacks copies of key-values: {error}"),
             Self::Handlers { count } => write!(f, "handles {count} requests at a time"),
             Self::Large { bytes } => write!(f, "prepares a message of {bytes} bytes"),
+            Self::WaitsForRoom { topic } => write!(f, "waits for room on topic {topic}"),
             Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
@@ -640,6 +643,13 @@ mod tests {
             violated(start.iter().cloned().chain(short).chain([end.clone()]))
         };
         assert_eq!([with(&[20_500]), with(&[27_000]), with(&[])], [None, Some("share"), Some("share")]);
+
+        let accepted_at = |ms| {
+            let waits = (20_000, A, Note::WaitsForRoom { topic: 0 });
+            let short = [waits, (ms, A, sent(2).2), (ms + 1, B, read(2).2), end.clone()];
+            violated(start[..2].iter().cloned().chain(short))
+        };
+        assert_eq!([accepted_at(20_500), accepted_at(27_000)], [None, Some("share")]);
     }
 
     #[test]

@@ -111,6 +111,8 @@ const LATENCY_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Shares {
     /// Length of the next message of each sender, if it is large.
     next: BTreeMap<MemberRun, u64>,
+    /// Time since which a short message has waited for room, although its topic has no backlog.
+    waits: BTreeMap<(MemberRun, Topic), Instant>,
     paths: BTreeMap<(MemberRun, MemberRun), Path>,
     /// Readers whose notes do not show when a message arrives.
     excused: Vec<MemberRun>,
@@ -124,8 +126,17 @@ struct Path {
     short: Vec<(Instant, Instant)>,
 }
 
+impl Path {
+    /// Returns whether a long message of a topic is under way, or many short ones.
+    fn has_backlog(&self, topic: Topic) -> bool {
+        let mut under_way = self.under_way.range((topic, 0)..=(topic, u64::MAX)).enumerate();
+        under_way.any(|(count, (_, sent))| count >= SHORT_MAX || sent.bytes > 0)
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Sent {
+    /// Time of the first attempt.
     at: Instant,
     /// 0 for a short message.
     bytes: u64,
@@ -134,7 +145,8 @@ struct Sent {
     faults: u32,
 }
 
-/// A short message waits for a long one on another topic only as long as the link needs for 1.5 MB.
+/// A short message waits for a long one on another topic only as long as the link needs for 1.5 MB. That includes the
+/// time for which its publisher waits for room.
 pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), String> {
     let (by, now) = (step.by, step.now);
     if step.streams != StreamHealth::Progress || step.has_relays {
@@ -143,15 +155,19 @@ pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), S
     match *step.note {
         Note::Large { bytes } => drop(shares.next.insert(by, bytes)),
         Note::Pauses { .. } | Note::Overflows | Note::Leaves { .. } => shares.excused.push(by),
+        Note::WaitsForRoom { topic } => {
+            let mut paths = shares.paths.iter().filter(|((from, _), _)| *from == by);
+            if !paths.any(|(_, path)| path.has_backlog(topic)) {
+                shares.waits.entry((by, topic)).or_insert(now);
+            }
+        }
         Note::Sent { topic, number, ref to, is_certain, .. } => {
             let bytes = shares.next.remove(&by).unwrap_or(0);
+            let at = shares.waits.remove(&(by, topic)).filter(|_| bytes == 0).unwrap_or(now);
             for &reader in to.iter().filter(|&&reader| is_certain && reader != by) {
                 let path = shares.paths.entry((by, reader)).or_default();
-                let mut before = path.under_way.range((topic, 0)..(topic, number)).enumerate();
-                let is_alone =
-                    bytes == 0 && before.all(|(count, (_, it))| count < SHORT_MAX && it.bytes == 0);
-                path.under_way
-                    .insert((topic, number), Sent { at: now, bytes, is_alone, faults: step.faults });
+                let is_alone = bytes == 0 && !path.has_backlog(topic);
+                path.under_way.insert((topic, number), Sent { at, bytes, is_alone, faults: step.faults });
             }
         }
         Note::Read { from, topic, number, .. } if !shares.excused.contains(&by) => {

@@ -14,6 +14,8 @@ use crate::laws::messages::{MemberRun, Note, Rules};
 const INTERVAL_MIN: Duration = Duration::from_micros(20);
 /// Number of messages that a publisher without an interval sends with no other command between them.
 const BURST: u64 = 16;
+/// Length above which a message is noted as large, in bytes.
+const LARGE: u64 = 1_024;
 
 /// Messages that are still to be sent.
 pub(super) struct Sending {
@@ -24,6 +26,8 @@ pub(super) struct Sending {
     next: Instant,
     /// Set while a message waits for room. Its number becomes ready when there is some.
     room: Option<u64>,
+    /// Set if the next message has been tried before.
+    is_retry: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +61,7 @@ impl Program {
     ) {
         if count > 0 {
             let every = every.max(INTERVAL_MIN);
-            self.sendings.push(Sending { what, count, bytes, every, next: now, room: None });
+            self.sendings.push(Sending { what, count, bytes, every, next: now, room: None, is_retry: false });
             self.step(now);
         }
     }
@@ -73,8 +77,14 @@ impl Program {
             {
                 progress = true;
                 let room = self.send_one(now, what, bytes, &mut receivers);
+                if let SendKind::Publish(topic) = what
+                    && (room.is_some() && bytes <= LARGE && !self.sendings[index].is_retry)
+                {
+                    self.note(Note::WaitsForRoom { topic });
+                }
                 let sending = &mut self.sendings[index];
                 sending.room = room;
+                sending.is_retry = room.is_some();
                 if room.is_none() {
                     sending.count -= 1;
                     let is_burst = matches!(what, SendKind::Publish(_)) && sending.every == INTERVAL_MIN;
@@ -153,7 +163,7 @@ impl Program {
         let is_certain = to != To::Any && topic != UNCOUNTED && reached == receivers.len();
         // Behind others that wait for the join, it may go to a member that is not known yet.
         let is_for_all = to == To::All || to == To::Any && self.talk.is_joining();
-        if bytes > 1_024 {
+        if bytes > LARGE {
             self.note(Note::Large { bytes });
         }
         self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all });
