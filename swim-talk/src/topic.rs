@@ -106,7 +106,9 @@ impl TopicId {
 
     /// Returns the id of the schema, and those that were added after it.
     pub(crate) fn schema_ids(&self) -> &[TopicKey] {
-        if self.schema.is_some() { &self.parents()[usize::from(self.schema_at)..] } else { &[] }
+        // Not `&[]`, whose pointer dangles: glibc's `memcmp` for AVX-512 needs about 100 ns to compare that.
+        let start = if self.schema.is_some() { self.schema_at } else { self.levels };
+        &self.parents()[usize::from(start)..]
     }
 
     /// Marks requests whose caller [accepts](crate::Request::accepts_any_format) a response in another format.
