@@ -41,6 +41,17 @@ pub enum Delivery {
     },
 }
 
+impl Delivery {
+    /// Replaces the body of a message, and returns the old one. Other items have an empty one.
+    #[inline]
+    fn replace_body(&mut self, body: Bytes) -> Bytes {
+        match self {
+            Self::Message(message) => core::mem::replace(&mut message.body, body),
+            _ => Bytes::new(),
+        }
+    }
+}
+
 /// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
@@ -123,6 +134,31 @@ impl Message {
 pub struct Deliveries {
     /// Each message with the bodies of those that follow it, and are equal otherwise.
     pub(crate) items: VecDeque<(Delivery, Run)>,
+}
+
+impl Deliveries {
+    /// Returns whether no item is left.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// Removes the next item, and lends it to `read`. For a burst of short messages that is faster than
+    /// [`next`](Iterator::next), which copies what they have in common.
+    ///
+    /// The second argument is the body of a message, and empty for other items. The body in the lent item is unspecified.
+    #[inline]
+    pub fn next_with<T>(&mut self, read: impl FnOnce(&Delivery, Bytes) -> T) -> Option<T> {
+        let (delivery, run) = self.items.front_mut()?;
+        // The item is gone before `read` runs, which may panic.
+        if let Some(next) = run.pop_front() {
+            let body = delivery.replace_body(next);
+            return Some(read(delivery, body));
+        }
+        let (mut delivery, _) = self.items.pop_front()?;
+        let body = delivery.replace_body(Bytes::new());
+        Some(read(&delivery, body))
+    }
 }
 
 impl Iterator for Deliveries {
@@ -382,6 +418,46 @@ impl core::error::Error for InvalidTrace {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns a burst for each count, with a loss in place of a zero. Each body is unique.
+    fn deliveries(counts: [u8; 3]) -> Deliveries {
+        let item = |(index, count): (u8, u8)| {
+            let (from, topic) = (MemberId::from_bytes([index; 8]), TopicId::from_raw(index.into()));
+            if count == 0 {
+                return (Delivery::Missed { from, topic, count: 1 }, Run::default());
+            }
+            let mut run = RunBuilder::default();
+            (1..count).for_each(|number| run.push(&[index], &[number]));
+            let first = Message {
+                from,
+                is_proven: false,
+                topic,
+                topic_name: None,
+                body: Bytes::copy_from_slice(&[index, 0]),
+                schema: None,
+                stamp: None,
+                request: None,
+            };
+            (Delivery::Message(first), run.finish())
+        };
+        Deliveries { items: (0..).zip(counts).map(item).collect() }
+    }
+
+    #[test]
+    fn lent_items_are_those_that_the_iterator_returns() {
+        for counts in (0..64).map(|digits| [digits % 4, digits / 4 % 4, digits / 16]) {
+            let mut lender = deliveries(counts);
+            for expected in deliveries(counts) {
+                assert!(!lender.is_empty());
+                let lent = lender.next_with(|delivery, body| match delivery.clone() {
+                    Delivery::Message(message) => Delivery::Message(Message { body, ..message }),
+                    other => other,
+                });
+                assert_eq!(lent, Some(expected), "{counts:?}");
+            }
+            assert!(lender.is_empty() && lender.next_with(|_, _| ()).is_none(), "{counts:?}");
+        }
+    }
 
     #[test]
     fn a_malformed_traceparent_is_rejected() {

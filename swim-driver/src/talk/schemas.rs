@@ -4,7 +4,7 @@ use std::any::type_name;
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
-use swim_talk::{Bytes, CodecError, Format, Message, Schema, SenderSchema, Topic, TopicId};
+use swim_talk::{Bytes, CodecError, Format, Schema, SenderSchema, Topic, TopicId};
 
 /// Returns the schema of a type, which describes how its values are encoded.
 type SchemaOf = fn() -> Option<Schema>;
@@ -38,10 +38,13 @@ pub(super) fn encode_response<A, F: Format<A>>(
 
 /// Decodes a message or a request.
 #[inline]
-pub(super) fn decode_message<Q, F: Format<Q>>(message: Message) -> Result<Q, CodecError> {
-    let decoded = match message.sender_schema().cloned() {
-        Some(sender) => F::decode_message(message.into_body(), &sender),
-        None => F::decode(message.into_body()),
+pub(super) fn decode_message<Q, F: Format<Q>>(
+    body: Bytes,
+    sender: Option<&SenderSchema>,
+) -> Result<Q, CodecError> {
+    let decoded = match sender {
+        Some(sender) => F::decode_message(body, sender),
+        None => F::decode(body),
     };
     decoded.map_err(|error| with_advice(type_name::<Q>(), &error))
 }

@@ -187,7 +187,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
             let (from, Some(request)) = (message.from(), message.request()) else { continue };
             let shared = &self.open.shared;
             let caller = message.sender_schema().cloned();
-            match decode_message::<Q, F>(message) {
+            match decode_message::<Q, F>(message.into_body(), caller.as_ref()) {
                 Ok(value) => {
                     let shared = Arc::clone(shared);
                     let pending =

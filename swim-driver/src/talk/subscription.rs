@@ -5,12 +5,12 @@ use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
 use swim_core::{Instant, MemberId};
-use swim_talk::{CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId};
+use swim_talk::{Bytes, CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId};
 
 use super::schemas::decode_message;
 use crate::handle::Handle;
@@ -127,29 +127,35 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
 
     /// Like [`next`](Self::next), but also returns the [`Stamp`] of a broadcast.
     pub async fn receive(&mut self) -> Option<Received<Q>> {
-        poll_fn(|cx| self.poll_receive(cx)).await
+        poll_fn(|cx| self.poll_with(cx, |received| received)).await
     }
 
+    /// Converts the next item. That happens while the machine is not locked.
     #[inline]
-    fn poll_delivery(&mut self, cx: &mut Context<'_>) -> Poll<Option<Delivery>> {
+    fn poll_with<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        convert: impl FnOnce(Received<Q>) -> T,
+    ) -> Poll<Option<T>> {
         let Self { open: OpenInbox { shared, inbox }, taken, taken_at, .. } = self;
-        if let Some(delivery) = taken.next() {
+        if taken.is_empty() {
+            ready!(shared.poll_next(inbox.number(), cx, |talk, now| {
+                *taken_at = now;
+                talk.take_deliveries(now, *inbox, taken);
+                (!taken.is_empty()).then_some(())
+            }));
+        } else {
             let now = shared.clock.now();
             if now.since(*taken_at) > CONFIRM_INTERVAL {
                 *taken_at = now;
                 shared.while_running(|talk, now| talk.confirm_reading(now, *inbox));
             }
-            return Poll::Ready(Some(delivery));
         }
-        shared.poll_next(inbox.number(), cx, |talk, now| {
-            *taken_at = now;
-            talk.take_deliveries(now, *inbox, taken);
-            taken.next()
-        })
+        Poll::Ready(taken.next_with(|delivery, body| convert(Self::decode(delivery, body))))
     }
 
     #[inline]
-    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Option<Received<Q>>> {
+    fn decode(delivery: &Delivery, body: Bytes) -> Received<Q> {
         let lost = |from, topic, loss| Received {
             from,
             is_proven: false,
@@ -158,24 +164,22 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
             stamp: None,
             value: Err(loss),
         };
-        self.poll_delivery(cx).map(|delivery| {
-            Some(match delivery? {
-                Delivery::Message(message) => Received {
-                    from: message.from(),
-                    is_proven: message.is_proven(),
-                    topic: message.topic(),
-                    topic_name: message.topic_name().cloned(),
-                    stamp: message.stamp(),
-                    value: decode_message::<Q, F>(message).map_err(Loss::Unreadable),
-                },
-                Delivery::Missed { from, topic, count } => lost(from, topic, Loss::Missed(count)),
-                Delivery::Misfit { from, topic, why } => lost(from, topic, Loss::Unreadable(why)),
-                other => {
-                    let error = CodecError::new(&format_args!("this version does not support {other:?}"));
-                    lost(MemberId::from_bytes([0; 8]), TopicId::from_raw(0), Loss::Unreadable(error))
-                }
-            })
-        })
+        match delivery {
+            Delivery::Message(message) => Received {
+                value: decode_message::<Q, F>(body, message.sender_schema()).map_err(Loss::Unreadable),
+                from: message.from(),
+                is_proven: message.is_proven(),
+                topic: message.topic(),
+                topic_name: message.topic_name().cloned(),
+                stamp: message.stamp(),
+            },
+            Delivery::Missed { from, topic, count } => lost(*from, *topic, Loss::Missed(*count)),
+            Delivery::Misfit { from, topic, why } => lost(*from, *topic, Loss::Unreadable(why.clone())),
+            other => {
+                let error = CodecError::new(&format_args!("this version does not support {other:?}"));
+                lost(MemberId::from_bytes([0; 8]), TopicId::from_raw(0), Loss::Unreadable(error))
+            }
+        }
     }
 
     /// Returns the next message without waiting. Returns `None` also after the end of this member.
@@ -191,13 +195,10 @@ impl<Q, F: Format<Q>> Stream for Subscription<Q, F> {
     type Item = TypedDelivery<Q>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_receive(cx).map(|received| {
-            let Received { from, topic, value, .. } = received?;
-            Some(match value {
-                Ok(value) => TypedDelivery::Message { from, topic, value },
-                Err(Loss::Missed(count)) => TypedDelivery::Missed { from, topic, count },
-                Err(Loss::Unreadable(error)) => TypedDelivery::Unreadable { from, error },
-            })
+        self.poll_with(cx, |Received { from, topic, value, .. }| match value {
+            Ok(value) => TypedDelivery::Message { from, topic, value },
+            Err(Loss::Missed(count)) => TypedDelivery::Missed { from, topic, count },
+            Err(Loss::Unreadable(error)) => TypedDelivery::Unreadable { from, error },
         })
     }
 }
