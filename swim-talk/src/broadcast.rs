@@ -438,6 +438,8 @@ struct Progress {
     next: u64,
     /// Time until which later broadcasts wait for `next`.
     waits_until: Option<Instant>,
+    /// The latest expiry among the delivered broadcasts.
+    latest_expiry: Instant,
     last_received: Instant,
     /// Number and size of the stored broadcasts.
     count: usize,
@@ -483,7 +485,15 @@ impl Store {
         }
         // `before` lets a new member start with the first broadcast that others still store.
         let next = number.saturating_sub(before.into());
-        let start = Progress { first: next, next, waits_until: None, last_received: now, count: 0, bytes: 0 };
+        let start = Progress {
+            first: next,
+            next,
+            waits_until: None,
+            latest_expiry: Instant::ZERO,
+            last_received: now,
+            count: 0,
+            bytes: 0,
+        };
         let progress = self.origins.entry(origin).or_insert(start);
         if number < progress.next || self.all.contains_key(&(origin, number)) {
             return false;
@@ -638,7 +648,10 @@ impl Store {
         }
         let lost = number - progress.next;
         progress.next = number + 1;
-        Some((stored.clone(), lost))
+        // An age omits the time in transit. If a broadcast seemed older than the one before it, a new member could
+        // deliver that one, and skip this one as older than its start.
+        progress.latest_expiry = progress.latest_expiry.max(stored.expires);
+        Some((Stored { expires: progress.latest_expiry, ..stored.clone() }, lost))
     }
 
     /// Returns the delivered broadcasts that are still stored, in the order on which all members agree.

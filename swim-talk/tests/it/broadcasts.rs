@@ -174,6 +174,33 @@ fn new_member_replays_broadcasts() {
     assert_eq!(cluster.app(does_not).bodies().len(), 52);
 }
 
+/// The age of a broadcast omits its time in transit. So one that is fetched from a member that lags may seem to be from
+/// after the start, and the next ones from before.
+#[test]
+fn a_new_member_receives_broadcasts_without_a_gap_beside_members_that_lag() {
+    for seed in 0..40 {
+        let (mut cluster, nodes, runs) = cluster(seed, 4);
+        let lag = ms(Rng::new(Seed::from(seed)).number(100..=400));
+        // The first member is the seed, and the last one sends.
+        for &node in &nodes[..3] {
+            cluster.network.set_link(nodes[3], node, Link { latency: lag..=lag, loss: 0.0 });
+        }
+        let mut new = None;
+        for round in 0..100 {
+            if round == 50 {
+                new = Some(cluster.add(addr(4), |seed, now| member(4, 1, true, &runs, seed, now)));
+            }
+            broadcast(&mut cluster, nodes[3], round.to_string());
+            run(&mut cluster, ms(40));
+        }
+        run(&mut cluster, ms(15_000));
+        let delivered = &cluster.app(new.unwrap()).delivered;
+        let gap = delivered.iter().find(|(_, delivery)| !matches!(delivery, Delivery::Message(_)));
+        assert_eq!(gap, None, "seed {seed}");
+        assert!(delivered.len() >= 49, "seed {seed}: {}", delivered.len());
+    }
+}
+
 #[test]
 fn broadcasts_expire_after_ten_minutes() {
     let (mut cluster, nodes, _) = cluster(55, 3);
