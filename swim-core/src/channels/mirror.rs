@@ -138,12 +138,8 @@ pub(crate) fn publish_clock(cx: &mut Context) {
 
 /// Removes mirrors for an own register that does not fit. Returns `false`, and removes none, if that cannot make room.
 pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
-    let is_mirror = |register: &Register| {
-        let record = channel_of(&register.key).and_then(|channel| cx.channels.find(channel));
-        record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
-    };
     let others = own_values(cx).filter(|register| register.key != new.key);
-    let (mut mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(is_mirror);
+    let (mut mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(|register| is_mirror(cx, register));
     let bytes: usize = kept.iter().map(Register::bytes).sum();
     if mirrors.is_empty() || kept.len() >= REGISTERS_MAX || bytes + new.bytes() > REGISTER_BYTES_MAX {
         return false;
@@ -153,6 +149,26 @@ pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
     mirrors.sort_unstable_by_key(|mirror| mirror.stamp);
     mirrors.truncate(mirrors.len().div_ceil(2));
     for mirror in mirrors {
+        withdraw(cx, mirror);
+    }
+    true
+}
+
+fn is_mirror(cx: &Context, register: &Register) -> bool {
+    let record = channel_of(&register.key).and_then(|channel| cx.channels.find(channel));
+    record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
+}
+
+/// Withdraws the oldest mirrors until [`TOMBSTONES_MIN`] places have no value. Returns `false`, and withdraws none, if
+/// there are too few.
+fn make_room_for_tombstones(cx: &mut Context) -> bool {
+    let excess = (own_values(cx).count() + TOMBSTONES_MIN).saturating_sub(REGISTERS_MAX);
+    let mut mirrors: Vec<_> = own_values(cx).filter(|register| is_mirror(cx, register)).cloned().collect();
+    if mirrors.len() < excess {
+        return false;
+    }
+    mirrors.sort_unstable_by_key(|mirror| mirror.stamp);
+    for mirror in mirrors.into_iter().take(excess) {
         withdraw(cx, mirror);
     }
     true
@@ -181,8 +197,8 @@ pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>)
     if is_tombstone && own_registers(cx).all(|own| own.value.is_some() || own.stamp != stale.stamp) {
         return true;
     }
-    // Each tombstone would replace the previous one before that was sent.
-    if own_values(cx).count() + TOMBSTONES_MIN > REGISTERS_MAX {
+    // Otherwise each tombstone would replace the previous one before that was sent.
+    if !make_room_for_tombstones(cx) {
         return false;
     }
     // Only a later tombstone can replace another. This one also hides later writes of others from earlier releases.
