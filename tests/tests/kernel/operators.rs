@@ -15,6 +15,7 @@ use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rustix::thread::gettid;
 use serde_json::{Value, json};
+use serf_rpc::Client;
 
 use crate::rig::{Namespace, now, pause};
 
@@ -461,14 +462,14 @@ fn two_of_four_hosts_without_power_are_named() -> Result<(), String> {
 fn a_congested_link_is_not_a_firewall() -> Result<(), String> {
     let hosts = Hosts::with_cluster(3, |_| "--preset lan".into())?;
     hosts.namespace(3).command("tc qdisc add dev eth0 root tbf rate 256kbit burst 4kb latency 200ms", "")?;
-    let (payload, end) = ("x".repeat(9_000), now() + TIMEOUT);
+    // A busy machine cannot start `swim event` often enough to fill the link.
+    let mut client = Client::connect_unix(hosts.socket(3), None).expect("it listens");
+    let end = now() + TIMEOUT;
     let mut reported = BTreeSet::new();
     while reported.is_empty() {
         assert!(now() < end, "the link is not reported");
-        let event = ["event", "--rpc", &hosts.socket(3), "load", &payload];
         for _ in 0..8 {
-            let sent = Command::new(PROGRAM).args(event).output().expect("it runs");
-            assert!(sent.status.success(), "{}", String::from_utf8_lossy(&sent.stderr));
+            client.event("load", &[b'x'; 9_000], true).expect("it is sent");
         }
         pause(Duration::from_secs(1));
         reported.extend((1..=3).flat_map(|host| hosts.troubles(host)));
