@@ -247,7 +247,7 @@ where
 {
     // Members receive each write, so it cannot be undone. The changes are tried on a copy first.
     let mut copy = idle_node()?;
-    for (key, value) in node.node().local().registers() {
+    for (key, value) in node.node().local().registers().filter(|(key, _)| !node.node().is_mirror(key)) {
         copy.set(now, key, value).map_err(|error| refused(key, &error))?;
     }
     write(&mut copy, now, removed, wanted.iter().collect())?;
@@ -342,11 +342,35 @@ pub(crate) fn idle_node() -> Result<Node, String> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use swim_core::{REGISTERS_MAX, ZONE_MAX};
 
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3_600);
+
+    proptest! {
+        /// A register `state/…` that was set as such keeps its room, unlike the mirror of a channel.
+        #[test]
+        fn state_channels_take_no_room_from_an_update_of_tags(
+            channels in 0..70_usize,
+            kept in 0..4_usize,
+            tags in 1..70_usize,
+        ) {
+            let (mut node, now) = (idle_node().expect("a node"), Instant::ZERO);
+            for number in 0..kept {
+                node.set(now, &format!("state/kept{number}"), b"v").expect("it fits");
+            }
+            for number in 0..channels {
+                node.set_state(now, &number.to_string(), b"v").expect("it fits");
+            }
+            let wanted: Registers = (0..tags).map(|number| (format!("tag{number}"), "x".into())).collect();
+            let fits = kept + tags <= REGISTERS_MAX;
+            prop_assert_eq!(update(&mut node, now, &[], &wanted).is_ok(), fits);
+            let written = node.local().registers().filter(|(key, _)| is_tag(key)).count();
+            prop_assert_eq!(written, if fits { tags } else { 0 });
+        }
+    }
 
     #[test]
     fn a_maintenance_is_read_as_it_was_written() {

@@ -154,13 +154,13 @@ pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
     true
 }
 
-fn is_mirror(cx: &Context, register: &Register) -> bool {
+pub(crate) fn is_mirror(cx: &Context, register: &Register) -> bool {
     let record = channel_of(&register.key).and_then(|channel| cx.channels.find(channel));
     record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
 }
 
 /// Withdraws the oldest mirrors until [`TOMBSTONES_MIN`] places have no value. Returns `false`, and withdraws none, if
-/// there are too few.
+/// there are too few mirrors.
 fn make_room_for_tombstones(cx: &mut Context) -> bool {
     let excess = (own_values(cx).count() + TOMBSTONES_MIN).saturating_sub(REGISTERS_MAX);
     let mut mirrors: Vec<_> = own_values(cx).filter(|register| is_mirror(cx, register)).cloned().collect();
@@ -182,7 +182,7 @@ fn withdraw(cx: &mut Context, mirror: Register) {
 }
 
 /// Overwrites a register of a channel that another member has of this node, and this node has not: its tombstone gave
-/// its room to a tag before it was sent. Returns `false` if there is too little room for that.
+/// its room to a tag before it was sent. May withdraw mirrors. Returns `false` if there is still too little room.
 pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>) -> bool {
     let merge = |cx: &mut Context, stamp: u64| {
         cx.stamp = cx.stamp.max(stamp);
@@ -197,7 +197,7 @@ pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>)
     if is_tombstone && own_registers(cx).all(|own| own.value.is_some() || own.stamp != stale.stamp) {
         return true;
     }
-    // Otherwise each tombstone would replace the previous one before that was sent.
+    // Without free places, each tombstone would replace the previous one before that was sent.
     if !make_room_for_tombstones(cx) {
         return false;
     }

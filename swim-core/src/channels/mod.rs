@@ -40,7 +40,7 @@ use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
 
-pub(crate) use self::mirror::{has_reserved_stamp, make_room, publish_clock, withdraw_again};
+pub(crate) use self::mirror::{has_reserved_stamp, is_mirror, make_room, publish_clock, withdraw_again};
 use self::repair::Repair;
 
 /// Number of members that ask the owner of a tombstone whether it is a removal, on average.

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
-use crate::channels::{Carrier, publish_clock};
+use crate::channels::{Carrier, is_mirror, publish_clock};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
@@ -85,6 +85,14 @@ impl Node {
     #[must_use]
     pub fn channels_version(&self) -> u64 {
         self.cx.channels.version()
+    }
+
+    /// Returns whether a register of this node only repeats a state channel for members of earlier releases. Such a
+    /// register gives its room to any other that is [set](Self::set).
+    #[must_use]
+    pub fn is_mirror(&self, key: &str) -> bool {
+        let register = self.cx.registers.find(self.cx.table.local().registers(), key);
+        register.is_some_and(|register| is_mirror(&self.cx, register))
     }
 
     /// Returns the number of state channels that this node has written, and that no other member is known to have.
