@@ -150,7 +150,7 @@ impl Deliveries {
     #[inline]
     pub fn next_with<T>(&mut self, read: impl FnOnce(&Delivery, Bytes) -> T) -> Option<T> {
         let (delivery, run) = self.items.front_mut()?;
-        // The item is gone before `read` runs, which may panic.
+        // Advances before `read` runs, so that a panic there does not repeat the item.
         if let Some(next) = run.pop_front() {
             let body = delivery.replace_body(next);
             return Some(read(delivery, body));

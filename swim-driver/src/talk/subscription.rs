@@ -130,7 +130,7 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         poll_fn(|cx| self.poll_with(cx, |received| received)).await
     }
 
-    /// Converts the next item. That happens while the machine is not locked.
+    /// Polls for the next item, and converts it while the machine is not locked.
     #[inline]
     fn poll_with<T>(
         &mut self,
@@ -139,6 +139,7 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
     ) -> Poll<Option<T>> {
         let Self { open: OpenInbox { shared, inbox }, taken, taken_at, .. } = self;
         if taken.is_empty() {
+            // After the end of this member nothing is taken, so the result below is `None`.
             ready!(shared.poll_next(inbox.number(), cx, |talk, now| {
                 *taken_at = now;
                 talk.take_deliveries(now, *inbox, taken);
