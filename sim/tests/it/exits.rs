@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use sim::{Cluster, Kernel, NodeId, Nodes, Step};
 use swim_core::{
-    Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, MemberId, Name, Node, OperatorKey, State,
-    StreamId, Suite, Transmit, ZONE,
+    Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, Machine as _, MemberId, Name, Node,
+    OperatorKey, State, StreamId, Suite, Transmit, ZONE,
 };
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, SubscribeOptions, Talk, TalkConfig, TopicId};
 
@@ -141,6 +141,28 @@ fn a_leave_is_no_exit_for_a_watcher_that_was_paused_meanwhile() {
     // A probe may fail while the leave is verified.
     let kinds = kinds(&nodes, 0, "n2");
     assert!(matches!(kinds[..], ["joined", "left"] | ["joined", "suspected", "left"]), "{kinds:?}");
+}
+
+#[test]
+fn a_member_that_ends_before_it_can_confirm_its_leave_has_left() {
+    for seed in 0..24 {
+        let count = 2 + seed % 3;
+        let mut nodes = Nodes::new(u64::from(seed)).sealed(Suite::HmacSha256).watching().start(count);
+        nodes.run_for(SECOND * 10);
+        // As over a transport whose runtime has ended: the streams are closed, and datagrams can only be sent.
+        let now = nodes.clock(NodeId(1));
+        let (mut ended, mut datagram) = (nodes.crash(NodeId(1)).unwrap(), Vec::new());
+        ended.leave(now);
+        ended.handle_timeout(now);
+        let observer = ended.member("n0").unwrap().addr();
+        while let Some(transmit) = ended.poll_transmit(&mut datagram) {
+            if matches!(transmit, Transmit::Datagram { to } if to == observer) {
+                nodes.inject(ended.local().addr(), NodeId(0), &datagram);
+            }
+        }
+        nodes.run_for(SECOND * 3);
+        assert_eq!(kinds(&nodes, 0, "n1"), ["joined", "left"], "seed {seed}");
+    }
 }
 
 #[test]

@@ -248,6 +248,12 @@ impl Detector {
         }
     }
 
+    /// Returns the member of a check that has had its last round of pings without a response.
+    pub(crate) fn silent_after_refusal(&self, slot: u8) -> Option<MemberId> {
+        let check = self.exits.0.get(usize::from(slot))?.as_ref()?;
+        matches!(check.stage, Stage::Pinging { rounds: ROUNDS }).then_some(check.member)
+    }
+
     /// Returns the connections of checks.
     pub(crate) fn exit_streams(&self) -> impl Iterator<Item = StreamId> {
         self.exits.0.iter().flatten().filter_map(Check::stream)

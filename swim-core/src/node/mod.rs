@@ -315,7 +315,12 @@ impl Node {
                     self.refutation.raise_epoch_above(&mut self.cx, epoch);
                 }
             }
-            Timer::Exit(slot) => self.detector.continue_exit_check(&mut self.cx, slot),
+            Timer::Exit(slot) => {
+                if let Some(member) = self.detector.silent_after_refusal(slot) {
+                    self.verify.accept_unconfirmed_leave(&mut self.cx, &mut self.detector, member);
+                }
+                self.detector.continue_exit_check(&mut self.cx, slot);
+            }
             Timer::Zone(zone) => self.detector.on_zone_timeout(&mut self.cx, zone),
             Timer::Member(index) => self.detector.on_member_timeout(&mut self.cx, index),
         }

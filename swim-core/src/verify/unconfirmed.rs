@@ -40,7 +40,7 @@ use crate::members::MemberIndex;
 use crate::members::row::Belief;
 use crate::stats::DropReason;
 use crate::timers::Timer;
-use crate::verify::{CheckKind, Verify};
+use crate::verify::{CheckKind, Stage, Verify};
 
 /// Maximum number of checks started for an input or deadline. A datagram may contain dozens of claims.
 const CHECKS_AT_ONCE: usize = 2;
@@ -154,6 +154,27 @@ impl Verify {
             claim.merge(&belief, wanted);
         } else if waiting.len() < room {
             waiting.insert(member_id, UnconfirmedClaim::new(belief, relay));
+        }
+    }
+
+    /// Accepts the leave of a member whose process has ended before it could confirm that. The exit would otherwise be
+    /// known first, as a failure.
+    pub(crate) fn accept_unconfirmed_leave(
+        &mut self,
+        cx: &mut Context,
+        detector: &mut Detector,
+        member: MemberId,
+    ) {
+        let checked = self.checks.checks.iter().flatten().find_map(|check| match &check.stage {
+            Stage::Open(CheckKind::Claim(claim)) if check.member == member => Some(claim),
+            _ => None,
+        });
+        if let Some(claim) = checked.or(self.waiting.get(&member))
+            && claim.belief.status == Status::Left
+            && let Some(index) = find_outdated(cx, member, &claim.belief)
+        {
+            // The check then times out without an effect.
+            detector.accept_claim(cx, index, claim.belief.clone(), claim.relay);
         }
     }
 
