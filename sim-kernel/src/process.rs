@@ -255,11 +255,16 @@ impl Statics {
 pub(crate) fn check_allocator() {
     // SAFETY: no pointers.
     let used = || unsafe { libc::mallinfo() }.uordblks;
-    let before = used();
-    // Too large for the cache of a thread, and too small for a mapping of its own.
-    let _block = std::hint::black_box(Vec::<u8>::with_capacity(16 << 10));
+    let bypasses_libc = || {
+        let before = used();
+        // Too large for the cache of a thread, and too small for a mapping of its own.
+        let _block = std::hint::black_box(Vec::<u8>::with_capacity(16 << 10));
+        used() == before
+    };
+    // The count includes other threads. That of the test harness may still allocate, and so hide another allocator once.
+    let is_foreign = (0..16).any(|_| bypasses_libc());
     // A preloaded allocator is a shared library, whose statics all hosts share.
-    if used() == before && std::env::var_os("LD_PRELOAD").is_none() {
+    if is_foreign && std::env::var_os("LD_PRELOAD").is_none() {
         report::end(
             "a global allocator such as mimalloc or jemalloc cannot serve several hosts: leave out `#[global_allocator]` in tests, for \
              example with `#[cfg(not(test))]`",
