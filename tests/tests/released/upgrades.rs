@@ -109,6 +109,10 @@ impl<'a> Host<'a> {
         if let Some(server) = self.name_server() {
             // A node also joins while it waits for this port, and a query that arrives meanwhile is lost.
             self.node.wait_for("dns", |_| true);
+            // A member may be known before its registers, because the seed may not have those of the last restart yet.
+            for name in (1..=HOSTS).map(name).filter(|name| *name != self.name) {
+                self.node.wait_for("updated", |event| event["name"] == name && event["key"] == "service/web");
+            }
             lock().servers.push(server);
         }
     }
@@ -171,7 +175,10 @@ fn check_names(Expected { servers, restarting }: &Expected) {
             let found = resolve(*server, &format!("{}.node.swim", name(number)));
             if restarting.as_ref() != Some(&name(number)) {
                 assert_eq!(found, [ip(number)], "{}", name(number));
-                assert!(service.contains(&ip(number)), "web.swim is at {service:?}");
+                assert!(
+                    service.contains(&ip(number)),
+                    "{server} has web.swim at {service:?}, while {restarting:?} restarts"
+                );
             }
         }
     }
