@@ -186,8 +186,8 @@ impl<M: Machine> Driving<M> {
     /// Makes a machine leave that still runs although its runtime has ended, and drives it for as long as other members
     /// respond. Over a transport it only sends datagrams, because everything else needs the runtime.
     fn leave(&self, sender: Option<&Sender>) {
-        // Without a turn, no other member knows it.
-        let is_known = self.shared.lock().stats().turns > 0 && !thread::panicking();
+        // Without a turn, no other member knows it, unless the tasks of a transport have carried its join.
+        let is_known = (sender.is_some() || self.shared.lock().stats().turns > 0) && !thread::panicking();
         let Some(farewell) = self.farewell.filter(|_| is_known) else { return };
         if self.shared.while_lent(farewell).is_none() {
             return;
