@@ -290,6 +290,11 @@ impl<T: Transport> Links<T> {
         self.lanes.carrier((to, lane)).is_some()
     }
 
+    /// Returns whether any link is open, or being opened or closed.
+    pub(crate) fn has_any(&self) -> bool {
+        !self.links.is_empty()
+    }
+
     /// Returns the last time at which bytes of a message have arrived on a lane that matches.
     pub(crate) fn last_received(&self, matches: impl Fn(LaneKey) -> bool) -> Option<Instant> {
         let links = self.links.values().filter(|link| matches(link.lane_key()));

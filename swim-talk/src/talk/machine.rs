@@ -55,7 +55,9 @@ impl Talk {
             locks.review(&mut self.cx);
         }
         self.dispatch();
-        if self.next_keepalive.is_none() && (!self.responder.is_idle() || self.calls.is_forwarding()) {
+        // The request of a caller that has failed may stay open until its deadline, without a link to keep alive.
+        let is_awaited = !self.responder.is_idle() || self.calls.is_forwarding();
+        if self.next_keepalive.is_none() && is_awaited && self.cx.links.has_any() {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);
         }
         if !self.cx.links.lost.is_empty() {
