@@ -191,20 +191,23 @@ impl Detector {
         }
     }
 
-    /// Takes the next step of a check: at its start, after a refusal, and when its timer expires.
-    pub(crate) fn continue_exit_check(&mut self, cx: &mut Context, slot: u8) {
+    /// Takes the next step of a check: at its start, after a refusal, and when its timer expires. Returns the member
+    /// if its process has ended, which only the timer of the last round can show.
+    pub(crate) fn continue_exit_check(&mut self, cx: &mut Context, slot: u8) -> Option<MemberIndex> {
         let Some(check) = self.exits.get_mut(slot) else {
-            return violated!("the timer of a check ends with it");
+            violated!("the timer of a check ends with it");
+            return None;
         };
         if let Some(stream) = check.stream() {
             cx.outbox.push(Outgoing::Abort { stream, finished: false });
         }
         let Some(index) = check.subject(cx).filter(|_| cx.lifecycle == Lifecycle::Running) else {
             cx.timers.clear(Timer::Exit(slot));
-            return self.exits.remove(slot);
+            self.exits.remove(slot);
+            return None;
         };
         let round = round_time(cx, self.late_after(cx, index));
-        let Some(check) = self.exits.get_mut(slot) else { return };
+        let check = self.exits.get_mut(slot)?;
         let &mut Check { member, epoch, nonce, sign, .. } = check;
         match check.stage {
             Stage::Connecting { connects: CONNECTS_MAX, .. } => check.rest(cx, slot),
@@ -227,11 +230,7 @@ impl Detector {
             }
             Stage::Pinging { rounds: ROUNDS } => {
                 self.exits.remove(slot);
-                self.recent_exits = self.recent_exits.saturating_add(1);
-                let Some(name) = cx.table.row(index).map(|row| row.name.clone()) else { return };
-                cx.events.push(Fact::Exited { member: name });
-                self.declare(cx, index, Status::Dead { by: cx.id() });
-                cx.table.set_refusal(index, Refusal::Exit);
+                return Some(index);
             }
             Stage::Pinging { rounds } => {
                 if cx.send(Outgoing::Ping { to: index, nonce, piggyback: Piggyback::Forbidden }) {
@@ -246,12 +245,16 @@ impl Detector {
             }
             Stage::Resting => self.exits.remove(slot),
         }
+        None
     }
 
-    /// Returns the member of a check that has had its last round of pings without a response.
-    pub(crate) fn silent_after_refusal(&self, slot: u8) -> Option<MemberId> {
-        let check = self.exits.0.get(usize::from(slot))?.as_ref()?;
-        matches!(check.stage, Stage::Pinging { rounds: ROUNDS }).then_some(check.member)
+    /// Declares a member dead whose process has ended.
+    pub(crate) fn declare_exit(&mut self, cx: &mut Context, index: MemberIndex) {
+        self.recent_exits = self.recent_exits.saturating_add(1);
+        let Some(name) = cx.table.row(index).map(|row| row.name.clone()) else { return };
+        cx.events.push(Fact::Exited { member: name });
+        self.declare(cx, index, Status::Dead { by: cx.id() });
+        cx.table.set_refusal(index, Refusal::Exit);
     }
 
     /// Returns the connections of checks.

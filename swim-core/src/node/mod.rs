@@ -316,10 +316,12 @@ impl Node {
                 }
             }
             Timer::Exit(slot) => {
-                if let Some(member) = self.detector.silent_after_refusal(slot) {
-                    self.verify.accept_unconfirmed_leave(&mut self.cx, &mut self.detector, member);
+                let Some(index) = self.detector.continue_exit_check(&mut self.cx, slot) else { return };
+                match self.verify.unconfirmed_leave(&self.cx, index) {
+                    // The process has ended before it could confirm its leave. That check times out without an effect.
+                    Some((belief, relay)) => self.detector.accept_claim(&mut self.cx, index, belief, relay),
+                    None => self.detector.declare_exit(&mut self.cx, index),
                 }
-                self.detector.continue_exit_check(&mut self.cx, slot);
             }
             Timer::Zone(zone) => self.detector.on_zone_timeout(&mut self.cx, zone),
             Timer::Member(index) => self.detector.on_member_timeout(&mut self.cx, index),

@@ -157,25 +157,16 @@ impl Verify {
         }
     }
 
-    /// Accepts the leave of a member whose process has ended before it could confirm that. The exit would otherwise be
-    /// known first, as a failure.
-    pub(crate) fn accept_unconfirmed_leave(
-        &mut self,
-        cx: &mut Context,
-        detector: &mut Detector,
-        member: MemberId,
-    ) {
+    /// Returns the claim that a member has left, if it awaits its confirmation.
+    pub(crate) fn unconfirmed_leave(&self, cx: &Context, index: MemberIndex) -> Option<(Belief, Relay)> {
+        let row = cx.table.row(index)?;
         let checked = self.checks.checks.iter().flatten().find_map(|check| match &check.stage {
-            Stage::Open(CheckKind::Claim(claim)) if check.member == member => Some(claim),
+            Stage::Open(CheckKind::Claim(claim)) if check.member == row.id => Some(claim),
             _ => None,
         });
-        if let Some(claim) = checked.or(self.waiting.get(&member))
-            && claim.belief.status == Status::Left
-            && let Some(index) = find_outdated(cx, member, &claim.belief)
-        {
-            // The check then times out without an effect.
-            detector.accept_claim(cx, index, claim.belief.clone(), claim.relay);
-        }
+        let claim = checked.or(self.waiting.get(&row.id))?;
+        let is_leave = claim.belief.status == Status::Left && claim.belief.precedence() > row.precedence();
+        is_leave.then(|| (claim.belief.clone(), claim.relay))
     }
 
     /// Returns whether the member has to confirm a claim. Otherwise, a member that keeps sending suspicions would make
