@@ -139,18 +139,15 @@ pub(crate) fn publish_clock(cx: &mut Context) {
 /// Removes mirrors for an own register that does not fit. Returns `false`, and removes none, if that cannot make room.
 pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
     let others = own_values(cx).filter(|register| register.key != new.key);
-    let (mut mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(|register| is_mirror(cx, register));
+    let (mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(|register| is_mirror(cx, register));
     let bytes: usize = kept.iter().map(Register::bytes).sum();
     if mirrors.is_empty() || kept.len() >= REGISTERS_MAX || bytes + new.bytes() > REGISTER_BYTES_MAX {
         return false;
     }
     // Half of them at once: the new register takes the place of a tombstone before that was sent, and the others must
     // make room for it at the other members.
-    mirrors.sort_unstable_by_key(|mirror| mirror.stamp);
-    mirrors.truncate(mirrors.len().div_ceil(2));
-    for mirror in mirrors {
-        withdraw(cx, mirror);
-    }
+    let half = mirrors.len().div_ceil(2);
+    withdraw_oldest(cx, mirrors, half);
     true
 }
 
@@ -163,15 +160,19 @@ pub(crate) fn is_mirror(cx: &Context, register: &Register) -> bool {
 /// there are too few mirrors.
 fn make_room_for_tombstones(cx: &mut Context) -> bool {
     let excess = (own_values(cx).count() + TOMBSTONES_MIN).saturating_sub(REGISTERS_MAX);
-    let mut mirrors: Vec<_> = own_values(cx).filter(|register| is_mirror(cx, register)).cloned().collect();
+    let mirrors: Vec<_> = own_values(cx).filter(|register| is_mirror(cx, register)).cloned().collect();
     if mirrors.len() < excess {
         return false;
     }
+    withdraw_oldest(cx, mirrors, excess);
+    true
+}
+
+fn withdraw_oldest(cx: &mut Context, mut mirrors: Vec<Register>, count: usize) {
     mirrors.sort_unstable_by_key(|mirror| mirror.stamp);
-    for mirror in mirrors.into_iter().take(excess) {
+    for mirror in mirrors.into_iter().take(count) {
         withdraw(cx, mirror);
     }
-    true
 }
 
 fn withdraw(cx: &mut Context, mirror: Register) {
