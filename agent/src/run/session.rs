@@ -197,7 +197,7 @@ impl<'a> Session<'a> {
                 });
                 self.join_failures.filter(line.unwrap_or_else(|| Line::of(fact)), *retry_in)
             }
-            fact if self.is_covered_by_trouble(fact) => None,
+            fact if self.hide_behind_trouble(fact) => None,
             fact => Some(self.line(fact, confirmations)),
         };
         if let Some(line) = &line {
@@ -227,8 +227,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Whether the line about a zone outage or another trouble replaces the line for this fact.
-    fn is_covered_by_trouble(&self, fact: &Fact) -> bool {
+    /// Records a fact, and returns whether the line about a zone outage or another trouble replaces its line.
+    fn hide_behind_trouble(&self, fact: &Fact) -> bool {
         let is_in_outage = fact.member().is_some_and(|member| self.troubles.is_in_zone_outage(member));
         self.hidden.hides(fact, is_in_outage) || matches!(fact, Fact::DatagramsBlocked { .. })
     }
