@@ -106,7 +106,7 @@ impl TopicId {
 
     /// Returns the id of the schema, and those that were added after it.
     pub(crate) fn schema_ids(&self) -> &[TopicKey] {
-        // Not `&[]`, whose pointer dangles: glibc's `memcmp` for AVX-512 needs about 100 ns to compare that.
+        // Not `&[]`, whose pointer dangles: glibc's `memcmp` for AVX-512 takes a slow path for it, even at length 0.
         let start = if self.schema.is_some() { self.schema_at } else { self.levels };
         &self.parents()[usize::from(start)..]
     }

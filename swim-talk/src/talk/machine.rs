@@ -55,7 +55,7 @@ impl Talk {
             locks.review(&mut self.cx);
         }
         self.dispatch();
-        // The request of a caller that has failed may stay open until its deadline, without a link to keep alive.
+        // A request can outlast the links to its caller, until its deadline. Nothing is left to keep alive then.
         let is_awaited = !self.responder.is_idle() || self.calls.is_forwarding();
         if self.next_keepalive.is_none() && is_awaited && self.cx.links.has_any() {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);

@@ -383,3 +383,26 @@ fn a_connection_with_an_open_call_is_never_silent_for_four_seconds() {
     assert!(writes.windows(2).all(|pair| pair[1].since(pair[0]) <= ms(3_100)), "{writes:?}");
     assert!(writes.last().unwrap().since(queue.end()) < ms(1_000), "keepalives go on after the call");
 }
+
+#[test]
+fn a_request_without_a_link_sets_no_timer_for_keepalives() {
+    for_each_seed(4, |seed, _| {
+        // A call of a member to itself has no link, like one whose caller has failed.
+        let timeouts_beside = |job: Duration| {
+            let mut queue = Queue::new(seed, 1, 1, 1);
+            queue.run(120_000);
+            queue.submit(1, 1, job);
+            queue.run(1_000);
+            let count = std::rc::Rc::new(std::cell::Cell::new(0));
+            let seen = std::rc::Rc::clone(&count);
+            queue.cluster.watch(move |step: &sim::Step<'_, App>| {
+                seen.set(seen.get() + u32::from(matches!(step.call, sim::Call::Timeout)));
+                Ok(())
+            });
+            queue.run(60_000);
+            assert_eq!(queue.runs.borrow().len(), 1, "the handler has begun");
+            count.get()
+        };
+        assert_eq!(timeouts_beside(ms(100_000)), timeouts_beside(ms(1)));
+    });
+}
