@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,6 +12,8 @@ use adapter_smol::talk::{CallOptions, Dest, StoreConfig, Talk, Topic, member};
 use adapter_smol::{Events, Fact, Handle, Key, Transport};
 use smol::channel::{Receiver, Sender, unbounded};
 use smol::future::FutureExt;
+use swim_core::Machine as _;
+use swim_driver::{Builder, Runtime};
 
 /// Far more than any step takes.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -230,5 +233,46 @@ fn an_error_of_the_transport_is_counted_and_the_member_tries_again() {
             smol::Timer::after(Duration::from_millis(1)).await;
         }
         assert_eq!(bob.stats().receive_errors, 2);
+    });
+}
+
+/// Runs the tasks of a transport, for a member whose driver is not run.
+struct Tasks;
+
+impl Runtime for Tasks {
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        smol::spawn(task).detach();
+    }
+
+    fn sleep(&self, time: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            smol::Timer::after(time).await;
+        })
+    }
+}
+
+#[test]
+fn a_member_that_has_joined_before_the_first_turn_of_its_driver_leaves_when_its_runtime_ends() {
+    run(async {
+        let network = Network::default();
+        let (alice, mut events) = start("alice", network.member(1));
+        let builder = Builder::talking("memory", "bob", Key::from_bytes([7; 32]), |handle, _, driving| {
+            driving.run_on(Tasks);
+            Ok((handle, driving))
+        });
+        let (bob, driving) = builder.join(alice.local_addr()).transport(network.member(2)).spawn().unwrap();
+        while alice.members().len() < 2 || bob.members().len() < 2 {
+            bob.with(Talk::handle_timeout);
+            smol::Timer::after(Duration::from_millis(1)).await;
+        }
+        assert_eq!(bob.stats().turns, 0);
+        drop(driving);
+        loop {
+            match events.next().await.expect("it runs").fact {
+                Fact::Left { .. } => break,
+                Fact::Failed { .. } => panic!("bob has ended in silence"),
+                _ => {}
+            }
+        }
     });
 }
