@@ -97,6 +97,8 @@ struct Check {
     stage: Stage,
     /// Number of pings.
     sent: u8,
+    /// Number of pings that the member has challenged. It was not silent then, even if no ack followed.
+    challenged: u8,
     /// Set if the timeout was extended after a stall.
     is_extended: bool,
 }
@@ -128,12 +130,13 @@ pub(crate) enum Stage {
 
 impl Check {
     fn new(member: MemberId, nonce: Nonce, kind: CheckKind) -> Self {
-        Self { member, nonce, stage: Stage::Open(kind), sent: 0, is_extended: false }
+        Self { member, nonce, stage: Stage::Open(kind), sent: 0, challenged: 0, is_extended: false }
     }
 
     /// Returns whether the ping is repeated before the member counts as silent.
     fn needs_repeat(&self, outbox: &Outbox) -> bool {
-        matches!(self.stage, Stage::Open(_)) && (self.sent < ATTEMPTS || outbox.holds_query(self.nonce))
+        let unanswered = self.sent.saturating_sub(self.challenged);
+        matches!(self.stage, Stage::Open(_)) && (unanswered < ATTEMPTS || outbox.holds_query(self.nonce))
     }
 
     fn is_claim(&self) -> bool {
@@ -149,6 +152,8 @@ impl Check {
 const CHECKS_MAX: usize = 64;
 /// Number of pings, half a probe timeout apart, before a member counts as silent. Single datagrams get lost.
 const ATTEMPTS: u8 = 3;
+/// Maximum number of challenged pings that are repeated, so that a member that never acks cannot keep a check open.
+const CHALLENGED_MAX: u8 = 16;
 
 impl Checks {
     fn add(&mut self, check: Check) -> Option<u8> {
@@ -402,6 +407,15 @@ impl Verify {
             }
         }
         Some(Confirmed::Nothing)
+    }
+
+    /// Records that a member has challenged a ping. The echo fails if this node raises its epoch meanwhile, which an
+    /// attacker with the key can cause several times a second.
+    pub(crate) fn on_challenge(&mut self, member: MemberId, nonce: Nonce) {
+        let mut checks = self.checks.checks.iter_mut().flatten();
+        if let Some(check) = checks.find(|check| check.member == member && check.nonce == nonce) {
+            check.challenged = (check.challenged + 1).min(check.sent).min(CHALLENGED_MAX);
+        }
     }
 
     fn end_check(&mut self, cx: &mut Context, slot: u8) {
