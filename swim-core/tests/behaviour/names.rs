@@ -75,6 +75,38 @@ fn a_member_keeps_its_name_although_two_pings_are_lost() {
     assert_eq!(lab.dropped(DropReason::NameTaken), 1);
 }
 
+/// Lets Bob challenge the pings of a check for some time, as if each echo were lost or outdated. Returns their nonce.
+fn challenge_check(lab: &mut Lab, bob: Puppet, pings: u32) -> Nonce {
+    let nonce = lab.last_ping(bob).nonce;
+    for _ in 0..pings {
+        lab.receive(bob, &[Message::Challenge(Challenge { nonce, cookie: Cookie::from_bytes([9; 8]) })]);
+        lab.pass(Config::lan().probe_timeout / 2 + MS);
+    }
+    nonce
+}
+
+#[test]
+fn a_member_that_challenges_the_pings_of_a_check_is_not_silent() {
+    for pings in 1..=8 {
+        let (mut lab, bob, twin) = twins();
+        lab.receive(twin, &[twin.alive(0)]);
+        let nonce = challenge_check(&mut lab, bob, pings);
+        assert!(is_at(&lab, bob, 2), "{pings} pings");
+        lab.receive(bob, &[ack(nonce)]);
+        lab.pass_with(timeout(), &[bob]);
+        assert!(is_at(&lab, bob, 2), "{pings} pings");
+        assert_eq!(lab.dropped(DropReason::NameTaken), 1, "{pings} pings");
+    }
+}
+
+#[test]
+fn a_member_that_only_challenges_cannot_keep_a_check_open() {
+    let (mut lab, bob, twin) = twins();
+    lab.receive(twin, &[twin.alive(0)]);
+    challenge_check(&mut lab, bob, 200);
+    assert!(is_at(&lab, bob, 66));
+}
+
 #[test]
 fn a_dead_or_departed_member_keeps_its_name_if_it_responds() {
     for status in [Status::Dead { by: Puppet::new("carol", 3).id() }, Status::Left] {
