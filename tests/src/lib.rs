@@ -7,6 +7,7 @@ mod ports;
 pub mod udp;
 
 use std::fmt::Display;
+use std::io;
 use std::panic::{self, AssertUnwindSafe};
 
 #[doc(hidden)]
@@ -62,6 +63,21 @@ pub fn trial(name: impl Into<String>, body: impl FnOnce() + Send + 'static) -> T
 pub fn cannot_run(reason: impl Display) -> ! {
     // Unlike `panic!`, this prints nothing.
     panic::resume_unwind(Box::new(Missing(reason.to_string())))
+}
+
+/// Resumes a read that a signal has interrupted. Needed for each socket with a timeout: the end of another test's child
+/// process can interrupt it, although `SIGCHLD` is ignored.
+///
+/// # Errors
+///
+/// All others of `read`.
+pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
 }
 
 fn complete(body: impl FnOnce(), is_required: bool) -> Result<Completion, String> {

@@ -4,6 +4,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use crate::uninterrupted;
+
 /// Sends a datagram from a new port, and returns the response with its source.
 ///
 /// Datagrams from other ports are skipped: nodes of other tests still ping a failed member that had this port.
@@ -17,7 +19,7 @@ pub fn request(server: SocketAddr, request: &[u8], timeout: Duration) -> io::Res
     socket.send_to(request, server)?;
     let mut response = [0; 1_500];
     for _ in 0..1_000 {
-        let (len, from) = socket.recv_from(&mut response)?;
+        let (len, from) = uninterrupted(|| socket.recv_from(&mut response))?;
         if from.port() == server.port() {
             return Ok((response[..len].to_vec(), from));
         }

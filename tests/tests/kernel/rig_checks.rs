@@ -170,7 +170,7 @@ impl Wire {
     /// The next datagram, if any: its number, or an error if it is damaged.
     fn next(&self) -> Option<Result<u32, ()>> {
         let mut buffer = [0; 64];
-        let length = self.receiver.recv(&mut buffer).ok()?;
+        let length = tests::uninterrupted(|| self.receiver.recv(&mut buffer)).ok()?;
         let (number, body) = buffer[..length].split_first_chunk::<4>().expect("nothing gets shorter");
         let number = u32::from_be_bytes(*number);
         let is_whole = body == BODY && (number < COUNT || number == END_MARKER);

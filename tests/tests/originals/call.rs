@@ -40,7 +40,7 @@ pub(crate) fn calls() {
     let mut answer = [0; 100];
     for (request, wanted) in CALLS {
         client.send(request).expect("it is sent");
-        let len = client.recv(&mut answer).expect("an answer");
+        let len = tests::uninterrupted(|| client.recv(&mut answer)).expect("an answer");
         assert_eq!(answer[..len], *wanted, "{}", answer[..len].escape_ascii());
     }
     client.send(b"\x83\x02\x64note\x81\x62hi").expect("it is sent");
@@ -64,7 +64,7 @@ fn repeat(client: &UdpSocket, (request, wanted): (&[u8], &[u8])) {
     let is_right = || {
         let mut answer = [0; 100];
         // The bridge may not listen yet.
-        let answered = client.send(request).and_then(|_| client.recv(&mut answer));
+        let answered = client.send(request).and_then(|_| tests::uninterrupted(|| client.recv(&mut answer)));
         answered.is_ok_and(|len| answer[..len] == *wanted)
     };
     assert!(eventually(is_right), "calls work again");

@@ -59,7 +59,7 @@ fn a_node_in_a_pod_takes_commands() {
 fn received(manager: &UnixDatagram) -> String {
     manager.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let mut buf = [0; 256];
-    let len = manager.recv(&mut buf).expect("a message");
+    let len = tests::uninterrupted(|| manager.recv(&mut buf)).expect("a message");
     String::from_utf8_lossy(&buf[..len]).into_owned()
 }
 

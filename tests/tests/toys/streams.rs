@@ -223,7 +223,7 @@ fn connect(handle: &Handle) -> TcpStream {
 
 /// Waits until the peer has closed or reset the connection.
 fn is_closed(peer: &mut TcpStream) -> bool {
-    match peer.read(&mut [0]) {
+    match tests::uninterrupted(|| peer.read(&mut [0])) {
         Ok(len) => len == 0,
         Err(error) => error.kind() == std::io::ErrorKind::ConnectionReset,
     }
