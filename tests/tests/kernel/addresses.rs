@@ -231,7 +231,9 @@ fn an_interface_or_a_range_selects_the_address() -> Result<(), String> {
     for (selector, why) in
         [("eth0", "several"), ("10.0.0.0/8", "several"), ("eth7", "no"), ("11.0.0.0/8", "no")]
     {
-        let start = move || member("swim", "a", Keyring::plain()).advertise(selector).spawn().map(drop);
+        // No port is bound twice: a child of another test holds a copy of each socket until its `exec`.
+        let start =
+            move || member("swim", "a", Keyring::plain()).bind(0).advertise(selector).spawn().map(drop);
         let error = hosts.namespace(4).run(start).expect_err(selector).to_string();
         assert!(error.contains(&format!("has {why} ")) && error.contains("eth0 10.9.8.4"), "{error}");
     }
@@ -261,7 +263,9 @@ fn the_members_in_the_state_count_as_seeds() -> Result<(), String> {
     let start = |hosts: &'_ mut Hosts, is_first: bool| {
         let (program, library) = (hosts.file("program"), hosts.file("library"));
         let options = format!("--state {}", program.display());
-        let both = Both::start_with(hosts, 1, &options, |it| it.bind(7000).state_file(library));
+        // A child of another test may still hold the first port.
+        let port = if is_first { 7000 } else { 7001 };
+        let both = Both::start_with(hosts, 1, &options, move |it| it.bind(port).state_file(library));
         if is_first {
             both.hosts.wait_for_check(2, "--expect 3", TIMEOUT);
             // The state is saved within a second.
