@@ -32,10 +32,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let sockets = adapter_std::Sockets::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
     let (bob, _events) = adapter_std::spawn(new_node("bob", sockets.local_addr())?, sockets)?;
 
-    // The same port for UDP and TCP.
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let (listener, udp) = bind()?;
     listener.set_nonblocking(true)?;
-    let udp = UdpSocket::bind(listener.local_addr()?)?;
     let node = new_node("alice", &udp.local_addr()?.into())?;
     let mut driver = Driver { node, started: std::time::Instant::now(), streams: BTreeMap::new() };
     // This loop keeps streams open and reports refusals, so the node can learn at once when a process ends.
@@ -143,6 +141,18 @@ impl Driver {
             Ok(len) => StreamInput::Data(&mut buffer[..len]),
         };
         self.handle_stream(stream, input);
+    }
+}
+
+/// Binds the same port for TCP and UDP.
+fn bind() -> io::Result<(TcpListener, UdpSocket)> {
+    loop {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        match UdpSocket::bind(listener.local_addr()?) {
+            // The port that the system chose for TCP is in use for UDP.
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {}
+            udp => return Ok((listener, udp?)),
+        }
     }
 }
 
