@@ -249,10 +249,14 @@ impl Talker {
         }
     }
 
-    /// Waits until this number of members is known to read a topic. Their subscriptions or handlers may receive an empty
+    /// Waits until this number of members is known to read a topic. Their subscriptions or handlers receive an empty
     /// message.
     pub(crate) fn await_readers(&self, topic: &TextTopic, count: usize) {
-        eventually(|| self.tell(topic, "").is_ok_and(|reported| reported == count));
+        // Polling with messages would fill the inboxes of the readers that are known already.
+        let readers =
+            || of_each!(self, handle => handle.with(|talk, now| talk.subscribers(now, topic.id()).len()));
+        eventually(|| readers() == count);
+        assert_eq!(self.tell(topic, "").ok(), Some(count));
     }
 }
 
@@ -281,14 +285,15 @@ fn with_long_timeout() -> CallOptions {
     CallOptions::new().timeout(TIMEOUT).wait_for_handler(TIMEOUT)
 }
 
-/// Gossip is fast, and no member is declared dead: a call detects a failure through its link. In larger clusters some
-/// members miss updates, which only probes reveal.
+/// Gossip is fast, and no member is declared dead: a call detects a failure through its link. Gossip can miss a member,
+/// which only probes reveal.
 fn config(members: usize) -> Config {
     if members > 8 {
         return Config::lan().with(|config| config.suspicion_multiplier = 100);
     }
     let mut config = Config::local();
     config.gossip_interval /= 10;
-    config.probe_interval = 2 * TIMEOUT;
+    config.probe_interval *= 2;
+    config.suspicion_multiplier = 100;
     config
 }
