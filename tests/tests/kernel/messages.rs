@@ -1,10 +1,14 @@
 //! Members exchange messages while they are killed, stopped and partitioned. The guarantees of `docs/messaging.md` must
 //! hold.
+//!
+//! The members send at a fixed rate, and together need about 15 % of a core. With 4 % they fall behind the kept
+//! broadcasts and the timeouts of calls. `sim sweep --class t` checks the same guarantees on a simulated clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
+use rand::seq::{IteratorRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rustix::process::Signal;
 
@@ -14,9 +18,9 @@ use crate::process::Processes;
 use crate::rig::{HOSTS, Rig, now};
 use crate::talker::Kind;
 
-/// Duration of the faults, unless `SWIM_KERNEL_SECONDS` is set.
-const FAULTS_FOR: Duration = Duration::from_secs(60);
-/// Average time between two faults.
+/// Minimum duration of the faults, unless `SWIM_KERNEL_SECONDS` is set. One round takes longer.
+const FAULTS_FOR: Duration = Duration::from_secs(55);
+/// Minimum time from the start of a fault to the next.
 const EVERY: Duration = Duration::from_millis(5_200);
 /// Time until all members know each other again, and queued messages have arrived or are reported as missed.
 const RECOVERY: Duration = Duration::from_secs(40);
@@ -31,7 +35,10 @@ pub(crate) fn members_keep_the_guarantees(rig: Rig, seed: u64) {
     let mut members = Members(Processes::new(rig));
     (0..HOSTS).for_each(|host| members.start(host));
     members.run_for(Duration::from_secs(5));
-    let faults = members.cause_faults(duration, &mut SmallRng::seed_from_u64(seed));
+    let faults = draw_faults(duration, &mut SmallRng::seed_from_u64(seed));
+    for &fault in &faults {
+        members.cause(fault);
+    }
     members.run_for(RECOVERY);
     members.send_all("fault-free");
     members.run_for(QUIET);
@@ -39,18 +46,46 @@ pub(crate) fn members_keep_the_guarantees(rig: Rig, seed: u64) {
     members.run_for(QUIET);
     members.send_all("report");
     members.wait_for_reports();
-    println!("messages: {faults:?} in {duration:?}, {}", members.check_guarantees());
+    println!("messages: {} faults, {}", faults.len(), members.check_guarantees());
+}
+
+#[derive(Clone, Copy)]
+struct Fault {
+    kind: FaultKind,
+    host: usize,
+    lasts: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FaultKind {
+    Kill,
+    Pause,
+    CutFromOne,
+    CutFromAll,
+}
+
+/// Draws faults for at least this time, in shuffled rounds. So each seed has each kind, on a machine of any speed.
+fn draw_faults(time: Duration, rng: &mut SmallRng) -> Vec<Fault> {
+    use FaultKind::{CutFromAll, CutFromOne, Kill, Pause};
+
+    let (mut faults, mut planned) = (Vec::<Fault>::new(), Duration::ZERO);
+    while planned < time {
+        let mut round = [Kill, Kill, Kill, Kill, Kill, Kill, Pause, Pause, Pause, CutFromOne, CutFromAll];
+        round.shuffle(rng);
+        for kind in round {
+            // A member that was cut off has the only copies of its broadcasts, which its end would take along.
+            let spared = faults.last().filter(|last| last.kind == CutFromAll).map(|last| last.host);
+            let host = (0..HOSTS).filter(|&host| Some(host) != spared).choose(rng).expect("a host");
+            let lasts = Duration::from_millis(rng.random_range(200..8_000));
+            planned += lasts.max(EVERY);
+            faults.push(Fault { kind, host, lasts });
+        }
+    }
+    faults
 }
 
 /// Members that exchange messages, and their output.
 struct Members(Processes);
-
-#[derive(Debug, Default)]
-struct Faults {
-    kills: usize,
-    pauses: usize,
-    cuts: usize,
-}
 
 impl Members {
     fn start(&mut self, host: usize) {
@@ -67,37 +102,28 @@ impl Members {
         }
     }
 
-    /// Causes faults of one member after the other: half of them are kills, a third pauses, the others partitions.
-    fn cause_faults(&mut self, time: Duration, rng: &mut SmallRng) -> Faults {
-        let (end, mut faults) = (now() + time, Faults::default());
-        while now() < end {
-            let host = rng.random_range(0..HOSTS);
-            let lasts = Duration::from_millis(rng.random_range(200..8_000));
-            match rng.random_range(0..6) {
-                0..3 => {
-                    faults.kills += 1;
-                    self.0.kill(host);
-                    self.run_for(lasts);
-                    self.start(host);
-                }
-                3 | 4 => {
-                    faults.pauses += 1;
-                    self.0.node(host).signal(Signal::STOP);
-                    self.run_for(lasts);
-                    self.0.node(host).signal(Signal::CONT);
-                }
-                _ => {
-                    faults.cuts += 1;
-                    let others: Vec<usize> = (0..HOSTS).filter(|&other| other != host).collect();
-                    let from = if rng.random_ratio(1, 2) { &others[..] } else { &others[..1] };
-                    self.0.rig.split(&[host], from);
-                    self.run_for(lasts);
-                    self.0.rig.heal();
-                }
+    fn cause(&mut self, fault: Fault) {
+        let Fault { kind, host, lasts } = fault;
+        match kind {
+            FaultKind::Kill => {
+                self.0.kill(host);
+                self.run_for(lasts);
+                self.start(host);
             }
-            self.run_for(EVERY.saturating_sub(lasts));
+            FaultKind::Pause => {
+                self.0.node(host).signal(Signal::STOP);
+                self.run_for(lasts);
+                self.0.node(host).signal(Signal::CONT);
+            }
+            FaultKind::CutFromOne | FaultKind::CutFromAll => {
+                let others: Vec<usize> = (0..HOSTS).filter(|&other| other != host).collect();
+                let from = if kind == FaultKind::CutFromAll { &others[..] } else { &others[..1] };
+                self.0.rig.split(&[host], from);
+                self.run_for(lasts);
+                self.0.rig.heal();
+            }
         }
-        faults
+        self.run_for(EVERY.saturating_sub(lasts));
     }
 
     fn send_all(&mut self, line: &str) {
