@@ -1,6 +1,8 @@
 //! Wrong clocks, and clocks that are corrected while a node runs.
 
-use std::process::Command;
+use std::cell::RefCell;
+use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
@@ -13,18 +15,15 @@ use crate::scratch::Scratch;
 struct Machine {
     scratch: Scratch,
     /// The library of `faketime`, which changes the time that a program sees.
-    library: String,
+    library: PathBuf,
+    /// IDs of the started processes.
+    processes: RefCell<Vec<u32>>,
 }
 
 impl Machine {
     fn new(offset: &str) -> Self {
-        // Its path depends on the distribution and the processor.
-        let Ok(output) = Command::new("faketime").args(["-f", "+0", "printenv", "LD_PRELOAD"]).output()
-        else {
-            tests::cannot_run("faketime is not installed");
-        };
-        let library = String::from_utf8(output.stdout).expect("a path").trim().to_owned();
-        let machine = Self { scratch: Scratch::new(), library };
+        let Some(library) = find_library() else { tests::cannot_run("faketime is not installed") };
+        let machine = Self { scratch: Scratch::new(), library, processes: RefCell::default() };
         machine.set(offset);
         machine
     }
@@ -35,12 +34,35 @@ impl Machine {
 
     fn start(&self, args: &str) -> Swim {
         let [faker, clock] = [
-            format!("LD_PRELOAD={}", self.library),
+            format!("LD_PRELOAD={}", self.library.display()),
             format!("FAKETIME_TIMESTAMP_FILE={}", self.scratch.path("clock")),
         ];
         let wrap = ["env", &faker, &clock, "FAKETIME_NO_CACHE=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
-        Swim::start_wrapped(&wrap, args.split_whitespace())
+        let swim = Swim::start_wrapped(&wrap, args.split_whitespace());
+        self.processes.borrow_mut().push(swim.id());
+        swim
     }
+}
+
+impl Drop for Machine {
+    /// Removes the shared memory that the library leaves behind when its process is killed.
+    fn drop(&mut self) {
+        for id in self.processes.take() {
+            for name in ["faketime_shm", "sem.faketime_sem"] {
+                // Fails if the process has ended by itself.
+                let _ = fs::remove_file(format!("/dev/shm/{name}_{id}"));
+            }
+        }
+    }
+}
+
+/// The program `faketime` knows the path, but fails if a killed process with the same ID has left its shared memory.
+fn find_library() -> Option<PathBuf> {
+    let multiarch = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    [&multiarch, "/usr/lib64", "/usr/lib", "/usr/local/lib"]
+        .into_iter()
+        .map(|folder| PathBuf::from(folder).join("faketime/libfaketime.so.1"))
+        .find(|path| path.exists())
 }
 
 /// Difference between the time of an event and now, in seconds.
@@ -122,7 +144,7 @@ fn a_ban_with_a_time_in_the_future_prints_when_it_ends() {
     let remedy = "because the operator's clock was ahead when it signed the ban";
     let ended = bob.end();
     assert!(ended.stderr.contains(remedy), "{}", ended.stderr);
-    std::fs::remove_file(operator.scratch.path("bob.id")).expect("the old one");
+    fs::remove_file(operator.scratch.path("bob.id")).expect("the old one");
     let rebuilt = operator.start("bob", &join).end();
     assert!(rebuilt.stderr.contains(remedy), "{}", rebuilt.stderr);
 }
