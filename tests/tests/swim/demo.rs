@@ -59,6 +59,7 @@ fn the_demo_prints_every_step() {
     for part in expected {
         assert!(text.contains(part), "'{part}' is missing:\n{text}");
     }
+    assert_eq!(demo.stderr, "", "no log interrupts the steps");
     assert!(!text.contains('\x1b'), "colours are for terminals");
     let too_long: Vec<_> = demo.lines.iter().filter(|line| line.chars().count() > 80).collect();
     assert!(too_long.is_empty(), "a terminal has 80 columns: {too_long:#?}");
