@@ -36,7 +36,7 @@ impl Adapters {
         matches!(self, Self::Mixed)
     }
 
-    /// Members that know each other.
+    /// Members that have joined, and know each other.
     pub(crate) fn cluster<const N: usize>(self, names: [&str; N]) -> [Talker; N] {
         let mut seed = None;
         let mut numbers = 0..;
@@ -46,7 +46,8 @@ impl Adapters {
             seed.get_or_insert_with(|| member.local_addr());
             member
         });
-        members.iter().for_each(|member| eventually(|| member.members() == N));
+        // Gossip can arrive before the response to the join, and until then a message counts no receivers.
+        members.iter().for_each(|member| eventually(|| member.members() == N && !member.is_joining()));
         members
     }
 }
@@ -90,6 +91,10 @@ impl Talker {
 
     fn members(&self) -> usize {
         of_each!(self, handle => handle.members().len())
+    }
+
+    fn is_joining(&self) -> bool {
+        of_each!(self, handle => handle.with(|talk, _| talk.is_joining()))
     }
 
     pub(crate) fn name_of(&self, member: MemberId) -> Option<String> {
