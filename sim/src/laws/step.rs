@@ -190,7 +190,7 @@ pub(super) struct Announced {
     has_firewall: bool,
     /// Nodes whose proxy has closed the watches that they had accepted, and refused connections and datagrams.
     stopped_proxies: BTreeSet<NodeId>,
-    /// Nodes whose proxy has also closed the watches that they had dialed.
+    /// Nodes that had dialed a watch which a proxy has closed, at either end.
     hangups: BTreeSet<NodeId>,
 }
 
@@ -230,7 +230,7 @@ impl Lies {
         self.0.borrow_mut().stopped_proxies.insert(node);
     }
 
-    /// A proxy closes all watches of a node.
+    /// A proxy closes watches that a node has dialed.
     #[cfg(feature = "scenarios")]
     pub(crate) fn note_hangup(&self, node: NodeId) {
         self.0.borrow_mut().hangups.insert(node);

@@ -388,6 +388,9 @@ impl NetworkFault {
             Self::Reset(node) => world.cluster.reset_streams(node),
             Self::HangUp(node) => {
                 world.lies.note_hangup(node);
+                for dialer in dialers_of(&world.cluster, node) {
+                    world.lies.note_hangup(dialer);
+                }
                 finish_watches(&mut world.cluster, node, |_| true);
             }
             Self::StopProxy(node) if !network.proxies.contains(node) => {}
@@ -454,6 +457,13 @@ impl NetworkFault {
     pub(in super::super) fn cuts(&self) -> bool {
         matches!(self, Self::Partition(_) | Self::Isolate(_) | Self::Oneway { .. } | Self::Ring { .. })
     }
+}
+
+/// Returns the nodes that have dialed a watch to a node.
+fn dialers_of<M: Participant>(cluster: &Cluster<M>, node: NodeId) -> Vec<NodeId> {
+    let Some(acceptor) = cluster.machines().get(node).map(M::node) else { return Vec::new() };
+    let accepted = acceptor.watches().filter(|(stream, _)| matches!(stream, StreamId::Accepted(_)));
+    accepted.filter_map(|(_, dialer)| cluster.machines().at(&acceptor.member_by_id(dialer)?.addr())).collect()
 }
 
 /// Sends a FIN to both ends of some watches of a node.
