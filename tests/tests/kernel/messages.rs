@@ -1,8 +1,8 @@
 //! Members exchange messages while they are killed, stopped and partitioned. The guarantees of `docs/messaging.md` must
 //! hold.
 //!
-//! The members send at a fixed rate, and together need about 15 % of a core. With 4 % they fall behind the kept
-//! broadcasts and the timeouts of calls. `sim sweep --class t` checks the same guarantees on a simulated clock.
+//! The members send at a fixed rate. The test passes with 15 % of a core; with 4 %, broadcasts are missed and calls time
+//! out. `sim sweep --class t` checks the same guarantees on a simulated clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
