@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use swim_codec::{Addr, Claim, Epoch, Incarnation, State};
+use swim_codec::{Addr, Claim, Epoch, Incarnation, MemberId, State};
 
 use crate::channels::withdraw_again;
 use crate::context::Context;
@@ -40,6 +40,8 @@ pub(crate) struct Refutation {
     raised_epochs: RateLimit<1>,
     /// Limits notifications of owners about registers that do not fit.
     notified_owners: RateLimit<8>,
+    /// Limits tombstones that do not fit and are sent to one member. That can lack one for each register.
+    sent_tombstones: RateLimit<64>,
 }
 
 /// Whether other members reach this node at its advertised address.
@@ -209,31 +211,37 @@ impl Refutation {
         self.reachability = Reachability::default();
     }
 
-    /// Handles a register that another member sends.
+    /// Handles a register that another member sends. Returns its owner if it has a value that does not fit.
     pub(crate) fn on_register(
         &mut self,
         cx: &mut Context,
+        sender: MemberId,
         register: &swim_codec::Register<'_>,
         relay: Relay,
-    ) {
+    ) -> Option<MemberId> {
         let Some(owner) = cx.table.find(register.owner) else {
-            return cx.stats.drop(DropReason::UnknownOwner);
+            cx.stats.drop(DropReason::UnknownOwner);
+            return None;
         };
-        let Some(row) = cx.table.row(owner) else { return };
+        let row = cx.table.row(owner)?;
+        let id = row.id;
         if register.epoch < row.epoch {
-            return;
+            return None;
         }
         // The epoch may be forged: if this node accepted it, everyone with the key could remove all registers of a
         // member. If it is real, the next comparison of tables sends the register again.
         if register.epoch > row.epoch {
-            return cx.stats.drop(DropReason::UnknownEpoch);
+            cx.stats.drop(DropReason::UnknownEpoch);
+            return None;
         }
         if is_implausible_stamp(register.stamp) {
-            return cx.stats.drop(DropReason::ImplausibleStamp);
+            cx.stats.drop(DropReason::ImplausibleStamp);
+            return None;
         }
         cx.stamp = follow_stamp(cx.stamp, register.stamp);
         if owner == MemberIndex::LOCAL {
-            return self.overwrite_forged(cx, register);
+            self.overwrite_forged(cx, sender, register);
+            return None;
         }
         let offered = Register {
             owner,
@@ -241,19 +249,21 @@ impl Refutation {
             stamp: register.stamp,
             value: register.value.map(Arc::from),
         };
-        if cx.merge_register(offered.clone(), relay).is_err() {
-            cx.stats.drop(DropReason::TooManyRegisters);
-            // Only a forged value does not fit: tombstones make room by themselves. Nodes that accepted it differ from
-            // this one until the owner overwrites it, so the owner is notified.
-            if offered.value.is_some() && self.notified_owners.allows(cx.now, cx.config.gossip_interval) {
-                cx.send(Outgoing::Register(Box::new(offered)));
-            }
+        if cx.merge_register(offered.clone(), relay).is_ok() {
+            return None;
         }
+        cx.stats.drop(DropReason::TooManyRegisters);
+        // Tombstones make room by themselves, so this value or a stored one is forged or removed. Nodes that accepted it
+        // differ from this one until the owner overwrites it, so the owner is notified.
+        if offered.value.is_some() && self.notified_owners.allows(cx.now, cx.config.gossip_interval) {
+            cx.send(Outgoing::Register { to: owner, register: Box::new(offered) });
+        }
+        register.value.map(|_| id)
     }
 
     /// Overwrites a register of this node that another member wrote: with a later stamp, or with a later epoch if the
-    /// clock cannot follow the stamp.
-    fn overwrite_forged(&mut self, cx: &mut Context, forged: &swim_codec::Register<'_>) {
+    /// clock cannot follow the stamp. A removed register looks the same once its tombstone has given up its room.
+    fn overwrite_forged(&mut self, cx: &mut Context, sender: MemberId, forged: &swim_codec::Register<'_>) {
         let known = cx.registers.find(cx.table.local().registers(), forged.key);
         if known.is_some_and(|known| known.rank() >= (forged.stamp, forged.value)) {
             return;
@@ -270,8 +280,21 @@ impl Refutation {
             }
             return;
         }
-        cx.stamp = cx.stamp.saturating_add(1);
-        let register = Register { owner: MemberIndex::LOCAL, key, stamp: cx.stamp, value };
+        let mut register =
+            Register { owner: MemberIndex::LOCAL, key, stamp: cx.stamp.saturating_add(1), value };
+        if !cx.registers.has_room_for(cx.table.local().registers(), &register) {
+            if forged.value.is_none() {
+                // All members keep the latest tombstones that fit. With new stamps, these would evict each other for ever.
+                register.stamp = forged.stamp;
+            } else if let Some(to) = cx.table.find_id(sender)
+                && self.sent_tombstones.allows(cx.now, cx.config.gossip_interval)
+            {
+                // The tombstone may not last here until it is gossiped, but it fits the place of the value at the sender.
+                // Otherwise the value would stay there, and keep out another register of this node.
+                cx.send(Outgoing::Register { to, register: Box::new(register.clone()) });
+            }
+        }
+        cx.stamp = cx.stamp.max(register.stamp);
         if cx.merge_register(register, Relay::Forward).is_err() {
             cx.stats.drop(DropReason::TooManyRegisters);
         }

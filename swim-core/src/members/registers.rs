@@ -136,6 +136,11 @@ impl Registers {
         }
     }
 
+    /// Returns whether a register fits without the removal of tombstones.
+    pub(crate) fn has_room_for(&self, owned: &Owned, offered: &Register) -> bool {
+        Sizes::with(owned, self.find(owned, &offered.key), offered).fit()
+    }
+
     /// Returns the tombstones to remove for a new register, the oldest first. There are none if the register fits, or
     /// if removing all of them is not enough. A tombstone makes room for any value, but only for a later tombstone.
     pub(crate) fn tombstones_to_remove(&self, owned: &Owned, offered: &Register) -> Vec<RegisterIndex> {

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
+use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, MemberId, Name, Register};
 
 use crate::channels::{Carrier, is_mirror, publish_clock};
 use crate::gossip::Relay;
@@ -114,8 +114,16 @@ impl Node {
 /// Received messages.
 impl Node {
     /// Handles a register that another member sends.
-    pub(super) fn on_register(&mut self, register: &Register<'_>, relay: Relay, carrier: Carrier) {
-        self.refutation.on_register(&mut self.cx, register, relay);
+    pub(super) fn on_register(
+        &mut self,
+        sender: MemberId,
+        register: &Register<'_>,
+        relay: Relay,
+        carrier: Carrier,
+    ) {
+        if let Some(owner) = self.refutation.on_register(&mut self.cx, sender, register, relay) {
+            self.sync.on_full_owner(&mut self.cx, owner);
+        }
         if channel_of(register.key).is_some()
             && let Some(owner) = self.cx.table.find(register.owner)
         {

@@ -170,8 +170,8 @@ impl Node {
                     ping.is_none_or(|ping| frame.push(&ping)) && frame.push(&claim)
                 })
             }
-            Outgoing::Register(register) => {
-                let to = self.cx.recipient(register.owner)?;
+            Outgoing::Register { to, register } => {
+                let to = self.cx.recipient(to)?;
                 self.write_datagram(SealKey::Pair, to, Piggyback::Forbidden, buf, |table, frame| {
                     message_of(&register, table)
                         .is_some_and(|message| frame.push(&Message::Register(message)))

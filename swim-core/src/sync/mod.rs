@@ -89,6 +89,8 @@ struct Comparison {
     has_stream_failed: bool,
     /// Limits the digests that are answered per gossip interval.
     answers: RateLimit<8>,
+    /// Limits comparisons with owners whose registers do not fit.
+    full_owners: RateLimit<1>,
     /// An unknown member that pings this node, and the time of its first ping.
     unknown_pinger: Option<(MemberId, Instant)>,
 }
@@ -104,6 +106,7 @@ impl Comparison {
             answered: VecDeque::new(),
             has_stream_failed: false,
             answers: RateLimit::default(),
+            full_owners: RateLimit::default(),
             unknown_pinger: None,
         }
     }
@@ -223,6 +226,14 @@ impl Sync {
             && let Some(id) = cx.table.get(member).map(|row| row.id)
         {
             self.compare_with(cx, id);
+        }
+    }
+
+    /// Compares tables with a member for whose register there is no room. This node may have one that the member has
+    /// removed, and whose tombstone has given up its room. Only the owner can tell which.
+    pub(crate) fn on_full_owner(&mut self, cx: &mut Context, owner: MemberId) {
+        if cx.is_live(owner) && self.comparison.full_owners.allows(cx.now, cx.config.probe_interval) {
+            self.compare_with(cx, owner);
         }
     }
 

@@ -106,8 +106,11 @@ pub(crate) enum Outgoing {
         belief: Box<Belief>,
         nonce: Option<Nonce>,
     },
-    /// A register that another member wrote in the name of its owner, to the owner.
-    Register(Box<Register>),
+    /// A register for which this node has no room: one of the recipient, or a tombstone of this node.
+    Register {
+        to: MemberIndex,
+        register: Box<Register>,
+    },
     Digest {
         to: MemberIndex,
     },
@@ -353,7 +356,7 @@ impl Outgoing {
             | Self::Challenge { .. }
             | Self::Echo { .. }
             | Self::Correction { .. }
-            | Self::Register(_)
+            | Self::Register { .. }
             | Self::Bans { .. }
             | Self::BanOfRecipient { .. }
             | Self::Hint { .. }
@@ -392,7 +395,7 @@ impl Outgoing {
             | Self::Hint { to, .. }
             | Self::Payload { to, .. } => Some(to),
             Self::Introduction { about, .. } | Self::Correction { about, .. } => Some(about),
-            Self::Register(ref register) => Some(register.owner),
+            Self::Register { to, .. } => Some(to),
             Self::Records(ref transfer) => Some(transfer.to),
             _ => None,
         }

@@ -1,5 +1,6 @@
 //! Registers, and their use as state channels, as by earlier releases.
 
+use proptest::prelude::*;
 use swim_codec::Status;
 use swim_core::{DropReason, Fact, REGISTERS_MAX, RegisterError};
 
@@ -209,6 +210,64 @@ fn a_removed_register_makes_room_for_another() {
         lab.node.remove(lab.now, &format!("key-{i}")).expect("it can be removed");
     }
     assert_eq!(lab.node.local().registers().count(), 0);
+}
+
+fn registers_of_m1(world: &World, at: u16) -> Vec<(&str, &[u8])> {
+    world.nodes[&at].member("m1").expect("all know it").registers().collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// A new register takes the room of the tombstone before that is sent. With long values, the limit is that of bytes.
+    #[test]
+    fn registers_that_are_replaced_at_the_limit_reach_all_members(
+        members in 2..12_u16,
+        key_lens in prop::collection::vec(2..=60_usize, 1..4),
+        len in prop_oneof![0..100_usize, 100..=512_usize],
+        replaced in 1..=REGISTERS_MAX,
+        pause in prop_oneof![Just(0), 0..500_u32],
+    ) {
+        let mut world = World::joined(members);
+        let (value, now) = (vec![0; len], world.now);
+        let key = |prefix, at: usize| format!("{prefix}/{at:0width$}", width = key_lens[at % key_lens.len()]);
+        let fits = |at: &usize| world.node(1).set(now, &key("old", *at), &value).is_ok();
+        let count = (0..).take_while(fits).count();
+        world.pass(SECOND * 30);
+        world.facts.clear();
+        for at in 0..replaced.min(count) {
+            let now = world.now;
+            world.node(1).remove(now, &key("old", at)).expect("it runs");
+            world.set(1, &key("new", at), &value);
+            world.pass(SECOND / 1_000 * pause);
+        }
+        world.pass(SECOND * 60);
+        for port in 2..=members {
+            prop_assert!(registers_of_m1(&world, port) == registers_of_m1(&world, 1), "m{port} differs");
+        }
+        let other = world.facts.iter().find(|(.., fact)| !matches!(fact, Fact::Updated { .. }));
+        prop_assert!(other.is_none(), "{other:?}");
+        let digests = |world: &World| world.nodes.values().map(|node| node.stats().digests_sent).sum::<u64>();
+        let settled = (world.facts.len(), digests(&world));
+        world.pass(SECOND * 60);
+        prop_assert_eq!((world.facts.len(), digests(&world)), settled, "the tables are equal, with their tombstones");
+    }
+}
+
+#[test]
+fn a_tombstone_without_room_is_sent_only_to_the_member_that_has_the_value() {
+    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+    (0..REGISTERS_MAX).for_each(|i| lab.set(&format!("key/{i}"), b"v"));
+    lab.pass_with(SECOND * 30, &[bob, carol]);
+    lab.clear();
+    let tombstones =
+        |lab: &Lab, to| lab.registers(to).iter().filter(|it| it.key == "old" && it.value.is_none()).count();
+    lab.receive(bob, &[the_node().register("old", 5, None)]);
+    assert_eq!(tombstones(&lab, bob), 0, "two members would exchange tombstones for ever");
+    for _ in 0..100 {
+        lab.receive(bob, &[the_node().register("old", 5, Some(b"v"))]);
+    }
+    assert_eq!((tombstones(&lab, bob), tombstones(&lab, carol)), (REGISTERS_MAX, 0));
 }
 
 #[test]
