@@ -69,7 +69,10 @@ impl Skew {
             Self::Ahead(by) => (by, "ahead"),
             Self::Behind(by) => (by, "behind"),
         };
-        format!("{} {word}", humantime::format_duration(Duration::from_secs(by.as_secs())))
+        // The clocks are read one after the other, so the seconds of a large difference only distract.
+        let seconds = by.as_secs();
+        let rounded = if seconds < 3_600 { seconds } else { (seconds + 30) / 60 * 60 };
+        format!("{} {word}", humantime::format_duration(Duration::from_secs(rounded)))
     }
 }
 
@@ -101,6 +104,15 @@ mod tests {
         assert_eq!(words(hour, hour + 59_000), None);
         assert_eq!(words(30 * hour, 0).as_deref(), Some("1day 6h ahead"));
         assert_eq!(words(0, 2 * hour).as_deref(), Some("2h behind"));
+    }
+
+    #[test]
+    fn a_difference_of_an_hour_or_more_is_rounded_to_minutes() {
+        let words = |seconds| Skew::Ahead(Duration::from_secs(seconds)).in_words();
+        assert_eq!(words(3_599), "59m 59s ahead");
+        for seconds in 7_170..7_230 {
+            assert_eq!(words(seconds), "2h ahead");
+        }
     }
 
     #[test]

@@ -96,21 +96,17 @@ fn a_corrected_clock_takes_effect_at_once() {
 
 #[test]
 fn a_host_with_a_wrong_clock_is_reported_with_the_difference() {
-    // The clocks are read one after the other, so the reported seconds vary. 30 h 30 s stays within one minute.
-    let machine = Machine::new("+108030");
-    let differences = || (1..60).map(|seconds| format!("1day 6h {seconds}s ahead"));
+    let machine = Machine::new("+30h");
     let mut alice = Swim::node("alice", "--plain");
     let join = format!("--plain --join {}", alice.addr());
     let mut bob = Swim::node("bob", &join);
     let mut carol = machine.start(&format!("run --name carol --bind 127.0.0.1:0 --json {join}"));
     bob.wait_for_member("joined", "carol");
     carol.wait_for_member("joined", "bob");
-    let names_it = |line: &String| {
-        differences().any(|by| line.starts_with(&format!("carol\tits clock is wrong: {by}; ")))
-    };
+    let names_it = |line: &String| line.starts_with("carol\tits clock is wrong: 1day 6h ahead; ");
     assert!(eventually(|| alice.command("check").lines.iter().any(names_it)));
     let begin = machine.start(&format!("maintenance 1h --rpc {}", carol.socket())).end();
-    assert!(differences().any(|by| begin.refused(1).contains(&format!("is {by}"))), "{}", begin.stderr);
+    assert!(begin.refused(1).contains("is 1day 6h ahead"), "{}", begin.stderr);
 }
 
 #[test]
