@@ -55,8 +55,6 @@ mod trouble;
 
 use std::process::ExitCode;
 
-use tracing::level_filters::LevelFilter;
-
 use crate::cli::{Cli, Command};
 use crate::clock::Clock;
 use crate::problem::Problem;
@@ -73,9 +71,7 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // The warnings of the demo's nodes are advice for a real cluster, such as a file for each lock voter.
-    let level = if matches!(cli.command, Command::Demo(_)) { LevelFilter::ERROR } else { LevelFilter::WARN };
-    log::start(level, cli.verbose, clock);
+    log::start(cli.verbose, clock);
     match dispatch(&cli, clock) {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => problem.report(),

@@ -24,12 +24,11 @@ const VARIABLE: &str = "SWIM_LOG";
 const LEVELS: &str =
     "expected error, warn, info, debug or trace, or a level for a part of the program, such as agent=debug";
 
-/// Starts logging at the `default` level. `-v` lowers it to `info`, each further one by a level, and `SWIM_LOG` has
-/// priority.
-pub(crate) fn start(default: LevelFilter, verbose: u8, clock: Clock) {
+/// Starts logging. The default level is `warn`; each `-v` lowers it, and `SWIM_LOG` has priority.
+pub(crate) fn start(verbose: u8, clock: Clock) {
     let own_targets = ["agent", "swim_driver"].map(|target| (target, LevelFilter::DEBUG));
     let logs = tracing_subscriber::registry()
-        .with(ToStderr(clock).with_filter(filter(level(default, verbose))))
+        .with(ToStderr(clock).with_filter(filter(verbose)))
         .with(ToFeed.with_filter(Targets::new().with_targets(own_targets)));
     // Fails if a logger is already installed, for example by an earlier call in a test.
     let _ = logs.try_init();
@@ -125,8 +124,8 @@ impl Visit for Text {
     }
 }
 
-fn filter(level: LevelFilter) -> Targets {
-    let default = Targets::new().with_default(level);
+fn filter(verbose: u8) -> Targets {
+    let default = Targets::new().with_default(level(verbose));
     let text = std::env::var(VARIABLE).unwrap_or_default();
     if text.is_empty() {
         return default;
@@ -146,9 +145,9 @@ fn parse(text: &str) -> Result<Targets, String> {
     text.parse().map_err(|error| refusal(text, error))
 }
 
-fn level(default: LevelFilter, verbose: u8) -> LevelFilter {
+fn level(verbose: u8) -> LevelFilter {
     match verbose {
-        0 => default,
+        0 => LevelFilter::WARN,
         1 => LevelFilter::INFO,
         2 => LevelFilter::DEBUG,
         _ => LevelFilter::TRACE,

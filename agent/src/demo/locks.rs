@@ -36,9 +36,14 @@ impl Demo {
         };
         let began = self.clock.now();
         self.report.begin(&heading, began)?;
+        self.voter_files = tempfile::tempdir().ok();
         let open = |name: &Name| -> Result<Locks, Problem> {
             let handle = self.cluster.handle(name).ok_or_else(|| failed(LockError::Leaving))?;
-            handle.locks(LockConfig::new(voters.iter().map(Name::as_str)).lease(LEASE)).map_err(failed)
+            let mut config = LockConfig::new(voters.iter().map(Name::as_str)).lease(LEASE);
+            if let Some(folder) = &self.voter_files {
+                config = config.file(folder.path().join(name.as_str()));
+            }
+            handle.locks(config).map_err(failed)
         };
         let (first_locks, second_locks) = (open(&first)?, open(&second)?);
         for voter in voters.iter().filter(|&voter| *voter != first && *voter != second) {

@@ -67,7 +67,7 @@ pub(crate) fn run(args: &DemoArgs, clock: Clock) -> Result<(), Problem> {
         cluster.start(name, Some(name) == roles.busy())?;
     }
     let report = DemoReport::open(args.json, &cluster, &roles, clock)?;
-    let mut demo = Demo { clock, roles, cluster, report, times: Times::default() };
+    let mut demo = Demo { clock, roles, cluster, report, times: Times::default(), voter_files: None };
     let steps = steps(&demo.roles, demo.cluster.config());
     let result = steps.iter().try_for_each(|step| demo.run(step)).and_then(|()| demo.hand_over_a_lock());
     let result = result.and_then(|()| demo.exchange_messages());
@@ -81,6 +81,8 @@ struct Demo {
     cluster: Cluster,
     report: DemoReport,
     times: Times,
+    /// Folder of the lock voters. Without one, as in an empty container, they use no files and warn of that.
+    voter_files: Option<tempfile::TempDir>,
 }
 
 impl Demo {
