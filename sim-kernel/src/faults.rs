@@ -310,6 +310,9 @@ impl Fault {
             Kind::Stopped(host) => format!("{} is stopped, and down {time}", name(host)),
             Kind::Paused(host) => format!("{} is paused {time}", name(host)),
             Kind::CutOff(host) => format!("{} is cut off {time}", name(host)),
+            Kind::Split(part) if part.is_empty() => {
+                format!("the network is split {time}, with no host on one side")
+            }
             Kind::Split(part) => {
                 let names: Vec<_> = part.iter().map(name).collect();
                 format!("the network is split {time}, with {} on one side", names.join(", "))
@@ -326,7 +329,9 @@ impl Fault {
             Kind::SlowDisk(host, latency) => {
                 format!("a flush of the disk of {} takes {} ms {time}", name(host), latency / MILLISECOND)
             }
-            Kind::NoDescriptors(host) => format!("{} has no free descriptor {time}", name(host)),
+            Kind::NoDescriptors(host) => {
+                format!("{} has no free descriptor {time}, or until it restarts", name(host))
+            }
             Kind::Clock(host, seconds) => {
                 let way = if *seconds < 0 { "back" } else { "forward" };
                 format!("the date of {} jumps {way} by {} s", name(host), seconds.abs())

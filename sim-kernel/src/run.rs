@@ -218,10 +218,8 @@ impl Run {
         });
         let _ = std::io::stdout().flush();
         let kernel = thread::Turn::take().expect("the first thread is simulated");
+        kernel.judge_test(result.and_then(std::convert::identity).err().map(|panic| panic::text(&*panic)));
         timeline::write(&kernel.summary());
-        if let Err(panic) = result.and_then(std::convert::identity) {
-            end(&format!("the test panicked{}", panic::text(&*panic)));
-        }
         loop {
             let _ = gate::real(libc::SYS_exit_group, [PASSED as usize, 0, 0, 0, 0, 0]);
         }

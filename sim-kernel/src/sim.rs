@@ -88,7 +88,8 @@ impl Sim {
     /// call this right after adding its host. Links also fail in one direction, and clocks drift. In half of the seeds each,
     /// flushes take time, datagrams are duplicated, and streams are written and received in arbitrary parts.
     ///
-    /// While a host with [`HostBuilder::restart_on_error`] is failing at each start, this returns later: when the host has recovered.
+    /// While a host with [`HostBuilder::restart_on_error`] is failing at each start, this returns later: when the host has recovered,
+    /// or after a minute. In that case the test fails, unless it adds a host at once.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
@@ -125,9 +126,11 @@ impl Sim {
         while kernel.wait(Wait::Time, Some(end)) {}
         kernel.end_faults();
         // Otherwise a test that ends here would pass with a host that never starts again.
+        kernel.causes.is_awaiting_recovery = true;
         while let Some(time) = kernel.recovery_time() {
             kernel.wait(Wait::Time, Some(time));
         }
+        kernel.causes.is_awaiting_recovery = false;
     }
 
     /// Returns the seed of this run.

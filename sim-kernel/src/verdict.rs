@@ -53,6 +53,10 @@ pub(crate) struct Causes {
     has_period_ended: bool,
     /// Set once the test has caused a fault itself. Only the test knows when that is repaired.
     pub(crate) is_scripted: bool,
+    /// Set while `Sim::sleep_with` waits for hosts to recover.
+    pub(crate) is_awaiting_recovery: bool,
+    /// Why that wait was in vain. It fails the test, unless this adds a host next, which the failing one may need.
+    pub(crate) unrecovered: Option<String>,
 }
 
 /// A series of failures of one host, each less than [`RECOVERY`] after the previous one.
@@ -121,11 +125,16 @@ impl Kernel {
         if self.record_failure(host) {
             if self.must_recover(host) {
                 let seconds = RECOVERY / SECOND;
-                self.fail(&format!(
+                let reason = format!(
                     "host {name} still fails at each start {seconds} s after the faults: {what}{text}; its output has the cause"
-                ));
+                );
+                if !self.causes.is_awaiting_recovery {
+                    self.fail(&reason);
+                }
+                self.causes.unrecovered.get_or_insert(reason);
+            } else {
+                warn(&format!("host {name} fails at each start"), &format!(": {what}"));
             }
-            warn(&format!("host {name} fails at each start"), &format!(": {what}"));
         }
         crate::sim::restart(self, host, &format!("{what}{text}"));
     }
@@ -137,6 +146,17 @@ impl Kernel {
     pub(crate) fn end_faults(&mut self) {
         self.causes.active_periods -= 1;
         self.causes.has_period_ended = true;
+        self.grant_recovery();
+    }
+
+    /// Handles a new host, which may be the one that a failing host needs.
+    pub(crate) fn on_host_added(&mut self) {
+        self.causes.unrecovered = None;
+        self.grant_recovery();
+    }
+
+    /// Lets the time in which hosts must recover begin now.
+    fn grant_recovery(&mut self) {
         for series in self.hosts.iter_mut().filter_map(|host| host.crash_loop.as_mut()) {
             series.since = self.now;
             series.count = 0;
@@ -145,6 +165,9 @@ impl Kernel {
 
     /// Returns the time at which the hosts in a crash loop have recovered, unless they fail again. None if there is no such host.
     pub(crate) fn recovery_time(&self) -> Option<u64> {
+        if self.causes.unrecovered.is_some() {
+            return None;
+        }
         let mut latest = self.now;
         for host in (0..self.hosts.len()).map(HostId) {
             if self.must_recover(host)
@@ -162,7 +185,7 @@ impl Kernel {
     /// Returns whether nothing but a bug explains a crash loop of this host.
     fn must_recover(&self, host: HostId) -> bool {
         // Before the first faults, the test may still be starting the hosts that this one needs.
-        let Causes { active_periods: 0, has_period_ended: true, is_scripted: false } = self.causes else {
+        let Causes { active_periods: 0, has_period_ended: true, is_scripted: false, .. } = self.causes else {
             return false;
         };
         self.hosts[host.0].policy == Policy::RestartOnError
@@ -181,9 +204,18 @@ impl Kernel {
         self.causes.active_periods == 0 && series.count >= FAILURES_MIN && now - series.since >= RECOVERY
     }
 
+    /// Judges a test that has returned or unwound.
+    pub(crate) fn judge_test(&self, panic: Option<String>) {
+        let panicked = panic.map(|text| format!("the test panicked{text}"));
+        if let Some(reason) = self.causes.unrecovered.as_ref().or(panicked.as_ref()) {
+            self.fail(reason);
+        }
+    }
+
     fn fail(&self, reason: &str) -> ! {
         timeline::write(&self.summary());
-        report::end(reason)
+        // A check of the test fails because of such a host, and would hide it.
+        report::end(self.causes.unrecovered.as_deref().unwrap_or(reason))
     }
 }
 

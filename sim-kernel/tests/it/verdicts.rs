@@ -133,6 +133,44 @@ fn a_host_that_keeps_failing_after_the_faults_fails_the_test() {
     assert!(message.contains("server is killed") || message.contains("server is stopped"), "{message}");
 }
 
+fn client() -> io::Result<()> {
+    TcpStream::connect("server:80")?;
+    println!("connected");
+    sleep(1000 * MINUTE);
+    Ok(())
+}
+
+#[test]
+fn a_host_may_fail_until_the_test_adds_its_server_right_after_the_faults() {
+    run(0..5, |sim| {
+        let client = sim.build_host("client").restart_on_error().start(client);
+        sim.sleep_with_faults(30 * SECOND);
+        sim.host("server", || TcpListener::bind("0.0.0.0:80").map(|_open| sleep(1000 * MINUTE)));
+        sleep(2 * MINUTE);
+        assert!(client.output().contains("connected"));
+    });
+}
+
+#[test]
+fn a_host_that_keeps_failing_is_named_whatever_the_test_does_after_the_faults() {
+    let sequels: [fn(&Sim); 3] = [
+        |_| sleep(MINUTE),
+        |_| panic!("the client is not connected"),
+        |sim| {
+            sim.host("other", || ());
+            sleep(2 * MINUTE);
+        },
+    ];
+    for sequel in sequels {
+        let message = failure(|sim| {
+            sim.build_host("client").restart_on_error().start(client);
+            sim.sleep_with_faults(30 * SECOND);
+            sequel(sim);
+        });
+        assert!(message.contains("host client still fails at each start"), "{message}");
+    }
+}
+
 #[test]
 fn a_host_that_keeps_failing_slowly_fails_a_test_that_waits() {
     let message = failure(|sim| {
