@@ -1,7 +1,8 @@
 //! The same handler scripts, events, joins, failures and queries under an agent of Serf and under a node of swim.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fmt::Debug;
+use std::{fs, thread};
 
 use serf_rpc::{Client, Status};
 
@@ -41,6 +42,14 @@ pub(crate) fn start(is_serf: bool, name: &str, [bind, join]: [&str; 2], on: &[&s
     args.extend(["--join", join].into_iter().filter(|_| !join.is_empty()));
     args.extend(on.iter().flat_map(|on| ["--on", on]));
     (Member::Swim(Swim::start(args)), rpc)
+}
+
+/// Plays a script under swim and under Serf, at the same time because both mostly wait, and compares the results.
+fn assert_same<T: Debug + PartialEq + Send>(play: fn(bool) -> T) {
+    thread::scope(|scope| {
+        let serf = scope.spawn(|| play(true));
+        assert_eq!(play(false), serf.join().expect("it passes under Serf"));
+    });
 }
 
 /// Ends a member without a leave.
@@ -131,7 +140,7 @@ fn written(is_serf: bool) -> BTreeMap<String, Vec<String>> {
 }
 
 pub(crate) fn scripts_get_the_same_input_under_swim_and_serf() {
-    assert_eq!(written(false), written(true));
+    assert_same(written);
 }
 
 /// Maintains a list of the live members by address, like a configuration script for a proxy.
@@ -198,7 +207,7 @@ fn kept(is_serf: bool) -> Vec<String> {
 }
 
 pub(crate) fn a_list_that_handlers_maintain_is_the_same_under_swim_and_serf() {
-    assert_eq!(kept(false), kept(true));
+    assert_same(kept);
 }
 
 /// The output of two slow handlers for events that must not be merged, and of a third one that leaves a background
@@ -236,5 +245,5 @@ fn order(is_serf: bool) -> Vec<String> {
 const ORDERS: usize = 20;
 
 pub(crate) fn handlers_run_one_after_the_other_in_the_configured_order() {
-    assert_eq!(order(false), order(true));
+    assert_same(order);
 }

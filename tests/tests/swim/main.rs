@@ -46,5 +46,11 @@ mod unauthorized;
 mod zones;
 
 fn main() -> std::process::ExitCode {
-    tests::run(tests::registered()).exit_code()
+    // These have tests that wait up to half a minute for a trouble. The others run meanwhile.
+    const FIRST: [&str; 4] = ["trouble::", "zones::", "keys::", "services::"];
+    let mut trials = tests::registered();
+    trials.sort_by_key(|trial| {
+        FIRST.iter().position(|module| trial.name().starts_with(module)).unwrap_or(FIRST.len())
+    });
+    tests::run(trials).exit_code()
 }
