@@ -86,4 +86,8 @@ async fn fifty_thousand_keys_reach_all_members_and_a_new_one() {
     until("all keys at a new member", || knows_all(&new, MEMBERS)).await;
     stores[3].write(StoreWrite::new().set("changed", "1")).unwrap();
     until("a change", || members.iter().all(|member| member.store_of("m3").get("changed").is_some())).await;
+    // At the end of the runtime they would leave one after the other, and each would wait for the others to confirm.
+    for member in members.iter().chain([&new]) {
+        member.shutdown().await;
+    }
 }
