@@ -248,6 +248,7 @@ fn two_crashes_of_three_run_the_handler_for_failed_members() {
     let join = format!("--plain --join {}", alice.addr());
     let others = ["bob", "carol"].map(|name| Swim::node(name, &join));
     alice.output("check --expect 3 --wait 2m");
+    alice.wait_for_watches(4);
     others.into_iter().for_each(Swim::crash);
     let read = |file: &str| fs::read_to_string(file).expect("a file");
     assert!(eventually(|| ["bob", "carol"].iter().all(|name| read(&failed).contains(name))));
