@@ -90,6 +90,11 @@ pub(crate) fn print_json(clock: Clock) {
     JSON_CLOCK.get_or_init(|| clock);
 }
 
+#[cfg(unix)]
+pub(crate) fn prints_json() -> bool {
+    JSON_CLOCK.get().is_some()
+}
+
 fn print_message(priority: Priority, text: &str) {
     let (kind, color) = match priority {
         Priority::Error => ("error", AnsiColor::Red),

@@ -53,6 +53,8 @@ fn a_command_gets_a_rising_token_and_decides_the_exit_code() {
     assert_eq!(lock(&node, "", "kill -9 $$").end().code(), Some(137));
     let missing = Swim::run(["lock", "job", "--rpc", &node.socket(), "--", "/no/such/program"]);
     assert!(missing.refused(127).contains("cannot run /no/such/program"));
+    let missing = Swim::run(["lock", "job", "--json", "--rpc", &node.socket(), "--", "/no/such/program"]);
+    assert!(missing.stderr.starts_with('{') && missing.stderr.contains("cannot run"), "{}", missing.stderr);
     // The lock is released only after the last process.
     let file = scratch.path("late");
     lock(&node, "--wait 0s", &format!("(sleep 0.2; echo late > {file}) > /dev/null 2>&1 &")).end().success();
@@ -119,6 +121,18 @@ fn a_stopped_holder_loses_its_command_and_its_lock() {
     assert!(token(lock(&node, "--wait 30s", &after(group)).end()) > held);
     first.signal(Signal::CONT);
     assert!(first.end().refused(75).contains("the lock job was lost"));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_guard_knows_a_command_that_stops_or_kills_swim_lock_as_its_first_step() {
+    let node = alice("");
+    for signal in ["STOP", "KILL"] {
+        let script = format!("echo started $$ $SWIM_LOCK_TOKEN; kill -{signal} $PPID; exec sleep 600");
+        let mut first = lock(&node, "", &script);
+        let (group, held) = started(&mut first);
+        assert!(token(lock(&node, "", &after(group)).end()) > held);
+    }
 }
 
 #[test]

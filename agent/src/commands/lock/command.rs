@@ -7,7 +7,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _, PipeReader, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ pub(super) fn run(
     let outcome = forward_signals(sender).and_then(|()| {
         // This process may have been paused since the response.
         if until < since_boot() + notice(lease) {
-            return Err(not_acquired("its lease has ended before the command could start"));
+            return Err(has_ended_early());
         }
         let mut group = Group::start(program, arguments, token, until)?;
         Ok((supervise(&mut group, &events, lease, until), group))
@@ -303,19 +303,13 @@ impl Group {
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         let mut guard = Guard::start();
-        let mut command = Command::new(program);
+        let mut command = guard.command(program, until);
         command.args(arguments).env("SWIM_LOCK_TOKEN", token.to_string()).process_group(0);
         // A group in the background would be stopped at its first read.
         if io::stdin().is_terminal() {
             command.stdin(Stdio::null());
         }
-        let child = command.spawn().map_err(|error| {
-            let status = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-            Problem::Status(
-                status,
-                Some(format!("cannot run {}: {error}", printable(&program.to_string_lossy()))),
-            )
-        })?;
+        let child = command.spawn().map_err(|error| cannot_run(program, &error))?;
         let id = Pid::from_child(&child);
         guard.kill_at(id, until);
         Ok(Self {
@@ -367,6 +361,15 @@ impl Group {
             self.guard.dismiss();
         }
     }
+}
+
+pub(super) fn cannot_run(program: &OsStr, error: &io::Error) -> Problem {
+    let status = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+    Problem::Status(status, Some(format!("cannot run {}: {error}", printable(&program.to_string_lossy()))))
+}
+
+pub(super) fn has_ended_early() -> Problem {
+    not_acquired("its lease has ended before the command could start")
 }
 
 fn not_acquired(why: &str) -> Problem {
