@@ -53,8 +53,9 @@ fn a_command_gets_a_rising_token_and_decides_the_exit_code() {
     assert_eq!(lock(&node, "", "kill -9 $$").end().code(), Some(137));
     let missing = Swim::run(["lock", "job", "--rpc", &node.socket(), "--", "/no/such/program"]);
     assert!(missing.refused(127).contains("cannot run /no/such/program"));
-    let missing = Swim::run(["lock", "job", "--json", "--rpc", &node.socket(), "--", "/no/such/program"]);
-    assert!(missing.stderr.starts_with('{') && missing.stderr.contains("cannot run"), "{}", missing.stderr);
+    let json = Swim::start(["lock", "job", "--json", "--rpc", &node.socket(), "--", "/no/such/program"]);
+    assert!(json.wait_for_warning("cannot run").starts_with('{'));
+    assert_eq!(json.end().code(), Some(127));
     // The lock is released only after the last process.
     let file = scratch.path("late");
     lock(&node, "--wait 0s", &format!("(sleep 0.2; echo late > {file}) > /dev/null 2>&1 &")).end().success();
