@@ -1,5 +1,4 @@
-//! Handles in a forked process. A program of its own, so that no other test holds a lock at the fork.
-#![cfg(all(unix, feature = "talk"))]
+//! Handles in a forked process.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,11 +7,11 @@ use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::process::exit;
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Waker};
 
 use fork::{Fork, fork, waitpid};
+// `std::process::exit` takes a lock that a starting or ending thread of a member may have held at the fork.
+use signal_hook::low_level::exit;
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node};
 use swim_driver::{Builder, Driving, Error, Events, Handle, Options, Sockets, Source, start, talk};
 use swim_talk::{Bytes, CallOptions, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic};
@@ -21,8 +20,23 @@ const TOPIC: Topic<Bytes, Bytes, Raw> = Topic::new("fork");
 
 type Command = fn(&Handle<Talk>);
 
-/// Held by the test that runs.
-static ALONE: Mutex<()> = Mutex::new(());
+macro_rules! named {
+    ($test:ident) => {
+        (stringify!($test), $test)
+    };
+}
+
+/// The first one starts a thread in a forked process, which takes that lock too. So it runs before any member has had a thread.
+pub(crate) const TESTS: &[(&str, fn())] = &[
+    named!(a_state_is_free_after_a_crash_while_a_forked_process_lives_that_has_dropped_the_handle),
+    named!(a_forked_process_transmits_nothing),
+    named!(a_forked_process_that_drops_a_member_locks_and_removes_nothing),
+    named!(a_handle_refuses_to_work_in_a_forked_process),
+    #[cfg(target_os = "linux")]
+    named!(an_aborted_stream_ends_for_the_peer_while_a_copy_of_its_socket_is_open),
+    named!(a_state_is_free_after_its_member_has_ended_while_a_forked_process_lives),
+    named!(a_forked_process_that_drops_a_member_leaves_its_state_locked),
+];
 
 fn node(sockets: &Sockets) -> Node {
     let (cluster, name) = (ClusterId::from_name("fork"), Name::new("a").unwrap());
@@ -36,9 +50,7 @@ fn member(addr: impl Into<Addr>) -> (Handle<Talk>, Events<Talk>, Driving<Talk>) 
     start(machine, sockets, talk::options())
 }
 
-#[test]
 fn a_forked_process_transmits_nothing() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let localhost = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (seed, sockets) = (Sockets::bind(localhost).unwrap(), Sockets::bind(localhost).unwrap());
     let mut node = node(&sockets);
@@ -54,9 +66,7 @@ fn a_forked_process_transmits_nothing() {
     }
 }
 
-#[test]
 fn a_forked_process_that_drops_a_member_locks_and_removes_nothing() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let path = std::env::temp_dir().join(format!("swim-fork-{}", std::process::id()));
     for is_locked in [false, true] {
         let (handle, events, driving) = member(Addr::unix_path(path.as_os_str().as_bytes()).unwrap());
@@ -80,9 +90,7 @@ fn a_forked_process_that_drops_a_member_locks_and_removes_nothing() {
     assert!(!path.exists());
 }
 
-#[test]
 fn a_handle_refuses_to_work_in_a_forked_process() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let (handle, _events, _driving) = member(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     let commands: [(&str, Command); 6] = [
         ("look", |handle| handle.with_node(|_| ())),
@@ -112,13 +120,11 @@ fn a_handle_refuses_to_work_in_a_forked_process() {
 
 /// A forked process has copies of the descriptors, so closing one does not end its connection.
 #[cfg(target_os = "linux")]
-#[test]
 fn an_aborted_stream_ends_for_the_peer_while_a_copy_of_its_socket_is_open() {
     use std::io::ErrorKind;
     use std::net::TcpListener;
     use std::time::Duration;
 
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let (handle, _events, driving) = member(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     handle.join(&[listener.local_addr().unwrap()]);
@@ -154,9 +160,7 @@ fn start_successor(file: &Path) -> Result<(), Error> {
     started
 }
 
-#[test]
 fn a_state_is_free_after_its_member_has_ended_while_a_forked_process_lives() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let file = state_file("ended");
     let member = member_with_state(&file).unwrap();
     let (parent_end, child_end) = UnixStream::pair().unwrap();
@@ -172,9 +176,7 @@ fn a_state_is_free_after_its_member_has_ended_while_a_forked_process_lives() {
     started.unwrap();
 }
 
-#[test]
 fn a_forked_process_that_drops_a_member_leaves_its_state_locked() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let file = state_file("dropped");
     let member = member_with_state(&file).unwrap();
     let Fork::Parent(child) = fork().unwrap() else {
@@ -189,9 +191,7 @@ fn a_forked_process_that_drops_a_member_leaves_its_state_locked() {
     assert_eq!(locked, Err(rustix::io::Errno::WOULDBLOCK));
 }
 
-#[test]
 fn a_state_is_free_after_a_crash_while_a_forked_process_lives_that_has_dropped_the_handle() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let file = state_file("crashed");
     let (test_end, worker_end) = UnixStream::pair().unwrap();
     let (ready, not_ready) = UnixStream::pair().unwrap();
