@@ -171,6 +171,12 @@ fn the_last_remaining_member_is_ready_after_each_restart() {
     let mut bob = Swim::node("bob", &format!("--plain --join 127.0.0.1:{port}"));
     bob.wait_for_member("joined", "alice");
     alice.wait_for_member("joined", "bob");
+    // The node looks for other members after each save, so it has seen bob once it saves a second time.
+    for tag in ["first-save", "second-save"] {
+        alice.output(&format!("set {tag}=1"));
+        let has_tag = |state: Vec<u8>| String::from_utf8_lossy(&state).contains(tag);
+        assert!(eventually(|| std::fs::read(scratch.path("state")).is_ok_and(has_tag)));
+    }
     bob.crash();
     alice.wait_for_member("failed", "bob");
     assert!(eventually(|| Path::new(&scratch.path("state.survivor")).exists()));
