@@ -276,11 +276,9 @@ fn commands_of_swim_work_on_an_agent_of_serf() {
     }
     monitor.wait_for_text(r#""name":"deploy","time":"#);
     let (mut node, own_rpc) = node("own", &format!("--join {bind}"));
-    // A failed join names Serf if the agent has responded in time. Each attempt asks it again.
-    node.wait_for_new("a failed join that names Serf", |line| line["cause"] == "serf");
-    let names_serf = |(code, text): (_, String)| code == Some(1) && text.contains("an agent of Serf");
-    assert!(eventually(|| names_serf(swim(&own_rpc, &format!("join {bind}")))));
+    assert_eq!(node.wait_for_next_failure()["cause"], "serf");
     let refused = [
+        (swim(&own_rpc, &format!("join {bind}")), "an agent of Serf"),
         (swim(&rpc, "check"), "an agent of Serf"),
         (swim(&rpc, &format!("event long {}", "x".repeat(600))), "limit of 512 bytes"),
     ];
