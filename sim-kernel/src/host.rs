@@ -115,7 +115,6 @@ impl Kernel {
             line: Vec::new(),
         });
         self.publish_names(host);
-        self.on_host_added();
         crate::procfs::publish(&mut self.hosts[host.0].disk, host.process_id());
         host
     }

@@ -217,7 +217,7 @@ impl Run {
             thread.expect("a thread for the test").join()
         });
         let _ = std::io::stdout().flush();
-        let kernel = thread::Turn::take().expect("the first thread is simulated");
+        let mut kernel = thread::Turn::take().expect("the first thread is simulated");
         kernel.judge_test(result.and_then(std::convert::identity).err().map(|panic| panic::text(&*panic)));
         timeline::write(&kernel.summary());
         loop {

@@ -34,7 +34,7 @@ pub(crate) fn kernel() -> Turn {
 /// Returns the kernel for a fault that the test causes itself.
 fn kernel_for_fault() -> Turn {
     let mut kernel = kernel();
-    kernel.causes.is_scripted = true;
+    kernel.begin_scripted_fault();
     kernel
 }
 
@@ -89,7 +89,7 @@ impl Sim {
     /// flushes take time, datagrams are duplicated, and streams are written and received in arbitrary parts.
     ///
     /// While a host with [`HostBuilder::restart_on_error`] is failing at each start, this returns later: when the host has recovered,
-    /// or after a minute. In that case the test fails, unless it adds a host at once.
+    /// or after a minute. The test fails if the host goes on for another minute. Further faults and the end of the run wait for that.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {
@@ -125,12 +125,6 @@ impl Sim {
         let mut kernel = kernel();
         while kernel.wait(Wait::Time, Some(end)) {}
         kernel.end_faults();
-        // Otherwise a test that ends here would pass with a host that never starts again.
-        kernel.causes.is_awaiting_recovery = true;
-        while let Some(time) = kernel.recovery_time() {
-            kernel.wait(Wait::Time, Some(time));
-        }
-        kernel.causes.is_awaiting_recovery = false;
     }
 
     /// Returns the seed of this run.

@@ -10,10 +10,14 @@
 use crate::host::HostId;
 use crate::kernel::{Kernel, SECOND};
 use crate::panic::{Panic, SITE, WARNING};
+use crate::thread::{Turn, Wait};
 use crate::{report, timeline};
 
-/// Duration of a crash loop that counts as permanent. It also ends a series of failures if none occurs for so long.
+/// Duration of a crash loop after which it is overdue. It also ends a series of failures if none occurs for so long.
 const RECOVERY: u64 = 60 * SECOND;
+/// Duration of a crash loop that fails the test. A period of faults returns when the loop is overdue, so the test has the rest of
+/// this time to add a host that the failing one needs.
+const RECOVERY_MAX: u64 = 2 * RECOVERY;
 /// Fewer failures may be late effects of the faults: timeouts, and the restarts of peers that these cause.
 const FAILURES_MIN: u32 = 5;
 /// Longest interval between two failures for which a period of faults waits. It bounds the delay for correct programs.
@@ -52,11 +56,7 @@ pub(crate) struct Causes {
     active_periods: u32,
     has_period_ended: bool,
     /// Set once the test has caused a fault itself. Only the test knows when that is repaired.
-    pub(crate) is_scripted: bool,
-    /// Set while `Sim::sleep_with` waits for hosts to recover.
-    pub(crate) is_awaiting_recovery: bool,
-    /// Why that wait was in vain. It fails the test, unless this adds a host next, which the failing one may need.
-    pub(crate) unrecovered: Option<String>,
+    is_scripted: bool,
 }
 
 /// A series of failures of one host, each less than [`RECOVERY`] after the previous one.
@@ -71,6 +71,12 @@ pub(crate) struct CrashLoop {
     interval: Option<u64>,
 }
 
+impl CrashLoop {
+    fn has_lasted(&self, duration: u64) -> bool {
+        self.count >= FAILURES_MIN && self.last >= self.since + duration
+    }
+}
+
 impl Kernel {
     /// Judges a panic, whether or not the program would survive it.
     pub(crate) fn judge_panic(&self, host: HostId, Panic { text, location }: Panic) {
@@ -80,7 +86,7 @@ impl Kernel {
         } else if !self.allows_panics {
             timeline::write(&format!("{SITE}{location}\n"));
             if host == HostId(0) {
-                self.fail(&format!("the test panicked{text}"));
+                self.fail_test(&text);
             }
             self.fail(&format!("the program panicked on host {name}{text}"));
         }
@@ -122,77 +128,39 @@ impl Kernel {
             (Policy::Service, true) => warn(&format!("service {name} crashed"), &format!(": {what}")),
             (Policy::RestartOnError | Policy::Service, false) => {}
         }
-        if self.record_failure(host) {
-            if self.must_recover(host) {
-                let seconds = RECOVERY / SECOND;
-                let reason = format!(
-                    "host {name} still fails at each start {seconds} s after the faults: {what}{text}; its output has the cause"
-                );
-                if !self.causes.is_awaiting_recovery {
-                    self.fail(&reason);
-                }
-                self.causes.unrecovered.get_or_insert(reason);
-            } else {
-                warn(&format!("host {name} fails at each start"), &format!(": {what}"));
-            }
+        let series = self.record_failure(host);
+        if series.has_lasted(RECOVERY_MAX) && self.must_recover(host) {
+            let seconds = RECOVERY_MAX / SECOND;
+            self.fail(&format!(
+                "host {name} still fails at each start {seconds} s after the faults: {what}{text}; its output has the cause"
+            ));
+        }
+        if series.has_lasted(RECOVERY) && self.causes.active_periods == 0 && !self.must_recover(host) {
+            warn(&format!("host {name} fails at each start"), &format!(": {what}"));
         }
         crate::sim::restart(self, host, &format!("{what}{text}"));
     }
 
-    pub(crate) fn begin_faults(&mut self) {
-        self.causes.active_periods += 1;
-    }
-
-    pub(crate) fn end_faults(&mut self) {
-        self.causes.active_periods -= 1;
-        self.causes.has_period_ended = true;
-        self.grant_recovery();
-    }
-
-    /// Handles a new host, which may be the one that a failing host needs.
-    pub(crate) fn on_host_added(&mut self) {
-        self.causes.unrecovered = None;
-        self.grant_recovery();
-    }
-
-    /// Lets the time in which hosts must recover begin now.
-    fn grant_recovery(&mut self) {
-        for series in self.hosts.iter_mut().filter_map(|host| host.crash_loop.as_mut()) {
-            series.since = self.now;
-            series.count = 0;
-        }
-    }
-
-    /// Returns the time at which the hosts in a crash loop have recovered, unless they fail again. None if there is no such host.
-    pub(crate) fn recovery_time(&self) -> Option<u64> {
-        if self.causes.unrecovered.is_some() {
-            return None;
-        }
-        let mut latest = self.now;
-        for host in (0..self.hosts.len()).map(HostId) {
-            if self.must_recover(host)
-                && let Some(CrashLoop { last, interval: Some(interval), .. }) = self.hosts[host.0].crash_loop
-                && interval <= AWAITED_INTERVAL
-                && self.now - last < RECOVERY
-            {
-                // The next failure is overdue by then. Not from the last one: a fault may have kept the host down since.
-                latest = latest.max(self.hosts[host.0].started + interval + SECOND);
-            }
-        }
-        (latest > self.now).then_some(latest)
+    /// Returns the time at which a host has left its crash loop, unless it fails again. None if it is in none.
+    fn recovery_time(&self, host: HostId) -> Option<u64> {
+        let host = &self.hosts[host.0];
+        let series = host.crash_loop.filter(|series| self.now - series.last < RECOVERY)?;
+        // The next failure is late by then. Not from the last one: a fault may have kept the host down since.
+        let time = host.started + series.interval? + SECOND;
+        (time > self.now).then_some(time)
     }
 
     /// Returns whether nothing but a bug explains a crash loop of this host.
     fn must_recover(&self, host: HostId) -> bool {
         // Before the first faults, the test may still be starting the hosts that this one needs.
-        let Causes { active_periods: 0, has_period_ended: true, is_scripted: false, .. } = self.causes else {
+        let Causes { active_periods: 0, has_period_ended: true, is_scripted: false } = self.causes else {
             return false;
         };
         self.hosts[host.0].policy == Policy::RestartOnError
     }
 
-    /// Adds a failure to the crash loop of a host. Returns whether the loop is permanent.
-    fn record_failure(&mut self, host: HostId) -> bool {
+    /// Adds a failure to the crash loop of a host, and returns that loop.
+    fn record_failure(&mut self, host: HostId) -> CrashLoop {
         let now = self.now;
         let series = match self.hosts[host.0].crash_loop {
             Some(CrashLoop { since, count, last, .. }) if now - last < RECOVERY => {
@@ -201,21 +169,84 @@ impl Kernel {
             _ => CrashLoop { since: now, count: 1, last: now, interval: None },
         };
         self.hosts[host.0].crash_loop = Some(series);
-        self.causes.active_periods == 0 && series.count >= FAILURES_MIN && now - series.since >= RECOVERY
+        series
     }
 
-    /// Judges a test that has returned or unwound.
-    pub(crate) fn judge_test(&self, panic: Option<String>) {
-        let panicked = panic.map(|text| format!("the test panicked{text}"));
-        if let Some(reason) = self.causes.unrecovered.as_ref().or(panicked.as_ref()) {
-            self.fail(reason);
+    /// Reports a panic of the test with the overdue hosts, which are its likely cause.
+    fn fail_test(&self, text: &str) -> ! {
+        let mut reason = format!("the test panicked{text}");
+        for (number, host) in self.hosts.iter().enumerate() {
+            let is_overdue = host.crash_loop.is_some_and(|series| series.has_lasted(RECOVERY));
+            if is_overdue && self.recovery_time(HostId(number)).is_some() {
+                reason +=
+                    &format!("\nhost {} still fails at each start; its output has the cause", host.name);
+            }
         }
+        self.fail(&reason)
     }
 
     fn fail(&self, reason: &str) -> ! {
         timeline::write(&self.summary());
-        // A check of the test fails because of such a host, and would hide it.
-        report::end(self.causes.unrecovered.as_deref().unwrap_or(reason))
+        report::end(reason)
+    }
+}
+
+impl Turn {
+    /// Prepares for a fault that the test causes itself.
+    pub(crate) fn begin_scripted_fault(&mut self) {
+        self.await_overdue_hosts();
+        self.causes.is_scripted = true;
+    }
+
+    pub(crate) fn begin_faults(&mut self) {
+        self.await_overdue_hosts();
+        self.causes.active_periods += 1;
+    }
+
+    /// Ends a period of faults, and waits until each host in a fast crash loop has recovered or is overdue. Otherwise a test that
+    /// ends here would pass with a host that never starts again.
+    pub(crate) fn end_faults(&mut self) {
+        self.causes.active_periods -= 1;
+        self.causes.has_period_ended = true;
+        let now = self.now;
+        for series in self.hosts.iter_mut().filter_map(|host| host.crash_loop.as_mut()) {
+            series.since = now;
+            series.count = 0;
+        }
+        self.await_recovery(|series| {
+            series.interval.is_some_and(|interval| interval <= AWAITED_INTERVAL)
+                && !series.has_lasted(RECOVERY)
+        });
+    }
+
+    /// Judges a test that has returned or unwound.
+    pub(crate) fn judge_test(&mut self, panic: Option<String>) {
+        if let Some(text) = panic {
+            self.fail_test(&text);
+        }
+        self.await_overdue_hosts();
+    }
+
+    /// Waits until each overdue host has recovered, or fails the test. A further fault or the end of the run would hide its loop.
+    fn await_overdue_hosts(&mut self) {
+        self.await_recovery(|series| series.has_lasted(RECOVERY));
+    }
+
+    /// Waits while a host that must recover is in such a crash loop.
+    fn await_recovery(&mut self, is_awaited: impl Fn(&CrashLoop) -> bool) {
+        loop {
+            let mut latest = None;
+            for host in (0..self.hosts.len()).map(HostId) {
+                if self.must_recover(host) && self.hosts[host.0].crash_loop.as_ref().is_some_and(&is_awaited)
+                {
+                    latest = latest.max(self.recovery_time(host));
+                }
+            }
+            if latest.is_none() {
+                return;
+            }
+            self.wait(Wait::Time, latest);
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 use std::{fs, io, panic};
 
-use sim_kernel::{FaultKind, Faults, Sim, run};
+use sim_kernel::{FaultKind, Faults, Host, Sim, run};
 
 use crate::failures::failure;
 
@@ -129,8 +129,12 @@ fn a_host_that_keeps_failing_after_the_faults_fails_the_test() {
         sim.build_host("server").restart_on_error().start(with_lock_file);
         sim.sleep_with(&Faults::default().only([FaultKind::Kill]), 10 * MINUTE);
     });
-    assert!(message.contains("host server still fails at each start 60 s after the faults"), "{message}");
+    assert!(message.contains("host server still fails at each start 120 s after the faults"), "{message}");
     assert!(message.contains("server is killed") || message.contains("server is stopped"), "{message}");
+}
+
+fn server() -> io::Result<()> {
+    TcpListener::bind("0.0.0.0:80").map(|_open| sleep(1000 * MINUTE))
 }
 
 fn client() -> io::Result<()> {
@@ -141,31 +145,51 @@ fn client() -> io::Result<()> {
 }
 
 #[test]
-fn a_host_may_fail_until_the_test_adds_its_server_right_after_the_faults() {
-    run(0..5, |sim| {
+fn a_host_may_fail_until_the_test_adds_its_server_soon_after_the_faults() {
+    run(0..6, |sim| {
         let client = sim.build_host("client").restart_on_error().start(client);
         sim.sleep_with_faults(30 * SECOND);
-        sim.host("server", || TcpListener::bind("0.0.0.0:80").map(|_open| sleep(1000 * MINUTE)));
+        sleep(sim.seed() as u32 * 10 * SECOND);
+        sim.host("server", server);
         sleep(2 * MINUTE);
         assert!(client.output().contains("connected"));
     });
 }
 
 #[test]
+fn a_host_may_recover_after_the_test_has_returned() {
+    run(0..5, |sim| {
+        sim.build_host("client").restart_on_error().start(client);
+        sim.sleep_with_faults(30 * SECOND);
+        sim.host("server", server);
+    });
+}
+
+#[test]
 fn a_host_that_keeps_failing_is_named_whatever_the_test_does_after_the_faults() {
-    let sequels: [fn(&Sim); 3] = [
-        |_| sleep(MINUTE),
-        |_| panic!("the client is not connected"),
-        |sim| {
+    let sequels: [fn(&Sim, Host); 7] = [
+        |_, _| sleep(MINUTE),
+        |_, _| panic!("the client is not connected"),
+        |_, client| client.kill(),
+        |sim, _| {
+            sim.sleep_with_faults(SECOND);
+            sim.host("server", server);
+        },
+        |sim, _| _ = sim.host("other", || ()),
+        |sim, _| {
+            sim.host("other", || ());
+            panic!("the client is not connected");
+        },
+        |sim, _| {
             sim.host("other", || ());
             sleep(2 * MINUTE);
         },
     ];
     for sequel in sequels {
         let message = failure(|sim| {
-            sim.build_host("client").restart_on_error().start(client);
+            let client = sim.build_host("client").restart_on_error().start(client);
             sim.sleep_with_faults(30 * SECOND);
-            sequel(sim);
+            sequel(sim, client);
         });
         assert!(message.contains("host client still fails at each start"), "{message}");
     }
