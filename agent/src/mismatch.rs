@@ -123,13 +123,14 @@ impl Mismatch {
 
 /// A memberlist ping for any node name.
 const SERF_PING: &[u8] = b"\x00\x82\xa4Node\xa0\xa5SeqNo\x01";
-/// Timeout for connecting, for the greeting of a swim node, and for the response.
-const SERF_TIMEOUT: Duration = Duration::from_millis(500);
+/// Wait for the greeting of a swim node, and shortest timeout of the ping.
+const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Whether an agent of Serf or Consul listens at this address. Blocks for up to 1.5 s.
-pub(crate) fn is_serf_agent(addr: &Addr) -> bool {
+/// Whether an agent of Serf or Consul listens at this address. Like a member, it has `probe_timeout` to respond, and as long to
+/// accept the connection. This blocks meanwhile.
+pub(crate) fn is_serf_agent(addr: &Addr, probe_timeout: Duration) -> bool {
     let Some(addr) = addr.as_ip() else { return false };
-    ping_serf(addr, SERF_TIMEOUT, SERF_TIMEOUT).is_ok_and(is_serf_response)
+    ping_serf(addr, GREETING_TIMEOUT, probe_timeout.max(GREETING_TIMEOUT)).is_ok_and(is_serf_response)
 }
 
 fn is_serf_response(response: [u8; 2]) -> bool {
@@ -143,7 +144,7 @@ fn is_serf_response(response: [u8; 2]) -> bool {
 fn ping_serf(addr: SocketAddr, greeting_timeout: Duration, timeout: Duration) -> io::Result<[u8; 2]> {
     let mut stream = TcpStream::connect_timeout(&addr, timeout)?;
     stream.set_read_timeout(Some(greeting_timeout))?;
-    match stream.read(&mut [0]) {
+    match stream.read_exact(&mut [0]) {
         Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {}
         greeted => return Err(greeted.err().unwrap_or_else(|| io::ErrorKind::InvalidData.into())),
     }

@@ -158,7 +158,8 @@ impl Agent {
                     }
                     outcome => {
                         let addr = seed.clone();
-                        if smol::unblock(move || is_serf_agent(&addr)).await {
+                        let timeout = self.handle.with_node(|node| node.config().probe_timeout);
+                        if smol::unblock(move || is_serf_agent(&addr, timeout)).await {
                             Mismatch::Serf.in_words().into_owned()
                         } else if let Some(Err(reason)) = outcome {
                             join_failure(reason)

@@ -275,7 +275,9 @@ fn commands_of_swim_work_on_an_agent_of_serf() {
         assert!(code == Some(0) && text.contains(expected), "swim {command} says {expected}: {text}");
     }
     monitor.wait_for_text(r#""name":"deploy","time":"#);
-    let (mut node, own_rpc) = node("own", &format!("--join {bind}"));
+    // The agent has that long to respond to the ping that identifies it.
+    let (mut node, own_rpc) =
+        node("own", &format!("--join {bind} --probe-timeout 100s --probe-interval 101s"));
     assert_eq!(node.wait_for_next_failure()["cause"], "serf");
     let refused = [
         (swim(&own_rpc, &format!("join {bind}")), "an agent of Serf"),
