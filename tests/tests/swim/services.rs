@@ -108,6 +108,8 @@ fn the_register_of_an_unhealthy_service_has_a_short_reason() {
         let expected = if why.is_empty() { "80".into() } else { format!("80 failing: {why}") };
         wait_for(&mut alice, &format!("s{number}"), Some(&expected));
     }
+    // A kill would leave the running checks behind.
+    assert_eq!(alice.leave().code(), Some(0));
 }
 
 #[test]
