@@ -89,7 +89,8 @@ impl Sim {
     /// flushes take time, datagrams are duplicated, and streams are written and received in arbitrary parts.
     ///
     /// While a host with [`HostBuilder::restart_on_error`] is failing at each start, this returns later: when the host has recovered,
-    /// or after a minute. The test fails if the host goes on for another minute. Further faults and the end of the run wait for that.
+    /// or after a minute. The test fails if the host goes on for another minute without faults, even if the test has
+    /// returned by then.
     ///
     /// A test that fails names those faults that the failure needs.
     pub fn sleep_with_faults(&self, duration: Duration) {

@@ -20,8 +20,8 @@ const RECOVERY: u64 = 60 * SECOND;
 const RECOVERY_MAX: u64 = 2 * RECOVERY;
 /// Fewer failures may be late effects of the faults: timeouts, and the restarts of peers that these cause.
 const FAILURES_MIN: u32 = 5;
-/// Longest interval between two failures for which a period of faults waits. It bounds the delay for correct programs.
-const AWAITED_INTERVAL: u64 = 10 * SECOND;
+/// Longest uptime before a failure with which a period of faults waits for a host. It bounds the delay for correct programs.
+const AWAITED_UPTIME: u64 = 10 * SECOND;
 
 /// Exit codes of programs that have done what they were asked to, the last two after Ctrl-C and SIGTERM.
 const SUCCESS: [i32; 3] = [0, 128 + libc::SIGINT, 128 + libc::SIGTERM];
@@ -67,11 +67,15 @@ pub(crate) struct CrashLoop {
     /// Number of failures since then.
     count: u32,
     last: u64,
-    /// Time between the last two failures.
-    interval: Option<u64>,
+    /// Time from the start of the process to the last failure.
+    uptime: u64,
 }
 
 impl CrashLoop {
+    fn is_overdue(&self) -> bool {
+        self.has_lasted(RECOVERY)
+    }
+
     fn has_lasted(&self, duration: u64) -> bool {
         self.count >= FAILURES_MIN && self.last >= self.since + duration
     }
@@ -135,19 +139,45 @@ impl Kernel {
                 "host {name} still fails at each start {seconds} s after the faults: {what}{text}; its output has the cause"
             ));
         }
-        if series.has_lasted(RECOVERY) && self.causes.active_periods == 0 && !self.must_recover(host) {
-            warn(&format!("host {name} fails at each start"), &format!(": {what}"));
+        if series.is_overdue() && self.causes.active_periods == 0 && !self.must_recover(host) {
+            warn_of_loop(&name, &format!(": {what}"));
         }
         crate::sim::restart(self, host, &format!("{what}{text}"));
     }
 
-    /// Returns the time at which a host has left its crash loop, unless it fails again. None if it is in none.
-    fn recovery_time(&self, host: HostId) -> Option<u64> {
-        let host = &self.hosts[host.0];
-        let series = host.crash_loop.filter(|series| self.now - series.last < RECOVERY)?;
+    /// Prepares for a fault that the test causes itself.
+    pub(crate) fn begin_scripted_fault(&mut self) {
+        self.warn_of_overdue_hosts();
+        self.causes.is_scripted = true;
+    }
+
+    pub(crate) fn begin_faults(&mut self) {
+        self.warn_of_overdue_hosts();
+        self.causes.active_periods += 1;
+    }
+
+    /// A further fault suspends the verdict on these hosts, and may hide their loops.
+    fn warn_of_overdue_hosts(&self) {
+        for name in self.overdue_hosts() {
+            warn_of_loop(name, "");
+        }
+    }
+
+    /// Returns the names of the hosts that should have recovered, and are still failing.
+    fn overdue_hosts(&self) -> impl Iterator<Item = &str> {
+        let hosts = (0..self.hosts.len()).map(HostId);
+        hosts
+            .filter(|&host| self.recovery_time(host, CrashLoop::is_overdue).is_some())
+            .map(|host| self.hosts[host.0].name.as_str())
+    }
+
+    /// Returns the time at which a host has left its crash loop, unless it fails again. None unless it is in a loop that
+    /// `is_awaited`, and must recover.
+    fn recovery_time(&self, host: HostId, is_awaited: fn(&CrashLoop) -> bool) -> Option<u64> {
+        let series = self.hosts[host.0].crash_loop.filter(is_awaited)?;
         // The next failure is late by then. Not from the last one: a fault may have kept the host down since.
-        let time = host.started + series.interval? + SECOND;
-        (time > self.now).then_some(time)
+        let time = self.hosts[host.0].started + series.uptime + 2 * SECOND;
+        (time > self.now && self.must_recover(host)).then_some(time)
     }
 
     /// Returns whether nothing but a bug explains a crash loop of this host.
@@ -162,11 +192,12 @@ impl Kernel {
     /// Adds a failure to the crash loop of a host, and returns that loop.
     fn record_failure(&mut self, host: HostId) -> CrashLoop {
         let now = self.now;
+        let uptime = now.saturating_sub(self.hosts[host.0].started);
         let series = match self.hosts[host.0].crash_loop {
             Some(CrashLoop { since, count, last, .. }) if now - last < RECOVERY => {
-                CrashLoop { since, count: count + 1, last: now, interval: Some(now - last) }
+                CrashLoop { since, count: count + 1, last: now, uptime }
             }
-            _ => CrashLoop { since: now, count: 1, last: now, interval: None },
+            _ => CrashLoop { since: now, count: 1, last: now, uptime },
         };
         self.hosts[host.0].crash_loop = Some(series);
         series
@@ -175,12 +206,8 @@ impl Kernel {
     /// Reports a panic of the test with the overdue hosts, which are its likely cause.
     fn fail_test(&self, text: &str) -> ! {
         let mut reason = format!("the test panicked{text}");
-        for (number, host) in self.hosts.iter().enumerate() {
-            let is_overdue = host.crash_loop.is_some_and(|series| series.has_lasted(RECOVERY));
-            if is_overdue && self.recovery_time(HostId(number)).is_some() {
-                reason +=
-                    &format!("\nhost {} still fails at each start; its output has the cause", host.name);
-            }
+        for name in self.overdue_hosts() {
+            reason += &format!("\nhost {name} still fails at each start; its output has the cause");
         }
         self.fail(&reason)
     }
@@ -192,17 +219,6 @@ impl Kernel {
 }
 
 impl Turn {
-    /// Prepares for a fault that the test causes itself.
-    pub(crate) fn begin_scripted_fault(&mut self) {
-        self.await_overdue_hosts();
-        self.causes.is_scripted = true;
-    }
-
-    pub(crate) fn begin_faults(&mut self) {
-        self.await_overdue_hosts();
-        self.causes.active_periods += 1;
-    }
-
     /// Ends a period of faults, and waits until each host in a fast crash loop has recovered or is overdue. Otherwise a test that
     /// ends here would pass with a host that never starts again.
     pub(crate) fn end_faults(&mut self) {
@@ -213,41 +229,29 @@ impl Turn {
             series.since = now;
             series.count = 0;
         }
-        self.await_recovery(|series| {
-            series.interval.is_some_and(|interval| interval <= AWAITED_INTERVAL)
-                && !series.has_lasted(RECOVERY)
-        });
+        self.await_recovery(|series| series.uptime <= AWAITED_UPTIME && !series.is_overdue());
     }
 
-    /// Judges a test that has returned or unwound.
+    /// Judges a test that has returned or unwound. An overdue host then recovers, or fails the test.
     pub(crate) fn judge_test(&mut self, panic: Option<String>) {
         if let Some(text) = panic {
             self.fail_test(&text);
         }
-        self.await_overdue_hosts();
-    }
-
-    /// Waits until each overdue host has recovered, or fails the test. A further fault or the end of the run would hide its loop.
-    fn await_overdue_hosts(&mut self) {
-        self.await_recovery(|series| series.has_lasted(RECOVERY));
+        self.await_recovery(CrashLoop::is_overdue);
     }
 
     /// Waits while a host that must recover is in such a crash loop.
-    fn await_recovery(&mut self, is_awaited: impl Fn(&CrashLoop) -> bool) {
+    fn await_recovery(&mut self, is_awaited: fn(&CrashLoop) -> bool) {
         loop {
-            let mut latest = None;
-            for host in (0..self.hosts.len()).map(HostId) {
-                if self.must_recover(host) && self.hosts[host.0].crash_loop.as_ref().is_some_and(&is_awaited)
-                {
-                    latest = latest.max(self.recovery_time(host));
-                }
-            }
-            if latest.is_none() {
-                return;
-            }
-            self.wait(Wait::Time, latest);
+            let times = (0..self.hosts.len()).filter_map(|host| self.recovery_time(HostId(host), is_awaited));
+            let Some(latest) = times.max() else { return };
+            self.wait(Wait::Time, Some(latest));
         }
     }
+}
+
+fn warn_of_loop(name: &str, text: &str) {
+    warn(&format!("host {name} fails at each start"), text);
 }
 
 /// Prints a warning after the test, also if it passes. Warnings with the same subject are counted together.

@@ -6,7 +6,7 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 use std::{fs, io, panic};
 
-use sim_kernel::{FaultKind, Faults, Host, Sim, run};
+use sim_kernel::{FaultKind, Faults, Sim, failing_seeds, run};
 
 use crate::failures::failure;
 
@@ -167,32 +167,41 @@ fn a_host_may_recover_after_the_test_has_returned() {
 
 #[test]
 fn a_host_that_keeps_failing_is_named_whatever_the_test_does_after_the_faults() {
-    let sequels: [fn(&Sim, Host); 7] = [
-        |_, _| sleep(MINUTE),
-        |_, _| panic!("the client is not connected"),
-        |_, client| client.kill(),
-        |sim, _| {
-            sim.sleep_with_faults(SECOND);
-            sim.host("server", server);
-        },
-        |sim, _| _ = sim.host("other", || ()),
-        |sim, _| {
+    let sequels: [fn(&Sim); 6] = [
+        |_| sleep(MINUTE),
+        |_| panic!("the client is not connected"),
+        |sim| sim.sleep_with_faults(SECOND),
+        |sim| _ = sim.host("other", || ()),
+        |sim| {
             sim.host("other", || ());
             panic!("the client is not connected");
         },
-        |sim, _| {
+        |sim| {
             sim.host("other", || ());
             sleep(2 * MINUTE);
         },
     ];
     for sequel in sequels {
         let message = failure(|sim| {
-            let client = sim.build_host("client").restart_on_error().start(client);
+            sim.build_host("client").restart_on_error().start(client);
             sim.sleep_with_faults(30 * SECOND);
-            sequel(sim, client);
+            sequel(sim);
         });
         assert!(message.contains("host client still fails at each start"), "{message}");
     }
+}
+
+#[test]
+fn a_host_that_fails_soon_after_each_start_is_found_although_faults_keep_it_down() {
+    let failing = failing_seeds(0..20, |sim| {
+        sim.build_host("server").restart_on_error().start(|| {
+            sleep(2 * SECOND);
+            exit(3)
+        });
+        sleep(3 * SECOND);
+        sim.sleep_with(&Faults::default().only([FaultKind::Kill]), MINUTE);
+    });
+    assert_eq!(failing, Vec::from_iter(0..20));
 }
 
 #[test]
@@ -254,6 +263,27 @@ fn a_host_that_keeps_failing_is_only_a_warning_if_the_test_has_caused_a_fault() 
         sleep(5 * MINUTE);
     });
     assert!(text.contains("warning: host client fails at each start: the program returned an"), "{text}");
+}
+
+#[test]
+fn a_host_that_keeps_failing_is_a_warning_if_the_test_ends_its_loop_by_a_fault() {
+    let text = warnings(|sim| {
+        let client = sim.build_host("client").restart_on_error().start(client);
+        sim.sleep_with_faults(30 * SECOND);
+        client.kill();
+    });
+    assert!(text.contains("warning: host client fails at each start"), "{text}");
+}
+
+#[test]
+fn a_host_that_keeps_failing_is_a_warning_if_it_recovers_after_further_faults() {
+    let text = warnings(|sim| {
+        sim.build_host("client").restart_on_error().start(client);
+        sim.sleep_with_faults(30 * SECOND);
+        sim.sleep_with_faults(30 * SECOND);
+        sim.host("server", server);
+    });
+    assert!(text.contains("warning: host client fails at each start"), "{text}");
 }
 
 #[test]
