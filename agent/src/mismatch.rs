@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use swim_core::{Addr, ClusterId, DropReason, Stats};
 
+use crate::adapter::Handle;
 use crate::config::quote;
 use crate::files::unquoted;
 
@@ -123,14 +124,20 @@ impl Mismatch {
 
 /// A memberlist ping for any node name.
 const SERF_PING: &[u8] = b"\x00\x82\xa4Node\xa0\xa5SeqNo\x01";
-/// Wait for the greeting of a swim node, and shortest timeout of the ping.
-const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for connecting and for the greeting of a swim node, and shortest timeout for the response.
+const SERF_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Whether an agent of Serf or Consul listens at this address. Like a member, it has `probe_timeout` to respond, and as long to
-/// accept the connection. This blocks meanwhile.
-pub(crate) fn is_serf_agent(addr: &Addr, probe_timeout: Duration) -> bool {
+/// Whether an agent of Serf or Consul listens at this address. Like a member, it has `probe_timeout` to respond. Returns false as
+/// soon as the node has ended, so that a silent peer does not delay the exit.
+pub(crate) async fn is_serf_agent(handle: &Handle, addr: &Addr) -> bool {
     let Some(addr) = addr.as_ip() else { return false };
-    ping_serf(addr, GREETING_TIMEOUT, probe_timeout.max(GREETING_TIMEOUT)).is_ok_and(is_serf_response)
+    let timeout = handle.with_node(|node| node.config().probe_timeout).max(SERF_TIMEOUT);
+    let ping = smol::unblock(move || ping_serf(addr, SERF_TIMEOUT, timeout).is_ok_and(is_serf_response));
+    let end = async {
+        handle.closed().await;
+        false
+    };
+    smol::future::or(ping, end).await
 }
 
 fn is_serf_response(response: [u8; 2]) -> bool {
@@ -142,7 +149,7 @@ fn is_serf_response(response: [u8; 2]) -> bool {
 /// Returns the first bytes of the response. Fails if the peer speaks first, within `greeting_timeout`: a node of swim
 /// does, and must not receive the ping.
 fn ping_serf(addr: SocketAddr, greeting_timeout: Duration, timeout: Duration) -> io::Result<[u8; 2]> {
-    let mut stream = TcpStream::connect_timeout(&addr, timeout)?;
+    let mut stream = TcpStream::connect_timeout(&addr, SERF_TIMEOUT)?;
     stream.set_read_timeout(Some(greeting_timeout))?;
     match stream.read_exact(&mut [0]) {
         Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {}

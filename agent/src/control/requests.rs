@@ -157,9 +157,7 @@ impl Agent {
                         join_failure(reason)
                     }
                     outcome => {
-                        let addr = seed.clone();
-                        let timeout = self.handle.with_node(|node| node.config().probe_timeout);
-                        if smol::unblock(move || is_serf_agent(&addr, timeout)).await {
+                        if is_serf_agent(&self.handle, seed).await {
                             Mismatch::Serf.in_words().into_owned()
                         } else if let Some(Err(reason)) = outcome {
                             join_failure(reason)

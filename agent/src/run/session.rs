@@ -212,8 +212,7 @@ impl<'a> Session<'a> {
         let Fact::JoinFailed { seed, reason, .. } = fact else { return None };
         let mut counted =
             || self.handle.with_node(|node| self.counters.new_cause(node.stats(), &self.settings.cluster));
-        let probe_timeout = self.handle.with_node(|node| node.config().probe_timeout);
-        let serf = || is_serf_agent(seed, probe_timeout).then_some(Mismatch::Serf);
+        let serf = || block_on(is_serf_agent(&self.handle, seed)).then_some(Mismatch::Serf);
         match reason {
             // If several seeds respond at once, all responses are counted before the first failure is reported.
             JoinFailure::BadAnswer => {

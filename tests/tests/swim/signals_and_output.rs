@@ -2,15 +2,18 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, PipeReader};
+use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use rustix::io::ioctl_fionread;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::process::{PATIENT, Swim, eventually, has};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually, has};
 use crate::scratch::Scratch;
 
 /// Two nodes that know each other.
@@ -201,6 +204,22 @@ fn a_reader_that_missed_events_receives_the_list_of_members() {
     let names: Vec<_> = lagged["roster"].as_array().expect("a list").iter().map(|it| &it["name"]).collect();
     assert_eq!(names, ["alice", "bob"]);
     assert_eq!(lagged["roster"][0]["registers"][0]["value"], "role-19");
+}
+
+#[test]
+fn a_node_leaves_while_it_asks_a_silent_seed_whether_it_is_serf() {
+    let seed = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let addr = seed.local_addr().expect("an address");
+    let (sender, pinged) = mpsc::channel();
+    thread::spawn(move || {
+        // A join sends nothing before a greeting, so the first byte belongs to the ping.
+        let ping = seed.incoming().flatten().find(|stream| stream.peek(&mut [0]).is_ok_and(|len| len > 0));
+        let _ = sender.send(ping);
+    });
+    let timeouts = "--stream-timeout 100ms --probe-timeout 10min --probe-interval 11min";
+    let alice = Swim::node("alice", &format!("--plain --join {addr} {timeouts}"));
+    let _open = pinged.recv_timeout(TIMEOUT).expect("a ping");
+    assert_eq!(alice.leave().code(), Some(0));
 }
 
 #[test]
