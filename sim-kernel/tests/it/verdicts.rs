@@ -251,7 +251,7 @@ fn warnings(test: fn(&Sim)) -> String {
 #[test]
 fn a_host_that_keeps_failing_is_only_a_warning_if_the_test_has_caused_a_fault() {
     let text = warnings(|sim| {
-        let server = sim.host("server", || TcpListener::bind("0.0.0.0:80").map(|_open| sleep(60 * MINUTE)));
+        let server = sim.host("server", server);
         sim.build_host("client").restart_on_error().start(|| -> io::Result<()> {
             loop {
                 TcpStream::connect("server:80")?;
