@@ -163,6 +163,18 @@ fn ctrl_c_ends_a_command_that_the_terminal_has_stopped_and_then_swim_lock() {
 }
 
 #[test]
+fn ctrl_z_stops_neither_swim_lock_nor_its_command() {
+    let node = alice("");
+    let script = "trap 'exit 4' TSTP; trap 'exit 3' WINCH; echo started; while :; do sleep 0.1; done";
+    let mut command = lock(&node, "", script);
+    command.wait_for_text("started");
+    command.signal(Signal::TSTP);
+    // It has a higher number, so it does not overtake the first signal.
+    command.signal(Signal::WINCH);
+    assert_eq!(command.end().code(), Some(3));
+}
+
+#[test]
 fn a_signal_that_was_ignored_stays_ignored() {
     if cfg!(not(target_os = "linux")) {
         tests::cannot_run("only Linux shows which signals are ignored");
