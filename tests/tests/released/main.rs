@@ -56,13 +56,14 @@ const OF_THE_FIRST: &[Test] = &[
 /// The commit of a release, the version that its members publish (the first ones publish none), and its tests.
 type TestedRelease = (&'static str, Option<&'static str>, &'static [&'static [Test]]);
 
-const RELEASES: [TestedRelease; 6] = [
+const RELEASES: [TestedRelease; 7] = [
     ("81cf4bb", None, &[TESTS, OF_THE_FIRST]),
     ("7fba5368", None, &[TESTS, OF_COMMANDS]),
     ("4af54013", Some("0.2.0"), &[TESTS, OF_COMMANDS]),
     ("e95c3cb8", Some("0.3.0"), &[TESTS, OF_COMMANDS]),
     ("9a035194", Some("0.4.0"), &[TESTS, OF_COMMANDS]),
     ("56150805", Some("0.5.0"), &[TESTS, OF_COMMANDS]),
+    ("8a46cbec", Some("0.6.0"), &[TESTS, OF_COMMANDS]),
 ];
 
 /// The program of a release.
