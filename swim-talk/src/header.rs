@@ -165,6 +165,10 @@ pub(crate) enum Header {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
     },
+    /// Requests the [`Groups`](crate::groups::Groups) of the receiver, for which the sender has a backlog.
+    WantGroups,
+    /// The body has the groups of the sender.
+    Groups,
 }
 
 /// Terms of a request that any member may handle, and that is [returned](Header::Returned) if it has to wait.
@@ -304,6 +308,8 @@ impl Header {
             | Self::Returned { .. }
             | Self::Slots { .. }
             | Self::Decline { .. }
+            | Self::WantGroups
+            | Self::Groups
             | Self::SchemaMismatch { .. } => 0,
         }
     }
@@ -342,6 +348,34 @@ fn topic_of(header: &Header, body: &[u8]) -> TopicKey {
             Ok((inner, rest)) => topic_of(&inner, rest),
         },
         _ => OTHERS,
+    }
+}
+
+/// How a message of the program, or a sequence number of such messages, reaches its reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Path {
+    /// On a link between its sender and its reader.
+    Direct,
+    /// Through a relay or a forwarder.
+    Forwarded,
+}
+
+impl Path {
+    fn of(header: &Header, body: &[u8]) -> Option<Self> {
+        match *header {
+            Header::Tell { topic, .. }
+            | Header::FirstSeqNo { topic, .. }
+            | Header::LastSeqNo { topic, .. }
+            | Header::LastUnicastSeqNo { topic, .. } => {
+                let is_internal = topic == STORE_TOPIC.raw() || topic == LOCK_TOPIC.raw();
+                if is_internal { None } else { Some(Self::Direct) }
+            }
+            Header::Forward { .. } => match postcard::take_from_bytes(body) {
+                Ok((Header::Forward { .. }, _)) | Err(_) => None,
+                Ok((inner, rest)) => Self::of(&inner, rest).map(|_| Self::Forwarded),
+            },
+            _ => None,
+        }
     }
 }
 
@@ -533,6 +567,11 @@ impl Payload {
             | Header::Returned { call } => Some(call),
             _ => None,
         }
+    }
+
+    /// Returns `None` unless this belongs to a series of the program's messages, which keep their order across topics.
+    pub(crate) fn path(&self) -> Option<Path> {
+        Path::of(&self.header, &self.body)
     }
 
     /// Returns the approximate length in bytes: at least the one on the wire.

@@ -14,8 +14,8 @@
 //!
 //! # Guarantees
 //!
-//! * A message arrives at most once, and in the order of its sender. Receivers learn where messages are missing, and
-//!   how many.
+//! * A message arrives at most once. What one inbox receives from one sender keeps its order, and a long message delays
+//!   no other inbox and no call. Receivers learn where messages are missing, and how many.
 //! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
 //! * A request starts at most once, unless the call is [idempotent](CallOptions::idempotent). `calls/mod.rs` has the argument.
 //! * A slow receiver loses only its own messages.
@@ -47,6 +47,7 @@ mod context;
 mod deprecated;
 mod dest;
 mod flush_error;
+mod groups;
 mod header;
 mod inbox;
 mod links;

@@ -11,7 +11,7 @@ const LAYERS: &[&[&str]] = &[
     &["call_error"],
     &["schema"],
     &["topic"],
-    &["message", "names", "subscriptions"],
+    &["groups", "message", "names", "subscriptions"],
     &["header", "requests"],
     &["links", "inbox"],
     &["context"],

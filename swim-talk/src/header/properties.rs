@@ -76,6 +76,8 @@ fn header(rng: &mut Rng) -> Header {
         Header::Returned { call },
         Header::Slots { topic, free: before, total: !before },
         Header::Decline { topic },
+        Header::WantGroups,
+        Header::Groups,
     ];
     headers[rng.index(headers.len())]
 }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use crate::groups::Groups;
 use crate::header::{Header, Received, SeqNo};
 use crate::inbox::queue::Read;
 use crate::message::{Run, Stamp};
@@ -163,6 +164,8 @@ pub(crate) struct Inboxes {
     buffer: Vec<u64>,
     /// For each sender, over all inboxes and topics: it may have one window for many of them.
     unreported: BTreeMap<MemberId, Unreported>,
+    /// Cached until an inbox opens or closes, because any member can request them at any rate.
+    encoded_groups: Option<Bytes>,
 }
 
 /// Messages that were read since the last `Read` messages to their sender.
@@ -241,11 +244,13 @@ impl Inboxes {
             self.by_topic.entry(topic.raw()).or_default().push(id);
         }
         self.all.insert(id, InboxQueue::new(topics, options));
+        self.encoded_groups = None;
     }
 
     /// Removes an inbox, and returns its topics.
     pub(crate) fn close(&mut self, id: u64) -> (Vec<TopicId>, Usage) {
         let Some(inbox) = self.all.remove(&id) else { return (Vec::new(), Usage::default()) };
+        self.encoded_groups = None;
         for topic in &inbox.topics {
             let Some(inboxes) = self.by_topic.get_mut(&topic.raw()) else { continue };
             inboxes.retain(|&other| other != id);
@@ -254,6 +259,11 @@ impl Inboxes {
             }
         }
         (inbox.topics, inbox.options.usage())
+    }
+
+    pub(crate) fn encoded_groups(&mut self) -> Bytes {
+        let topics = self.all.values().map(|inbox| inbox.topics.as_slice());
+        self.encoded_groups.get_or_insert_with(|| Groups::of(topics).encode()).clone()
     }
 
     pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut InboxQueue> {

@@ -16,8 +16,8 @@ use core::mem;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId, StreamId};
 
+use super::flow::Queued;
 use super::lanes::Lane;
-use super::queue::Queued;
 use super::receipts::Outbound;
 use super::state::{DELIVERED_AFTER, LinkState};
 use super::transport::{Transport, Wire};

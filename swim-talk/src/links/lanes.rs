@@ -7,8 +7,10 @@ use swim_codec::FrameWriter;
 use swim_core::{Epoch, Instant, MemberId, StreamId};
 
 use super::dial::DialState;
+use super::flow::{Content, Framing, Queued};
 use super::in_flight::Ticket;
-use super::queue::{Content, Framing, Queue, Queued};
+use super::queue::Queue;
+use crate::groups::Groups;
 use crate::header::{Cargo, Payload};
 use crate::message::Run;
 use crate::topic::TopicKey;
@@ -127,7 +129,7 @@ impl Lanes {
         now: Instant,
         key: LaneKey,
         payload: Payload,
-    ) -> Result<&LaneState, QueueError> {
+    ) -> Result<&mut LaneState, QueueError> {
         let size = payload.size();
         let room = self.room();
         let is_long = self.is_long(size);
@@ -145,6 +147,7 @@ impl Lanes {
         let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
         let queued = Queued { content, ticket: self.last_ticket.next() };
         self.queued += queued.size();
+        lane.queue.expire_groups(now);
         lane.queue.push(queued);
         Ok(lane)
     }
@@ -159,6 +162,10 @@ impl Lanes {
         self.queued += run.size();
         lane.queue.push(run);
         lane.carrier
+    }
+
+    pub(super) fn on_groups(&mut self, key: LaneKey, groups: Groups) {
+        self.update(key, |queue| queue.on_groups(groups));
     }
 
     /// Queues a message before the others of its topic. Does nothing if no others are queued.
@@ -225,7 +232,7 @@ impl Lanes {
 
     /// Removes and returns all messages of a lane.
     pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Payload> {
-        self.update(key, |queue| core::mem::take(queue).into_payloads(key.0)).unwrap_or_default()
+        self.update(key, |queue| core::mem::take(queue).into_payloads()).unwrap_or_default()
     }
 
     /// Changes a queue, and updates the total number of queued bytes.
@@ -260,7 +267,7 @@ impl Lanes {
 
     /// Removes a lane, and returns the messages that were queued.
     pub(super) fn remove(&mut self, key: LaneKey) -> Option<Vec<Payload>> {
-        let queued = self.update(key, |queue| core::mem::take(queue).into_payloads(key.0));
+        let queued = self.update(key, |queue| core::mem::take(queue).into_payloads());
         self.all.remove(&key);
         queued
     }

@@ -40,6 +40,7 @@
 
 mod closing;
 mod dial;
+mod flow;
 mod in_flight;
 mod lanes;
 mod opening;
@@ -62,11 +63,11 @@ use swim_codec::LinkMessages;
 use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 
 use self::dial::DialInput;
+use self::flow::{Framing, Queued};
 use self::in_flight::Unreceipted;
 pub(crate) use self::in_flight::{FIRST_BARRIER, Tally, Ticket};
 pub(crate) use self::lanes::{Lane, QueueError};
 use self::lanes::{LaneKey, Lanes};
-use self::queue::{Framing, Queued};
 use self::reassembly::Incomplete;
 use self::receipts::{RECEIPTS_VERSION, Receipts};
 use self::receive::{Arrived, Buffers, FrameReader};

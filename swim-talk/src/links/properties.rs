@@ -8,16 +8,18 @@ use sim::Rng;
 use swim_codec::LinkMessages;
 use swim_core::{Instant, Keyring};
 
+use super::flow::{Framing, Queued};
 use super::lanes::{Lane, LaneKey, Lanes, QueueError};
 use super::model::end::{body_of, member, start_frame};
-use super::queue::{Framing, Queued};
 use super::reassembly::Incomplete;
 use super::receive::{Arrived, Buffers, FrameReader};
 use crate::config::TalkConfig;
-use crate::header::{Header, Ids, Payload};
+use crate::groups::Groups;
+use crate::header::{Header, Ids, Payload, SeqNo};
 use crate::message::RunBuilder;
 use crate::seeded::for_each_seed;
 use crate::stats::TalkStats;
+use crate::topic::{TopicId, TopicKey};
 
 fn key() -> LaneKey {
     (member(1), Lane::Bulk)
@@ -82,9 +84,24 @@ impl Receiver {
         written
     }
 
-    fn start_next_link(&mut self) {
+    fn receive_all(&mut self, rng: &mut Rng, lanes: &mut Lanes) {
+        for _ in 0..10_000 {
+            if !lanes.get(key()).unwrap().queue.can_write(self.framing) {
+                break;
+            }
+            self.receive(rng, lanes);
+        }
+    }
+
+    /// Loses a frame with its link. The next link repeats its messages.
+    fn lose_frame(&mut self, rng: &mut Rng, lanes: &mut Lanes) {
+        let arrived = self.messages.len();
+        let lost = self.receive(rng, lanes);
+        self.messages.truncate(arrived);
         self.incomplete = Incomplete::default();
         self.in_memory = 0;
+        lanes.restart_partials(key());
+        lanes.requeue(key(), lost);
     }
 }
 
@@ -103,7 +120,8 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
                     expected.push(payload);
                 }
                 5 => {
-                    let (mut run, topic) = (RunBuilder::default(), rng.scaled(1..=12));
+                    // Messages of the program keep no order with calls.
+                    let (mut run, topic) = (RunBuilder::default(), rng.scaled(13..=16));
                     for index in 0..=u32::try_from(rng.below(9)).unwrap() {
                         let header = Header::Ack { call: 10 * call + index };
                         let payload =
@@ -126,31 +144,127 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
                         expected.remove(at.unwrap());
                     }
                 }
-                8 => {
-                    // A frame is lost, and the next link repeats its messages.
-                    let arrived = receiver.messages.len();
-                    let lost = receiver.receive(rng, &mut lanes);
-                    receiver.messages.truncate(arrived);
-                    receiver.start_next_link();
-                    lanes.restart_partials(key());
-                    lanes.requeue(key(), lost);
-                }
+                8 => receiver.lose_frame(rng, &mut lanes),
                 _ => drop(receiver.receive(rng, &mut lanes)),
             }
         }
-        for _ in 0..10_000 {
-            if !lanes.get(key()).unwrap().queue.can_write(receiver.framing) {
-                break;
-            }
-            receiver.receive(rng, &mut lanes);
-        }
+        receiver.receive_all(rng, &mut lanes);
         assert_eq!(receiver.messages.len(), expected.len());
-        for topic in 1..=12 {
+        for topic in 1..=16 {
             let sent: Vec<Bytes> =
                 expected.iter().filter(|it| it.topic == topic).map(Payload::encode).collect();
             assert!(receiver.messages.iter().filter(|it| sent.contains(it)).eq(&sent), "topic {topic}");
         }
         assert_eq!((lanes.queued, receiver.in_memory), (0, 0));
+    });
+}
+
+/// Topics of a reader, some of them below others.
+const NAMES: [&str; 7] = ["a/", "a/1", "a/2", "b/", "b/1", "c", "d"];
+
+fn draw_topic(rng: &mut Rng) -> TopicId {
+    TopicId::new(NAMES[rng.index(NAMES.len())], "raw")
+}
+
+fn draw_inboxes(rng: &mut Rng) -> Vec<Vec<TopicId>> {
+    (0..=rng.index(4)).map(|_| (0..=rng.index(2)).map(|_| draw_topic(rng)).collect()).collect()
+}
+
+fn groups_of(inboxes: &[Vec<TopicId>]) -> Groups {
+    Groups::of(inboxes.iter().map(Vec::as_slice))
+}
+
+/// Queues messages with drawn topics and lengths, alone and in runs, while frames are written and lost, and the peer sends
+/// its groups. Returns the messages as they were sent, and as they have arrived.
+fn publish(rng: &mut Rng, mut groups: impl FnMut(&mut Rng) -> Groups) -> (Vec<(TopicId, Bytes)>, Vec<Bytes>) {
+    let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+    let mut sent = Vec::new();
+    lanes.get_or_insert(key());
+    for count in 1..=80 {
+        let topic = draw_topic(rng);
+        let tell = |len: usize| {
+            let body = alloc::vec![7; len].into();
+            // Each in another epoch, so that the receiver joins none to a run.
+            Payload::to_subscribers(topic.raw(), topic.parents(), SeqNo { epoch: count, count: 1 }, body)
+        };
+        match rng.below(10) {
+            0..=3 => {
+                let payload =
+                    tell(if rng.chance(0.4) { 50_000 + rng.index(250_000) } else { rng.index(6_000) });
+                if let Ok(lane) = lanes.push(Instant::ZERO, key(), payload.clone()) {
+                    lane.queue.take_groups_request(Instant::ZERO);
+                    sent.push((topic, payload.encode()));
+                }
+            }
+            4 => {
+                let (mut run, encoded) = (RunBuilder::default(), tell(rng.index(200)).encode());
+                run.push(&[], &encoded);
+                lanes.push_run(key(), topic.raw(), run.finish());
+                sent.push((topic, encoded));
+            }
+            5 => lanes.on_groups(key(), groups(rng)),
+            6 => drop(lanes.push(Instant::ZERO, key(), long_message(rng, count).on_topic(topic.raw()))),
+            7 if rng.chance(0.3) => receiver.lose_frame(rng, &mut lanes),
+            _ => drop(receiver.receive(rng, &mut lanes)),
+        }
+    }
+    receiver.receive_all(rng, &mut lanes);
+    assert_eq!((lanes.queued, receiver.in_memory), (0, 0));
+    (sent, receiver.messages)
+}
+
+#[track_caller]
+fn assert_in_order(sent: &[(TopicId, Bytes)], arrived: &[Bytes], matches: impl Fn(TopicId) -> bool) {
+    let expected: Vec<&Bytes> = sent.iter().filter(|(topic, _)| matches(*topic)).map(|(_, it)| it).collect();
+    assert!(arrived.iter().filter(|message| expected.contains(message)).eq(expected.iter().copied()));
+}
+
+#[test]
+fn the_messages_to_one_inbox_arrive_in_their_order_whenever_its_groups_become_known() {
+    let overtaken = core::cell::Cell::new(0);
+    for_each_seed(60, |rng| {
+        let inboxes = draw_inboxes(rng);
+        let (sent, arrived) = publish(rng, |_| groups_of(&inboxes));
+        for inbox in &inboxes {
+            assert_in_order(&sent, &arrived, |topic| inbox.iter().any(|&own| topic.is_under(own)));
+        }
+        let positions = arrived.iter().filter_map(|message| sent.iter().position(|(_, it)| it == message));
+        overtaken.set(overtaken.get() + u32::from(!positions.is_sorted()));
+    });
+    assert!(overtaken.get() > 20, "messages to other inboxes overtake them in only {overtaken:?} seeds");
+}
+
+#[test]
+fn the_messages_on_one_topic_arrive_whole_once_and_in_their_order_however_the_groups_change() {
+    for_each_seed(60, |rng| {
+        let (sent, arrived) = publish(rng, |rng| groups_of(&draw_inboxes(rng)));
+        for name in NAMES {
+            assert_in_order(&sent, &arrived, |topic| topic == TopicId::new(name, "raw"));
+        }
+    });
+}
+
+#[test]
+fn a_last_sequence_number_follows_its_messages_although_it_has_no_parents() {
+    let [prefix, topic, other] = ["a/", "a/1", "c"].map(|name| TopicId::new(name, "raw"));
+    let tell = |topic: TopicKey, parents: &[TopicKey], len| {
+        Payload::to_subscribers(topic, parents, SeqNo::default(), alloc::vec![7; len].into())
+    };
+    for_each_seed(10, |rng| {
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+        let last =
+            Payload::new(Header::LastSeqNo { topic: topic.raw(), number: SeqNo::default() }, Bytes::new());
+        let all = [tell(topic.raw(), topic.parents(), 900_000), tell(other.raw(), &[], 1), last];
+        for payload in &all {
+            lanes
+                .push(Instant::ZERO, key(), payload.clone())
+                .unwrap()
+                .queue
+                .take_groups_request(Instant::ZERO);
+        }
+        lanes.on_groups(key(), groups_of(&[alloc::vec![prefix], alloc::vec![other]]));
+        receiver.receive_all(rng, &mut lanes);
+        assert!(receiver.messages == [1, 0, 2].map(|at| all[at].encode()));
     });
 }
 

@@ -9,9 +9,9 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId, StreamId};
 
+use super::flow::Queued;
 use super::in_flight::Tally;
 use super::lanes::Lane;
-use super::queue::Queued;
 use super::receive::Arrived;
 use super::replacement::STALLED_AFTER;
 use super::send::Urgent;

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::mem;
 
+use bytes::Bytes;
 use swim_codec::LinkOpen;
 use swim_core::{Addr, MemberId, StreamId, Transmit};
 
@@ -12,7 +13,8 @@ use super::replacement::{Resume, STALLED_AFTER};
 use super::state::{Input, LinkState};
 use super::transport::Transport;
 use super::{LinkContext, LinkDeadline, Links};
-use crate::header::{Payload, VERSION};
+use crate::groups::Groups;
+use crate::header::{Header, Payload, VERSION};
 use crate::message::Run;
 use crate::stats::{TalkStats, count};
 use crate::topic::TopicKey;
@@ -84,6 +86,7 @@ impl<T: Transport> Links<T> {
             }
         })?;
         count(&mut cx.stats.messages_sent);
+        let wants_groups = lane.queue.take_groups_request(cx.now);
         match lane.carrier {
             Some(stream) => self.schedule_write(stream),
             // The check avoids a search for each message.
@@ -96,7 +99,17 @@ impl<T: Transport> Links<T> {
                 self.step_dial(&mut cx, key, DialInput::Queued);
             }
         }
+        if wants_groups {
+            // Without a response, the messages keep a common order, and a later one repeats the request.
+            let _queued = self.push(cx, to, key.1, Payload::new(Header::WantGroups, Bytes::new()));
+        }
         Ok(())
+    }
+
+    /// Lets messages to a member overtake those to its other groups.
+    pub(crate) fn on_groups(&mut self, from: MemberId, groups: Groups) {
+        self.lanes.on_groups((from, Lane::Bulk), groups);
+        self.schedule_lane((from, Lane::Bulk));
     }
 
     /// Dials a member once without a message, unless the lane has a link or has been dialled just now.

@@ -13,9 +13,10 @@ use swim_core::{
 use super::Talk;
 use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
-use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Received, SeqNo};
+use crate::groups::Groups;
+use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Payload, Received, SeqNo};
 use crate::inbox::{Audience, Series};
-use crate::links::{FIRST_BARRIER, LinkEvent};
+use crate::links::{FIRST_BARRIER, Lane, LinkEvent};
 use crate::stats::count;
 use crate::store::Services;
 
@@ -246,6 +247,12 @@ impl Talk {
             Header::WantSchema { schema } => cx.on_want_schema(from, schema),
             Header::Schema { schema } => cx.on_schema(schema, &received.body),
             Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),
+            Header::WantGroups => {
+                let groups = Payload::new(Header::Groups, cx.inboxes.encoded_groups());
+                // If it is lost, the peer keeps a common order.
+                let _sent = cx.push(peer, Lane::Bulk, groups);
+            }
+            Header::Groups => cx.links.on_groups(from, Groups::decode(&received.body)),
             Header::Forward { author, hops, .. } => self.on_forward(&received, author, hops),
         }
     }

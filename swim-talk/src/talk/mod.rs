@@ -764,7 +764,7 @@ mod tests {
             let mut bytes: Vec<u8> = (0..random() % 80).map(|_| random()).collect();
             // Half of them start with a known header, and contain an existing topic or member, or a large number.
             if round % 2 == 0 {
-                let kind = random() % 27;
+                let kind = random() % 29;
                 bytes.insert(0, kind);
                 let at = usize::from(random()) % bytes.len();
                 let largest = [255, 255, 255, 255, 255, 255, 255, 255, 255, 1];

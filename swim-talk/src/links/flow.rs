@@ -1,0 +1,380 @@
+//! A flow: queued messages that are written first in, first out, whole or in parts.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::mem;
+
+use bytes::Bytes;
+use swim_codec::{CHUNK_OVERHEAD, FrameWriter, PAYLOAD_OVERHEAD};
+use swim_core::MemberId;
+
+use super::in_flight::Ticket;
+use super::reassembly::UNGRANTED_MAX;
+use crate::header::{Cargo, HEADER_MAX, Path, Payload, Received};
+use crate::message::Run;
+use crate::topic::TopicKey;
+
+/// Length of a message that fits an empty frame, in bytes. A topic with more has a backlog of its own.
+pub(super) const TURN: usize = 60 * 1024;
+/// Messages shorter than this, in bytes, are not fragmented: they wait for the next frame.
+const FRAGMENTED_MIN: usize = 4 * 1024;
+/// Minimum room for a first fragment, in bytes. A receiver that discards the message needs its header and ids.
+const FIRST_FRAGMENT_MIN: usize = 512;
+
+/// How the peer of a link accepts messages that exceed a frame.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
+pub(super) enum Framing {
+    /// One at a time, to its end. Whole messages may pass between its fragments.
+    Fragments,
+    /// Several at a time. Each can be abandoned, and a long one needs a grant.
+    Chunks,
+}
+
+/// Messages that are written first in, first out.
+#[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
+pub(super) struct Flow {
+    messages: VecDeque<Queued>,
+    bytes: usize,
+    /// Set while the first message is partly sent.
+    pub(super) partial: Option<Partial>,
+    /// `None` in the flow that a lane uses without a backlog, where they would only cost time.
+    topics: Option<Topics>,
+}
+
+/// The bytes of each topic in a flow.
+#[derive(Default)]
+#[cfg_attr(test, derive(Clone, Hash))]
+struct Topics {
+    bytes: BTreeMap<TopicKey, usize>,
+    /// Those with more than [`TURN`]. They are few, whereas each message may have another topic.
+    large: BTreeSet<TopicKey>,
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
+pub(super) struct Partial {
+    /// `None` with [`Framing::Fragments`].
+    pub(super) id: Option<u32>,
+    pub(super) sent: usize,
+    /// Number of bytes that may be sent.
+    pub(super) allowed: usize,
+}
+
+/// The messages that may still be started in parts, while a frame is filled.
+pub(super) struct Starts<'a> {
+    pub(super) framing: Framing,
+    pub(super) left: usize,
+    pub(super) last_id: &'a mut u32,
+}
+
+/// Why a flow has stopped to write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    Empty,
+    FrameFull,
+    /// It has completed a message in parts, so another flow may start one.
+    Yielded,
+    /// It waits for a grant, or until another flow has completed a message.
+    Blocked,
+}
+
+#[cfg_attr(test, derive(Clone, Hash))]
+pub(super) struct Queued {
+    pub(super) content: Content,
+    pub(super) ticket: Ticket,
+}
+
+#[cfg_attr(test, derive(Clone, Hash))]
+pub(super) enum Content {
+    One(Payload),
+    Long(Payload),
+    /// Encoded messages that are written in one frame.
+    Run(TopicKey, Run),
+}
+
+impl Queued {
+    /// Returns at least the length on the wire, in bytes. A long message has its own limit, and counts only its header.
+    pub(super) fn size(&self) -> usize {
+        match &self.content {
+            Content::One(payload) => payload.size(),
+            Content::Long(_) => HEADER_MAX,
+            Content::Run(_, run) => run.total_len() + run.len() * PAYLOAD_OVERHEAD,
+        }
+    }
+
+    /// Returns the number of messages, and of their bytes in memory.
+    pub(super) fn count_and_len(&self) -> (u64, usize) {
+        match &self.content {
+            Content::One(payload) | Content::Long(payload) => (1, payload.size()),
+            Content::Run(_, run) => (run.len() as u64, run.total_len()),
+        }
+    }
+
+    pub(super) fn payload(&self) -> Option<&Payload> {
+        if let Content::One(payload) | Content::Long(payload) = &self.content { Some(payload) } else { None }
+    }
+
+    pub(super) fn cargo(&self) -> Cargo {
+        // Only published messages form a run.
+        self.payload().map_or(Cargo::Message, |payload| payload.cargo)
+    }
+
+    pub(super) fn topic(&self) -> TopicKey {
+        match &self.content {
+            Content::One(payload) | Content::Long(payload) => payload.topic,
+            Content::Run(topic, _) => *topic,
+        }
+    }
+
+    /// See [`Payload::path`].
+    pub(super) fn path(&self) -> Option<Path> {
+        self.payload().map_or(Some(Path::Direct), Payload::path)
+    }
+
+    /// Returns the encoded parent topics. All messages of a run have the same.
+    pub(super) fn parents(&self) -> Bytes {
+        match &self.content {
+            Content::One(payload) | Content::Long(payload) => payload.ids.clone(),
+            Content::Run(_, run) => {
+                run.iter().next().and_then(decode).map(|first| first.ids.clone()).unwrap_or_default()
+            }
+        }
+    }
+
+    /// Appends its messages one by one.
+    pub(super) fn unpack(self, payloads: &mut Vec<Payload>) {
+        match self.content {
+            Content::One(payload) | Content::Long(payload) => payloads.push(payload),
+            Content::Run(_, run) => payloads.extend(run.iter().filter_map(decode)),
+        }
+    }
+}
+
+/// Decodes a message of a run.
+fn decode(bytes: &[u8]) -> Option<Payload> {
+    // A payload has no sender, so any will do.
+    let sender = MemberId::from_bytes([0; 8]);
+    let received = Received::decode(sender, bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]))?;
+    Some(received.to_payload())
+}
+
+impl Topics {
+    fn add(&mut self, queued: &Queued) {
+        let bytes = self.bytes.entry(queued.topic()).or_default();
+        *bytes += queued.size();
+        if *bytes > TURN {
+            self.large.insert(queued.topic());
+        }
+    }
+
+    fn subtract(&mut self, queued: &Queued) {
+        let topic = queued.topic();
+        let Some(bytes) = self.bytes.get_mut(&topic) else {
+            return violated!("each queued message is counted");
+        };
+        *bytes -= queued.size();
+        if *bytes <= TURN {
+            self.large.remove(&topic);
+        }
+        if *bytes == 0 {
+            self.bytes.remove(&topic);
+        }
+    }
+}
+
+impl Starts<'_> {
+    fn next(&mut self) -> Option<Partial> {
+        self.left = self.left.checked_sub(1)?;
+        if self.framing == Framing::Fragments {
+            return Some(Partial { id: None, sent: 0, allowed: usize::MAX });
+        }
+        *self.last_id = self.last_id.wrapping_add(1);
+        Some(Partial { id: Some(*self.last_id), sent: 0, allowed: UNGRANTED_MAX })
+    }
+}
+
+/// Queries.
+impl Flow {
+    pub(super) fn messages(&self) -> &VecDeque<Queued> {
+        &self.messages
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns whether it has a message on this topic; `false` unless it [counts topics](Self::counting_topics).
+    pub(super) fn has_topic(&self, topic: TopicKey) -> bool {
+        self.topics.as_ref().is_some_and(|topics| topics.bytes.contains_key(&topic))
+    }
+
+    pub(super) fn count_topics(&self) -> usize {
+        self.topics.as_ref().map_or(0, |topics| topics.bytes.len())
+    }
+
+    /// Returns the topics with more than [`TURN`] bytes, and those bytes.
+    pub(super) fn backlogs(&self) -> impl Iterator<Item = (TopicKey, usize)> {
+        self.topics.iter().flat_map(|topics| topics.large.iter().map(|topic| (*topic, topics.bytes[topic])))
+    }
+
+    /// Returns whether the rest of the first message must be sent.
+    pub(super) fn is_committed(&self) -> bool {
+        self.partial.is_some_and(|partial| partial.id.is_none())
+    }
+
+    pub(super) fn request_position(&self, call: u32) -> Option<usize> {
+        let mut removable = self.messages.iter().enumerate().skip(self.is_committed().into());
+        let is_request = |queued: &Queued| queued.payload().and_then(Payload::request) == Some(call);
+        removable.find(|(_, queued)| is_request(queued)).map(|(at, _)| at)
+    }
+}
+
+/// Adding, removing and writing messages.
+impl Flow {
+    /// Returns an empty flow that knows the bytes of each topic.
+    pub(super) fn counting_topics() -> Self {
+        Self { topics: Some(Topics::default()), ..Self::default() }
+    }
+
+    pub(super) fn push_back(&mut self, queued: Queued) {
+        self.add(&queued);
+        self.messages.push_back(queued);
+    }
+
+    pub(super) fn push_front(&mut self, queued: Queued) {
+        self.add(&queued);
+        self.messages.push_front(queued);
+    }
+
+    fn pop(&mut self) -> Option<Queued> {
+        self.partial = None;
+        let queued = self.messages.pop_front()?;
+        self.subtract(&queued);
+        Some(queued)
+    }
+
+    pub(super) fn remove(&mut self, at: usize, abandoned: &mut Vec<u32>) -> Option<Queued> {
+        if at == 0 {
+            abandoned.extend(self.partial.take().and_then(|partial| partial.id));
+        }
+        let queued = self.messages.remove(at)?;
+        self.subtract(&queued);
+        Some(queued)
+    }
+
+    /// Removes the first message if it is partly sent and matches, so that another flow can continue it.
+    pub(super) fn take_partial(&mut self, matches: impl Fn(&Queued) -> bool) -> Option<(Queued, Partial)> {
+        let partial = self.partial.filter(|_| self.messages.front().is_some_and(matches))?;
+        Some((self.pop()?, partial))
+    }
+
+    /// Moves the messages that match to `taken`, except for one that is partly sent.
+    pub(super) fn take_unsent(&mut self, matches: impl Fn(&Queued) -> bool, taken: &mut Vec<Queued>) {
+        for (at, queued) in mem::take(&mut self.messages).into_iter().enumerate() {
+            let is_partial = at == 0 && self.partial.is_some();
+            if !is_partial && matches(&queued) {
+                self.subtract(&queued);
+                taken.push(queued);
+            } else {
+                self.messages.push_back(queued);
+            }
+        }
+    }
+
+    pub(super) fn into_messages(self) -> VecDeque<Queued> {
+        self.messages
+    }
+
+    fn add(&mut self, queued: &Queued) {
+        self.bytes += queued.size();
+        if let Some(topics) = &mut self.topics {
+            topics.add(queued);
+        }
+    }
+
+    fn subtract(&mut self, queued: &Queued) {
+        self.bytes -= queued.size();
+        if let Some(topics) = &mut self.topics {
+            topics.subtract(queued);
+        }
+    }
+
+    pub(super) fn fill(
+        &mut self,
+        starts: &mut Starts<'_>,
+        frame: &mut FrameWriter<'_>,
+        written: &mut impl FnMut(Queued),
+    ) -> Stop {
+        while let Some(first) = self.messages.front() {
+            let parts = match &first.content {
+                Content::One(payload) | Content::Long(payload) => payload.encoded_parts(),
+                Content::Run(..) if first.size() > frame.remaining() => return Stop::FrameFull,
+                Content::Run(_, run) => {
+                    for message in run.iter() {
+                        let _fits = frame.push_payload(&[message]);
+                    }
+                    self.pop().map(&mut *written);
+                    continue;
+                }
+            };
+            if self.partial.is_none() && frame.push_payload(&parts) {
+                self.pop().map(&mut *written);
+                continue;
+            }
+            let total = parts.iter().map(|part| part.len()).sum::<usize>();
+            let room = frame.remaining().saturating_sub(CHUNK_OVERHEAD);
+            let partial = match self.partial {
+                Some(partial) if partial.sent == partial.allowed => return Stop::Blocked,
+                Some(_) if room == 0 => return Stop::FrameFull,
+                Some(partial) => partial,
+                None if total < FRAGMENTED_MIN || room < FIRST_FRAGMENT_MIN => return Stop::FrameFull,
+                None => match starts.next() {
+                    Some(partial) => partial,
+                    None => return Stop::Blocked,
+                },
+            };
+            let to = total.min(partial.allowed).min(partial.sent + room);
+            let left = u32::try_from(total - to).unwrap_or(u32::MAX);
+            let bytes = slice_parts(parts, partial.sent, to);
+            let _fits = match partial.id {
+                Some(id) => frame.push_chunk(id, left, &bytes),
+                None => frame.push_fragment(left, &bytes),
+            };
+            self.partial = Some(Partial { sent: to, ..partial });
+            if left == 0 {
+                starts.left += 1;
+                self.pop().map(&mut *written);
+                return Stop::Yielded;
+            }
+        }
+        Stop::Empty
+    }
+}
+
+/// Returns the range `from..to` of the concatenated parts, without copying them.
+fn slice_parts(parts: [&[u8]; 3], from: usize, to: usize) -> [&[u8]; 3] {
+    let mut start = 0;
+    parts.map(|part| {
+        let clamp = |at: usize| at.saturating_sub(start).min(part.len());
+        let (from, to) = (clamp(from), clamp(to));
+        start += part.len();
+        &part[from..to]
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_of_parts_equals_that_of_the_concatenated_parts() {
+        let parts: [&[u8]; 3] = [b"abc", b"", b"defgh"];
+        for from in 0..=8 {
+            for to in from..=8 {
+                assert_eq!(slice_parts(parts, from, to).concat(), b"abcdefgh"[from..to]);
+            }
+        }
+    }
+}
