@@ -7,6 +7,7 @@ mod calls;
 mod delivery;
 mod lifetime;
 mod links;
+mod order;
 mod queues;
 mod stores;
 
@@ -348,6 +349,7 @@ type MessageCheck = Box<dyn FnMut(&MessageStep<'_>) -> Result<(), String>>;
 fn laws() -> Vec<MessageLaw> {
     vec![
         ("order", Box::new(delivery::order)),
+        ("sequence", with_memory(order::sequence)),
         ("count", Box::new(delivery::count)),
         ("wait", with_memory(delivery::wait)),
         ("broadcast", with_memory(delivery::broadcast)),
@@ -534,6 +536,16 @@ mod tests {
     }
 
     #[test]
+    fn messages_keep_their_order_across_the_topics_of_one_subscription() {
+        let overtaken_on = |topic| {
+            let first = Note::Sent { topic, number: 1, to: vec![B], is_certain: true, is_for_all: true };
+            let late = Note::Read { from: A, topic, number: 1, rules: Rules::Drops };
+            violated([(20_000, A, first), sent(2), read(2), (20_002, B, late)])
+        };
+        assert_eq!([overtaken_on(1), overtaken_on(8)], [Some("sequence"), None]);
+    }
+
+    #[test]
     fn missing_messages_are_counted_in_the_place_where_they_are_missing() {
         let three = || [sent(1), sent(2), sent(3), read(1)];
         assert_eq!(violated(three().into_iter().chain([missed(1), read(3), SETTLED])), None);
@@ -628,13 +640,13 @@ mod tests {
     }
 
     #[test]
-    fn a_short_message_does_not_wait_for_a_long_one_on_another_topic() {
+    fn a_short_message_does_not_wait_for_a_long_one_to_another_subscription() {
         let large = (20_000, A, Note::Large { bytes: 16_000_000 });
         let long = |note| match note {
             Note::Sent { number, to, .. } => {
-                Note::Sent { topic: 1, number, to, is_certain: true, is_for_all: true }
+                Note::Sent { topic: 8, number, to, is_certain: true, is_for_all: true }
             }
-            _ => Note::Read { from: A, topic: 1, number: 1, rules: Rules::Drops },
+            _ => Note::Read { from: A, topic: 8, number: 1, rules: Rules::Drops },
         };
         let start = [large, (20_000, A, long(sent(1).2)), sent(2)];
         let end = (28_000, B, long(read(1).2));

@@ -1,10 +1,11 @@
-//! Laws of queues: work goes to a member that is free, and nothing waits behind another topic.
+//! Laws of queues: work goes to a member that is free, and nothing waits behind another subscription.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swim_core::Instant;
 
+use super::order::share_subscription;
 use super::{Ended, MemberRun, MessageStep, Note, StreamHealth, Topic};
 
 /// Time after a fault within which connections may still break, or be missing.
@@ -127,9 +128,10 @@ struct Path {
 }
 
 impl Path {
-    /// Returns whether a long message of a topic is under way, or many short ones.
+    /// Returns whether a long message is under way to the subscription of a topic, or many short ones.
     fn has_backlog(&self, topic: Topic) -> bool {
-        let mut under_way = self.under_way.range((topic, 0)..=(topic, u64::MAX)).enumerate();
+        let mut under_way =
+            self.under_way.iter().filter(|((other, _), _)| share_subscription(topic, *other)).enumerate();
         under_way.any(|(count, (_, sent))| count >= SHORT_MAX || sent.bytes > 0)
     }
 }
@@ -140,12 +142,12 @@ struct Sent {
     at: Instant,
     /// 0 for a short message.
     bytes: u64,
-    /// Set for a short message with few others of its topic before it.
+    /// Set for a short message with few others of its subscription before it.
     is_alone: bool,
     faults: u32,
 }
 
-/// A short message waits for a long one on another topic only as long as the link needs for 1.5 MB. That includes the
+/// A short message waits for a long one to another subscription only as long as the link needs for 1.5 MB. That includes the
 /// time for which its publisher waits for room.
 pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), String> {
     let (by, now) = (step.by, step.now);
