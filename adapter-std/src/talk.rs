@@ -31,7 +31,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use swim_core::{Keyring, MemberId, RegisterError};
+use swim_core::{JoinStatus, Keyring, MemberId, RegisterError};
 pub use swim_driver::talk::{
     Incoming, LockConfig, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent,
     TypedDelivery, options,
@@ -363,7 +363,29 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
         H: Fn(Q, Request) -> Result<A, CallError> + Send + Sync + 'static,
     {
-        self.serve_each(topic, threads, move |request| request.handle(&handler))
+        self.serve_with(topic, threads, SubscribeOptions::new(), handler)
+    }
+
+    /// Like [`serve`](Self::serve), with the options of its inbox; `threads` replaces their `max_active`. With
+    /// [`messages_as_requests`](SubscribeOptions::messages_as_requests), published messages run the handler, too.
+    ///
+    /// # Errors
+    ///
+    /// See [`serve`](Self::serve).
+    pub fn serve_with<Q, A, F, H>(
+        &self,
+        topic: &Topic<Q, A, F>,
+        threads: usize,
+        options: SubscribeOptions,
+        handler: H,
+    ) -> Result<(), Error>
+    where
+        Q: Send + 'static,
+        A: Send + 'static,
+        F: Format<Q> + Format<A> + 'static,
+        H: Fn(Q, Request) -> Result<A, CallError> + Send + Sync + 'static,
+    {
+        self.serve_each(topic, threads, options, move |request| request.handle(&handler))
     }
 
     /// Like [`serve`](Self::serve), for requests with any number of responses, such as the rows of a search. `handler`
@@ -385,7 +407,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
         H: Fn(Q, ResponseSender<A, F>) -> Result<(), CallError> + Send + Sync + 'static,
     {
-        self.serve_each(topic, threads, move |request| {
+        self.serve_each(topic, threads, SubscribeOptions::new(), move |request| {
             block_on(
                 request
                     .run_many(|value, answers| std::future::ready(handler(value, ResponseSender(answers)))),
@@ -397,6 +419,7 @@ impl Handle<Talk> {
         &self,
         topic: &Topic<Q, A, F>,
         threads: usize,
+        options: SubscribeOptions,
         handle: impl Fn(Incoming<Q, A, F>) + Send + Sync + 'static,
     ) -> Result<(), Error>
     where
@@ -404,8 +427,7 @@ impl Handle<Talk> {
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
     {
-        let requests =
-            self.requests(topic, SubscribeOptions::new().max_active(threads).blocking_handlers())?;
+        let requests = self.requests(topic, options.max_active(threads).blocking_handlers())?;
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));
@@ -502,9 +524,15 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// See [`swim_driver::Handle::stores_ready`].
+    /// See [`swim_driver::Handle::stores_ready`]. The seeds have the whole `timeout` to respond.
     pub fn stores_ready(&self, timeout: Duration) -> Result<bool, StoreError> {
-        block_on_timeout(timeout, self.inner().stores_ready()).transpose().map(|ready| ready.is_some())
+        match block_on_timeout(timeout, self.inner().stores_ready_once_joined()) {
+            Some(ready) => ready.map(|()| true),
+            None if self.with_node(|node| matches!(node.join_status(), JoinStatus::Failed(_))) => {
+                Err(StoreError::NotJoined)
+            }
+            None => Ok(false),
+        }
     }
 
     /// Returns the changes of all keys that start with `prefix`, on all members, including this one.

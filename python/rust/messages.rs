@@ -269,10 +269,11 @@ impl Messages {
     }
 
     /// Returns the requests on a topic, in both formats.
-    fn requests(&self, name: &str, at_once: usize) -> PyResult<Source> {
+    fn requests(&self, name: &str, at_once: usize, published: bool) -> PyResult<Source> {
         let handle = self.handle.get()?.clone();
         let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
-        let ask = |is_json| handle.requests(&topic(name, is_json), rules).map_err(|why| register(&why));
+        let rules = if published { rules.messages_as_requests() } else { rules };
+        let ask = |is_json| handle.requests(&named(name, is_json), rules).map_err(|why| register(&why));
         let both = BothFormats([(true, ask(true)?), (false, ask(false)?)]);
         let event_loop = Arc::clone(&self.event_loop);
         Ok(Source::new(&self.event_loop, both, move |(is_json, incoming)| {
@@ -370,6 +371,12 @@ impl CallInfo {
                 Some(text) => unanswered(&text),
                 None => fault(why),
             },
+            // It has waited at this member until its timeout. Release 0.5 sent it, and raised `TimedOut`.
+            CallErrorKind::Busy if why.member().is_none() => {
+                let text =
+                    format!("all members that serve {:?} were busy for {} s", self.topic, self.timeout);
+                exception("Expired", &text, false, Vec::new())
+            }
             CallErrorKind::TimedOut => {
                 let member = why.member().and_then(|member| name_of(handle, member));
                 let member = member.map(|member| format!(" of {member:?}")).unwrap_or_default();

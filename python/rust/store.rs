@@ -99,11 +99,16 @@ impl Store {
         })
     }
 
-    /// Waits until the copies have caught up.
-    fn ready(&self, py: Python<'_>) -> PyResult<Awaitable> {
+    /// Waits until the copies have caught up. With `has_timeout`, also while no seed responds.
+    fn ready(&self, py: Python<'_>, has_timeout: bool) -> PyResult<Awaitable> {
         let handle = self.handle.get()?.clone();
         self.event_loop.wait(py, async move {
-            handle.stores_ready().await.map(|()| true).map_err(|error| store_error(&error))
+            let ready = if has_timeout {
+                handle.stores_ready_once_joined().await
+            } else {
+                handle.stores_ready().await
+            };
+            ready.map(|()| true).map_err(|error| store_error(&error))
         })
     }
 

@@ -19,7 +19,7 @@ use swim_core::{Instant, MemberId};
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{
-    BroadcastHeader, Header, Origin, Payload, Received, SeqNo, decode_topics, encode_topics,
+    BroadcastHeader, Header, Intent, Origin, Payload, Received, SeqNo, decode_topics, encode_topics,
 };
 use crate::inbox::{Audience, Incoming, Series};
 use crate::links::Lane;
@@ -228,6 +228,7 @@ fn incoming(stored: &Stored) -> Incoming {
     Incoming {
         series: Series { from: origin.member(), topic, to: Audience::All(origin.epoch) },
         number: SeqNo { epoch: 0, count },
+        intent: Intent::Publish,
         // Any member may have forwarded, and changed, it.
         is_proven: false,
         parents: stored.ids.clone(),

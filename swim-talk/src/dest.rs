@@ -17,7 +17,7 @@ pub enum Dest<'a> {
     Any,
     /// All members with the topic, including this one.
     All,
-    /// All members with the topic that match.
+    /// All members with the topic that match now. Before the join there are none: [`Dest::matching`] waits for it.
     Where(&'a dyn Fn(&Member<'_>) -> bool),
     /// Like `Any`, among the members that match when the call starts, such as those of a zone.
     AnyWhere(&'a dyn Fn(&Member<'_>) -> bool),
@@ -34,12 +34,63 @@ pub enum Dest<'a> {
     /// A destination whose condition this member keeps, from [`OwnedDest::dest`]. Unlike a borrowed condition, it also
     /// applies to members that become known later: after the join, or in place of one that has left.
     Owned(&'a OwnedDest),
+    /// The same for a condition from [`Dest::matching`] or [`Dest::any_matching`].
+    Matching(Matching<'a>),
 }
 
-impl Dest<'_> {
-    /// Returns the destination without [`Dest::Owned`].
+/// A condition that a member copies if a message or a call has to wait.
+#[derive(Clone, Copy)]
+pub struct Matching<'a> {
+    condition: &'a dyn Keep,
+    is_many: bool,
+}
+
+/// A condition that can outlast its borrow.
+trait Keep: Fn(&Member<'_>) -> bool {
+    fn keep(&self) -> Condition;
+}
+
+impl<F: Fn(&Member<'_>) -> bool + Clone + Send + Sync + 'static> Keep for F {
+    fn keep(&self) -> Condition {
+        Arc::new(self.clone())
+    }
+}
+
+impl fmt::Debug for Matching<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Dest::Matching(*self).fmt(f)
+    }
+}
+
+impl<'a> Dest<'a> {
+    /// Returns all members with the topic that match, like [`Dest::Where`]. The member keeps a copy of the condition, so
+    /// a message or a call can wait for the join, or for a member in place of one that has left.
+    ///
+    /// ```
+    /// # use swim_talk::Dest;
+    /// let databases = Dest::matching(&|member| member.register("role") == Some(b"db"));
+    /// ```
+    #[must_use]
+    pub fn matching(condition: &'a (impl Fn(&Member<'_>) -> bool + Clone + Send + Sync + 'static)) -> Self {
+        Self::Matching(Matching { condition, is_many: true })
+    }
+
+    /// Like [`matching`](Self::matching), for one of those members, as with [`Dest::AnyWhere`].
+    #[must_use]
+    pub fn any_matching(
+        condition: &'a (impl Fn(&Member<'_>) -> bool + Clone + Send + Sync + 'static),
+    ) -> Self {
+        Self::Matching(Matching { condition, is_many: false })
+    }
+
+    /// Returns the destination without [`Dest::Owned`] and [`Dest::Matching`].
     pub(crate) fn borrowed(self) -> Self {
-        if let Self::Owned(owned) = self { owned.borrowed() } else { self }
+        match self {
+            Self::Owned(owned) => owned.borrowed(),
+            Self::Matching(Matching { condition, is_many: true }) => Self::Where(condition),
+            Self::Matching(Matching { condition, is_many: false }) => Self::AnyWhere(condition),
+            _ => self,
+        }
     }
 
     /// Returns `None` for a borrowed condition.
@@ -53,6 +104,10 @@ impl Dest<'_> {
             Self::OwnerOf(key) => Some(OwnedDest::Owner(key)),
             Self::Nearest(count) => Some(OwnedDest::Nearest(count)),
             Self::Owned(owned) => Some(owned.clone()),
+            Self::Matching(Matching { condition, is_many: true }) => Some(OwnedDest::Where(condition.keep())),
+            Self::Matching(Matching { condition, is_many: false }) => {
+                Some(OwnedDest::AnyWhere(condition.keep()))
+            }
         }
     }
 
@@ -153,7 +208,7 @@ impl fmt::Debug for Dest<'_> {
             Self::Owner(key) => write!(f, "Owner(\"{}\")", key.as_ref().escape_ascii()),
             Self::OwnerOf(key) => f.debug_tuple("OwnerOf").field(key).finish(),
             Self::Nearest(count) => f.debug_tuple("Nearest").field(count).finish(),
-            Self::Owned(owned) => owned.fmt(f),
+            Self::Owned(_) | Self::Matching(_) => self.borrowed().fmt(f),
         }
     }
 }
@@ -179,7 +234,7 @@ pub enum SendError {
     TooManyCalls,
     /// This member is leaving the cluster.
     Leaving,
-    /// This member is joining, and cannot keep the borrowed condition of the destination until it knows the members.
+    /// This member has not joined. Only release 0.6 returns it, for a borrowed condition.
     NotJoined,
 }
 
@@ -192,9 +247,7 @@ impl fmt::Display for SendError {
             Self::UnknownMember => f.write_str("no live member with this id exchanges messages"),
             Self::TooManyCalls => f.write_str("too many calls are open: read or cancel some first"),
             Self::Leaving => f.write_str("this member is leaving the cluster"),
-            Self::NotJoined => f.write_str(
-                "this member has not joined yet: wait for `joined`, or pass the condition as an `OwnedDest`",
-            ),
+            Self::NotJoined => f.write_str("this member has not joined yet: wait for `joined`"),
         }
     }
 }

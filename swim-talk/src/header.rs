@@ -35,6 +35,9 @@ pub(crate) const STORE_TOPIC: TopicId = TopicId::new("talk/store", "1");
 /// The topic of locks.
 pub(crate) const LOCK_TOPIC: TopicId = TopicId::new("talk/locks", "1");
 
+/// The id that marks a message to all subscribers as [told](Intent::Tell). It is no hash, so no member subscribes to it.
+pub(crate) const TOLD: TopicKey = u64::from_be_bytes(*b"told all");
+
 const ID_LEN: usize = 8;
 /// Upper bound of all counters in headers, so that adding to a received one cannot overflow.
 const COUNT_MAX: u64 = 1 << 62;
@@ -349,6 +352,15 @@ fn topic_of(header: &Header, body: &[u8]) -> TopicKey {
         },
         _ => OTHERS,
     }
+}
+
+/// Whom a message without a response is meant for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Intent {
+    /// Subscribers.
+    Publish,
+    /// Subscribers, or else the handler of a member that serves the topic.
+    Tell,
 }
 
 /// How a message of the program, or a sequence number of such messages, reaches its reader.
@@ -738,6 +750,13 @@ impl Received {
         let id = self.parents().find(|&id| base_id(topic, (id >> 32) as u32) == id)?;
         let distance = number.count.wrapping_sub(id >> 32) & u64::from(u32::MAX);
         Some(SeqNo { count: number.count.checked_sub(distance.max(1))?, ..number })
+    }
+
+    /// Returns the intent of a [`Header::Tell`]. Earlier releases mark none, so all that they send to all subscribers counts
+    /// as published.
+    pub(crate) fn intent(&self) -> Intent {
+        let is_to_all = matches!(self.header, Header::Tell { number: SeqNo { count: 1.., .. }, .. });
+        if is_to_all && self.parents().all(|id| id != TOLD) { Intent::Publish } else { Intent::Tell }
     }
 
     /// Returns the terms of a request that may be returned. Only its caller knows other members to ask.

@@ -2,7 +2,7 @@
 //!
 //! A [`Talk`] wraps a [`Node`](swim_core::Node), and the same drivers run it. With it, a program can
 //!
-//! * [`tell`](Talk::tell) a message to one member, or publish it to all subscribers of a topic;
+//! * [`tell`](Talk::tell) a message to some members, or [`publish`](Talk::publish) it to all subscribers of a topic;
 //! * [`broadcast`](Talk::broadcast) an event to all members, including those that are cut off for a while;
 //! * [`ask`](Talk::ask) one member, any member that serves a topic, or all of them;
 //! * [`open`](Talk::open) an inbox to subscribe to topics and to serve requests;
@@ -75,7 +75,7 @@ pub use calls::{CallEvent, CallOptions};
 pub use config::{TalkConfig, TalkConfigError};
 #[allow(deprecated, reason = "former names stay available")]
 pub use deprecated::OwnedKey;
-pub use dest::{Dest, OwnedDest, SendError};
+pub use dest::{Dest, Matching, OwnedDest, SendError};
 pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
 pub use locks::{

@@ -270,7 +270,18 @@ impl Subscriptions {
     /// Returns the live members that receive what is sent to a topic, including this one. The result is the same
     /// [`Arc`] until they change, and up to 100 ms old.
     pub(crate) fn receivers(&mut self, node: &Node, now: Instant, topic: &TopicId) -> &Arc<Receivers> {
-        self.receivers_since(node, now, topic, COLLECT_INTERVAL)
+        self.receivers_if(node, now, topic, |cached| {
+            now.since(cached.collected) >= COLLECT_INTERVAL || cached.receivers.members.is_empty()
+        })
+    }
+
+    /// Like [`receivers`](Self::receivers), but current if none of them serves the topic: a call would wait for the next
+    /// change of the members, and miss this one.
+    pub(crate) fn callees(&mut self, node: &Node, now: Instant, topic: &TopicId) -> &Arc<Receivers> {
+        self.receivers_if(node, now, topic, |cached| {
+            now.since(cached.collected) >= COLLECT_INTERVAL
+                || !cached.receivers.members.iter().any(|it| it.serves)
+        })
     }
 
     /// Drops the cached receivers, after a join has made them wrong.
@@ -286,23 +297,23 @@ impl Subscriptions {
         topic: &TopicId,
     ) -> impl Iterator<Item = MemberId> {
         // Not from the cache: a program that has just seen a member leave must not find it here.
-        let receivers = self.receivers_since(node, now, topic, Duration::ZERO);
+        let receivers = self.receivers_if(node, now, topic, |_| true);
         receivers.members.iter().filter(|receiver| receiver.serves).map(|receiver| receiver.id)
     }
 
-    fn receivers_since(
+    /// Returns the receivers, and collects them again first if the members have changed and that is due.
+    fn receivers_if(
         &mut self,
         node: &Node,
         now: Instant,
         topic: &TopicId,
-        interval: Duration,
+        is_due: impl Fn(&Cached) -> bool,
     ) -> &Arc<Receivers> {
         if self.cache.len() >= CACHE_MAX && !self.cache.contains_key(&topic.raw()) {
             self.cache.clear();
         }
         let cached = self.cache.entry(topic.raw()).or_default();
-        let is_due = cached.receivers.members.is_empty() || now.since(cached.collected) >= interval;
-        if cached.version != node.version() && is_due {
+        if cached.version != node.version() && is_due(cached) {
             cached.version = node.version();
             cached.collected = now;
             let receivers = Receivers::collect(node, topic);

@@ -6,6 +6,8 @@ mod host;
 mod net;
 mod programs;
 mod stores;
+mod written_for_0_5;
+mod written_for_0_6;
 
 use std::time::Duration;
 

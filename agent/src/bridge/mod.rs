@@ -122,7 +122,7 @@ async fn request(
 
 /// Sends raw bytes to all subscribers of a topic.
 fn publish(ours: &Handle, topic: TopicId, body: &[u8]) {
-    if let Err(error) = ours.tell(Dest::All, &raw_topic(topic), &Bytes::copy_from_slice(body)) {
+    if let Err(error) = ours.with(|talk, now| talk.publish(now, topic, "", Bytes::copy_from_slice(body))) {
         tracing::debug!(%error, "a message was lost");
     }
 }

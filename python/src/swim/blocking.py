@@ -129,18 +129,22 @@ class Cluster(Running):
         finally:
             lease.release()
 
-    def serve(self, topic: str | swim.Topic[Any, Any], handler: Handler, *, at_once: int = 16) -> Future[None]:
+    def serve(
+        self, topic: str | swim.Topic[Any, Any], handler: Handler, *, at_once: int = 16, published: bool = False
+    ) -> Future[None]:
         """Serve the requests on a topic; see `swim.Cluster.serve`. Cancelling the returned future ends the service."""
-        service = self._cluster.serve(topic, handler, at_once=at_once)
+        service = self._cluster.serve(topic, handler, at_once=at_once, published=published)
 
         async def serve() -> None:
             await service
 
         return asyncio.run_coroutine_threadsafe(serve(), self._cluster._loop)
 
-    def serve_methods(self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None) -> None:
+    def serve_methods(
+        self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None, published: bool = False
+    ) -> None:
         """Serve each public method of an object; see `swim.Cluster.serve_methods`."""
-        self._cluster.serve_methods(prefix, handlers, at_once=at_once, names=names)
+        self._cluster.serve_methods(prefix, handlers, at_once=at_once, names=names, published=published)
 
     def leave(self, within: float | None = None) -> bool:
         """Leave the cluster, and return whether all has arrived; see `swim.Cluster.leave`.

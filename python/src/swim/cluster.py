@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
 from swim.bulk import KEPT, READS_ALL, Bulk
-from swim.faults import Fault, Refused, Unanswered
+from swim.faults import Expired, Fault, Refused, Unanswered
 from swim.locks import Lease, acquire, hold
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
@@ -280,15 +280,16 @@ class Cluster(Running):
     async def stores_ready(self, *, timeout: float | None = None) -> None:
         """Wait for the join, and until the copies of key-values have all that the live members had announced by then.
 
-        Raises `TimeoutError`, `swim.Unanswered` if no seed responds, and `ValueError` if the values of a member exceed
-        a limit.
+        Raises `TimeoutError`, and `ValueError` if the values of a member exceed a limit. Raises `swim.Unanswered` if no
+        seed responds within `timeout`, or within 4 s without one.
         """
         try:
             async with asyncio.timeout(timeout):
-                await self._member.store().ready()
+                await self._member.store().ready(timeout is not None)
         except TimeoutError:
             if problem := self._member.join_problem():
-                raise TimeoutError(f"no key-values have arrived after {timeout} s: {problem}") from None
+                text = f"no key-values have arrived after {timeout} s: {problem}"
+                raise Expired.received(text, False, ()) from None
             behind = [member.name for member in self.members() if self.store_status(member.name) == "behind"]
             raise TimeoutError(f"the key-values of {behind} have not arrived after {timeout} s") from None
 
@@ -467,7 +468,7 @@ class Cluster(Running):
 
         Raises `swim.TimedOut` (a `TimeoutError`), `swim.Unanswered` (a `ConnectionError`), or `swim.Refused` with the
         error of the handler. All are a `swim.Fault`, whose `may_have_run` tells whether the request may have been
-        executed.
+        executed. If all members stay busy, the error is `swim.Expired`, which is both of the first two.
 
         >>> import asyncio, swim
         >>> async def main():
@@ -645,17 +646,25 @@ class Cluster(Running):
         handler: Callable[[Q], A | Awaitable[A] | Iterator[A] | AsyncIterator[A]],
         *,
         at_once: int = 16,
+        published: bool = False,
     ) -> asyncio.Task[None]: ...
 
     @overload
-    def serve(self, topic: str, handler: Handler, *, at_once: int = 16) -> asyncio.Task[None]: ...
+    def serve(
+        self, topic: str, handler: Handler, *, at_once: int = 16, published: bool = False
+    ) -> asyncio.Task[None]: ...
 
-    def serve(self, topic: str | Topic[Any, Any], handler: Handler, *, at_once: int = 16) -> asyncio.Task[None]:
+    def serve(
+        self, topic: str | Topic[Any, Any], handler: Handler, *, at_once: int = 16, published: bool = False
+    ) -> asyncio.Task[None]:
         """Serve the requests on a topic: call `handler` with each value, in at most `at_once` calls at a time.
 
         An `async` function runs in the event loop, and is cancelled when its caller no longer waits. Any other function
         runs in a thread, so it may block. `swim.caller()` returns the caller. An exception is raised there as
         `swim.Refused`. Cancelling the returned task ends the service.
+
+        A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so does
+        one from `publish`.
 
         A generator sends several responses, as fast as its caller reads them with `ask_many`:
 
@@ -674,7 +683,7 @@ class Cluster(Running):
         if at_once < 1:
             raise ValueError(f"at_once is {at_once}: use at least 1, or no request would be served")
         topic = topic_of(topic)
-        service = serve(topic, self._messages.requests(topic.name, at_once), handler, at_once, self)
+        service = serve(topic, self._messages.requests(topic.name, at_once, published), handler, at_once, self)
         if running_loop() is self._loop:
             return self._begin(service)
         begun = Future[asyncio.Task[None]]()
@@ -682,7 +691,7 @@ class Cluster(Running):
         return begun.result()
 
     def serve_methods(
-        self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None
+        self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None, published: bool = False
     ) -> list[asyncio.Task[None]]:
         """Serve each public method of an object on the topic `prefix/method`. See `serve`.
 
@@ -704,7 +713,10 @@ class Cluster(Running):
         names = methods_of(handlers) if names is None else names_of(names)
         if not names:
             raise TypeError(f"{handlers!r} has no public methods")
-        return [self.serve(f"{prefix}/{name}", spread(getattr(handlers, name)), at_once=at_once) for name in names]
+        return [
+            self.serve(f"{prefix}/{name}", spread(getattr(handlers, name)), at_once=at_once, published=published)
+            for name in names
+        ]
 
     def _begin(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task, and keep it until the member ends."""

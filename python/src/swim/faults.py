@@ -42,5 +42,9 @@ class Unanswered(Fault, ConnectionError):
     """No member accepted the request, or it failed before it responded or confirmed. Also a `ConnectionError`."""
 
 
+class Expired(TimedOut, Unanswered):
+    """The timeout has passed before any member accepted the request. Both a `TimedOut` and an `Unanswered`."""
+
+
 class LockLost(Fault):
     """The lease of a lock has ended before its block, so another member may hold the lock."""

@@ -69,16 +69,19 @@ pub fn options() -> Options<Talk> {
 
 /// Messages.
 impl Handle<Talk> {
-    /// Sends a message without a response. Returns the number of receivers, which can be 0. Before the
-    /// [join](Self::joined) the message waits, and one for many members returns 0, because none is known yet.
+    /// Sends a message without a response, to subscribers or else to the handler of a member that serves the topic.
+    /// Returns the number of receivers, which can be 0.
+    ///
+    /// Before the [join](Self::joined) the message waits. One for many members returns 0 then, because none is known yet,
+    /// so await the join before a loop that repeats it. A borrowed condition, as in [`Dest::Where`], does not wait.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
     /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
     /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
     /// const NEWS: Topic<String> = Topic::new("news");
-    /// let is_db = |member: &swim_core::Member<'_>| member.register("role") == Some(b"db");
-    /// cluster.tell(Dest::Where(&is_db), &NEWS, &"a backup begins".into())?;
+    /// let databases = Dest::matching(&|member| member.register("role") == Some(b"db"));
+    /// cluster.tell(databases, &NEWS, &"a backup begins".into())?;
     /// # Ok(())
     /// # }
     /// ```
@@ -95,14 +98,22 @@ impl Handle<Talk> {
         let mut id = message_topic(topic);
         let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
-        let sent =
-            self.shared().send(|state, now| state.machine.tell_named(now, to, id, topic.as_str(), body));
+        let sent = self.shared().send(|state, now| {
+            let sent = state.machine.tell_named(now, to, id, topic.as_str(), body);
+            if let Some(warning) = state.machine.next_join_warning() {
+                state.deferred.warn([format!("topic {:?}: {warning}", topic.as_str())]);
+            }
+            sent
+        });
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
     }
 
-    /// Sends a message to all subscribers of the topic. Waits for the [join](Self::joined), and while an inbox is full
-    /// whose subscriber lets senders [wait](swim_talk::WhenFull::Wait). Returns the number of receivers, which can be 0. The message is not sent
-    /// before the future is polled, or if the future is dropped while it waits.
+    /// Sends a message to all subscribers of the topic. It runs no handler, unless a service
+    /// [asks for that](SubscribeOptions::messages_as_requests).
+    ///
+    /// Waits for the [join](Self::joined), and while an inbox is full whose subscriber lets senders
+    /// [wait](swim_talk::WhenFull::Wait). Returns the number of members with the topic, which can be 0. The message is not
+    /// sent before the future is polled, or if the future is dropped while it waits.
     ///
     /// # Errors
     ///
@@ -360,7 +371,11 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        Ok(Requests::new(self, self.open(&[request_topic(topic)], rules.messages_as_requests())?))
+        Ok(Requests::new(
+            self,
+            self.open(&[request_topic(topic)], rules.tells_as_requests())?,
+            topic.as_str(),
+        ))
     }
 
     /// Reads an inbox or a call that was opened on the machine itself, using [`with`](Self::with). Calls `next` until
@@ -471,7 +486,7 @@ impl Shared<Talk> {
             let sent = if state.machine.is_joining() {
                 Err(SendError::Full)
             } else {
-                state.machine.tell_named(now, Dest::All, topic, name, body.clone())
+                state.machine.publish(now, topic, name, body.clone())
             };
             match sent {
                 Err(SendError::Full) => {

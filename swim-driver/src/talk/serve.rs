@@ -61,8 +61,34 @@ impl Handle<Talk> {
         H: Fn(Q, Request) -> R + Send + Sync + 'static,
         R: Future<Output = Result<A, CallError>> + Send + 'static,
     {
+        self.serve_with(topic, SubscribeOptions::new().max_active(max_active), handler)
+    }
+
+    /// Like [`serve`](Self::serve), with the options of its inbox. With
+    /// [`messages_as_requests`](SubscribeOptions::messages_as_requests), published messages run the handler, too.
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    ///
+    /// # Panics
+    ///
+    /// See [`spawn`](Self::spawn).
+    pub fn serve_with<Q, A, F, H, R>(
+        &self,
+        topic: &Topic<Q, A, F>,
+        options: SubscribeOptions,
+        handler: H,
+    ) -> Result<Task<()>, RegisterError>
+    where
+        Q: Send + 'static,
+        A: Send + 'static,
+        F: Format<Q> + Format<A> + 'static,
+        H: Fn(Q, Request) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<A, CallError>> + Send + 'static,
+    {
         let handler = Arc::new(handler);
-        self.serve_each(topic, max_active, move |request| {
+        self.serve_each(topic, options, move |request| {
             let handler = Arc::clone(&handler);
             request.run(move |value, request| handler(value, request))
         })
@@ -93,7 +119,7 @@ impl Handle<Talk> {
         R: Future<Output = Result<(), CallError>> + Send + 'static,
     {
         let handler = Arc::new(handler);
-        self.serve_each(topic, max_active, move |request| {
+        self.serve_each(topic, SubscribeOptions::new().max_active(max_active), move |request| {
             let handler = Arc::clone(&handler);
             request.run_many(move |value, answers| handler(value, answers))
         })
@@ -102,7 +128,7 @@ impl Handle<Talk> {
     fn serve_each<Q, A, F, R>(
         &self,
         topic: &Topic<Q, A, F>,
-        max_active: usize,
+        options: SubscribeOptions,
         run: impl Fn(Incoming<Q, A, F>) -> R + Send + 'static,
     ) -> Result<Task<()>, RegisterError>
     where
@@ -111,7 +137,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
-        let mut requests = self.requests(topic, SubscribeOptions::new().max_active(max_active))?;
+        let mut requests = self.requests(topic, options)?;
         // Not a handle, so that the member leaves when the program drops its last one, although it still serves.
         let shared = Arc::clone(self.shared());
         Ok(self.spawn(async move {
@@ -130,6 +156,8 @@ pub struct Requests<Q, A, F = Postcard> {
     mismatch: Option<CodecError>,
     /// Number of messages that were lost so far.
     lost: u64,
+    /// Name of the topic, until a published message was logged.
+    unreported_topic: Option<String>,
     types: PhantomData<fn(F, Q) -> A>,
 }
 
@@ -141,12 +169,24 @@ pub struct Incoming<Q, A, F = Postcard> {
 }
 
 impl<Q, A, F> Requests<Q, A, F> {
-    pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId) -> Self {
+    pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId, topic: &str) -> Self {
         Self {
             open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
             mismatch: None,
             lost: 0,
+            unreported_topic: Some(topic.into()),
             types: PhantomData,
+        }
+    }
+
+    /// Logs the first published message. In release 0.6 it has run the handler, and a program may rely on that.
+    fn note_published(&mut self, from: MemberId) {
+        if let Some(topic) = self.unreported_topic.take() {
+            tracing::warn!(
+                ?from,
+                "published messages do not run the handler of {topic:?}; if they should, send them with `tell`, or serve \
+                 with `messages_as_requests`, in Python with `published=True`"
+            );
         }
     }
 
@@ -165,8 +205,9 @@ impl<Q, A, F> Requests<Q, A, F> {
 }
 
 impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
-    /// Returns the next request, or `None` after the end of this member. A message without a subscriber here counts as a
-    /// request whose response is dropped. Ignores broadcasts, and refuses requests that cannot be decoded.
+    /// Returns the next request, or `None` after the end of this member. A told message without a subscriber here counts
+    /// as a request whose response is dropped. Ignores broadcasts, and published messages unless the options
+    /// [ask for them](SubscribeOptions::messages_as_requests). Refuses requests that cannot be decoded.
     pub async fn next(&mut self) -> Option<Incoming<Q, A, F>> {
         loop {
             let message = match poll_fn(|cx| self.open.poll_next(cx)).await? {
@@ -184,7 +225,13 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                 }
                 _ => continue,
             };
-            let (from, Some(request)) = (message.from(), message.request()) else { continue };
+            let from = message.from();
+            let Some(request) = message.request() else {
+                if message.stamp().is_none() {
+                    self.note_published(from);
+                }
+                continue;
+            };
             let shared = &self.open.shared;
             let caller = message.sender_schema().cloned();
             match decode_message::<Q, F>(message.into_body(), caller.as_ref()) {

@@ -65,10 +65,20 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::NotJoined`] if no seed responds,
+    /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::NotJoined`] if no seed has responded within
+    /// 4 s (the member goes on trying, so a later call can succeed),
     /// [`StoreError::Refused`] if the values of a member exceed a limit, and [`StoreError::Register`] if this member ends first.
     pub async fn stores_ready(&self) -> Result<(), StoreError> {
-        let mut wait = StoresWait::default();
+        self.wait_for_stores(StoresWait::default()).await
+    }
+
+    /// Like [`stores_ready`](Self::stores_ready), but also waits while no seed responds. For callers with their own timer.
+    #[doc(hidden)]
+    pub async fn stores_ready_once_joined(&self) -> Result<(), StoreError> {
+        self.wait_for_stores(StoresWait::until_joined()).await
+    }
+
+    async fn wait_for_stores(&self, mut wait: StoresWait) -> Result<(), StoreError> {
         poll_fn(|cx| {
             let mut state = self.shared().lock();
             match state.machine.poll_stores(&mut wait)? {

@@ -80,7 +80,7 @@ impl Calls {
 
     pub(super) fn choose(&self, cx: &mut Context, call: &Call) -> Choice {
         let (topic, random) = (call.topic.raw(), cx.node.random());
-        let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, &call.topic));
+        let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
         let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
         // A member with a backlog is chosen only if there is no other.
         let is_open = |candidate: &Candidate| !self.backlog.contains((candidate.id, topic));

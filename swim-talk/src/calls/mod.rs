@@ -88,19 +88,20 @@ impl Calls {
             return Err(SendError::TooManyCalls);
         }
         let selection = match to {
-            Dest::Owned(_) | Dest::Nearest(_) => to.to_owned(),
+            Dest::Owned(_) | Dest::Matching(_) | Dest::Nearest(_) => to.to_owned(),
             _ => None,
         };
-        let waits_for_join = cx.is_joining() && !is_served_locally(cx, to, &topic);
-        if waits_for_join && to.to_owned().is_none() {
-            return Err(SendError::NotJoined);
-        }
+        // A borrowed condition cannot wait: it selects among the members that are known now.
+        let is_borrowed = matches!(to, Dest::Where(_) | Dest::AnyWhere(_));
+        let waits_for_join = cx.is_joining() && !is_borrowed && !is_served_locally(cx, to, &topic);
         let callee = match to.borrowed() {
             Dest::One(member) => Callee::One(member),
             Dest::Any | Dest::AnyWhere(_) => Callee::Any,
             Dest::Owner(key) => Callee::Owner(ShardKey::new(key.as_ref())),
             Dest::OwnerOf(key) => Callee::Owner(key),
-            Dest::All | Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) => Callee::Many,
+            Dest::All | Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) | Dest::Matching(_) => {
+                Callee::Many
+            }
         };
         let id = cx.next_id();
         let mut call = Call::new(cx.now, callee, topic, body, options);
@@ -259,10 +260,14 @@ impl Calls {
             let receivers: BTreeSet<MemberId> = members.into_iter().collect();
             members = among.iter().copied().filter(|member| receivers.contains(member)).collect();
         }
-        if !members.is_empty() {
-            self.request_all(cx, id, members);
-        } else if !self.wait(cx, id) {
+        // Members that only subscribe would reject it at once.
+        if !cx.is_served_by(&call.topic, &members) && self.wait(cx, id) {
+            return;
+        }
+        if members.is_empty() {
             self.time_out(cx, id, CallErrorKind::NoHandler);
+        } else {
+            self.request_all(cx, id, members);
         }
     }
 
@@ -487,7 +492,7 @@ impl Calls {
 
     fn time_out(&mut self, cx: &mut Context, id: u64, kind: CallErrorKind) {
         let error = if self.table.waits_for_join(id) {
-            CallError::new(CallErrorKind::Unreachable, "this member has not joined yet")
+            explain(cx, CallErrorKind::Unreachable)
         } else if self.table.is_unbound(id) {
             any::all_busy()
         } else {
@@ -525,12 +530,13 @@ impl Calls {
     }
 }
 
-/// Returns whether this member can take a message or a call itself, whichever other members there are.
-pub(crate) fn is_served_locally(cx: &mut Context, to: Dest<'_>, topic: &TopicId) -> bool {
+/// Returns whether this member can take a call itself, whichever other members there are.
+fn is_served_locally(cx: &mut Context, to: Dest<'_>, topic: &TopicId) -> bool {
+    let local = [cx.id];
     match to.borrowed() {
         Dest::One(member) => member == cx.id,
-        Dest::Any => cx.receivers_where(topic, &|_| true).contains(&cx.id),
-        Dest::AnyWhere(matches) => cx.receivers_where(topic, matches).contains(&cx.id),
+        Dest::Any => cx.is_served_by(topic, &local),
+        Dest::AnyWhere(matches) => matches(&cx.node.local()) && cx.is_served_by(topic, &local),
         _ => false,
     }
 }
@@ -542,10 +548,13 @@ fn earlier(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
     }
 }
 
-/// Returns an error of this kind, with the cause if this member could not join.
+/// Returns an error of this kind, with the cause if this member has not joined.
 fn explain(cx: &Context, kind: CallErrorKind) -> CallError {
     match &cx.join {
         JoinStatus::Failed(error) if !kind.may_have_run() => CallError::new(kind, &error.to_string()),
+        JoinStatus::Joining { .. } if !kind.may_have_run() => {
+            CallError::new(kind, "this member has not joined yet")
+        }
         _ => kind.into(),
     }
 }

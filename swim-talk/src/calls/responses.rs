@@ -186,6 +186,13 @@ impl Calls {
                 self.request_any(cx, sent.call);
                 return;
             }
+            // No member serves the topic yet. All may be asked again when their topics have changed.
+            if has_no_handler
+                && self.wait(cx, sent.call)
+                && let Some(call) = self.table.get_mut(sent.call)
+            {
+                return call.tried.clear();
+            }
         }
         let Some(call) = self.table.get_mut(sent.call) else {
             return violated!("an open request belongs to an open call");

@@ -84,8 +84,10 @@ impl Context {
         }
         let last = number.count + received.run.len() as u64;
         let schema = received.schema(topic);
+        let intent = received.intent();
         let Received { is_proven, ids, body, run, .. } = received;
-        let message = Incoming { series, number, is_proven, parents: ids, schema, stamp: None, body, run };
+        let message =
+            Incoming { series, number, intent, is_proven, parents: ids, schema, stamp: None, body, run };
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
         // The sender may not know yet that its reader has unsubscribed.

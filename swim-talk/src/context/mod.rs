@@ -144,9 +144,8 @@ impl Context {
 
     /// Returns the members that match the condition of a destination; `None` if it has none.
     pub(crate) fn receivers_among(&mut self, to: Dest<'_>, topic: &TopicId) -> Option<Vec<MemberId>> {
-        match to {
+        match to.borrowed() {
             Dest::AnyWhere(matches) | Dest::Where(matches) => Some(self.receivers_where(topic, matches)),
-            Dest::Owned(owned) => self.receivers_among(owned.borrowed(), topic),
             Dest::Nearest(count) => {
                 let mut members = self.receivers_where(topic, &|_| true);
                 members.retain(|&member| member != self.id);
@@ -156,6 +155,11 @@ impl Context {
             }
             _ => None,
         }
+    }
+
+    /// Returns whether one of these members has announced that it serves a topic.
+    pub(crate) fn is_served_by(&mut self, topic: &TopicId, members: &[MemberId]) -> bool {
+        self.subscriptions.serving(&self.node, self.now, topic).any(|member| members.contains(&member))
     }
 
     pub(crate) fn owner(&mut self, topic: &TopicId, key: ShardKey) -> Option<MemberId> {

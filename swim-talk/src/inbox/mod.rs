@@ -7,7 +7,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
 use crate::groups::Groups;
-use crate::header::{Header, Received, SeqNo};
+use crate::header::{Header, Intent, Received, SeqNo};
 use crate::inbox::queue::Read;
 use crate::message::{Run, Stamp};
 use crate::schema::{Schema, SenderSchema};
@@ -35,8 +35,16 @@ pub struct SubscribeOptions {
     coalesce: bool,
     replay: bool,
     serves: bool,
-    runs_messages: bool,
+    jobs: Jobs,
     is_blocking: bool,
+}
+
+/// The messages that an inbox delivers as requests. Each variant includes the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Jobs {
+    None,
+    Told,
+    ToldAndPublished,
 }
 
 /// Policy for messages that exceed the limits of an inbox. Requests are always rejected with `Busy`.
@@ -64,7 +72,7 @@ impl Default for SubscribeOptions {
             coalesce: false,
             replay: false,
             serves: true,
-            runs_messages: false,
+            jobs: Jobs::None,
             is_blocking: false,
         }
     }
@@ -126,11 +134,18 @@ impl SubscribeOptions {
         Self { serves: false, ..self }
     }
 
-    /// Delivers each message as a request whose response is dropped, unless another inbox subscribes to it. For an inbox
-    /// whose program reads only requests.
+    /// Delivers each [told](crate::Talk::tell) message as a request whose response is dropped, unless another inbox
+    /// subscribes to it. For an inbox whose program reads only requests. Published messages stay messages.
+    #[must_use]
+    pub fn tells_as_requests(self) -> Self {
+        Self { jobs: self.jobs.max(Jobs::Told), ..self }
+    }
+
+    /// Like [`tells_as_requests`](Self::tells_as_requests), but also for [published](crate::Talk::publish) messages. A
+    /// handler must not publish on its own topic then, because it would run again.
     #[must_use]
     pub fn messages_as_requests(self) -> Self {
-        Self { runs_messages: true, ..self }
+        Self { jobs: Jobs::ToldAndPublished, ..self }
     }
 
     /// Counts a cancelled request as active until the program answers it. For handlers that cannot be interrupted, such as
@@ -138,6 +153,15 @@ impl SubscribeOptions {
     #[must_use]
     pub fn blocking_handlers(self) -> Self {
         Self { is_blocking: true, ..self }
+    }
+
+    /// Returns whether a message is delivered as a request. A broadcast never is.
+    fn is_job(self, message: &Incoming) -> bool {
+        match self.jobs {
+            Jobs::None => false,
+            Jobs::Told => message.intent == Intent::Tell,
+            Jobs::ToldAndPublished => message.stamp.is_none(),
+        }
     }
 
     fn has_backpressure(self) -> bool {
@@ -212,6 +236,7 @@ pub(crate) struct Incoming {
     pub(crate) series: Series,
     /// With a count of 0 if the message is not numbered.
     pub(crate) number: SeqNo,
+    pub(crate) intent: Intent,
     pub(crate) is_proven: bool,
     /// Encoded parent topics.
     pub(crate) parents: Bytes,

@@ -7,7 +7,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 use super::progress::Progress;
-use super::{Audience, Incoming, Series, SubscribeOptions, WhenFull};
+use super::{Audience, Incoming, Jobs, Series, SubscribeOptions, WhenFull};
 use crate::header::{SeqNo, decode_topics};
 use crate::message::{Delivery, Message, Run};
 use crate::names;
@@ -33,6 +33,8 @@ pub(crate) struct InboxQueue {
     messages: VecDeque<Item>,
     /// Number of messages in `messages`, with those of their runs.
     queued: usize,
+    /// Number of those that are delivered as requests.
+    jobs: usize,
     /// Order and id of queued requests, including cancelled ones.
     requests: VecDeque<(u64, u64)>,
     /// Number of cancelled requests in `requests`.
@@ -84,6 +86,7 @@ impl InboxQueue {
             topics: topics.into(),
             messages: VecDeque::new(),
             queued: 0,
+            jobs: 0,
             requests: VecDeque::new(),
             cancelled: 0,
             bytes: 0,
@@ -124,6 +127,8 @@ impl InboxQueue {
             if let Some(progress) = self.progress.get_mut(&series) {
                 progress.read = SeqNo { count: number.count.saturating_sub(1), ..number };
             }
+            self.jobs += usize::from(self.options.is_job(&item.message));
+            self.jobs -= usize::from(self.options.is_job(&older.message));
             *older = Item { order: older.order, ..item };
             return false;
         }
@@ -161,6 +166,9 @@ impl InboxQueue {
         }
         self.bytes += size;
         self.queued += 1 + item.message.run.len();
+        if self.options.is_job(&item.message) {
+            self.jobs += 1 + item.message.run.len();
+        }
         self.messages.push_back(item);
         core::mem::take(&mut self.is_awaited)
     }
@@ -299,7 +307,7 @@ impl InboxQueue {
 
     /// Returns the number of messages that wait for a slot.
     pub(crate) fn count_jobs(&self) -> usize {
-        if self.options.runs_messages { self.queued } else { 0 }
+        self.jobs
     }
 
     pub(crate) fn is_blocking(&self) -> bool {
@@ -331,7 +339,12 @@ impl InboxQueue {
     }
 
     pub(crate) fn runs_messages(&self) -> bool {
-        self.options.runs_messages
+        self.options.jobs != Jobs::None
+    }
+
+    /// Returns whether the next message is delivered as a request; `None` without a message.
+    pub(crate) fn is_job_next(&self) -> Option<bool> {
+        self.messages.front().map(|item| self.options.is_job(&item.message))
     }
 
     /// Sets the number of slots that no queued request may take. Returns whether to wake the program.
@@ -352,14 +365,15 @@ impl InboxQueue {
 
     /// Returns whether an item waits for a slot.
     fn has_work(&self) -> bool {
-        !self.requests.is_empty() || (self.options.runs_messages && !self.messages.is_empty())
+        !self.requests.is_empty() || self.jobs > 0
     }
 }
 
 /// Output.
 impl InboxQueue {
     pub(crate) fn next(&mut self, now: Instant, requests: &mut Requests) -> Option<Delivery> {
-        if self.options.runs_messages && !self.can_start() {
+        // Other messages take no slot, and would fill the inbox while the handlers run.
+        if self.runs_messages() && !self.can_start() && self.is_job_next() != Some(false) {
             self.is_awaited = true;
             return None;
         }
@@ -473,6 +487,9 @@ impl InboxQueue {
         let message = first.or_else(|| Some(self.messages.pop_front()?.message))?;
         self.bytes -= size(&message);
         self.queued -= 1 + message.run.len();
+        if self.options.is_job(&message) {
+            self.jobs -= 1 + message.run.len();
+        }
         Some(message)
     }
 

@@ -32,7 +32,7 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::header::{Cargo, HEADER_MAX, Header, Payload, Prefix, SeqNo, decode_topics};
+use crate::header::{Cargo, HEADER_MAX, Header, Intent, Payload, Prefix, SeqNo, TOLD, decode_topics};
 use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
 use crate::names;
@@ -94,13 +94,14 @@ enum Burst {
     #[default]
     None,
     /// This message was just queued, and others may follow.
-    Possible(TopicId, Payload),
+    Possible(TopicId, Intent, Payload),
     Open(OpenBurst),
 }
 
 /// A burst whose subscribers need no more than a copy on their link: no relay, forwarder or first number.
 struct OpenBurst {
     topic: TopicId,
+    intent: Intent,
     /// Encoded parent topics.
     parents: Bytes,
     receivers: Arc<Receivers>,
@@ -221,6 +222,7 @@ impl Publisher {
         cx: &mut Context,
         topic: &TopicId,
         name: &str,
+        intent: Intent,
         body: Bytes,
     ) -> Result<(usize, Payload), SendError> {
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
@@ -248,6 +250,10 @@ impl Publisher {
         let mut parents: Vec<TopicKey> =
             receivers.parents.iter().chain(topic.schema_ids()).copied().collect();
         parents.extend(names::ids(topic.raw(), name));
+        // Only a server makes a difference between the two.
+        if intent == Intent::Tell && receivers.members.iter().any(|receiver| receiver.serves) {
+            parents.push(TOLD);
+        }
         let epoch = cx.node.local().epoch();
         let payload =
             Payload::to_subscribers(topic.raw(), &parents, SeqNo::new(epoch, number), body).with_base(base);
@@ -289,23 +295,31 @@ impl Publisher {
 /// Bursts.
 impl Publisher {
     /// Lets the next messages on a topic follow this one, which was just [published](Self::publish), in a burst.
-    pub(crate) fn start_burst(&mut self, topic: TopicId, first: Payload) {
-        self.burst = Burst::Possible(topic, first);
+    pub(crate) fn start_burst(&mut self, topic: TopicId, intent: Intent, first: Payload) {
+        self.burst = Burst::Possible(topic, intent, first);
     }
 
     /// Adds a message to the burst, and returns the number of subscribers. Returns `None` if it has to be
     /// [published](Self::publish) alone.
-    pub(crate) fn extend_burst(&mut self, cx: &mut Context, topic: &TopicId, body: &Bytes) -> Option<usize> {
-        let is_same = |other: &TopicId| other == topic && other.schema_ids() == topic.schema_ids();
-        if let Burst::Possible(other, first) = &self.burst
-            && is_same(other)
+    pub(crate) fn extend_burst(
+        &mut self,
+        cx: &mut Context,
+        topic: &TopicId,
+        intent: Intent,
+        body: &Bytes,
+    ) -> Option<usize> {
+        let is_same = |other: &TopicId, its_intent: Intent| {
+            other == topic && its_intent == intent && other.schema_ids() == topic.schema_ids()
+        };
+        if let Burst::Possible(other, its_intent, first) = &self.burst
+            && is_same(other, *its_intent)
             && body.len() < BURST_MAX
         {
-            self.burst = Burst::Open(self.open_burst(cx, topic, &first.clone())?);
+            self.burst = Burst::Open(self.open_burst(cx, topic, intent, &first.clone())?);
         }
         let Burst::Open(burst) = &mut self.burst else { return None };
         let size = BURST_OVERHEAD + burst.parents.len() + body.len();
-        if size > burst.room || !is_same(&burst.topic) {
+        if size > burst.room || !is_same(&burst.topic, burst.intent) {
             return None;
         }
         self.run.push(self.prefix.advance()?, body);
@@ -320,7 +334,13 @@ impl Publisher {
         Some(burst.receivers.members.len())
     }
 
-    fn open_burst(&mut self, cx: &mut Context, topic: &TopicId, first: &Payload) -> Option<OpenBurst> {
+    fn open_burst(
+        &mut self,
+        cx: &mut Context,
+        topic: &TopicId,
+        intent: Intent,
+        first: &Payload,
+    ) -> Option<OpenBurst> {
         let Header::Tell { number: last, .. } = first.header else { return None };
         let series = self.series.get(&SeriesKey { topic: topic.raw(), to: None })?;
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
@@ -349,7 +369,15 @@ impl Publisher {
         }
         let [header, ids, _] = first.encoded_parts();
         self.prefix.reset(&first.header, &[header, ids]);
-        Some(OpenBurst { topic: *topic, parents: first.ids.clone(), receivers, is_subscriber, last, room })
+        Some(OpenBurst {
+            topic: *topic,
+            intent,
+            parents: first.ids.clone(),
+            receivers,
+            is_subscriber,
+            last,
+            room,
+        })
     }
 
     /// Returns whether a burst has messages that are not queued yet.

@@ -72,11 +72,11 @@ impl Responder {
             Some(message) => Delivery::Message(message),
             None => {
                 let queue = cx.inboxes.get_mut(inbox.0)?;
+                let is_job = queue.is_job_next() == Some(true);
                 let delivery = queue.next(cx.now, &mut self.requests);
-                let runs_messages = queue.runs_messages();
                 cx.report_due_reads(inbox.0);
                 match delivery? {
-                    Delivery::Message(message) if runs_messages => self.run_message(cx, inbox.0, message),
+                    Delivery::Message(message) if is_job => self.run_message(cx, inbox.0, message),
                     delivery => delivery,
                 }
             }
@@ -98,9 +98,9 @@ impl Responder {
         }
     }
 
-    /// Turns a message into a request whose response is dropped. Requests and broadcasts stay as they are.
+    /// Turns a message into a request whose response is dropped. A request stays as it is.
     fn run_message(&mut self, cx: &mut Context, inbox: u64, message: Message) -> Delivery {
-        if message.request.is_some() || message.stamp.is_some() {
+        if message.request.is_some() {
             return Delivery::Message(message);
         }
         let Message { from, is_proven, topic, .. } = message;

@@ -25,7 +25,7 @@ use swim_core::{Instant, MemberId, Name, RegisterError};
 
 use crate::calls::Calls;
 use crate::context::Context;
-use crate::header::STORE_TOPIC as TOPIC;
+use crate::header::{Intent, STORE_TOPIC as TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
 use crate::owners::mix;
@@ -391,7 +391,7 @@ impl Store {
             let provenance = Provenance { epoch: RunEpoch::new(cx.node.local().epoch().get()), age: None };
             let body = Part::encode(cx.now, (cx.id, None, provenance), (from, to), true, &changes);
             // Members that it does not reach learn of the changes from the register.
-            let _sent = publisher.publish(cx, &TOPIC, "", body);
+            let _sent = publisher.publish(cx, &TOPIC, "", Intent::Publish, body);
             self.unpublished.sent = own.version.number;
             self.unpublished.next = cx.now + BATCH;
         }

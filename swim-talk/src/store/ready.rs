@@ -21,6 +21,15 @@ const DEPARTED_WAIT: Duration = Duration::from_secs(1);
 pub struct StoresWait {
     /// Versions that live members had announced at its start, or at the join, as far as they are missing.
     missing: Option<BTreeMap<MemberId, Version>>,
+    outlasts_failed_join: bool,
+}
+
+impl StoresWait {
+    /// Returns a wait that goes on while no seed responds, for a program with its own timeout.
+    #[must_use]
+    pub fn until_joined() -> Self {
+        Self { outlasts_failed_join: true, ..Self::default() }
+    }
 }
 
 #[derive(Default)]
@@ -37,6 +46,7 @@ struct Progress {
     updates: u64,
     members: u64,
     is_joining: bool,
+    has_failed_to_join: bool,
     awaits_departed: bool,
 }
 
@@ -49,6 +59,7 @@ impl Store {
     ) -> Result<Option<u64>, StoreError> {
         match cx.join {
             JoinStatus::Joining { .. } => return Ok(Some(self.wait(cx))),
+            JoinStatus::Failed(_) if wait.outlasts_failed_join => return Ok(Some(self.wait(cx))),
             JoinStatus::Failed(_) => return Err(StoreError::NotJoined),
             _ => {}
         }
@@ -113,6 +124,7 @@ impl Store {
             updates: cx.stats.store_updates_received + cx.stats.store_updates_rejected,
             members: cx.node.internal_version(),
             is_joining: cx.is_joining(),
+            has_failed_to_join: matches!(cx.join, JoinStatus::Failed(_)),
             awaits_departed: self.fetcher.is_joining() && !is_due(self.waiting.departed_until, cx.now),
         }
     }

@@ -3,20 +3,20 @@
 //! Messages wait here, calls in their table, and broadcasts in their store. Key-values need no wait: the others fetch
 //! them. If no seed responds in time, the member goes on alone, and a flush reports what it has sent meanwhile.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
-use core::mem;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, JoinStatus};
+use swim_core::{Instant, JoinStatus, Member, MemberId};
 
 use super::Talk;
-use crate::calls::is_served_locally;
 use crate::context::Lifecycle;
 use crate::dest::{Dest, OwnedDest, SendError};
-use crate::header::Cargo;
-use crate::topic::{TopicId, TopicKey};
+use crate::header::{Cargo, Intent};
+use crate::topic::TopicId;
 
 /// Maximum number of bytes that wait, without and with long messages: as many as a queue to one member has.
 const BYTES_MAX: usize = 4 << 20;
@@ -24,20 +24,30 @@ const LONG_BYTES_MAX: usize = 128 << 20;
 /// Delay before messages that did not fit a queue or a window are tried again.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Messages from before the join.
+/// Warning for a program that repeats a message until it has a receiver. It cannot be told from one that means each call.
+const REPEATED: &str = "a message was told again before the join, and will arrive once for each call, although the result \
+    was 0: wait for `joined` before a loop that repeats it";
+/// Warning for a program that expects [`SendError::NotJoined`].
+const BORROWED: &str = "a message with a borrowed condition was told before the join, and has reached no member: wait for \
+    `joined` first, or use `Dest::matching`";
+
+/// Messages from before the join, and later ones that must not overtake them.
 #[derive(Default)]
 pub(super) struct Early {
     messages: VecDeque<EarlyMessage>,
     bytes: usize,
-    /// Topics whose messages have met backpressure after the join, and the time of the next attempt.
-    blocked: BTreeSet<TopicKey>,
+    /// Time of the next attempt, if the first message has met backpressure after the join.
     retry: Option<Instant>,
+    /// The warnings that were given, because each is given once, and those that the driver has not taken.
+    warned: Vec<&'static str>,
+    warnings: Vec<&'static str>,
 }
 
 struct EarlyMessage {
     to: OwnedDest,
     topic: TopicId,
     name: String,
+    intent: Intent,
     body: Bytes,
 }
 
@@ -51,6 +61,13 @@ impl Early {
     pub(super) fn len(&self) -> usize {
         self.messages.len()
     }
+
+    fn warn(&mut self, warning: &'static str) {
+        if !self.warned.contains(&warning) {
+            self.warned.push(warning);
+            self.warnings.push(warning);
+        }
+    }
 }
 
 impl Talk {
@@ -59,40 +76,79 @@ impl Talk {
         matches!(self.cx.join, JoinStatus::Joined | JoinStatus::First) && self.early.messages.is_empty()
     }
 
-    /// Keeps a message until the join. Returns `false` if it is to be sent now.
+    /// Keeps a message until the join, or behind those that still wait. Returns the number of its receivers for the
+    /// program, or `None` if it is to be sent now.
     pub(super) fn hold(
         &mut self,
         to: Dest<'_>,
         topic: TopicId,
         name: &str,
+        intent: Intent,
         body: &Bytes,
-    ) -> Result<bool, SendError> {
-        if !self.cx.is_joining() {
-            // It must not overtake those of its topic.
-            if self.early.blocked.contains(&topic.raw()) {
-                return Err(SendError::Full);
-            }
-            self.count_if_alone(to, &topic);
-            return Ok(false);
-        }
+    ) -> Result<Option<usize>, SendError> {
         let is_first = self.early.messages.is_empty();
-        if is_served_locally(&mut self.cx, to, &topic) && (is_first || to.to_owned().is_none()) {
-            return Ok(false);
-        }
-        let to = to.to_owned().ok_or(SendError::NotJoined)?;
-        let message = EarlyMessage { to, topic, name: name.into(), body: body.clone() };
+        let waits_for_join = self.cx.is_joining() && !(is_first && self.is_received_here(to, &topic));
+        let (to, receivers) = match to.to_owned() {
+            // Programs repeat a message until it has a receiver, to wait for a subscriber. None is known yet.
+            Some(owned) if waits_for_join => (owned, usize::from(!to.is_many())),
+            owned => {
+                let known = self.known_receivers(to, &topic);
+                if waits_for_join && known.is_empty() {
+                    self.early.warn(BORROWED);
+                }
+                if is_first || known.is_empty() {
+                    self.count_if_alone(to, &topic);
+                    return Ok(None);
+                }
+                if self.early.retry.is_some() && self.early.messages[0].topic == topic {
+                    // The backpressure that it has met.
+                    return Err(SendError::Full);
+                }
+                let receivers = if to.is_many() { known.len() } else { 1 };
+                (owned.unwrap_or_else(|| among(to, known)), receivers)
+            }
+        };
+        let message = EarlyMessage { to, topic, name: name.into(), intent, body: body.clone() };
         let max = if self.cx.config.long_messages { LONG_BYTES_MAX } else { BYTES_MAX };
         if !is_first && self.early.bytes + message.size() > max {
             return Err(SendError::Full);
         }
+        if receivers == 0
+            && self.early.messages.back().is_some_and(|last| last.topic == topic && last.body == body)
+        {
+            self.early.warn(REPEATED);
+        }
         self.early.bytes += message.size();
         self.early.messages.push_back(message);
-        Ok(true)
+        Ok(Some(receivers))
+    }
+
+    /// Returns the next line for the log: a message from before the join may not do what its program expects.
+    pub fn next_join_warning(&mut self) -> Option<&'static str> {
+        self.early.warnings.pop()
+    }
+
+    /// Returns the members among which a message would be sent now.
+    fn known_receivers(&mut self, to: Dest<'_>, topic: &TopicId) -> Vec<MemberId> {
+        match to.borrowed() {
+            Dest::One(member) if self.cx.can_talk(member) => alloc::vec![member],
+            Dest::One(_) => Vec::new(),
+            _ => self
+                .cx
+                .receivers_among(to, topic)
+                .unwrap_or_else(|| self.cx.receivers_where(topic, &|_| true)),
+        }
+    }
+
+    /// Returns whether this member can take a message itself, whichever other members there are.
+    fn is_received_here(&mut self, to: Dest<'_>, topic: &TopicId) -> bool {
+        matches!(to.borrowed(), Dest::One(_) | Dest::Any | Dest::AnyWhere(_))
+            && self.known_receivers(to, topic).contains(&self.cx.id)
     }
 
     /// Records a message for other members that is sent although the join has failed.
     fn count_if_alone(&mut self, to: Dest<'_>, topic: &TopicId) {
-        if matches!(self.cx.join, JoinStatus::Failed(_)) && !is_served_locally(&mut self.cx, to, topic) {
+        if matches!(self.cx.join, JoinStatus::Failed(_)) && !self.is_received_here(to, topic) {
             self.flushes.on_sent_alone(self.cx.now, 1);
         }
     }
@@ -133,19 +189,13 @@ impl Talk {
             self.early.retry = None;
             return;
         }
-        self.early.blocked.clear();
-        for message in mem::take(&mut self.early.messages) {
-            let EarlyMessage { to, topic, name, body } = &message;
-            let sent = if self.early.blocked.contains(&topic.raw()) {
-                Err(SendError::Full)
-            } else {
-                self.send_message(to.dest(), topic, name, body.clone())
-            };
-            match (sent, to) {
+        while let Some(message) = self.early.messages.pop_front() {
+            let EarlyMessage { to, topic, name, intent, body } = &message;
+            match (self.send_message(to.dest(), topic, name, *intent, body.clone()), to) {
+                // The others wait, too: their topics may be in one subscription with this one.
                 (Err(SendError::Full), _) => {
-                    self.early.blocked.insert(topic.raw());
-                    self.early.messages.push_back(message);
-                    continue;
+                    self.early.messages.push_front(message);
+                    break;
                 }
                 _ if matches!(self.cx.join, JoinStatus::Failed(_)) => self.count_if_alone(to.dest(), topic),
                 // It is too late to return the error, so a flush reports it.
@@ -166,4 +216,10 @@ impl Talk {
             _ => self.early.retry,
         }
     }
+}
+
+/// Returns a destination like a borrowed condition, with the members that it has selected.
+fn among(to: Dest<'_>, members: Vec<MemberId>) -> OwnedDest {
+    let is_selected = Arc::new(move |member: &Member<'_>| members.contains(&member.name().id()));
+    if to.is_many() { OwnedDest::Where(is_selected) } else { OwnedDest::AnyWhere(is_selected) }
 }

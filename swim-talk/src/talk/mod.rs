@@ -16,7 +16,7 @@ use crate::calls::{CallEvent, CallOptions, Calls};
 use crate::config::{TalkConfig, TalkConfigError};
 use crate::context::{Context, MAX_MESSAGE};
 use crate::dest::{Dest, SendError};
-use crate::header::{Payload, STORE_TOPIC};
+use crate::header::{Intent, Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::locks::Locks;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
@@ -237,10 +237,11 @@ impl Talk {
 /// Messages.
 impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
-    /// most once, and in order.
+    /// most once, and in order. A member that only serves the topic [runs its handler](SubscribeOptions::tells_as_requests).
     ///
     /// Members learn of a new subscription after about a second. While this member [is joining](Self::is_joining), the
-    /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet.
+    /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet. A
+    /// borrowed condition cannot wait, and selects among the members that are known; see [`Dest::matching`].
     ///
     /// # Errors
     ///
@@ -253,7 +254,7 @@ impl Talk {
         topic: TopicId,
         body: Bytes,
     ) -> Result<usize, SendError> {
-        self.tell_named(now, to, topic, "", body)
+        self.send(now, to, &topic, "", Intent::Tell, body)
     }
 
     /// Like [`tell`](Self::tell), with the [name of the topic](crate::Message::topic_name) for subscribers of its parents.
@@ -269,6 +270,34 @@ impl Talk {
         name: &str,
         body: Bytes,
     ) -> Result<usize, SendError> {
+        self.send(now, to, &topic, name, Intent::Tell, body)
+    }
+
+    /// Sends a message to all subscribers like [`tell_named`](Self::tell_named). It runs no handler, unless a service
+    /// [asks for that](SubscribeOptions::messages_as_requests). `name` may be empty.
+    ///
+    /// # Errors
+    ///
+    /// See [`tell`](Self::tell).
+    pub fn publish(
+        &mut self,
+        now: Instant,
+        topic: TopicId,
+        name: &str,
+        body: Bytes,
+    ) -> Result<usize, SendError> {
+        self.send(now, Dest::All, &topic, name, Intent::Publish, body)
+    }
+
+    fn send(
+        &mut self,
+        now: Instant,
+        to: Dest<'_>,
+        topic: &TopicId,
+        name: &str,
+        intent: Intent,
+        body: Bytes,
+    ) -> Result<usize, SendError> {
         self.cx.advance(now);
         self.cx.check_length(&body)?;
         if !self.cx.accepts_messages() {
@@ -276,23 +305,22 @@ impl Talk {
         }
         if !self.is_past_join() {
             self.begin(now);
-            if self.hold(to, topic, name, &body)? {
-                // Programs repeat a message until it has a receiver, to wait for a subscriber. None is known yet.
-                return Ok(usize::from(!to.is_many()));
+            if let Some(receivers) = self.hold(to, *topic, name, intent, &body)? {
+                return Ok(receivers);
             }
         }
         if let Dest::All = to
-            && let Some(receivers) = self.publisher.extend_burst(&mut self.cx, &topic, &body)
+            && let Some(receivers) = self.publisher.extend_burst(&mut self.cx, topic, intent, &body)
         {
             return Ok(receivers);
         }
         self.begin(now);
-        let (receivers, published) = self.send_message(to, &topic, name, body)?;
+        let (receivers, published) = self.send_message(to, topic, name, intent, body)?;
         if receivers > 0 {
             self.process(now);
         }
         if let Some(payload) = published {
-            self.publisher.start_burst(topic, payload);
+            self.publisher.start_burst(*topic, intent, payload);
         }
         Ok(receivers)
     }
@@ -303,16 +331,17 @@ impl Talk {
         to: Dest<'_>,
         topic: &TopicId,
         name: &str,
+        intent: Intent,
         body: Bytes,
     ) -> Result<(usize, Option<Payload>), SendError> {
         let Self { cx, publisher, calls, .. } = self;
         cx.schemas.add_local(topic);
         let member = match to.borrowed() {
             Dest::All => {
-                let (receivers, payload) = publisher.publish(cx, topic, name, body)?;
+                let (receivers, payload) = publisher.publish(cx, topic, name, intent, body)?;
                 return Ok((receivers, Some(payload)));
             }
-            Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) => {
+            Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) | Dest::Matching(_) => {
                 let receivers = cx.receivers_among(to, topic).unwrap_or_default();
                 return Ok((publisher.send_to_many(cx, receivers, topic, name, &body), None));
             }
@@ -661,7 +690,8 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`StoreError::NotOpen`], [`StoreError::NotJoined`] if no seed has responded, and [`StoreError::Refused`] if all
+    /// [`StoreError::NotOpen`], [`StoreError::NotJoined`] if no seed has responded, unless the wait is
+    /// [`until_joined`](StoresWait::until_joined), and [`StoreError::Refused`] if all
     /// copies are there except for some that exceed a limit.
     pub fn poll_stores(&mut self, wait: &mut StoresWait) -> Result<Option<u64>, StoreError> {
         self.store.as_mut().ok_or(StoreError::NotOpen)?.poll_ready(&mut self.cx, wait)

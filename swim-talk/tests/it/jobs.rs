@@ -288,6 +288,88 @@ fn messages_to_a_served_topic_run_in_its_slots_unless_they_have_a_subscriber() {
 }
 
 #[test]
+fn a_told_message_runs_a_handler_and_a_published_one_only_on_request() {
+    for_each_seed(12, |seed, rng| {
+        let runs_published = seed % 3 == 0;
+        let options = SubscribeOptions::new().max_active(1 + rng.index(3));
+        let options = if runs_published { options.messages_as_requests() } else { options };
+        let mut queue = Queue::new(seed, 2, 0, 0);
+        queue.serve(1, options.tells_as_requests());
+        queue.run(2_000);
+        let (mut told, mut published) = (0, 0);
+        for _ in 0..100 {
+            let job = Bytes::copy_from_slice(&rng.scaled(1..=20_000).to_be_bytes());
+            let to =
+                [None, None, Some(Dest::All), Some(Dest::All), Some(Dest::Any), Some(Dest::Where(&|_| true))];
+            let to = to[rng.index(to.len())];
+            let sent = queue.cluster.with(queue.nodes[0], |app, now| match to {
+                Some(to) => app.talk.tell(now, to, JOBS, job),
+                None => app.talk.publish(now, JOBS, "", job),
+            });
+            assert_eq!(sent, Some(Ok(1)));
+            *(if to.is_some() || runs_published { &mut told } else { &mut published }) += 1;
+            // Otherwise the next one may follow in a burst.
+            if rng.chance(0.2) {
+                queue.run(rng.below(20));
+            }
+        }
+        queue.run(5_000);
+        let worker = queue.cluster.app(queue.nodes[1]);
+        assert_eq!(
+            (worker.served as usize, worker.bodies().len(), worker.delivered.len()),
+            (told, published, published)
+        );
+    });
+}
+
+#[test]
+fn published_messages_neither_wait_for_a_busy_handler_nor_hold_up_a_leave() {
+    let mut queue = Queue::new(9, 2, 0, 0);
+    queue.serve(1, SubscribeOptions::new().max_active(1).tells_as_requests());
+    queue.run(2_000);
+    queue.submit(0, 1, ms(3_000));
+    queue.run(100);
+    let publish = |queue: &mut Queue| {
+        queue.cluster.with(queue.nodes[0], |app, now| app.talk.publish(now, JOBS, "", Bytes::new()).unwrap());
+        queue.run(100);
+    };
+    publish(&mut queue);
+    assert_eq!(queue.cluster.app(queue.nodes[1]).bodies().len(), 1);
+    queue.run(3_000);
+    queue.cluster.with(queue.nodes[1], |app, _| app.reads = false);
+    publish(&mut queue);
+    queue.cluster.with(queue.nodes[1], |app, now| app.talk.leave_within(now, ms(60_000)));
+    queue.run(3_000);
+    let worker = &queue.cluster.app(queue.nodes[1]).talk;
+    assert_eq!((worker.node().has_left(), swim_core::Membership::leave_warning(worker)), (true, None));
+}
+
+#[test]
+fn a_call_waits_for_a_server_although_members_subscribe_to_its_topic() {
+    for_each_seed(12, |seed, rng| {
+        let mut queue = Queue::new(seed, 3, 0, 0);
+        for subscriber in [[0, 0], [1, 1], [0, 1]][rng.index(3)] {
+            queue.cluster.open(queue.nodes[subscriber], &[JOBS], SubscribeOptions::new().messages_only());
+        }
+        queue.run(2_000);
+        let job = Bytes::copy_from_slice(&1_u64.to_be_bytes());
+        let options = CallOptions::new().timeout(ms(20_000)).wait_for_handler(ms(10_000));
+        let calls = [Dest::Any, Dest::All, Dest::owner("key")]
+            .map(|to| queue.cluster.ask(queue.nodes[0], to, JOBS, job.clone(), options));
+        queue.run(rng.below(5_000));
+        queue.serve(1 + rng.index(2), SubscribeOptions::new());
+        queue.run(4_000);
+        for call in calls {
+            let replies = &queue.cluster.app(queue.nodes[0]).replies[&call];
+            assert!(
+                replies.iter().any(|(_, reply)| matches!(reply, CallEvent::Answer { .. })),
+                "{replies:?}"
+            );
+        }
+    });
+}
+
+#[test]
 fn a_blocking_handler_keeps_its_slot_after_its_call_has_timed_out() {
     let mut queue = Queue::new(10, 2, 0, 0);
     queue.serve(1, SubscribeOptions::new().max_active(1).blocking_handlers());

@@ -12,7 +12,8 @@ use swim_talk::{
 };
 
 use crate::app::{
-    App, Apps as _, ECHO, Members, NEWS, Runs, addr, cluster, forwarding, id, member, ms, node, run, sealed,
+    App, Apps as _, ECHO, Members, NEWS, Runs, addr, cluster, for_each_seed, forwarding, id, member, ms,
+    node, run, sealed,
 };
 use crate::stores::{open, values, with_stores, write};
 
@@ -321,13 +322,103 @@ fn messages_from_before_the_join_obey_backpressure_and_keep_their_order() {
 }
 
 #[test]
-fn a_borrowed_condition_before_the_join_is_an_error_that_says_why() {
-    let (mut cluster, _, runs) = cluster(12, 2);
+fn messages_from_before_the_join_keep_their_order_across_topics_and_with_later_ones() {
+    let [part, done] = ["job/part", "job/done"].map(|name| TopicId::new(name, "raw"));
+    let (mut cluster, nodes, runs) = cluster(11, 2);
+    cluster.open(nodes[0], &[part, done], SubscribeOptions::new().when_full(WhenFull::Wait));
+    cluster.with(nodes[0], |app, _| app.reads = false);
+    run(&mut cluster, ms(2_000));
     let script = script(&mut cluster, &runs);
-    assert_eq!(cluster.tell(script, Dest::Where(&|_| true), NEWS, body(1)), Err(SendError::NotJoined));
-    let ask =
-        |app: &mut App, now| app.talk.ask(now, Dest::AnyWhere(&|_| true), ECHO, body(1), CallOptions::new());
-    assert_eq!(cluster.with(script, ask).unwrap(), Err(SendError::NotJoined));
+    let bodies: Vec<Bytes> = (0..24).map(|number| vec![number; 100_000].into()).collect();
+    for body in &bodies[..20] {
+        assert_eq!(cluster.tell(script, Dest::All, part, body.clone()), Ok(0));
+    }
+    assert_eq!(cluster.tell(script, Dest::All, done, bodies[20].clone()), Ok(0));
+    run(&mut cluster, ms(2_000));
+    for (to, body) in [Dest::All, Dest::Where(&|_| true), Dest::One(id(0))].into_iter().zip(&bodies[21..]) {
+        assert_eq!(cluster.tell(script, to, done, body.clone()), Ok(1));
+    }
+    assert_eq!(cluster.tell(script, Dest::One(id(7)), done, body(1)), Err(SendError::UnknownMember));
+    cluster.read(nodes[0]);
+    assert_eq!(leave(&mut cluster, script, None).1, None);
+    assert!(cluster.app(nodes[0]).bodies() == bodies);
+}
+
+/// Returns the warnings about messages before the join.
+fn join_warnings(cluster: &mut Cluster<App>, node: NodeId) -> Vec<&'static str> {
+    cluster.with(node, |app, _| std::iter::from_fn(|| app.talk.next_join_warning()).collect()).unwrap()
+}
+
+#[test]
+fn a_borrowed_condition_before_the_join_selects_no_member_and_says_why() {
+    let (mut cluster, nodes, runs) = cluster(12, 2);
+    let script = script(&mut cluster, &runs);
+    for _ in 0..2 {
+        assert_eq!(cluster.tell(script, Dest::Where(&|_| true), NEWS, body(1)), Ok(0));
+    }
+    assert!(matches!(join_warnings(&mut cluster, script)[..], [only] if only.contains("`Dest::matching`")));
+    let call = cluster.ask(script, Dest::AnyWhere(&|_| true), ECHO, "call", CallOptions::new());
+    let Some(CallEvent::Fault(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
+    assert_eq!((error.kind(), error.message()), (CallErrorKind::NoHandler, "this member has not joined yet"));
+    assert_eq!(leave(&mut cluster, script, None).1, None);
+    assert!(cluster.app(nodes[1]).bodies().is_empty());
+}
+
+#[test]
+fn a_condition_that_the_member_keeps_waits_for_the_join() {
+    let (mut cluster, nodes, runs) = cluster(12, 3);
+    let script = script(&mut cluster, &runs);
+    let second = id(2);
+    let is_second = move |member: &Member<'_>| member.name().id() == second;
+    assert_eq!(cluster.tell(script, Dest::matching(&is_second), NEWS, "all".into()), Ok(0));
+    assert_eq!(cluster.tell(script, Dest::any_matching(&is_second), NEWS, "any".into()), Ok(1));
+    let calls = [Dest::matching(&is_second), Dest::any_matching(&is_second)]
+        .map(|to| cluster.ask(script, to, ECHO, "call", CallOptions::new()));
+    run(&mut cluster, ms(1_000));
+    assert_eq!([1, 2].map(|reader| cluster.app(nodes[reader]).bodies()), [vec![], vec!["all", "any"]]);
+    for call in calls {
+        let first = &cluster.app(script).replies[&call][0].1;
+        assert!(matches!(first, CallEvent::Answer { from, .. } if *from == second), "{first:?}");
+    }
+    assert!(join_warnings(&mut cluster, script).is_empty());
+}
+
+#[test]
+fn a_message_that_is_repeated_before_the_join_arrives_each_time_with_one_warning() {
+    let (mut cluster, nodes, runs) = cluster(12, 2);
+    let script = script(&mut cluster, &runs);
+    for _ in 0..3 {
+        assert_eq!(cluster.tell(script, Dest::All, NEWS, "again".into()), Ok(0));
+    }
+    assert!(matches!(join_warnings(&mut cluster, script)[..], [only] if only.contains("once for each call")));
+    assert_eq!(leave(&mut cluster, script, None).1, None);
+    assert_eq!(cluster.app(nodes[1]).bodies(), ["again"; 3]);
+}
+
+#[test]
+fn a_wait_for_key_values_that_outlasts_a_failed_join_is_woken_when_a_seed_responds() {
+    for_each_seed(4, |seed, rng| {
+        let (mut cluster, nodes, runs) = with_stores(seed, 2);
+        write(&mut cluster, nodes[1], StoreWrite::new().set("key", "value"));
+        let script = script(&mut cluster, &runs);
+        cluster.network.isolate(script);
+        cluster.at(cluster.now() + ms(rng.number(4_000..=20_000)), move |cluster| {
+            cluster.network.rejoin(script)
+        });
+        cluster.with(script, |app, now| {
+            app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap()
+        });
+        let (mut wait, end) = (StoresWait::until_joined(), cluster.now() + ms(120_000));
+        while let Some(number) =
+            cluster.with(script, |app, _| app.talk.poll_stores(&mut wait)).unwrap().unwrap()
+        {
+            while cluster.with(script, |app, _| app.talk.poll_ready()).unwrap() != Some(number) {
+                assert!(cluster.now() < end, "it is never woken");
+                run(&mut cluster, ms(10));
+            }
+        }
+        assert_eq!(values(&cluster, script, id(1)).len(), 1);
+    });
 }
 
 #[test]
@@ -363,6 +454,19 @@ fn a_loss_during_a_leave_fails_it_although_a_flush_reports_it_too() {
     assert_eq!(missing.as_ref().map(|missing| missing.unsent), Some(1));
     let flushed = cluster.with(script, |app, _| app.talk.poll_flush(flush)).unwrap();
     assert_eq!(flushed.and_then(Result::err).map(|missing| missing.unsent), Some(1));
+}
+
+#[test]
+fn a_call_waits_for_the_join_although_its_member_subscribes_to_the_topic() {
+    let (mut cluster, _, runs) = cluster(12, 2);
+    let script = script(&mut cluster, &runs);
+    cluster.open(script, &[ECHO], SubscribeOptions::new().messages_only());
+    cluster.network.isolate(script);
+    let call = cluster.ask(script, Dest::Any, ECHO, "call", CallOptions::new());
+    run(&mut cluster, ms(1_200));
+    cluster.network.rejoin(script);
+    run(&mut cluster, ms(3_800));
+    assert!(matches!(cluster.app(script).reply(call), Some(CallEvent::Answer { .. })));
 }
 
 #[test]

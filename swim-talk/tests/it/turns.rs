@@ -56,6 +56,51 @@ fn two_long_messages_share_their_link() {
 }
 
 #[test]
+fn each_inbox_reads_in_the_order_of_the_sender_and_waits_for_no_other_inbox() {
+    let [prefix, part, done, json, raw, ticks] = [
+        ("job/", "raw"),
+        ("job/part", "raw"),
+        ("job/done", "raw"),
+        ("x", "json"),
+        ("x", "raw"),
+        ("ticks", "raw"),
+    ]
+    .map(|(name, format)| TopicId::new(name, format));
+    for_each_seed(6, |seed, rng| {
+        let (mut cluster, nodes, _) = throttled(seed, 2, 2_000_000);
+        for topics in [&[prefix][..], &[json, raw], &[ticks]] {
+            cluster.open(nodes[1], topics, SubscribeOptions::new());
+        }
+        run(&mut cluster, ms(2_000));
+        let mut sent = Vec::new();
+        for round in 1..=8_u8 {
+            for _ in 0..4 {
+                let topic = [part, done, json, raw][rng.index(4)];
+                let len = if rng.chance(0.4) { 300_000 + rng.index(300_000) } else { 1 + rng.index(9_000) };
+                let to = if rng.chance(0.5) { Dest::All } else { Dest::One(id(1)) };
+                if cluster.tell(nodes[0], to, topic, vec![round; len].into()).is_ok() {
+                    sent.push((topic, len));
+                }
+            }
+            assert_eq!(cluster.tell(nodes[0], Dest::All, ticks, "tick".into()), Ok(1));
+            if seed % 2 == 1 && round == 8 {
+                cluster.black_hole(nodes[1]);
+            } else {
+                run(&mut cluster, ms(400));
+                assert_eq!(count_on(&cluster, nodes[1], ticks), usize::from(round));
+            }
+        }
+        run(&mut cluster, ms(15_000));
+        for inbox in [[part, done], [json, raw]] {
+            let read =
+                cluster.app(nodes[1]).messages().map(|message| (message.topic(), message.body().len()));
+            let read: Vec<_> = read.filter(|(topic, _)| inbox.contains(topic)).collect();
+            assert!(read.iter().eq(sent.iter().filter(|(topic, _)| inbox.contains(topic))));
+        }
+    });
+}
+
+#[test]
 fn the_rest_of_a_request_or_a_response_is_not_sent_after_its_call_has_ended() {
     for (request, response, sender) in [(10 * MB, 1, 0), (1, 10 * MB, 1)] {
         let (mut cluster, nodes, runs) = throttled(5, 2, 1_000_000);

@@ -111,6 +111,29 @@ fn a_member_whose_seed_is_gone_says_so_after_four_seconds_and_its_leave_fails() 
 }
 
 #[test]
+fn the_wait_for_key_values_uses_up_its_timeout_while_the_seed_is_late() {
+    fn seed() -> Result<(), Error> {
+        sleep(6 * SECOND);
+        let (cluster, _) = adapter_std::talk::member("scripts", "seed", Keyring::plain()).spawn()?;
+        cluster.store(StoreConfig::new())?.set("shard", "7")?;
+        sleep(120 * SECOND);
+        Ok(())
+    }
+    fn script() -> Result<(), Error> {
+        let (cluster, _) =
+            adapter_std::talk::member("scripts", "script", Keyring::plain()).join("seed").spawn()?;
+        cluster.store(StoreConfig::new())?;
+        assert_eq!(cluster.stores_ready(60 * SECOND), Ok(true));
+        assert_eq!(cluster.store_of("seed").get("shard"), Some("7".into()));
+        Ok(())
+    }
+    search(0..2, |sim| {
+        sim.host("seed", seed);
+        sim.host("script", script).join();
+    });
+}
+
+#[test]
 fn a_member_that_is_its_own_seed_is_the_first_one() {
     fn main() -> Result<(), Error> {
         let member = |name| adapter_std::member("scripts", name, Keyring::plain());
