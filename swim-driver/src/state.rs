@@ -335,8 +335,9 @@ impl<M: Machine> State<M> {
             let tasks = io.outbox().map(|outbox| outbox.lock().close());
             self.deferred.wake(driver.take().into_iter().chain(tasks.into_iter().flatten()));
         }
-        if let Some(end_warning) = self.end_warning {
-            self.deferred.warn(end_warning(&self.machine));
+        // A simulator ends a machine that it has not lent. That is a crash, which logs nothing.
+        if let (Some(end_warning), Some(machine)) = (self.end_warning, &self.machine.0) {
+            self.deferred.warn(end_warning(machine));
         }
         self.phase = Phase::Ended { stats };
         self.wake_all();

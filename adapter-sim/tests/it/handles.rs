@@ -4,12 +4,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use adapter_sim::talk::{
-    CallError, CallErrorKind, CallOptions, Dest, Loss, Stamp, SubscribeOptions, Topic, TypedCallEvent,
+    CallError, CallErrorKind, CallOptions, Dest, LockConfig, Loss, Stamp, SubscribeOptions, Topic,
+    TypedCallEvent,
 };
-use adapter_sim::{Cluster, Name, Outcome};
+use adapter_sim::{Cluster, Name, Outcome, Rng, check};
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::kept;
+use crate::{kept, secs};
 
 const WHO: Topic<(), String> = Topic::new("who/asks");
 const NEWS: Topic<String> = Topic::new("news");
@@ -239,4 +240,57 @@ fn lost_messages_to_a_served_topic_are_a_warning_each_time_their_number_gains_a_
     let totals = text.lines().filter_map(|line| line.split_once(" messages to a served topic were lost"));
     let totals: Vec<&str> = totals.filter_map(|(before, _)| before.rsplit(' ').next()).collect();
     assert_eq!(totals, ["1", "10", "100"], "{text}");
+}
+
+#[test]
+fn a_member_can_end_at_any_moment_while_it_flushes_or_uses_locks() {
+    const NAMES: [&str; 3] = ["alice", "bob", "carol"];
+    check(0..24, |cluster| {
+        // They outlive their members.
+        let leases = Arc::new(Mutex::new(Vec::new()));
+        let mut rng = Rng::new(cluster.seed());
+        let nodes = NAMES.map(|name| {
+            let (lifetime, leases) = (rng.duration(&(secs(1)..=secs(5))), Arc::clone(&leases));
+            cluster.spawn(name, move |cluster| {
+                let leases = Arc::clone(&leases);
+                async move {
+                    let locks = cluster.locks(LockConfig::new(NAMES).lease(secs(1)))?;
+                    let _news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
+                    let mut states = cluster.watch_states("");
+                    let keep = async {
+                        if let Ok(lease) = locks.lock(name).await {
+                            leases.lock().expect("no panic").push(lease);
+                        }
+                    };
+                    let send = async {
+                        while cluster.broadcast(&NEWS, &name.into()).is_ok() {
+                            let _ = tokio::join!(
+                                cluster.flush(secs(5)),
+                                locks.list(),
+                                cluster.sleep(secs(1) / 10)
+                            );
+                        }
+                    };
+                    let leave = async {
+                        cluster.sleep(lifetime).await;
+                        cluster.leave().await
+                    };
+                    let lead = locks.run("leader", async |lease| lease.lost().await);
+                    let _ = tokio::join!(keep, send, leave, lead, cluster.joined(), states.next());
+                    Ok(())
+                }
+            })
+        });
+        for _ in 0..4 {
+            cluster.run_for(rng.duration(&(secs(0)..=secs(3))));
+            let node = nodes[rng.index(nodes.len())];
+            if rng.chance(0.3) {
+                cluster.crash(node);
+            } else {
+                cluster.restart(node);
+            }
+            leases.lock().expect("no panic").retain(|_| rng.chance(0.5));
+        }
+        cluster.run_for(rng.duration(&(secs(0)..=secs(3))));
+    });
 }

@@ -1,5 +1,6 @@
 //! Clusters whose members run programs.
 
+mod ending;
 mod fs;
 mod handles;
 mod host;
