@@ -81,9 +81,11 @@ impl HostBuilder {
 
     /// Starts the program again a second after it returns an error or exits with one, as a service manager does.
     ///
-    /// A panic or an abort still fails the test. So does a program that fails at each start for two minutes after
-    /// [`Sim::sleep_with_faults`](crate::Sim::sleep_with_faults) has ended its faults. That is only a warning if the test has also
-    /// caused a fault itself, such as a cut, a kill or a full disk.
+    /// A panic or an abort still fails the test, unless it calls [`Sim::allow_panics`](crate::Sim::allow_panics).
+    ///
+    /// A program that fails at each start for two minutes after [`Sim::sleep_with_faults`](crate::Sim::sleep_with_faults) has
+    /// ended its faults fails the test, too. That is only a warning if the test has also caused a fault itself, such as a cut, a
+    /// kill or a full disk.
     pub fn restart_on_error(mut self) -> Self {
         self.policy = Policy::RestartOnError;
         self

@@ -70,7 +70,7 @@
 //!
 //! A panic in any thread or task of a host fails the run, whatever its hook does, unless the test calls [`Sim::allow_panics`]. So
 //! does an abort, and an error of `main`. With [`HostBuilder::restart_on_error`], errors fail it only if they do not stop after the
-//! faults.
+//! faults, and `allow_panics` turns an abort into such an error.
 //!
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.

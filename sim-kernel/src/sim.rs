@@ -155,6 +155,9 @@ impl Sim {
 
     /// Lets the test continue after a panic that a program survives on Linux: in a thread other than the main one, in a task, or
     /// inside `catch_unwind`.
+    ///
+    /// With [`HostBuilder::restart_on_error`], a program that ends by a panic or an abort is restarted. An abort without a panic
+    /// is printed as a warning.
     pub fn allow_panics(&self) {
         kernel().allows_panics = true;
     }

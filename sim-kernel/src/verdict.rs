@@ -5,6 +5,7 @@
 //! | success, or a signal that asks it to end | ends | ends | ends |
 //! | an error | fails the test | restarts | restarts |
 //! | a panic, an abort | fails the test | fails the test | warning; restarts if it has ended |
+//! | the same after `Sim::allow_panics` | fails the test if it has ended | restarts if it has ended | as above |
 //! | errors at each start, long after the faults | | fails the test | warning |
 
 use crate::host::HostId;
@@ -107,6 +108,7 @@ impl Kernel {
 
         // The test itself may only end by returning.
         let is_program = host != HostId(0);
+        let is_allowed_abort = self.allows_panics && matches!(end, End::Signal(libc::SIGABRT));
         let (what, text, is_crash) = match end {
             End::Success => return self.end_process(host),
             End::Exit(code) if is_program && SUCCESS.contains(&code) => return self.end_process(host),
@@ -126,6 +128,8 @@ impl Kernel {
 
         let name = self.hosts[host.0].name.clone();
         match (self.hosts[host.0].policy, is_crash) {
+            // The abort may be a failed `assert` of C, so it stays visible.
+            (Policy::RestartOnError, true) if is_allowed_abort => warn(&format!("host {name} aborted"), ""),
             (Policy::Once, _) | (Policy::RestartOnError, true) => {
                 self.fail(&format!("{what} on host {name}{text}"))
             }

@@ -116,6 +116,37 @@ fn an_exit_after_an_allowed_panic_restarts_the_program() {
     });
 }
 
+#[test]
+fn an_abort_restarts_the_program_with_a_warning_if_panics_are_allowed() {
+    let text = warnings(|sim| {
+        sim.allow_panics();
+        let server = sim.build_host("server").restart_on_error().start(|| -> () {
+            println!("started");
+            abort()
+        });
+        sleep(5 * SECOND / 2);
+        assert_eq!(server.output(), "started\n".repeat(3));
+    });
+    assert!(text.contains("warning: host server aborted (3 in all"), "{text}");
+}
+
+#[test]
+fn allowed_panics_excuse_neither_another_crash_nor_the_abort_of_a_program_that_is_not_restarted() {
+    let message = failure(|sim| {
+        sim.allow_panics();
+        sim.host("server", || -> () { abort() });
+        sleep(SECOND / 2);
+    });
+    assert!(message.contains("the process was aborted on host server"), "{message}");
+    let message = failure(|sim| {
+        sim.allow_panics();
+        // SAFETY: no pointers.
+        sim.build_host("server").restart_on_error().start(|| _ = unsafe { libc::raise(libc::SIGILL) });
+        sleep(SECOND / 2);
+    });
+    assert!(message.contains("the process was ended by signal 4 on host server"), "{message}");
+}
+
 /// Fails at each start after a kill.
 fn with_lock_file() -> io::Result<()> {
     fs::File::create_new("/tmp/lock")?;
