@@ -327,7 +327,7 @@ const READ_ONLY_QUERIES: [&str; 8] = [
 pub enum Right {
     /// Read members, key-values, state channels, counters, events, the log, and the names of keys.
     Read,
-    /// Send events and queries, answer queries, and take locks.
+    /// Send events and queries, answer queries, take locks, and write state channels.
     Send,
     /// Change the cluster, its keys and the agent.
     All,
