@@ -40,6 +40,7 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("alarms_of_0_2_0_are_still_raised", || alarms_are_still_raised("4af54013", &["failed"])),
     ("alarms_of_0_3_0_are_still_raised", || alarms_are_still_raised("e95c3cb8", &["failed"])),
     ("alarms_of_0_4_0_are_still_raised", || alarms_are_still_raised("9a035194", &["failed", "cut-off"])),
+    ("alarms_of_0_5_0_are_still_raised", || alarms_are_still_raised("56150805", &["failed", "cut-off"])),
     ("a_host_whose_ports_were_closed_reports_no_other", a_host_whose_ports_were_closed_reports_no_other),
     ("replaced_killed_and_crashing_hosts_are_named", replaced_killed_and_crashing_hosts_are_named),
     ("two_of_four_hosts_without_power_are_named", two_of_four_hosts_without_power_are_named),
