@@ -14,6 +14,8 @@ use crate::NodeId;
 
 /// First of the addresses that are not a node's own: 198.18.0.0.
 const ALIASES: u32 = 0xC612_0000;
+/// Their port, from the range in which a system chooses one. A node recognises a proxy by a port that is not its peer's.
+const ALIAS_PORT: u16 = 49_152;
 
 #[derive(Debug, Default)]
 pub(crate) struct Proxies {
@@ -94,7 +96,7 @@ impl Proxies {
 
     fn addr(&mut self, alias: Alias) -> Addr {
         let number = u32::try_from(self.addrs.len()).unwrap_or(u32::MAX);
-        let new = || Addr::from(SocketAddr::from((Ipv4Addr::from(ALIASES.wrapping_add(number)), 7946)));
+        let new = || Addr::from(SocketAddr::from((Ipv4Addr::from(ALIASES.wrapping_add(number)), ALIAS_PORT)));
         let addr = self.addrs.entry(alias.clone()).or_insert_with(new).clone();
         self.aliases.entry(addr.clone()).or_insert(alias);
         addr

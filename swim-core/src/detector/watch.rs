@@ -19,7 +19,9 @@
 //! on which they stay away. They are frames, not an option of TCP, so they work on any transport.
 //!
 //! A proxy that restarts closes the streams that it has accepted, and then looks like a process that has ended. So a node
-//! accepts watches only once it knows that no proxy is in front of it: a probe has arrived from its sender's own address.
+//! accepts watches only once it knows that no proxy is in front of it: a probe has arrived from its sender's own port.
+//! A proxy forwards each client from a port that its system has chosen. The IP address proves nothing, because a host with
+//! several of them sends from the one of the outgoing interface.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -67,7 +69,7 @@ pub(crate) struct Watches {
 /// How members reach this node at its address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Path {
-    /// Perhaps through a proxy: this many probes have arrived, all from another address than their sender's.
+    /// Perhaps through a proxy: this many probes have arrived, all from another port than their sender's.
     Doubtful {
         forwarded: u8,
     },
@@ -148,7 +150,12 @@ impl Watches {
     #[inline]
     pub(crate) fn on_probed(&mut self, cx: &Context, sender: MemberId, from: &Addr) {
         let Path::Doubtful { forwarded } = &mut self.path else { return };
-        if cx.table.is_at(sender, from) {
+        let row = cx.table.find_id(sender).and_then(|index| cx.table.get(index));
+        let is_direct = match (row.map(|row| row.addr()), from) {
+            (Some(Addr::Ip(advertised)), Addr::Ip(from)) => advertised.port() == from.port(),
+            (advertised, from) => advertised.as_ref() == Some(from),
+        };
+        if is_direct {
             self.path = Path::Direct;
         } else {
             *forwarded = (*forwarded + 1).min(FORWARDED_MAX);

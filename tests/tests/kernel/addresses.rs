@@ -24,6 +24,19 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("an_interface_or_a_range_selects_the_address", an_interface_or_a_range_selects_the_address),
     ("an_address_that_every_host_has_is_given_up", an_address_that_every_host_has_is_given_up),
     ("the_members_in_the_state_count_as_seeds", the_members_in_the_state_count_as_seeds),
+    ("an_exit_is_known_among_routed_addresses", || exit_among_routed_addresses(PROGRAM, PROGRAM, 4)),
+    ("an_exit_is_known_among_routed_addresses_with_0_5_0", || {
+        let old = &released("56150805");
+        exit_among_routed_addresses(old, old, 4)?;
+        exit_among_routed_addresses(old, PROGRAM, 4)?;
+        exit_among_routed_addresses(PROGRAM, old, 4)
+    }),
+    // Its nodes accept no watch there, but dial.
+    ("an_exit_is_known_among_routed_addresses_beside_0_6_0", || {
+        let old = &released("8a46cbec");
+        exit_among_routed_addresses(old, PROGRAM, 2)?;
+        exit_among_routed_addresses(PROGRAM, old, 2)
+    }),
 ];
 
 const TUNNEL: &str = "link add tun0 type veth peer name far\nlink set tun0 up\nlink set far up\n\
@@ -280,5 +293,46 @@ fn the_members_in_the_state_count_as_seeds() -> Result<(), String> {
     hosts.kill(1);
     ip(&hosts, 1, TUNNEL)?;
     assert_eq!(start(&mut hosts, false), ["10.9.8.1"; 2]);
+    Ok(())
+}
+
+/// Returns the program of a release, from the folder that `SWIM_RELEASED` names.
+fn released(commit: &str) -> String {
+    let Ok(folder) = std::env::var("SWIM_RELEASED") else {
+        tests::cannot_run("SWIM_RELEASED names no folder")
+    };
+    format!("{folder}/{commit}/swim")
+}
+
+/// Each of three hosts advertises an address on `lo` that the others have a route to, as with BGP. Its datagrams leave from the
+/// address of `eth0`. The program `killed` ends by `kill -9` once it has this number of watches.
+fn exit_among_routed_addresses(killed: &str, others: &str, watches: usize) -> Result<(), String> {
+    let mut hosts = Hosts::new(3)?;
+    for host in 1..=3 {
+        let mut lines = format!("addr add 10.9.9.{host}/32 dev lo\n");
+        for other in (1..=3).filter(|other| *other != host) {
+            lines += &format!("route add 10.9.9.{other}/32 via 10.9.8.{other}\n");
+        }
+        ip(&hosts, host, &lines)?;
+        hosts.set_program(if host == 3 { killed } else { others });
+        let place =
+            format!("--bind 0.0.0.0:7946 --advertise 10.9.9.{host}:7946 --rpc {}", hosts.socket(host));
+        hosts.spawn(host, &format!("run --name n{host} --preset lan --plain --join 10.9.9.1 {place}"));
+    }
+    hosts.wait_for_check(1, "--expect 3", TIMEOUT);
+
+    let output = |rpc: &str, command: &str| {
+        let output = Command::new(PROGRAM).args(command.split(' ')).args(["--rpc", rpc]).output();
+        String::from_utf8(output.expect("it runs").stdout).expect("text")
+    };
+    let line =
+        || output(&hosts.socket(3), "info").lines().find(|it| it.contains("watches = ")).map(String::from);
+    wait_until(line, |line| line.as_ref().is_some_and(|line| line.ends_with(&format!("= {watches}"))));
+    hosts.kill(3);
+    for host in [1, 2] {
+        let listed = || output(&hosts.socket(host), "members --json --status failed");
+        let failed = || serde_json::from_str::<Value>(&listed()).expect("JSON")["members"][0].clone();
+        wait_until(failed, |member| member["name"] == "n3" && member["exited"] == true);
+    }
     Ok(())
 }

@@ -136,6 +136,11 @@ impl Hosts {
         &self.hosts[host - 1]
     }
 
+    /// Sets the program of the nodes that are started next.
+    pub(crate) fn set_program(&mut self, program: &str) {
+        self.program = program.into();
+    }
+
     /// Starts the program with these arguments.
     pub(crate) fn spawn(&mut self, host: usize, arguments: &str) {
         let options: Vec<String> = arguments.split_whitespace().map(Into::into).collect();
@@ -630,7 +635,7 @@ fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
 
 fn alarms(program: &str, rules: &str, kinds: &[&str], situation: &Situation) -> Result<Alarms, String> {
     let mut hosts = Hosts::new(situation.hosts)?;
-    hosts.program = program.into();
+    hosts.set_program(program);
     for host in 1..=situation.hosts {
         let handlers = kinds.iter().map(|kind| format!(" --on trouble:{kind}=cat>>n{host}.{kind}.ran"));
         hosts.start(host, &format!("--plain --bind {}:7946{}", address(host), handlers.collect::<String>()));
