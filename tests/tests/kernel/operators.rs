@@ -40,6 +40,7 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("alarms_of_0_2_0_are_still_raised", || alarms_are_still_raised("4af54013", &["failed"])),
     ("alarms_of_0_3_0_are_still_raised", || alarms_are_still_raised("e95c3cb8", &["failed"])),
     ("alarms_of_0_4_0_are_still_raised", || alarms_are_still_raised("9a035194", &["failed", "cut-off"])),
+    ("alarms_of_0_5_0_are_still_raised", || alarms_are_still_raised("56150805", &["failed", "cut-off"])),
     ("a_host_whose_ports_were_closed_reports_no_other", a_host_whose_ports_were_closed_reports_no_other),
     ("replaced_killed_and_crashing_hosts_are_named", replaced_killed_and_crashing_hosts_are_named),
     ("two_of_four_hosts_without_power_are_named", two_of_four_hosts_without_power_are_named),
@@ -133,6 +134,11 @@ impl Hosts {
 
     pub(crate) fn namespace(&self, host: usize) -> &Namespace {
         &self.hosts[host - 1]
+    }
+
+    /// Sets the program of the nodes that are started next.
+    pub(crate) fn set_program(&mut self, program: &str) {
+        self.program = program.into();
     }
 
     /// Starts the program with these arguments.
@@ -629,7 +635,7 @@ fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
 
 fn alarms(program: &str, rules: &str, kinds: &[&str], situation: &Situation) -> Result<Alarms, String> {
     let mut hosts = Hosts::new(situation.hosts)?;
-    hosts.program = program.into();
+    hosts.set_program(program);
     for host in 1..=situation.hosts {
         let handlers = kinds.iter().map(|kind| format!(" --on trouble:{kind}=cat>>n{host}.{kind}.ran"));
         hosts.start(host, &format!("--plain --bind {}:7946{}", address(host), handlers.collect::<String>()));
