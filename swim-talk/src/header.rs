@@ -35,6 +35,9 @@ pub(crate) const STORE_TOPIC: TopicId = TopicId::new("talk/store", "1");
 /// The topic of locks.
 pub(crate) const LOCK_TOPIC: TopicId = TopicId::new("talk/locks", "1");
 
+/// The id that marks a message to all subscribers as [told](Intent::Tell). It is no hash, so no member subscribes to it.
+pub(crate) const TOLD: TopicKey = u64::from_be_bytes(*b"told all");
+
 const ID_LEN: usize = 8;
 /// Upper bound of all counters in headers, so that adding to a received one cannot overflow.
 const COUNT_MAX: u64 = 1 << 62;
@@ -165,6 +168,10 @@ pub(crate) enum Header {
         #[serde(with = "postcard::fixint::be")]
         topic: TopicKey,
     },
+    /// Requests the [`Groups`](crate::groups::Groups) of the receiver, for which the sender has a backlog.
+    WantGroups,
+    /// The body has the groups of the sender.
+    Groups,
 }
 
 /// Terms of a request that any member may handle, and that is [returned](Header::Returned) if it has to wait.
@@ -304,6 +311,8 @@ impl Header {
             | Self::Returned { .. }
             | Self::Slots { .. }
             | Self::Decline { .. }
+            | Self::WantGroups
+            | Self::Groups
             | Self::SchemaMismatch { .. } => 0,
         }
     }
@@ -342,6 +351,43 @@ fn topic_of(header: &Header, body: &[u8]) -> TopicKey {
             Ok((inner, rest)) => topic_of(&inner, rest),
         },
         _ => OTHERS,
+    }
+}
+
+/// Whom a message without a response is meant for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Intent {
+    /// Subscribers.
+    Publish,
+    /// Subscribers, or else the handler of a member that serves the topic.
+    Tell,
+}
+
+/// How a message of the program, or a sequence number of such messages, reaches its reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Path {
+    /// On a link between its sender and its reader.
+    Direct,
+    /// Through a relay or a forwarder.
+    Forwarded,
+}
+
+impl Path {
+    fn of(header: &Header, body: &[u8]) -> Option<Self> {
+        match *header {
+            Header::Tell { topic, .. }
+            | Header::FirstSeqNo { topic, .. }
+            | Header::LastSeqNo { topic, .. }
+            | Header::LastUnicastSeqNo { topic, .. } => {
+                let is_internal = topic == STORE_TOPIC.raw() || topic == LOCK_TOPIC.raw();
+                if is_internal { None } else { Some(Self::Direct) }
+            }
+            Header::Forward { .. } => match postcard::take_from_bytes(body) {
+                Ok((Header::Forward { .. }, _)) | Err(_) => None,
+                Ok((inner, rest)) => Self::of(&inner, rest).map(|_| Self::Forwarded),
+            },
+            _ => None,
+        }
     }
 }
 
@@ -535,6 +581,11 @@ impl Payload {
         }
     }
 
+    /// Returns `None` unless this belongs to a series of the program's messages, which keep their order across topics.
+    pub(crate) fn path(&self) -> Option<Path> {
+        Path::of(&self.header, &self.body)
+    }
+
     /// Returns the approximate length in bytes: at least the one on the wire.
     pub(crate) fn size(&self) -> usize {
         HEADER_MAX + self.ids.len() + self.body.len()
@@ -699,6 +750,13 @@ impl Received {
         let id = self.parents().find(|&id| base_id(topic, (id >> 32) as u32) == id)?;
         let distance = number.count.wrapping_sub(id >> 32) & u64::from(u32::MAX);
         Some(SeqNo { count: number.count.checked_sub(distance.max(1))?, ..number })
+    }
+
+    /// Returns the intent of a [`Header::Tell`]. Earlier releases mark none, so all that they send to all subscribers counts
+    /// as published.
+    pub(crate) fn intent(&self) -> Intent {
+        let is_to_all = matches!(self.header, Header::Tell { number: SeqNo { count: 1.., .. }, .. });
+        if is_to_all && self.parents().all(|id| id != TOLD) { Intent::Publish } else { Intent::Tell }
     }
 
     /// Returns the terms of a request that may be returned. Only its caller knows other members to ask.

@@ -2,7 +2,7 @@
 //!
 //! A [`Talk`] wraps a [`Node`](swim_core::Node), and the same drivers run it. With it, a program can
 //!
-//! * [`tell`](Talk::tell) a message to one member, or publish it to all subscribers of a topic;
+//! * [`tell`](Talk::tell) a message to some members, or [`publish`](Talk::publish) it to all subscribers of a topic;
 //! * [`broadcast`](Talk::broadcast) an event to all members, including those that are cut off for a while;
 //! * [`ask`](Talk::ask) one member, any member that serves a topic, or all of them;
 //! * [`open`](Talk::open) an inbox to subscribe to topics and to serve requests;
@@ -14,8 +14,8 @@
 //!
 //! # Guarantees
 //!
-//! * A message arrives at most once, and in the order of its sender. Receivers learn where messages are missing, and
-//!   how many.
+//! * A message arrives at most once. What one inbox receives from one sender keeps its order, and a long message delays
+//!   no other inbox and no call. Receivers learn where messages are missing, and how many.
 //! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
 //! * A request starts at most once, unless the call is [idempotent](CallOptions::idempotent). `calls/mod.rs` has the argument.
 //! * A slow receiver loses only its own messages.
@@ -47,6 +47,7 @@ mod context;
 mod deprecated;
 mod dest;
 mod flush_error;
+mod groups;
 mod header;
 mod inbox;
 mod links;
@@ -74,7 +75,7 @@ pub use calls::{CallEvent, CallOptions};
 pub use config::{TalkConfig, TalkConfigError};
 #[allow(deprecated, reason = "former names stay available")]
 pub use deprecated::OwnedKey;
-pub use dest::{Dest, OwnedDest, SendError};
+pub use dest::{Dest, Matching, OwnedDest, SendError};
 pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
 pub use locks::{

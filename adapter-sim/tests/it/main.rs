@@ -1,11 +1,14 @@
 //! Clusters whose members run programs.
 
+mod ending;
 mod fs;
 mod handles;
 mod host;
 mod net;
 mod programs;
 mod stores;
+mod written_for_0_5;
+mod written_for_0_6;
 
 use std::time::Duration;
 
