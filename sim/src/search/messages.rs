@@ -3,13 +3,14 @@
 //! After all faults, every member must have received all messages to it, or know how many it missed. Members run programs that
 //! send, receive, call and respond, and record [`Note`]s. Laws compare these with the guarantees in docs/messaging.md.
 
+mod flushes;
 mod queues;
 mod scripts;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-pub use crate::laws::messages::{Asked, Done, Ended, MemberRun, Note, Rules};
+pub use crate::laws::messages::{Asked, Done, Ended, Exemption, Judgements, MemberRun, Note, Rules};
 pub use crate::play::scenario::Outcome;
 use crate::play::scenario::{Scenario, Size, Time};
 use crate::search::swarm::WATCHED;
@@ -28,6 +29,8 @@ const STORES: u64 = 3;
 const SCRIPTS: u64 = 5;
 /// Seeds with this remainder have a job queue, or long messages on slow links.
 const QUEUES: u64 = 7;
+/// Seeds with this remainder have flushes and leaves beside faults.
+const FLUSHES: u64 = 1;
 /// Number of commands, with pauses.
 const STEPS: usize = 12;
 /// Maximum number of bytes that one command sends to all receivers together.
@@ -64,6 +67,7 @@ pub fn text(seed: u64) -> String {
     let settings = match seed % LARGE_MODULUS {
         LARGE => draw.large_cluster(),
         SCRIPTS => draw.scripts(),
+        FLUSHES => draw.flushes(),
         QUEUES => draw.queues(),
         STORES => draw.changing_cluster(),
         _ => draw.small_cluster(),

@@ -6,6 +6,7 @@
 //! | ban | one member is given the ban, while some may be cut off, or restart from a snapshot | all know it within ten seconds; with loss, a partition or a new address, within two minutes |
 //! | after it | the thief continues | nothing that it sends changes a table or is delivered |
 //! | return | the host gets a new identity, and a new member joins | all members agree, and answer each other |
+//! | progress | the thief continues, and all members call, publish, write, take a lock and flush | the laws of messages |
 
 use std::fmt::Write as _;
 
@@ -49,7 +50,7 @@ pub fn text(seed: u64) -> String {
         theft.cut = order[2..].iter().copied().take(rng.index(members as usize / 2) + 1).collect();
         theft.cut_ms = rng.number(1_000..=30_000);
     }
-    theft.text(seed)
+    theft.text(seed) + "expect progress\n"
 }
 
 /// A theft, and what else happens.

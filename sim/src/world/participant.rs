@@ -54,6 +54,9 @@ pub(crate) trait Participant: HasNode + Sized + 'static {
     /// Carries out a command of the program, if there is one.
     fn perform(&mut self, now: Instant, command: &ProgramCommand);
 
+    /// Notes a write to a state channel, if there is a program.
+    fn note_channel_write(&mut self, channel: &str, value: Option<&[u8]>);
+
     /// Starts an attack, if it is supported.
     fn attack(world: &mut World<Self>, attack: &Attack) -> Result<(), String>;
 }
@@ -99,6 +102,8 @@ impl Participant for Node {
     }
 
     fn perform(&mut self, _: Instant, _: &ProgramCommand) {}
+
+    fn note_channel_write(&mut self, _: &str, _: Option<&[u8]>) {}
 
     fn attack(world: &mut World<Self>, attack: &Attack) -> Result<(), String> {
         attack.start(world);
@@ -153,6 +158,10 @@ impl Participant for Program {
 
     fn perform(&mut self, now: Instant, command: &ProgramCommand) {
         Self::perform(self, now, command);
+    }
+
+    fn note_channel_write(&mut self, channel: &str, value: Option<&[u8]>) {
+        Self::note_channel_write(self, channel, value);
     }
 
     fn attack(_: &mut World<Self>, _: &Attack) -> Result<(), String> {

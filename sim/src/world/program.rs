@@ -2,15 +2,20 @@
 //! the laws what happens to them.
 
 mod calls;
+mod channels;
 mod lifetime;
+mod locks;
 mod messages;
 mod stores;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swim_core::{Addr, Event, Instant, Machine, MemberId, Name, Node, StreamId, StreamInput, Transmit};
+use swim_core::{
+    Addr, Event, Instant, Machine, MemberId, Name, Node, State, StreamId, StreamInput, Transmit,
+};
 use swim_talk::{Bytes, Message, StoreConfig, SubscribeOptions, Talk, TalkConfig, TopicId};
 
 use super::population::FIRST_EPOCH;
@@ -18,7 +23,10 @@ use crate::laws::HasNode;
 use crate::laws::messages::{MemberRun, Note};
 pub(crate) use calls::CallSpec;
 use calls::{Calls, Jobs};
+use channels::Channels;
 use lifetime::Lifetime;
+use locks::Claim;
+pub(crate) use locks::Voters;
 pub(crate) use messages::SendKind;
 use messages::{Inboxes, Sending};
 pub use messages::{Reader, To};
@@ -73,8 +81,8 @@ pub(crate) struct ProgramConfig {
     pub(crate) max_direct: Option<u32>,
     /// Number of requests that a member handles at a time, if that is limited.
     pub(crate) handlers: Option<u32>,
-    /// Whether members publish key-values.
-    pub(crate) have_stores: bool,
+    /// Whether members open a store when they start.
+    pub(crate) have_stores: Cell<bool>,
     pub(crate) store_limits: StoreConfig,
 }
 
@@ -89,13 +97,9 @@ impl ProgramConfig {
         Self { members: Rc::new(members), inboxes, max_direct, ..Self::default() }
     }
 
-    fn max_direct(&self) -> usize {
+    /// Returns the maximum number of receivers of a message that no other member forwards.
+    pub(crate) fn max_direct(&self) -> usize {
         self.max_direct.map_or(TalkConfig::default().max_direct, |most| most as usize)
-    }
-
-    /// Whether members relay messages that go to many receivers.
-    pub(crate) fn pass_on(&self) -> bool {
-        self.members.len() > self.max_direct()
     }
 }
 
@@ -130,13 +134,19 @@ pub(crate) enum ProgramCommand {
     AwaitStores,
     /// Leaves when nothing else is to do: within this time, or as by default.
     Finish(Option<Duration>),
+    /// Opens a store with these limits, unless the member has one.
+    OpenStore(StoreConfig),
+    /// Starts to use locks, unless the member does already.
+    OpenLocks(Voters),
+    /// Claims the lock, and releases it soon after the grant.
+    Lock,
     /// Rejects all requests from now on.
     RejectRequests,
     /// Notes that all messages should have arrived.
     Settle,
     /// Expects no more deadlines for messages.
     Rest,
-    /// Notes the number of remaining streams.
+    /// Notes the number of remaining streams, which ends the rest.
     HasRested {
         streams: usize,
     },
@@ -154,6 +164,8 @@ pub struct Program {
     calls: Calls,
     jobs: Jobs,
     store: Option<Store>,
+    channels: Channels,
+    claim: Claim,
     lifetime: Lifetime,
     /// Number of the last message, request or write.
     last: u64,
@@ -216,6 +228,8 @@ impl Program {
             calls: Calls::default(),
             jobs: Jobs::default(),
             store: None,
+            channels: Channels::default(),
+            claim: Claim::None,
             lifetime: Lifetime::default(),
             last: 0,
             ready: BTreeSet::new(),
@@ -229,7 +243,7 @@ impl Program {
         if let Some(count) = programs.handlers {
             program.note(Note::Handlers { count });
         }
-        if programs.have_stores {
+        if programs.have_stores.get() {
             program.open_store(now, programs.store_limits);
         }
         program
@@ -246,6 +260,15 @@ impl Program {
         self.members.iter().find(|(_, number)| **number == author).map(|(id, _)| *id)
     }
 
+    /// Returns the run and the state of a member, as this one knows them. One that it has forgotten counts as dead.
+    pub(crate) fn view_of(&self, name: &Name) -> Option<(MemberRun, State)> {
+        let member = *self.members.get(&name.id())?;
+        Some(match self.talk.node().member_by_id(name.id()) {
+            Some(known) => (MemberRun { member, run: run_of(known.epoch().get()) }, known.state()),
+            None => (MemberRun { member, run: 0 }, State::Dead),
+        })
+    }
+
     pub(crate) fn perform(&mut self, now: Instant, command: &ProgramCommand) {
         match *command {
             ProgramCommand::Send { what, count, bytes, every } => {
@@ -258,6 +281,14 @@ impl Program {
             ProgramCommand::Flush(within) => self.flush(now, within),
             ProgramCommand::AwaitStores => self.await_stores(now),
             ProgramCommand::Finish(within) => self.finish(now, within),
+            ProgramCommand::OpenStore(_) if self.store.is_some() || self.is_leaving() => {}
+            ProgramCommand::OpenStore(limits) => {
+                self.open_store(now, limits);
+                self.note_departures();
+                self.step(now);
+            }
+            ProgramCommand::OpenLocks(voters) => self.open_locks(now, voters),
+            ProgramCommand::Lock => self.claim_lock(now),
             ProgramCommand::RejectRequests => {
                 self.talk.close(now, self.inboxes.jobs());
                 if self.notes.iter().any(|note| matches!(note, Note::Handlers { .. })) {
@@ -270,6 +301,7 @@ impl Program {
                 // If datagrams are lost, members also probe each other over streams.
                 let streams = streams.saturating_sub(self.node().load().streams);
                 self.note(Note::Rested { streams, has_deadline: false });
+                self.rests = false;
             }
         }
     }
@@ -288,6 +320,12 @@ impl Program {
         self.sendings.is_empty()
     }
 
+    /// Whether a call, a claim or a flush is open.
+    pub(crate) fn awaits_results(&self) -> bool {
+        let is_open = !self.calls.is_empty() || !matches!(self.claim, Claim::None) || self.is_flushing();
+        is_open && !self.has_ended()
+    }
+
     /// Does everything that is possible now, like the tasks of an application that were woken.
     pub(super) fn step(&mut self, now: Instant) {
         self.now = self.now.max(now);
@@ -303,6 +341,7 @@ impl Program {
         }
         self.note_join(now);
         self.read_stores(now);
+        self.read_channels();
         self.note_end();
         loop {
             self.collect_ready();
@@ -320,6 +359,7 @@ impl Program {
                 self.serve(now),
                 self.read_replies(now),
                 self.send(now),
+                self.advance_claim(now),
                 self.note_results(now),
             ];
             if !progress.contains(&true) && self.ready.is_empty() {
@@ -436,7 +476,7 @@ impl Machine for Program {
         let woken = (!self.ready.is_empty()).then_some(self.now + WAKE_DELAY);
         let sending = self.sendings.iter().filter_map(Sending::next);
         let own = sending.chain(woken).chain(self.inboxes.next()).chain(self.jobs.next());
-        let own = own.chain(self.store.as_ref().and_then(Store::next));
+        let own = own.chain(self.store.as_ref().and_then(Store::next)).chain(self.claim.next());
         Some(own.fold(talk, Instant::min))
     }
 }

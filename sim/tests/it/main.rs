@@ -4,6 +4,7 @@ mod attack;
 mod channels;
 mod cluster;
 mod command_line;
+mod exemptions;
 mod exits;
 mod hosts;
 mod interrupts;

@@ -55,7 +55,7 @@ pub(crate) fn merge(merge: &Merge) -> Result<Verdict, Misuse> {
             texts.join(", ")
         );
     }
-    Ok(Verdict::of(total.failed == 0 && total.complete && whole.conflicts.is_empty()))
+    Ok(Verdict::of(total.has_passed() && total.complete && whole.conflicts.is_empty()))
 }
 
 /// Returns one part with all results. Its range extends from the first seed of any part to the last one.
@@ -267,6 +267,34 @@ mod tests {
         assert_eq!(json["hardly_tested"]["event: left"], 1);
         assert_eq!(json["hardly_tested"]["event: lagged"], 0);
         assert!(json["hardly_tested"].get("call: start").is_none());
+    }
+
+    #[test]
+    fn from_a_thousand_seeds_on_a_law_that_never_judged_fails_the_sweep() {
+        let total = |seeds: u64, rare_seed: u64| {
+            let mut text = format!(
+                "{}\n",
+                serde_json::json!({ "first": 0, "end": seeds, "shard": "0/1", "class": "t" })
+            );
+            for seed in 0..seeds {
+                let share = serde_json::json!({
+                    "judged": u64::from(seed == rare_seed),
+                    "excused": { "loss": { "cases": 2, "needed": 1 } },
+                });
+                let result = serde_json::json!({
+                    "seed": seed, "class": "t", "plan": "", "marks": [], "judgements": { "share": share }, "calls": 1,
+                    "datagrams": 1, "faults": 0, "simulated_seconds": 1.0, "hash": "0",
+                });
+                text += &format!("{result}\n");
+            }
+            Part::parse("sweep", &text).expect("a part").total()
+        };
+        assert!(total(999, u64::MAX).has_passed() && total(1_000, 7).has_passed());
+        let idle = total(1_000, u64::MAX);
+        assert!(!idle.has_passed());
+        let json = serde_json::to_value(&idle).expect("a total");
+        assert_eq!(json["never_judged"], serde_json::json!(["share"]));
+        assert_eq!(json["judgements"]["share"]["excused"]["loss"]["cases"], 2_000);
     }
 
     #[test]

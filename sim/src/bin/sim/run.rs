@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use serde_json::json;
 use sim::check::HasNode;
+use sim::messages::Exemption;
 use sim::messages::MemberRun;
 use sim::page::{NODES_MAX, Recorder, Story, to_html};
 use sim::scenario::{BYTES_PER_PAIR, LIBRARY, Outcome, Scenario, Told, similar, text_of, verbs};
@@ -23,12 +24,16 @@ use crate::{Misuse, Verdict, file_error};
 #[derive(Debug, Parser)]
 #[command(after_help = "\
 Examples:
-  sim list               the scenarios, one a line
-  sim list --commands    the commands that a scenario consists of")]
+  sim list                 the scenarios, one a line
+  sim list --commands      the commands that a scenario consists of
+  sim list --exemptions    the cases in which a law of messages demands nothing")]
 pub(crate) struct List {
     /// List the commands of scenarios instead
     #[arg(long)]
     pub(crate) commands: bool,
+    /// List the exemptions of the laws of messages instead
+    #[arg(long, conflicts_with = "commands")]
+    pub(crate) exemptions: bool,
     /// Print one JSON object a line
     #[arg(long)]
     pub(crate) json: bool,
@@ -38,6 +43,11 @@ pub(crate) fn list(list: &List) -> Result<Verdict, Misuse> {
     let mut entries = Vec::new();
     if list.commands {
         entries.extend(verbs().map(|verb| (verb.usage.to_owned(), verb.about.to_owned())));
+    } else if list.exemptions {
+        for exemption in Exemption::ALL {
+            let about = format!("{} Laws: {}.", exemption.description(), exemption.laws().join(", "));
+            entries.push((exemption.name().to_owned(), about));
+        }
     } else {
         for (name, text) in LIBRARY {
             let scenario = Scenario::parse(name, text, None).map_err(Misuse::new)?;
@@ -46,7 +56,8 @@ pub(crate) fn list(list: &List) -> Result<Verdict, Misuse> {
         entries.push(("seed".into(), "One seed of a sweep: random faults in random order.".into()));
     }
     let names = entries.iter().map(|(name, _)| name.len());
-    let (width, separator) = if list.commands { (0, "\n    ") } else { (names.max().unwrap_or(0), "  ") };
+    let (width, separator) =
+        if list.commands || list.exemptions { (0, "\n    ") } else { (names.max().unwrap_or(0), "  ") };
     for (name, about) in entries {
         if list.json {
             output::line(json!({ "name": name, "about": about }));

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize, Serializer};
 use sim::check::Marks;
+use sim::messages::Judgements;
 use sim::scenario::{Outcome, Scenario};
 use sim::{channels, messages, networks, swarm, thefts};
 
@@ -145,7 +146,7 @@ pub(crate) fn sweep(sweep: &Sweep) -> Result<Verdict, Misuse> {
             replay::save(&draw(seed, sweep.class), folder, &interrupt)?;
         }
     }
-    Ok(if total.complete { Verdict::of(total.failed == 0) } else { Verdict::Interrupted })
+    Ok(if total.complete { Verdict::of(total.has_passed()) } else { Verdict::Interrupted })
 }
 
 /// Result of one seed: a line of `sim sweep --json`.
@@ -156,6 +157,9 @@ pub(crate) struct SeedResult {
     plan: String,
     /// Coverage marks that the run has reached.
     marks: Vec<String>,
+    /// Counts of the laws of messages. The output of earlier releases lacks them.
+    #[serde(default, skip_serializing_if = "Judgements::is_empty")]
+    judgements: Judgements,
     rule: Option<String>,
     violation: Option<String>,
     calls: u64,
@@ -180,6 +184,7 @@ impl SeedResult {
                 format!("# {}", scenario.title())
             },
             marks: outcome.marks.into_iter().map(Into::into).collect(),
+            judgements: outcome.judgements,
             rule: violation.map(|violation| violation.rule.into()),
             violation: violation.map(ToString::to_string),
             calls: outcome.calls,
@@ -219,6 +224,11 @@ pub(crate) struct Total {
     hash: u128,
     #[serde(rename = "hardly_tested")]
     pub(crate) coverage: Coverage,
+    #[serde(skip_serializing_if = "Judgements::is_empty")]
+    judgements: Judgements,
+    /// The laws of messages that a long sweep of their class has never applied. They fail the sweep.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    never_judged: Vec<String>,
 }
 
 impl Total {
@@ -226,12 +236,21 @@ impl Total {
         let hash = u128::from_str_radix(&result.hash, 16);
         self.seeds += 1;
         self.coverage.add(result);
+        self.judgements.add(&result.judgements);
+        // Only this class is meant to reach every law.
+        if self.seeds >= SEEDS_PER_LAW && result.class == Some(Class::T.name()) {
+            self.never_judged = self.judgements.idle_laws().map(Into::into).collect();
+        }
         self.failed += u64::from(result.violation.is_some());
         self.calls += result.calls;
         self.datagrams += result.datagrams;
         self.faults += result.faults;
         self.simulated_seconds += result.simulated_seconds;
         self.hash = self.hash.rotate_left(1) ^ hash.unwrap_or_default();
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.failed == 0 && self.never_judged.is_empty()
     }
 
     fn progress(&self) -> String {
@@ -244,7 +263,11 @@ impl Total {
         }
         let Self { seeds, failed, calls, datagrams, faults, simulated_seconds, hash, .. } = self;
         let hours = simulated_seconds / 3600.0;
-        let style = if *failed == 0 { output::GOOD } else { output::BAD };
+        self.judgements.to_string().lines().for_each(output::line);
+        for law in &self.never_judged {
+            output::styled(output::BAD, format_args!("the law {law} has judged nothing in {seeds} seeds"));
+        }
+        let style = if self.has_passed() { output::GOOD } else { output::BAD };
         output::line(format_args!(
             "{style}{seeds} seeds, {failed} failed{style:#}: {faults} faults, {calls} calls, {datagrams} datagrams, {hours:.1} simulated hours, hash {hash:032x}"
         ));
@@ -263,6 +286,8 @@ pub(crate) fn print_json(object: &impl Serialize) {
     }
 }
 
+/// Number of seeds from which each law of messages must have demanded something.
+const SEEDS_PER_LAW: u64 = 1_000;
 /// A sweep tests a situation if at least one of this number of seeds reaches its mark.
 const SEEDS_PER_MARK: u64 = 1_000;
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use swim_core::Instant;
 
-use super::{Ended, MemberRun, MessageStep, Note, StreamHealth};
+use super::views::run_of;
+use super::{Asked, Ended, Exemption, MemberRun, MessageStep, Note, Parties};
 
 type ByCall<T> = BTreeMap<(MemberRun, u64), T>;
 
@@ -21,10 +22,9 @@ pub(super) fn end(calls: &mut ByCall<Option<Instant>>, step: &MessageStep<'_>) -
         }
         Note::Ended { number, end } => match calls.insert((step.by, *number), None).flatten() {
             None => return Err(format!("receives the result of call {number} twice: {end:?}")),
-            Some(deadline) if step.now > deadline + WAKE_DELAY => {
-                return Err(format!("receives the result of call {number} after its deadline, {deadline}"));
-            }
-            Some(_) => {}
+            Some(deadline) => step.demand(step.now <= deadline + WAKE_DELAY, None, || {
+                format!("receives the result of call {number} after its deadline, {deadline}")
+            })?,
         },
         Note::Settled => {
             let own = calls.range((step.by, 0)..=(step.by, u64::MAX));
@@ -60,9 +60,9 @@ pub(super) fn truth(requests: &mut ByCall<Request>, step: &MessageStep<'_>) -> R
             let request = requests.entry((*caller, *number)).or_default();
             let before = request.ran_at.iter().find(|run| !request.is_many || **run == step.by).copied();
             request.ran_at.push(step.by);
-            if request.is_reported_as_not_run {
-                return Err(format!("runs call {number} of {caller}, which was told that it has not run"));
-            }
+            step.demand(!request.is_reported_as_not_run, None, || {
+                format!("runs call {number} of {caller}, which was told that it has not run")
+            })?;
             if let Some(before) = before.filter(|_| !request.may_repeat) {
                 return Err(format!("runs call {number} of {caller}, which has run at {before}"));
             }
@@ -81,8 +81,6 @@ pub(super) fn truth(requests: &mut ByCall<Request>, step: &MessageStep<'_>) -> R
     Ok(())
 }
 
-/// Time without faults after which calls must succeed.
-const RECOVERY: Duration = Duration::from_secs(10);
 /// Time that a response may take beyond its handler.
 const SLACK: Duration = Duration::from_secs(1);
 /// Members that can have connections to one member at a time, two each. With more members, some have to wait until others
@@ -90,42 +88,64 @@ const SLACK: Duration = Duration::from_secs(1);
 const CONNECTED_MAX: usize = 128;
 const SLACK_IN_LARGE_CLUSTER: Duration = Duration::from_secs(4);
 /// The link of the request, and that of the response, may each have to be replaced first.
-const SLACK_AFTER_BLACK_HOLE: Duration = Duration::from_secs(10);
+const SLACK_WITH_DEAD_LINKS: Duration = Duration::from_secs(10);
 
-/// Once there were no faults for 10 s, a call succeeds within the time of its handler and 1 s: 4 s in a large cluster, and
-/// 10 s if connections have died without a sign.
-/// Remembers the start and the due time of such calls.
-pub(super) fn answered(calls: &mut ByCall<(Instant, Instant)>, step: &MessageStep<'_>) -> Result<(), String> {
-    match step.note {
-        Note::Asked(asked) => {
-            let slack = match step.streams {
-                StreamHealth::BlackHole => SLACK_AFTER_BLACK_HOLE,
-                _ if step.running.len() > CONNECTED_MAX => SLACK_IN_LARGE_CLUSTER,
-                _ => SLACK,
-            };
-            let due = asked.ready + slack;
-            // Otherwise the law `free` says how long a request may wait.
-            if step.healthy_for() >= RECOVERY && due < asked.deadline && !step.has_few_handlers {
-                calls.insert((step.by, asked.number), (step.now, due));
-            }
+/// Returns the members on which a call depends.
+pub(super) fn parties(caller: MemberRun, asked: &Asked) -> Parties {
+    match asked.to {
+        Some(to) => Parties::Path { from: caller.member, to },
+        None => Parties::Around(caller.member),
+    }
+}
+
+#[derive(Default)]
+pub(super) struct OpenCalls {
+    /// Each call, with its start.
+    calls: ByCall<(Instant, Asked)>,
+    /// Requests may wait for a handler.
+    has_few_handlers: bool,
+    /// End of the last request that has occupied one of them.
+    busy_until: Option<Instant>,
+}
+
+/// A call succeeds within the time of its handler and 1 s: 4 s in a large cluster, and 10 s if connections may be dead.
+/// The latency of the links is no exemption.
+pub(super) fn answered(open: &mut OpenCalls, step: &MessageStep<'_>) -> Result<(), String> {
+    match *step.note {
+        Note::Handlers { .. } => open.has_few_handlers = true,
+        Note::Started { ready, .. } if open.has_few_handlers && ready > step.now => {
+            open.busy_until = open.busy_until.max(Some(ready));
         }
-        Note::Ended { number, end } => {
-            let call = calls.remove(&(step.by, *number));
-            let Some((start, due)) = call.filter(|(start, _)| step.healthy_since <= *start) else {
-                return Ok(());
+        Note::Asked(ref asked) => drop(open.calls.insert((step.by, asked.number), (step.now, asked.clone()))),
+        Note::Ended { number, ref end } => {
+            let Some((start, asked)) = open.calls.remove(&(step.by, number)) else { return Ok(()) };
+            let slack = if step.running.len() > CONNECTED_MAX { SLACK_IN_LARGE_CLUSTER } else { SLACK };
+            let due = asked.ready + slack;
+            let parties = parties(step.by, &asked);
+            let is_answered = *end == Ended::Answered;
+            let exemption = if asked.deadline <= due {
+                Some(Exemption::ShortTimeout)
+            } else if let Some(fault) = step.fault(parties, start) {
+                Some(fault)
+            } else if asked.to.is_some_and(|to| run_of(to, step.running).is_none()) {
+                Some(Exemption::ReceiverGone)
+            } else if open.busy_until >= Some(start) {
+                Some(Exemption::BusyHandlers)
+            } else if step.now <= asked.ready + SLACK_WITH_DEAD_LINKS
+                && (is_answered || asked.deadline <= step.now)
+            {
+                // A dead link delays a call, and does not fail it.
+                step.fault_among(&[Exemption::DeadLink], parties, start)
+            } else {
+                None
             };
             let time = step.now.since(start);
-            match end {
-                // Other calls may have filled the bounded queue to that member.
-                Ended::Failed { text, .. } if text.contains("send queue") => {}
-                Ended::Failed { text, .. } => {
-                    return Err(format!("call {number} fails after {time:?} without any fault: {text}"));
+            step.demand(is_answered && step.now <= due, exemption, || match end {
+                Ended::Answered => format!("call {number} takes {time:?} without any fault"),
+                Ended::Failed { text, .. } | Ended::Torn(text) => {
+                    format!("call {number} fails after {time:?} without any fault: {text}")
                 }
-                Ended::Answered if step.now > due => {
-                    return Err(format!("call {number} takes {time:?} without any fault"));
-                }
-                Ended::Answered | Ended::Torn(_) => {}
-            }
+            })?;
         }
         _ => {}
     }
@@ -139,31 +159,50 @@ const TRANSFER: Duration = Duration::from_millis(100);
 pub(super) struct Jobs {
     /// The member that runs each request, and when the response is ready.
     running: ByCall<(MemberRun, Instant)>,
-    /// Requests that a leaving member has time to finish, and the number of faults until then.
-    due: ByCall<(MemberRun, u32)>,
+    /// Requests that a leaving member has time to finish, with the time at which the response is ready.
+    due: ByCall<(MemberRun, Instant)>,
+    /// Each call, with its start.
+    calls: ByCall<(Instant, Asked)>,
 }
 
 /// A leaving member responds to the requests that it can finish within its leave timeout.
 pub(super) fn leave(jobs: &mut Jobs, step: &MessageStep<'_>) -> Result<(), String> {
     match *step.note {
+        Note::Asked(ref asked) => drop(jobs.calls.insert((step.by, asked.number), (step.now, asked.clone()))),
         Note::Started { caller, number, ready } => {
             jobs.running.insert((caller, number), (step.by, ready));
         }
-        Note::Leaves { until } if step.healthy_for() > Duration::ZERO => {
+        Note::Leaves { until } => {
             let own =
                 jobs.running.iter().filter(|(_, (at, ready))| *at == step.by && *ready + TRANSFER < until);
-            jobs.due.extend(own.map(|(&request, _)| (request, (step.by, step.faults))));
+            jobs.due.extend(own);
         }
         Note::Ended { number, ref end } => {
-            jobs.running.remove(&(step.by, number));
-            let due = jobs.due.remove(&(step.by, number));
-            if let Some((member, _)) = due.filter(|(_, faults)| *faults == step.faults)
-                && let Ended::Failed { text, .. } = end
-            {
-                return Err(format!(
-                    "call {number} fails, but {member} had time to finish it before it left: {text}"
-                ));
-            }
+            let call = (step.by, number);
+            jobs.running.remove(&call);
+            let (Some((start, asked)), Some((member, ready))) =
+                (jobs.calls.remove(&call), jobs.due.remove(&call))
+            else {
+                return Ok(());
+            };
+            let parties = if asked.is_many {
+                Parties::Around(step.by.member)
+            } else {
+                Parties::Path { from: step.by.member, to: member.member }
+            };
+            let exemption = if asked.deadline <= ready + TRANSFER {
+                Some(Exemption::ShortTimeout)
+            } else if step.leavers.contains(&step.by) {
+                // The caller leaves, too, and its calls end with it.
+                Some(Exemption::SenderGone)
+            } else {
+                step.fault(parties, start)
+            };
+            let error = if let Ended::Failed { text, .. } = end { Some(text.as_str()) } else { None };
+            step.demand(error.is_none(), exemption, || {
+                let error = error.unwrap_or_default();
+                format!("call {number} fails, but {member} had time to finish it before it left: {error}")
+            })?;
         }
         _ => {}
     }

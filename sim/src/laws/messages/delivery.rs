@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use swim_core::Instant;
 
-use super::{MemberRun, MessageStep, Note, Rules, Topic};
+use super::{Exemption, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 
 /// Position of a message or a write among those of its sender: the run of the sender, and the number there.
 type Position = (u32, u64);
@@ -29,8 +29,11 @@ struct Series {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expected {
     position: Position,
-    /// It must arrive, or be reported as missed.
+    /// The sender has addressed it to this run of the reader, and was not told that its delivery is uncertain.
     is_certain: bool,
+    /// Reason why it need neither arrive nor be reported as missed.
+    exemption: Option<Exemption>,
+    is_forwarded: bool,
     at: Instant,
 }
 
@@ -40,6 +43,8 @@ pub(super) struct Gap {
     from: u32,
     topic: Topic,
     messages: Vec<Expected>,
+    /// The message that was read after the gap.
+    next: Option<Expected>,
     /// Number of messages that were reported to the reader as missed.
     missed: u64,
     /// Number of messages in the gap that an earlier run of the reader may have read. If a message arrives too late for that
@@ -63,12 +68,19 @@ impl Ledger {
         self.members.insert(run.member);
     }
 
-    /// Records a crash. The last messages of the member may be lost; messages to it may still reach its next run.
-    /// `has_said_farewell` is set if it has left in order, and its readers must know what they have missed.
-    pub(super) fn crash(&mut self, member: u32, has_said_farewell: bool) {
+    /// Records the end of a process. Messages to it may still reach its next run. `excuse` returns why a reader need not know
+    /// what it has missed of the member's last messages.
+    pub(super) fn end(&mut self, member: u32, excuse: impl Fn(u32) -> Option<Exemption>) {
         for ((reader, from, _), series) in &mut self.series {
-            if *reader == member || *from == member && !has_said_farewell {
-                series.expected.iter_mut().for_each(|message| message.is_certain = false);
+            let exemption = if *reader == member {
+                Some(Exemption::ReceiverGone)
+            } else if *from == member {
+                excuse(*reader)
+            } else {
+                continue;
+            };
+            for message in &mut series.expected {
+                message.exemption = message.exemption.or(exemption);
             }
             if *reader == member {
                 series.read_before = series.read_before.max(series.last_read);
@@ -84,6 +96,7 @@ impl Ledger {
         by: MemberRun,
         note: &Note,
         running: &BTreeSet<MemberRun>,
+        max_direct: usize,
     ) -> Vec<Gap> {
         match *note {
             Note::Sent { topic, number, ref to, is_certain, is_for_all } => {
@@ -93,8 +106,13 @@ impl Ledger {
                         is_certain && to.iter().any(|to| to.member == member && running.contains(to));
                     if is_for_all || to.iter().any(|known| known.member == member) {
                         let series = self.series.entry((member, by.member, topic)).or_default();
-                        let position = (by.run, number);
-                        series.expected.push_back(Expected { position, is_certain, at: now });
+                        series.expected.push_back(Expected {
+                            position: (by.run, number),
+                            is_certain,
+                            exemption: None,
+                            is_forwarded: to.len() > max_direct,
+                            at: now,
+                        });
                     }
                 }
                 Vec::new()
@@ -122,6 +140,7 @@ impl Ledger {
             from,
             topic,
             messages: series.expected.iter().copied().collect(),
+            next: None,
             missed: series.missed,
             read_before: series.read_before_in([series.last_read, None]),
             rules: series.rules.or(usual_rules),
@@ -136,13 +155,12 @@ impl Series {
     fn read(&mut self, (from, topic): (u32, Topic), position: Position) -> Gap {
         let before = self.expected.partition_point(|message| message.position < position);
         let messages = self.expected.drain(..before).collect();
-        if self.expected.front().is_some_and(|message| message.position == position) {
-            self.expected.pop_front();
-        }
+        let is_expected = self.expected.front().is_some_and(|message| message.position == position);
+        let next = if is_expected { self.expected.pop_front() } else { None };
         let between = [self.last_read, Some(position)];
         self.last_read = self.last_read.max(Some(position));
         let (missed, read_before) = (std::mem::take(&mut self.missed), self.read_before_in(between));
-        Gap { from, topic, messages, missed, read_before, rules: self.rules, between }
+        Gap { from, topic, messages, next, missed, read_before, rules: self.rules, between }
     }
 
     /// Returns how many messages of a gap an earlier run of the reader may have read.
@@ -156,9 +174,29 @@ impl Series {
 impl Gap {
     /// Returns the lowest and the highest number of messages that may be reported as missed.
     fn bounds(&self) -> (u64, u64) {
-        let certain = self.messages.iter().filter(|message| message.is_certain).count();
+        let certain = self.messages.iter().filter(|it| it.is_certain && it.exemption.is_none()).count();
         let lowest = if self.rules == Some(Rules::Coalesces) { 0 } else { certain };
         (lowest as u64, self.messages.len() as u64 + self.read_before)
+    }
+
+    /// Whether the reader was told of each message that it certainly misses, and of no other ones than those in the gap.
+    fn is_exact(&self) -> bool {
+        let certain = self.messages.iter().filter(|message| message.is_certain).count();
+        (certain as u64..=self.messages.len() as u64).contains(&self.missed)
+    }
+
+    /// Returns why a count that is not exact is within the [bounds](Self::bounds).
+    fn exemption(&self) -> Exemption {
+        if self.missed > self.messages.len() as u64 {
+            Exemption::ReceiverGone
+        } else {
+            self.messages.iter().find_map(|message| message.exemption).unwrap_or(Exemption::Coalescing)
+        }
+    }
+
+    /// Returns the messages in the gap and the one after it, oldest first.
+    fn with_next(&self) -> impl Iterator<Item = &Expected> {
+        self.messages.iter().chain(&self.next)
     }
 }
 
@@ -179,16 +217,14 @@ impl fmt::Display for Gap {
 /// A reader receives the messages of one sender and topic once, in the order in which they were sent.
 pub(super) fn order(step: &MessageStep<'_>) -> Result<(), String> {
     let (Note::Read { from, topic, .. }, [gap]) = (step.note, step.gaps) else { return Ok(()) };
-    match gap.between {
-        [Some(before), Some(message)] if before >= message => {
-            Err(format!("reads message {} of {from} on topic {topic} after message {}", message.1, before.1))
-        }
-        _ => Ok(()),
-    }
+    let [Some(before), Some(message)] = gap.between else { return Ok(()) };
+    step.demand(before < message, None, || {
+        format!("reads message {} of {from} on topic {topic} after message {}", message.1, before.1)
+    })
 }
 
 /// The number of missing messages is reported to the reader, in the place where they are missing, from the first message to
-/// it on. If members relay messages to many receivers, a message that was lost with its relay shows only after a later one
+/// it on. If members forward messages to many receivers, one that was lost with its forwarder shows only after a later one
 /// has arrived.
 pub(super) fn count(step: &MessageStep<'_>) -> Result<(), String> {
     for gap in step.gaps {
@@ -197,18 +233,20 @@ pub(super) fn count(step: &MessageStep<'_>) -> Result<(), String> {
         // The message before the gap is of the same run of the sender as all in it.
         let is_within_run =
             gap.between[0].is_some_and(|(before, _)| last.is_none_or(|(run, _)| run == before));
-        let is_visible = !step.has_relays || is_within_run;
-        if is_visible && !(lowest..=highest).contains(&gap.missed) {
-            return Err(gap.to_string());
-        }
+        let exemption = if !gap.is_exact() && (lowest..=highest).contains(&gap.missed) {
+            Some(gap.exemption())
+        } else if !is_within_run && gap.with_next().any(|message| message.is_forwarded) {
+            Some(Exemption::Forwarded)
+        } else {
+            None
+        };
+        step.demand(gap.is_exact(), exemption, || gap.to_string())?;
     }
     Ok(())
 }
 
 /// Longest time that a sender waits for a reader.
 const SENDER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after a fault within which connections may still break.
-const RECOVERY: Duration = Duration::from_secs(10);
 
 /// A reader with backpressure misses nothing while its connections hold and it never pauses for 10 s. Remembers the end of
 /// each reader's last longer pause.
@@ -218,14 +256,22 @@ pub(super) fn wait(paused: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep
     {
         paused.insert(step.by, until);
     }
-    let paused_until = paused.get(&step.by).copied().unwrap_or_default();
-    let reliable_since = paused_until.max(step.healthy_since + RECOVERY);
-    let is_lost = |message: &Expected| message.is_certain && message.at > reliable_since;
-    let mut gaps = step.gaps.iter().filter(|gap| gap.rules == Some(Rules::Waits));
-    match gaps.find(|gap| gap.messages.iter().any(is_lost)) {
-        Some(gap) => Err(format!("applies backpressure, and {gap}")),
-        None => Ok(()),
+    for gap in step.gaps.iter().filter(|gap| gap.rules == Some(Rules::Waits)) {
+        for message in gap.with_next().filter(|message| message.is_certain) {
+            let exemption = if message.exemption.is_some() {
+                message.exemption
+            } else if paused.get(&step.by) >= Some(&message.at) {
+                Some(Exemption::LongPause)
+            } else if message.is_forwarded {
+                step.fault(Parties::Around(step.by.member), message.at)
+            } else {
+                step.fault(Parties::Path { from: gap.from, to: step.by.member }, message.at)
+            };
+            let has_arrived = gap.next.as_ref() == Some(message);
+            step.demand(has_arrived, exemption, || format!("applies backpressure, and {gap}"))?;
+        }
     }
+    Ok(())
 }
 
 /// Time for which members store broadcasts for those that are partitioned.
@@ -253,25 +299,33 @@ pub(super) fn broadcast(broadcasts: &mut Broadcasts, step: &MessageStep<'_>) -> 
             let received = broadcasts.received.entry((by, from)).or_default();
             let last = received.last().copied();
             received.insert(number);
-            if let Some(last) = last.filter(|last| *last >= number) {
-                return Err(format!("receives broadcast {number} of {from} after broadcast {last}"));
-            }
+            step.demand(last < Some(number), None, || {
+                format!("receives broadcast {number} of {from} after broadcast {}", last.unwrap_or_default())
+            })?;
         }
         Note::Settled => {
             let none = BTreeSet::new();
             let started = broadcasts.started.get(&by).copied().unwrap_or_default();
-            let running = broadcasts.sent.iter().filter(|(sender, _)| step.running.contains(sender));
-            for (&sender, sent) in running {
+            for (&sender, sent) in &broadcasts.sent {
                 let received = broadcasts.received.get(&(by, sender)).unwrap_or(&none);
-                let is_due = |at: Instant| at > started && now.since(at) < STORED_FOR;
-                let missing = sent.iter().filter(|(number, at)| is_due(**at) && !received.contains(number));
-                let missing = missing.count();
                 let reported = broadcasts.missed.get(&(by, sender.member)).copied().unwrap_or(0);
-                if missing as u64 > reported {
-                    return Err(format!(
-                        "misses {missing} of {} broadcasts of {sender}, {reported} were reported",
-                        sent.len()
-                    ));
+                let mut missing = 0;
+                for (number, &at) in sent.iter().filter(|(_, at)| **at > started) {
+                    let exemption = if !step.running.contains(&sender) {
+                        Some(Exemption::SenderGone)
+                    } else if now.since(at) >= STORED_FOR {
+                        Some(Exemption::Old)
+                    } else {
+                        None
+                    };
+                    let has_arrived = received.contains(number);
+                    missing += u64::from(!has_arrived && exemption.is_none());
+                    let is_reported = exemption.is_none() && missing <= reported;
+                    step.demand(has_arrived || is_reported, exemption, || {
+                        format!(
+                            "misses broadcast {number} of {sender}, beyond the {reported} that were reported"
+                        )
+                    })?;
                 }
             }
         }
@@ -282,11 +336,9 @@ pub(super) fn broadcast(broadcasts: &mut Broadcasts, step: &MessageStep<'_>) -> 
 
 /// After a while without messages, a member has neither connections nor a deadline for them.
 pub(super) fn rest(step: &MessageStep<'_>) -> Result<(), String> {
-    match *step.note {
-        Note::Rested { streams, has_deadline } if streams > 0 || has_deadline => {
-            let deadline = if has_deadline { " and a deadline" } else { "" };
-            Err(format!("has {streams} streams{deadline} long after the last message"))
-        }
-        _ => Ok(()),
-    }
+    let Note::Rested { streams, has_deadline } = *step.note else { return Ok(()) };
+    step.demand(streams == 0 && !has_deadline, None, || {
+        let deadline = if has_deadline { " and a deadline" } else { "" };
+        format!("has {streams} streams{deadline} long after the last message")
+    })
 }

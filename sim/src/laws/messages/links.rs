@@ -1,44 +1,38 @@
 //! Laws of links: members that are alive reach each other, and only a link without progress is replaced.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swim_core::Instant;
 
-use super::{MemberRun, MessageStep, Note, StreamHealth};
+use super::{Exemption, MemberRun, MessageStep, Note, Parties};
 
-/// Time after a fault from which members reach each other, and the longest time that anything takes then.
+/// Longest time that a message, a broadcast or a write takes.
 const REACH: Duration = Duration::from_secs(10);
 
-#[derive(Default)]
-pub(super) struct Reach {
-    /// Start of each message, broadcast and write without a recent fault, by its sender and number.
-    sent: BTreeMap<(MemberRun, u64), Instant>,
-    /// Programs that delay their messages themselves.
-    slow_readers: BTreeSet<MemberRun>,
-    /// Members that have refused the key-values of an owner, with that owner.
-    refused: BTreeSet<(MemberRun, u32)>,
-}
+/// Start of each message, broadcast and write by its sender and number, and whether other members may forward it.
+type Starts = BTreeMap<(MemberRun, u64), (Instant, bool)>;
 
-/// Once there were no faults for 10 s, messages, broadcasts and key-values arrive within 10 s, whatever has happened to the
-/// connections. Other laws find what never arrives, and calls that are late.
-pub(super) fn reach(reach: &mut Reach, step: &MessageStep<'_>) -> Result<(), String> {
+/// A message for all is sent to each member that runs. Messages, broadcasts and key-values arrive within 10 s, whatever has
+/// happened to the connections before. Other laws find what never arrives, and calls that are late.
+pub(super) fn reach(starts: &mut Starts, step: &MessageStep<'_>) -> Result<(), String> {
+    let by = step.by;
     let (what, from, number) = match *step.note {
-        Note::Sent { number, .. } | Note::Broadcast { number } | Note::Stored { number } => {
-            if step.healthy_for() >= REACH {
-                reach.sent.insert((step.by, number), step.now);
+        Note::Sent { number, ref to, is_for_all, .. } => {
+            starts.insert((by, number), (step.now, to.len() > step.max_direct));
+            if is_for_all && to.len() < step.running.len() {
+                for reader in step.running.iter().filter(|reader| !to.contains(reader)) {
+                    let exemption =
+                        step.fault(Parties::Path { from: by.member, to: reader.member }, step.now);
+                    step.demand(false, exemption, || format!("sends message {number} to all but {reader}"))?;
+                }
             }
             return Ok(());
         }
-        Note::Pauses { .. } => {
-            reach.slow_readers.insert(step.by);
+        Note::Broadcast { number } | Note::Stored { number } => {
+            starts.insert((by, number), (step.now, step.running.len() > step.max_direct));
             return Ok(());
         }
-        Note::Refused { of, .. } => {
-            reach.refused.insert((step.by, of));
-            return Ok(());
-        }
-        Note::Copied { of, .. } if reach.refused.contains(&(step.by, of)) => return Ok(()),
         Note::Read { from, number, .. } => ("message", from, number),
         Note::Heard { from, number } => ("broadcast", from, number),
         Note::Copied { of, version: Some((run, number)), .. } => {
@@ -46,19 +40,33 @@ pub(super) fn reach(reach: &mut Reach, step: &MessageStep<'_>) -> Result<(), Str
         }
         _ => return Ok(()),
     };
-    let sent = reach.sent.get(&(from, number)).filter(|sent| step.healthy_since <= **sent);
-    match sent.map(|sent| step.now.since(*sent)) {
-        Some(time) if time > REACH && !reach.slow_readers.contains(&step.by) => {
-            Err(format!("receives {what} {number} of {from} after {time:?} without any fault"))
-        }
-        _ => Ok(()),
-    }
+    let Some(&(start, is_forwarded)) = starts.get(&(from, number)) else { return Ok(()) };
+    let exemption = if !step.running.contains(&from) {
+        Some(Exemption::SenderGone)
+    } else if matches!(step.note, Note::Copied { .. }) && step.was_refused(by, from.member, start) {
+        Some(Exemption::StoreLimit)
+    } else if is_forwarded {
+        step.fault(Parties::Around(by.member), start)
+    } else {
+        step.fault(Parties::Path { from: from.member, to: by.member }, start)
+    };
+    let time = step.now.since(start);
+    step.demand(time <= REACH, exemption, || {
+        format!("receives {what} {number} of {from} after {time:?} without any fault")
+    })
 }
 
 /// A link that is only slow is never replaced.
 pub(super) fn slow(step: &MessageStep<'_>) -> Result<(), String> {
-    match (step.note, step.streams) {
-        (Note::Replaced, StreamHealth::Progress) => Err("replaces a link that makes progress".into()),
-        _ => Ok(()),
-    }
+    // The note does not name the other end of the link.
+    let around = Parties::Around(step.by.member);
+    let is_replaced = match *step.note {
+        Note::Replaced => true,
+        // A slow link has carried a message to its end.
+        Note::Read { from, .. } if from != step.by && step.has_slow_links() => false,
+        _ => return Ok(()),
+    };
+    let exemption =
+        step.fault(around, step.now).or_else(|| step.fault_among(&[Exemption::DeadLink], around, step.now));
+    step.demand(!is_replaced, exemption, || "replaces a link that makes progress".into())
 }

@@ -1,27 +1,37 @@
 //! Guarantees of messaging: a law for each entry of the table in `docs/messaging.md`.
 //!
 //! Messages and requests carry numbers. A simulated program [notes](Note) what it sends, receives, calls and handles, and the
-//! laws account for every number after each call.
+//! laws account for every number after each call. Each demand goes through [`MessageStep::demand`], which counts it, unless
+//! one of the [exemptions] that the law lists in [`laws`] excuses it.
 
 mod calls;
 mod delivery;
+mod exemptions;
+mod faults;
+mod flushes;
+mod judge;
 mod lifetime;
 mod links;
+mod locks;
 mod order;
 mod queues;
 mod stores;
+mod tally;
+mod views;
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::Rc;
 use std::time::Duration;
 
 use swim_core::Instant;
-use swim_talk::StoreConfig;
 
-use crate::{Broken, Call, Checker, NodeId, Notice, Program, Step};
-use delivery::{Gap, Ledger};
+use crate::Program;
+pub use exemptions::Exemption;
+use faults::Parties;
+pub(crate) use faults::{FaultLog, Scope};
+use judge::MessageStep;
+pub(crate) use judge::{MessageJudge, Tallies};
+pub use tally::Judgements;
 
 /// One run of a member, from its start to its end. Both are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,7 +120,7 @@ pub enum Note {
     Joined,
     /// A message, a broadcast or a write for other members was accepted before the join.
     Early { number: u64 },
-    /// An inbox has dropped a message for the first time.
+    /// An inbox has dropped messages.
     Overflows,
     /// A flush ended.
     Flushed(Done),
@@ -126,6 +136,20 @@ pub enum Note {
     Large { bytes: u64 },
     /// The publisher of a message of at most 1 KiB has to wait.
     WaitsForRoom { topic: Topic },
+    /// The program reads its messages at intervals until this time.
+    ReadsSlowly { until: Instant },
+    /// The member has written to a state channel; `None` removes it. Numbers increase within a run.
+    ChannelWritten { number: u64, channel: String, value: Option<Vec<u8>> },
+    /// The member reads a new value in a state channel.
+    ChannelRead { channel: String, value: Vec<u8> },
+    /// The program claims the lock.
+    Claims,
+    /// The claim was granted, with this fencing token.
+    Locked { token: u64 },
+    /// The program has released the lock.
+    Unlocked,
+    /// The claim has ended without the lock.
+    ClaimFailed { error: String },
 }
 
 /// Result of a flush or a leave.
@@ -138,6 +162,8 @@ pub struct Done {
     pub error: Option<String>,
     /// Number of messages that were sent to no member.
     pub unsent: u64,
+    /// Timeout of a flush; `None` for a leave.
+    pub timeout: Option<Duration>,
 }
 
 /// A call, as its caller starts it.
@@ -156,6 +182,10 @@ pub struct Asked {
     pub is_many: bool,
     /// Whether any member may handle the request.
     pub is_any: bool,
+    /// The member that is called, if the caller names one.
+    pub to: Option<u32>,
+    /// Length of the request and of one member's response together.
+    pub bytes: u64,
 }
 
 /// Result of a call.
@@ -234,6 +264,17 @@ impl fmt::Display for Note {
             Self::Handlers { count } => write!(f, "handles {count} requests at a time"),
             Self::Large { bytes } => write!(f, "prepares a message of {bytes} bytes"),
             Self::WaitsForRoom { topic } => write!(f, "waits for room on topic {topic}"),
+            Self::ReadsSlowly { until } => write!(f, "reads slowly until {until}"),
+            Self::ChannelWritten { number, channel, .. } => {
+                write!(f, "changes the state channel {channel} with write {number}")
+            }
+            Self::ChannelRead { channel, .. } => {
+                write!(f, "reads a new value in the state channel {channel}")
+            }
+            Self::Claims => f.write_str("claims the lock"),
+            Self::Locked { token } => write!(f, "holds the lock with token {token}"),
+            Self::Unlocked => f.write_str("releases the lock"),
+            Self::ClaimFailed { error } => write!(f, "gets no lock: {error}"),
             Self::Replaced => f.write_str("replaces a link"),
             Self::Settled => f.write_str("expects no further messages"),
             Self::Rested { streams, .. } => write!(f, "has {streams} streams long after the last message"),
@@ -253,124 +294,65 @@ impl NoteReader {
     }
 }
 
-/// Time and number of the faults in a simulation, which the search announces to the laws.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Trouble {
-    end: Rc<Cell<Instant>>,
-    /// Like `end`, without the changes that are not faults.
-    repaired: Rc<Cell<Instant>>,
-    faults: Rc<Cell<u32>>,
-    streams: Rc<Cell<StreamHealth>>,
-    has_moves: Rc<Cell<bool>>,
+/// A guarantee, and the exemptions that it accepts.
+struct MessageLaw {
+    name: &'static str,
+    exemptions: Vec<Exemption>,
+    check: MessageCheck,
 }
 
-/// The worst that has happened to streams so far.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum StreamHealth {
-    /// All have made progress, however slowly.
-    #[default]
-    Progress,
-    Stalled,
-    /// Some may be dead without a sign, until they are used.
-    BlackHole,
-}
-
-impl Trouble {
-    /// Announces a fault that is repaired at `end`.
-    pub(crate) fn fault(&self, end: Instant) {
-        self.faults.set(self.faults.get() + 1);
-        self.repaired.set(self.repaired.get().max(end));
-        self.lasts_until(end);
-    }
-
-    /// Announces a fault during which streams may make no progress.
-    pub(crate) fn may_stall(&self) {
-        self.streams.set(self.streams.get().max(StreamHealth::Stalled));
-    }
-
-    /// Announces that a member has another address. Messages for it go through relays until that is known.
-    pub(crate) fn member_moves(&self) {
-        self.has_moves.set(true);
-    }
-
-    /// Announces that open streams have died without a sign.
-    pub(crate) fn black_hole(&self) {
-        self.streams.set(StreamHealth::BlackHole);
-    }
-
-    /// Announces a change that is not a fault, such as a member that joins or leaves.
-    pub(crate) fn lasts_until(&self, end: Instant) {
-        self.end.set(self.end.get().max(end));
-    }
-
-    /// Returns the end of the last fault or change, which may be in the future.
-    pub(crate) fn end(&self) -> Instant {
-        self.end.get()
-    }
-}
-
-/// One note, with its context.
-struct MessageStep<'a> {
-    now: Instant,
-    by: MemberRun,
-    note: &'a Note,
-    /// Missing messages before the one that was read; with [`Note::Settled`], after the last one of each series.
-    gaps: &'a [Gap],
-    /// End of the last fault, or of the last membership event. It may be in the future.
-    healthy_since: Instant,
-    /// End of the last fault. It may be in the future.
-    repaired: Instant,
-    /// Number of faults so far.
-    faults: u32,
-    streams: StreamHealth,
-    running: &'a BTreeSet<MemberRun>,
-    /// Requests may wait for a handler.
-    has_few_handlers: bool,
-    /// Members relay messages that go to many receivers.
-    has_relays: bool,
-    store_limits: StoreConfig,
-}
-
-impl MessageStep<'_> {
-    fn healthy_for(&self) -> Duration {
-        self.now.since(self.healthy_since)
-    }
-
-    /// Returns the time at which the last fault is so long ago. Joins and leaves are no faults.
-    fn recovered_at(&self, recovery: Duration) -> Instant {
-        if self.faults == 0 { Instant::ZERO } else { self.repaired + recovery }
-    }
-}
-
-/// Name of a guarantee, and the function that checks a note.
-type MessageLaw = (&'static str, MessageCheck);
 type MessageCheck = Box<dyn FnMut(&MessageStep<'_>) -> Result<(), String>>;
 
+/// The faults that can break a connection, or keep a member from responding.
+const FAULTS: &[Exemption] = {
+    use Exemption::{BlackHole, BrokenStreams, Crash, Cut, Interference, Loss, Move, SlowHost};
+    &[Interference, Cut, Crash, Move, BlackHole, BrokenStreams, SlowHost, Loss]
+};
+/// The late effects of faults. They excuse little, so a law asks for them by name.
+const LINGERING: &[Exemption] = &[Exemption::DeadLink, Exemption::Relay];
+
+/// Returns all laws. Each accepts only the exemptions in its row.
+#[rustfmt::skip]
 fn laws() -> Vec<MessageLaw> {
+    use Exemption::*;
+    let law = |name, check, faults: &[Exemption], others: &[Exemption]| {
+        MessageLaw { name, exemptions: [faults, others].concat(), check }
+    };
     vec![
-        ("order", Box::new(delivery::order)),
-        ("sequence", with_memory(order::sequence)),
-        ("count", Box::new(delivery::count)),
-        ("wait", with_memory(delivery::wait)),
-        ("broadcast", with_memory(delivery::broadcast)),
-        ("end", with_memory(calls::end)),
-        ("truth", with_memory(calls::truth)),
-        ("answered", with_memory(calls::answered)),
-        ("leave", with_memory(calls::leave)),
-        ("free", with_memory(queues::free)),
-        ("begun", with_memory(queues::begun)),
-        ("share", with_memory(queues::share)),
-        ("store", with_memory(stores::store)),
-        ("lease", with_memory(stores::lease)),
-        ("room", with_memory(stores::room)),
-        ("departed", with_memory(stores::departed)),
-        ("turns", with_memory(stores::turns)),
-        ("done", with_memory(lifetime::done)),
-        ("early", with_memory(lifetime::early)),
-        ("ready", with_memory(lifetime::ready)),
-        ("reach", with_memory(links::reach)),
-        ("slow", Box::new(links::slow)),
-        ("rest", Box::new(delivery::rest)),
+        law("order", Box::new(delivery::order), &[], &[]),
+        law("sequence", with_memory(order::sequence), FAULTS, &[DeadLink, Relay, Forwarded, Coalescing]),
+        law("count", Box::new(delivery::count), &[],
+            &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing]),
+        law("wait", with_memory(delivery::wait), FAULTS,
+            &[Leave, WrongView, SenderGone, ReceiverGone, LostFarewell, LongPause]),
+        law("broadcast", with_memory(delivery::broadcast), &[], &[SenderGone, Old]),
+        law("end", with_memory(calls::end), &[], &[]),
+        law("truth", with_memory(calls::truth), &[], &[]),
+        law("answered", with_memory(calls::answered), FAULTS,
+            &[Leave, SlowLink, FullQueue, DeadLink, WrongView, ReceiverGone, ShortTimeout, BusyHandlers]),
+        law("leave", with_memory(calls::leave), FAULTS, &[SlowLink, FullQueue, SenderGone, ShortTimeout]),
+        law("free", with_memory(queues::free), FAULTS, &[SlowLink]),
+        law("begun", with_memory(queues::begun), FAULTS, &[SlowLink, DeadLink, SenderGone, ShortTimeout]),
+        law("share", with_memory(queues::share), FAULTS,
+            &[Leave, SlowReader, FullInbox, SpeedChange, DeadLink, Relay, Forwarded]),
+        law("store", with_memory(stores::store), &[], &[StoreLimit]),
+        law("lease", with_memory(stores::lease), &[], &[SlowHost, Leave]),
+        law("room", with_memory(stores::room), &[], &[StoreLimit]),
+        law("departed", with_memory(stores::departed), FAULTS, &[SlowLink]),
+        law("turns", with_memory(stores::turns), &[], &[]),
+        law("done", with_memory(flushes::done), FAULTS,
+            &[SlowReader, FullInbox, Relay, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit]),
+        law("handoff", with_memory(flushes::handoff), &[],
+            &[SlowReader, FullInbox, Reported, Old, StoreLimit, Overwritten, Alone, LostAllPeers]),
+        law("flush", with_memory(flushes::flush), FAULTS,
+            &[Leave, SlowReader, SlowLink, FullQueue, WrongView, ShortTimeout, StoreLimit]),
+        law("early", with_memory(lifetime::early), &[], &[]),
+        law("ready", with_memory(lifetime::ready), FAULTS, &[DeclaredDead, StoreLimit]),
+        law("reach", with_memory(links::reach), FAULTS,
+            &[Leave, SlowReader, SlowLink, WrongView, SenderGone, StoreLimit]),
+        law("slow", Box::new(links::slow), FAULTS, &[DeadLink]),
+        law("lock", with_memory(locks::lock), FAULTS, &[Leave, SlowLink, WrongView]),
+        law("rest", Box::new(delivery::rest), &[], &[]),
     ]
 }
 
@@ -381,93 +363,20 @@ fn with_memory<T: Default + 'static>(
     Box::new(move |step| check(&mut memory, step))
 }
 
-/// Checks the guarantees of messaging against the notes of all programs.
-pub(crate) struct MessageJudge {
-    trouble: Trouble,
-    running: BTreeSet<MemberRun>,
-    /// Members that have left, after all of their messages were queued.
-    left: BTreeSet<u32>,
-    notes: NoteReader,
-    ledger: Ledger,
-    has_few_handlers: bool,
-    has_relays: bool,
-    store_limits: StoreConfig,
-    laws: Vec<MessageLaw>,
-}
-
-impl MessageJudge {
-    /// `has_relays` says whether members relay messages that go to many receivers.
-    pub(crate) fn new(trouble: Trouble, has_relays: bool, store_limits: StoreConfig) -> Self {
-        let (running, notes) = (BTreeSet::new(), NoteReader::default());
-        Self {
-            trouble,
-            running,
-            left: BTreeSet::new(),
-            notes,
-            ledger: Ledger::default(),
-            has_few_handlers: false,
-            has_relays,
-            store_limits,
-            laws: laws(),
-        }
-    }
-
-    fn start(&mut self, run: MemberRun) {
-        self.running.insert(run);
-        self.ledger.start(run);
-    }
-
-    fn check_note(&mut self, now: Instant, by: MemberRun, note: &Note) -> Result<(), Broken> {
-        if let Note::Left(Done { unsent: 0, .. }) = note {
-            self.left.insert(by.member);
-        }
-        self.has_few_handlers |= matches!(note, Note::Handlers { .. });
-        let gaps = self.ledger.record(now, by, note, &self.running);
-        let step = MessageStep {
-            now,
-            by,
-            note,
-            gaps: &gaps,
-            healthy_since: self.trouble.end(),
-            repaired: self.trouble.repaired.get(),
-            faults: self.trouble.faults.get(),
-            streams: self.trouble.streams.get(),
-            running: &self.running,
-            has_few_handlers: self.has_few_handlers,
-            has_relays: self.has_relays || self.trouble.has_moves.get(),
-            store_limits: self.store_limits,
-        };
-        self.laws.iter_mut().try_for_each(|(rule, check)| {
-            check(&step).map_err(|text| Broken { rule, text: format!("{by} {text}") })
-        })
-    }
-}
-
-impl Checker<Program> for MessageJudge {
-    fn check(&mut self, step: &Step<'_, Program>) -> Result<(), Broken> {
-        let by = step.machine.run();
-        if matches!(step.call, Call::Start) {
-            self.start(by);
-        }
-        if !step.events.is_empty() {
-            self.trouble.lasts_until(step.now);
-        }
-        self.notes.unread(step.machine).iter().try_for_each(|note| self.check_note(step.now, by, note))
-    }
-
-    fn notice(&mut self, _now: Instant, notice: &Notice<'_>) {
-        if let Notice::Crashed(NodeId(member)) = *notice {
-            self.running.retain(|run| run.member != member);
-            // A farewell is a datagram, which other faults than slow links may drop.
-            let has_said_farewell =
-                self.left.remove(&member) && self.trouble.streams.get() == StreamHealth::Progress;
-            self.ledger.crash(member, has_said_farewell);
-        }
+impl Exemption {
+    /// Returns the names of the laws that accept it.
+    #[must_use]
+    pub fn laws(self) -> Vec<&'static str> {
+        let accepts = |law: &MessageLaw| self == Self::Theft || law.exemptions.contains(&self);
+        laws().into_iter().filter(accepts).map(|law| law.name).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use swim_core::State;
+    use swim_talk::StoreConfig;
+
     use super::*;
 
     const A: MemberRun = MemberRun { member: 0, run: 0 };
@@ -486,8 +395,23 @@ mod tests {
         limits: StoreConfig,
         notes: impl IntoIterator<Item = (u64, MemberRun, Note)>,
     ) -> Option<&'static str> {
-        let mut judge = MessageJudge::new(Trouble::default(), false, limits);
-        [A, B].into_iter().for_each(|run| judge.start(run));
+        violated_in(judge(FaultLog::default(), limits), notes)
+    }
+
+    /// Returns a judge of two members that have known each other from the start.
+    fn judge(faults: FaultLog, limits: StoreConfig) -> MessageJudge {
+        let mut judge = MessageJudge::new(faults, 64, limits);
+        for (run, other) in [(A, B), (B, A)] {
+            judge.start(at(0), run);
+            judge.views.record(at(0), run.member, other, State::Alive);
+        }
+        judge
+    }
+
+    fn violated_in(
+        mut judge: MessageJudge,
+        notes: impl IntoIterator<Item = (u64, MemberRun, Note)>,
+    ) -> Option<&'static str> {
         let mut notes = notes.into_iter().map(|(ms, by, note)| judge.check_note(at(ms), by, &note));
         notes.find_map(Result::err).map(|broken| broken.rule)
     }
@@ -512,7 +436,16 @@ mod tests {
 
     fn asked(ready: u64) -> (u64, MemberRun, Note) {
         let (deadline, ready) = (at(25_000), at(ready));
-        let asked = Asked { number: 1, deadline, ready, may_repeat: false, is_many: false, is_any: true };
+        let asked = Asked {
+            number: 1,
+            deadline,
+            ready,
+            may_repeat: false,
+            is_many: false,
+            is_any: true,
+            to: None,
+            bytes: 32,
+        };
         (20_000, A, Note::Asked(asked))
     }
 
@@ -538,7 +471,7 @@ mod tests {
     #[test]
     fn messages_keep_their_order_across_the_topics_of_one_subscription() {
         let overtaken_on = |topic| {
-            let first = Note::Sent { topic, number: 1, to: vec![B], is_certain: true, is_for_all: true };
+            let first = Note::Sent { topic, number: 1, to: vec![A, B], is_certain: true, is_for_all: true };
             let late = Note::Read { from: A, topic, number: 1, rules: Rules::Drops };
             violated([(20_000, A, first), sent(2), read(2), (20_002, B, late)])
         };
@@ -607,7 +540,7 @@ mod tests {
         assert_eq!(violated([asked(22_000), ended(22_900, Ended::Answered)]), None);
         assert_eq!(violated([asked(22_000), ended(23_100, Ended::Answered)]), Some("answered"));
         assert_eq!(violated([asked(22_000), ended(20_100, failed(true))]), Some("answered"));
-        let early = (5_000, A, asked(22_000).2);
+        let early = (2_000, A, asked(22_000).2);
         assert_eq!(violated([early, started(20_001), ended(20_100, failed(true))]), None);
     }
 
@@ -748,7 +681,7 @@ mod tests {
     }
 
     fn left(error: Option<&str>) -> (u64, MemberRun, Note) {
-        (21_000, A, Note::Left(Done { last: 2, error: error.map(Into::into), unsent: 0 }))
+        (21_000, A, Note::Left(Done { last: 2, error: error.map(Into::into), unsent: 0, timeout: None }))
     }
 
     #[test]
@@ -763,6 +696,70 @@ mod tests {
             let sent = [(0, B, Note::Joined), (20_000, A, sent)];
             assert_eq!(violated(sent.clone().into_iter().chain([left(None)])), Some("done"));
             assert_eq!(violated(sent.into_iter().chain([(20_001, B, arrived), left(None)])), None);
+        }
+    }
+
+    #[test]
+    fn a_flush_answers_for_broadcasts_and_writes_also_after_a_fault() {
+        for sent in [Note::Broadcast { number: 1 }, Note::Stored { number: 1 }] {
+            let faults = FaultLog::default();
+            faults.add(Exemption::BrokenStreams, Scope::All, at(20_500));
+            let notes = [(0, B, Note::Joined), (20_000, A, sent), left(None)];
+            assert_eq!(violated_in(judge(faults, StoreConfig::new()), notes), Some("done"));
+        }
+    }
+
+    #[test]
+    fn a_leave_succeeds_only_after_another_member_has_the_write_to_a_channel() {
+        let channel = || String::from("mode");
+        let written =
+            (20_000, A, Note::ChannelWritten { number: 1, channel: channel(), value: Some(vec![2]) });
+        let read = |by, value| (20_001, by, Note::ChannelRead { channel: channel(), value: vec![value] });
+        let after = |note| violated([written.clone(), note, left(None)]);
+        assert_eq!(after(read(B, 2)), None);
+        assert_eq!([after(read(A, 2)), after(read(B, 1))], [Some("handoff"); 2]);
+        assert_eq!(after((20_001, B, Note::Leaves { until: at(25_000) })), None);
+    }
+
+    #[test]
+    fn a_flush_fails_only_after_a_fault_since_the_one_before_it() {
+        let flushed = |ms, error: Option<&str>| {
+            let timeout = Some(Duration::from_secs(10));
+            (ms, A, Note::Flushed(Done { last: 0, error: error.map(Into::into), unsent: 0, timeout }))
+        };
+        let after_a_cut = |first_ms| {
+            let faults = FaultLog::default();
+            faults.add(Exemption::Cut, Scope::Member(1), at(20_000));
+            let notes = [flushed(first_ms, None), flushed(60_000, Some("1 message"))];
+            violated_in(judge(faults, StoreConfig::new()), notes)
+        };
+        assert_eq!([after_a_cut(25_000), after_a_cut(31_000)], [None, Some("flush")]);
+    }
+
+    #[test]
+    fn each_claim_gets_the_lock_alone_and_with_a_larger_token() {
+        let locked = |by, token| (20_000, by, Note::Locked { token });
+        let unlocked = (20_000, A, Note::Unlocked);
+        assert_eq!(violated([locked(A, 1), unlocked.clone(), locked(B, 2)]), None);
+        assert_eq!(violated([locked(A, 1), locked(B, 2)]), Some("lock"));
+        assert_eq!(violated([locked(A, 2), unlocked, locked(B, 2)]), Some("lock"));
+        assert_eq!(violated([(20_000, B, Note::ClaimFailed { error: "no majority".into() })]), Some("lock"));
+        assert_eq!(violated([(20_000, B, Note::Claims), SETTLED]), Some("lock"));
+    }
+
+    #[test]
+    fn the_text_of_an_error_excuses_no_call() {
+        let full =
+            || Ended::Failed { text: "the send queue to this member is full".into(), may_have_run: false };
+        assert_eq!(violated([asked(20_000), ended(20_001, full())]), Some("answered"));
+        let large = (20_000, A, Note::Large { bytes: 8_000_000 });
+        assert_eq!(violated([large, asked(20_000), ended(20_001, full())]), None);
+    }
+
+    #[test]
+    fn some_law_accepts_each_exemption() {
+        for exemption in Exemption::ALL {
+            assert!(!exemption.laws().is_empty(), "{}", exemption.name());
         }
     }
 

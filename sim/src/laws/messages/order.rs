@@ -1,14 +1,13 @@
 //! The order of messages across the topics of one subscription.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use super::{MemberRun, MessageStep, Note, Rules, StreamHealth, Topic};
+use swim_core::Instant;
+
+use super::{Exemption, LINGERING, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 
 /// Number of the topics in a program's subscription for published messages. Its other subscription has the rest.
 const PUBLISHED: Topic = 8;
-/// Time after a fault within which messages may still change their route.
-const RECOVERY: Duration = Duration::from_secs(10);
 
 /// Returns whether a program reads two topics in one subscription.
 pub(super) fn share_subscription(one: Topic, other: Topic) -> bool {
@@ -17,10 +16,8 @@ pub(super) fn share_subscription(one: Topic, other: Topic) -> bool {
 
 #[derive(Default)]
 pub(super) struct Sequences {
-    /// Number of the last message of each sender.
-    sent: BTreeMap<MemberRun, u64>,
-    /// The same at the end of the last fault that can break a connection.
-    rerouted: BTreeMap<MemberRun, u64>,
+    /// Start of each message by its sender and number, and whether other members forward it.
+    sent: BTreeMap<(MemberRun, u64), (Instant, bool)>,
     /// Topic and number of the latest message that each reader has of each sender, in each of its subscriptions.
     read: BTreeMap<(MemberRun, MemberRun, bool), (Topic, u64)>,
 }
@@ -28,25 +25,31 @@ pub(super) struct Sequences {
 /// What one subscription receives from one sender keeps its order, across all of its topics. That holds on one route: a message
 /// on a connection that breaks, or through other members, may arrive after a later one on another topic.
 pub(super) fn sequence(sequences: &mut Sequences, step: &MessageStep<'_>) -> Result<(), String> {
-    if let Note::Sent { number, .. } = *step.note {
-        sequences.sent.insert(step.by, number);
-    }
-    if step.streams != StreamHealth::Progress && step.now < step.recovered_at(RECOVERY) {
-        sequences.rerouted.clone_from(&sequences.sent);
+    if let Note::Sent { number, ref to, .. } = *step.note {
+        sequences.sent.insert((step.by, number), (step.now, to.len() > step.max_direct));
     }
     let Note::Read { from, topic, number, rules } = *step.note else { return Ok(()) };
     let latest = sequences.read.entry((step.by, from, topic < PUBLISHED)).or_insert((topic, number));
-    if latest.1 <= number {
+    let (latest_topic, latest_number) = *latest;
+    if latest_number < number {
         *latest = (topic, number);
+    }
+    // The law `order` covers the messages of one topic.
+    if latest_topic == topic {
         return Ok(());
     }
-    let is_rerouted = sequences.rerouted.get(&from).is_some_and(|&last| number <= last);
-    // An inbox that coalesces puts a message in the place of an earlier one.
-    if is_rerouted || step.has_relays || rules == Rules::Coalesces {
-        return Ok(());
-    }
-    Err(format!(
-        "reads message {number} of {from} on topic {topic} after message {} on topic {}",
-        latest.1, latest.0
-    ))
+    let sent = |number| sequences.sent.get(&(from, number)).copied().unwrap_or((step.now, false));
+    let (start, is_forwarded) = sent(number);
+    let path = Parties::Path { from: from.member, to: step.by.member };
+    let exemption = if rules == Rules::Coalesces {
+        // Such an inbox puts a message in the place of an earlier one.
+        Some(Exemption::Coalescing)
+    } else if is_forwarded || sent(latest_number).1 {
+        Some(Exemption::Forwarded)
+    } else {
+        step.fault(path, start).or_else(|| step.fault_among(LINGERING, path, start))
+    };
+    step.demand(latest_number < number, exemption, || {
+        format!("reads message {number} of {from} on topic {topic} after message {latest_number} on topic {latest_topic}")
+    })
 }

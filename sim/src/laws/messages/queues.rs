@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use swim_core::Instant;
 
+use super::calls::parties;
 use super::order::share_subscription;
-use super::{Ended, MemberRun, MessageStep, Note, StreamHealth, Topic};
+use super::{Asked, Ended, Exemption, LINGERING, MemberRun, MessageStep, Note, Parties, Topic};
 
-/// Time after a fault within which connections may still break, or be missing.
-const RECOVERY: Duration = Duration::from_secs(10);
 /// Time after its start from which all members know a worker.
 const KNOWN_AFTER: Duration = Duration::from_secs(3);
 /// Time for which a call may wait beside a free member: for a connection, and for a busy member to return it.
@@ -27,7 +26,7 @@ pub(super) struct Queue {
 /// The time from which each handler of a member is free.
 struct Worker(Vec<Instant>);
 
-/// No call to any member waits while a member stays free, unless there was a fault in the last 10 s.
+/// No call to any member waits while a member stays free.
 pub(super) fn free(queue: &mut Queue, step: &MessageStep<'_>) -> Result<(), String> {
     let (by, now) = (step.by, step.now);
     // Waits and free times end only with these notes, so they are longest just before.
@@ -37,12 +36,14 @@ pub(super) fn free(queue: &mut Queue, step: &MessageStep<'_>) -> Result<(), Stri
         let oldest = queue.waiting.iter().min_by_key(|(_, since)| **since);
         let idlest = queue.workers.iter().filter_map(|(run, it)| Some((*it.0.iter().min()?, run))).min();
         if let (Some(((caller, number), &asked)), Some((free, worker))) = (oldest, idlest) {
-            let time = now.since(asked.max(free).max(step.recovered_at(RECOVERY)));
-            if time > WAIT_MAX {
-                return Err(format!(
+            let time = now.since(asked.max(free));
+            // The call may have gone to any worker first.
+            let exemption = step.fault(Parties::Around(caller.member), now - WAIT_MAX);
+            step.demand(time <= WAIT_MAX, exemption, || {
+                format!(
                     "finds that call {number} of {caller} has waited for {time:?} while {worker} was free"
-                ));
-            }
+                )
+            })?;
         }
     }
     match *step.note {
@@ -73,26 +74,37 @@ pub(super) fn free(queue: &mut Queue, step: &MessageStep<'_>) -> Result<(), Stri
     Ok(())
 }
 
-/// Without faults, so also if members leave, only a request whose handler has begun is lost. Remembers the deadline of each
-/// other call, and the number of faults at its start.
+/// Without faults, so also if members leave, only a request whose handler has begun is lost. Remembers each call to one
+/// member until then, with its start.
 pub(super) fn begun(
-    calls: &mut BTreeMap<(MemberRun, u64), (Instant, u32)>,
+    calls: &mut BTreeMap<(MemberRun, u64), (Instant, Asked)>,
     step: &MessageStep<'_>,
 ) -> Result<(), String> {
     match *step.note {
-        Note::Asked(ref asked) if !asked.is_many && step.recovered_at(RECOVERY) <= step.now => {
-            calls.insert((step.by, asked.number), (asked.deadline, step.faults));
+        Note::Asked(ref asked) if !asked.is_many => {
+            calls.insert((step.by, asked.number), (step.now, asked.clone()));
         }
-        Note::Started { caller, number, .. } => drop(calls.remove(&(caller, number))),
-        // Its own calls end with it.
-        Note::Leaves { .. } => calls.retain(|&(caller, _), _| caller != step.by),
-        Note::Ended { number, ref end } => {
-            if let Some((deadline, faults)) = calls.remove(&(step.by, number))
-                && let Ended::Failed { text, may_have_run: true } = end
-                && (step.now < deadline && faults == step.faults && step.streams != StreamHealth::BlackHole)
-            {
-                return Err(format!("loses call {number}, whose handler has not begun: {text}"));
+        Note::Started { caller, number, .. } => {
+            if let Some((start, asked)) = calls.remove(&(caller, number)) {
+                step.demand(true, step.fault(parties(caller, &asked), start), String::new)?;
             }
+        }
+        Note::Ended { number, end: Ended::Failed { ref text, may_have_run } } => {
+            let Some((start, asked)) = calls.remove(&(step.by, number)) else { return Ok(()) };
+            let exemption = if asked.deadline <= step.now {
+                Some(Exemption::ShortTimeout)
+            } else if step.leavers.contains(&step.by) {
+                // Its own calls end with it.
+                Some(Exemption::SenderGone)
+            } else {
+                // A request on a dead link is lost if its receiver leaves before the link is replaced.
+                let parties = parties(step.by, &asked);
+                step.fault(parties, start)
+                    .or_else(|| step.fault_among(&[Exemption::DeadLink], parties, start))
+            };
+            step.demand(!may_have_run, exemption, || {
+                format!("loses call {number}, whose handler has not begun: {text}")
+            })?;
         }
         _ => {}
     }
@@ -115,8 +127,6 @@ pub(super) struct Shares {
     /// Time since which a short message has waited for room, although its topic has no backlog.
     waits: BTreeMap<(MemberRun, Topic), Instant>,
     paths: BTreeMap<(MemberRun, MemberRun), Path>,
-    /// Readers whose notes do not show when a message arrives.
-    excused: Vec<MemberRun>,
 }
 
 /// Messages from one member to another.
@@ -144,19 +154,15 @@ struct Sent {
     bytes: u64,
     /// Set for a short message with few others of its subscription before it.
     is_alone: bool,
-    faults: u32,
+    is_forwarded: bool,
 }
 
 /// A short message waits for a long one to another subscription only as long as the link needs for 1.5 MB. That includes the
 /// time for which its publisher waits for room.
 pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), String> {
     let (by, now) = (step.by, step.now);
-    if step.streams != StreamHealth::Progress || step.has_relays {
-        return Ok(());
-    }
     match *step.note {
         Note::Large { bytes } => drop(shares.next.insert(by, bytes)),
-        Note::Pauses { .. } | Note::Overflows | Note::Leaves { .. } => shares.excused.push(by),
         Note::WaitsForRoom { topic } => {
             let mut paths = shares.paths.iter().filter(|((from, _), _)| *from == by);
             if !paths.any(|(_, path)| path.has_backlog(topic)) {
@@ -169,33 +175,39 @@ pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), S
             for &reader in to.iter().filter(|&&reader| is_certain && reader != by) {
                 let path = shares.paths.entry((by, reader)).or_default();
                 let is_alone = bytes == 0 && !path.has_backlog(topic);
-                path.under_way.insert((topic, number), Sent { at, bytes, is_alone, faults: step.faults });
+                let is_forwarded = to.len() > step.max_direct;
+                path.under_way.insert((topic, number), Sent { at, bytes, is_alone, is_forwarded });
             }
         }
-        Note::Read { from, topic, number, .. } if !shares.excused.contains(&by) => {
+        Note::Read { from, topic, number, .. } => {
             let Some(path) = shares.paths.get_mut(&(from, by)) else { return Ok(()) };
             // Earlier ones of the topic were missed.
             while let Some((&earlier, _)) = path.under_way.range((topic, 0)..(topic, number)).next() {
                 path.under_way.remove(&earlier);
             }
             let Some(sent) = path.under_way.remove(&(topic, number)) else { return Ok(()) };
-            if sent.is_alone && now.since(sent.at) > LATENCY_MAX {
+            if sent.is_alone && !sent.is_forwarded && now.since(sent.at) > LATENCY_MAX {
                 path.short.push((sent.at, now));
             }
-            // The speed of the link must not have changed meanwhile.
-            let is_steady = sent.faults == step.faults && !(sent.at..now).contains(&step.repaired);
-            if sent.bytes >= LONG && is_steady && step.faults <= 1 {
+            if sent.bytes >= LONG {
                 let allowed =
                     LATENCY_MAX + now.since(sent.at).mul_f64(f64::from(AHEAD_MAX) / sent.bytes as f64);
-                let open = path.under_way.values().filter(|it| it.is_alone).map(|it| (it.at, now));
-                let beside = path.short.iter().copied().chain(open).filter(|&(at, _)| at >= sent.at);
-                if let Some(time) =
-                    beside.map(|(at, read)| read.since(at)).max().filter(|&time| time > allowed)
-                {
-                    return Err(format!(
-                        "has waited {time:?} for a short message behind message {number} of {from}"
-                    ));
-                }
+                let open = path.under_way.values().filter(|it| it.is_alone && !it.is_forwarded);
+                let beside = path.short.iter().copied().chain(open.map(|it| (it.at, now)));
+                let waits = beside.filter(|&(at, _)| at >= sent.at).map(|(at, read)| read.since(at));
+                let time = waits.max().unwrap_or_default();
+                let path = Parties::Path { from: from.member, to: by.member };
+                let exemption = if sent.is_forwarded {
+                    Some(Exemption::Forwarded)
+                } else if step.faults.has_speed_changed(sent.at, now) {
+                    // The long message shows only the mean speed.
+                    Some(Exemption::SpeedChange)
+                } else {
+                    step.fault(path, sent.at).or_else(|| step.fault_among(LINGERING, path, sent.at))
+                };
+                step.demand(time <= allowed, exemption, || {
+                    format!("has waited {time:?} for a short message behind message {number} of {from}")
+                })?;
             }
         }
         _ => {}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use swim_core::Instant;
 use swim_talk::StoreConfig;
 
-use super::{MemberRun, MessageStep, Note};
+use super::{Exemption, MemberRun, MessageStep, Note, Parties};
 
 /// The run of an owner, and the number of a write in it.
 type Position = (u32, u64);
@@ -16,7 +16,6 @@ pub(super) struct Stores {
     /// The last write of each member in its current run.
     written: BTreeMap<u32, Position>,
     copies: BTreeMap<(MemberRun, u32), Replica>,
-    left: BTreeSet<MemberRun>,
 }
 
 #[derive(Default)]
@@ -39,10 +38,12 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
         Note::Copied { of, is_whole: false, .. } => return Err(format!("sees a part of a write of n{of}")),
         Note::Copied { of, version, .. } => {
             let copy = stores.copies.entry((step.by, of)).or_default();
-            if version.is_some()
-                && (version < copy.latest || version == copy.latest && copy.current.is_none() && !may_end)
-            {
-                return Err(format!("has old values of n{of} again"));
+            if version.is_some() {
+                let returns = version == copy.latest && copy.current.is_none();
+                let exemption = (returns && may_end).then_some(Exemption::StoreLimit);
+                step.demand(version >= copy.latest && !returns, exemption, || {
+                    format!("has old values of n{of} again")
+                })?;
             }
             copy.current = version;
             copy.latest = version.max(copy.latest);
@@ -50,9 +51,8 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
         Note::Refused { of, is_refused } => {
             stores.copies.entry((step.by, of)).or_default().is_refused = is_refused;
         }
-        Note::Leaves { .. } => drop(stores.left.insert(step.by)),
-        Note::Settled if !stores.left.contains(&step.by) => {
-            let members = step.running - &stores.left;
+        Note::Settled if step.stays(step.by) => {
+            let members = step.running - step.leavers;
             let copy = |by: MemberRun, of: u32| stores.copies.get(&(by, of)).and_then(|copy| copy.current);
             let is_refused = |by, of| stores.copies.get(&(by, of)).is_some_and(|copy| copy.is_refused);
             let is_compared = |by, of| !is_refused(by, of) && (!may_end || copy(by, of).is_some());
@@ -60,14 +60,17 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
             for of in owners.collect::<BTreeSet<_>>() {
                 let own = copy(step.by, of);
                 if members.iter().any(|run| run.member == of) {
-                    if own != stores.written.get(&of).copied() && !is_refused(step.by, of) {
-                        return Err(format!("does not have the current values of n{of}"));
-                    }
-                } else if is_compared(step.by, of)
-                    && let Some(other) =
-                        members.iter().find(|&&other| is_compared(other, of) && copy(other, of) != own)
-                {
-                    return Err(format!("has other values of n{of}, which is gone, than {other}"));
+                    let exemption = is_refused(step.by, of).then_some(Exemption::StoreLimit);
+                    step.demand(own == stores.written.get(&of).copied(), exemption, || {
+                        format!("does not have the current values of n{of}")
+                    })?;
+                    continue;
+                }
+                for &other in members.iter().filter(|&&other| other != step.by) {
+                    let is_limited = !is_compared(step.by, of) || !is_compared(other, of);
+                    step.demand(copy(other, of) == own, is_limited.then_some(Exemption::StoreLimit), || {
+                        format!("has other values of n{of}, which is gone, than {other}")
+                    })?;
                 }
             }
         }
@@ -79,39 +82,33 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
 /// Time until a program is woken after a value has expired.
 const WAKE_DELAY: Duration = Duration::from_millis(1);
 
-#[derive(Default)]
-pub(super) struct Leases {
-    /// When each value has arrived, and when it is due, by holder and owner.
-    held: BTreeMap<(MemberRun, u32), (Instant, Instant)>,
-    left: BTreeSet<MemberRun>,
-}
-
-/// A value with a time ends on every copy, at the latest that long after it has arrived.
+/// A value with a time ends on every copy, at the latest that long after it has arrived. Remembers when each value has
+/// arrived and when it is due, by holder and owner.
 pub(super) fn lease(
-    Leases { held: leases, left }: &mut Leases,
+    leases: &mut BTreeMap<(MemberRun, u32), (Instant, Instant)>,
     step: &MessageStep<'_>,
 ) -> Result<(), String> {
-    let late = match *step.note {
-        Note::Leaves { .. } => {
-            left.insert(step.by);
-            None
-        }
-        _ if left.contains(&step.by) => None,
+    let MessageStep { now, by, .. } = *step;
+    let text = |of: u32| format!("keeps a value of n{of} beyond its time");
+    match *step.note {
         Note::Lease { of, time } => {
             let before = match time {
-                Some(time) => leases.insert((step.by, of), (step.now, step.now + time + WAKE_DELAY)),
-                None => leases.remove(&(step.by, of)),
+                Some(time) => leases.insert((by, of), (now, now + time + WAKE_DELAY)),
+                None => leases.remove(&(by, of)),
             };
-            // A member that was paused meanwhile is late.
-            before.filter(|&(arrived, due)| due < step.now && step.healthy_since <= arrived).map(|_| of)
+            if let Some((arrived, due)) = before {
+                let exemption = step.fault(Parties::Path { from: by.member, to: by.member }, arrived);
+                step.demand(now <= due, exemption, || text(of))?;
+            }
         }
-        Note::Settled => {
-            let mut own = leases.range((step.by, 0)..=(step.by, u32::MAX));
-            own.find(|(_, (_, due))| *due < step.now).map(|(&(_, of), _)| of)
+        Note::Settled if step.stays(by) => {
+            for (&(_, of), &(_, due)) in leases.range((by, 0)..=(by, u32::MAX)) {
+                step.demand(now <= due, None, || text(of))?;
+            }
         }
-        _ => None,
-    };
-    late.map_or(Ok(()), |of| Err(format!("keeps a value of n{of} beyond its time")))
+        _ => {}
+    }
+    Ok(())
 }
 
 #[derive(Default)]
@@ -120,7 +117,6 @@ pub(super) struct Room {
     sizes: BTreeMap<u32, usize>,
     /// Refused copies, by holder and owner.
     refused: BTreeSet<(MemberRun, u32)>,
-    left: BTreeSet<MemberRun>,
 }
 
 /// Live members come before departed ones: in the end, the values of a live member are refused only if those of the live
@@ -133,17 +129,18 @@ pub(super) fn room(room: &mut Room, step: &MessageStep<'_>) -> Result<(), String
         }
         Note::Refused { of, is_refused: true } => drop(room.refused.insert((step.by, of))),
         Note::Refused { of, is_refused: false } => drop(room.refused.remove(&(step.by, of))),
-        Note::Leaves { .. } => drop(room.left.insert(step.by)),
-        Note::Settled if !room.left.contains(&step.by) => {
-            let mut others = step.running.difference(&room.left).filter(|&&run| run != step.by);
+        // Sizes are noted only if key-values have limits.
+        Note::Settled if step.stays(step.by) && step.store_limits != StoreConfig::new() => {
+            let others = step.running.difference(step.leavers).filter(|&&run| run != step.by);
             let needed: usize = others.clone().filter_map(|run| room.sizes.get(&run.member)).sum();
             let limit = step.store_limits.max_total_bytes;
-            if needed <= limit
-                && let Some(owner) = others.find(|run| room.refused.contains(&(step.by, run.member)))
-            {
-                return Err(format!(
-                    "refuses the values of {owner}, although live members need at most {needed} of {limit} bytes"
-                ));
+            for owner in others {
+                let is_refused = room.refused.contains(&(step.by, owner.member));
+                step.demand(!is_refused, (needed > limit).then_some(Exemption::StoreLimit), || {
+                    format!(
+                        "refuses the values of {owner}, although live members need at most {needed} of {limit} bytes"
+                    )
+                })?;
             }
         }
         _ => {}
@@ -160,12 +157,11 @@ pub(super) struct Departures {
     noticed: BTreeMap<u32, Instant>,
     /// Copies with values, by holder and owner.
     held: BTreeSet<(MemberRun, u32)>,
-    left: BTreeSet<MemberRun>,
 }
 
 /// The values of an owner that is gone end everywhere in their time, which a new copy does not start again.
 pub(super) fn departed(departures: &mut Departures, step: &MessageStep<'_>) -> Result<(), String> {
-    let Departures { noticed, held, left } = departures;
+    let Departures { noticed, held } = departures;
     let owners = match *step.note {
         Note::Copied { of, version: None, .. } if held.remove(&(step.by, of)) => vec![of],
         Note::Settled => held.range((step.by, 0)..=(step.by, u32::MAX)).map(|&(_, of)| of).collect(),
@@ -173,7 +169,6 @@ pub(super) fn departed(departures: &mut Departures, step: &MessageStep<'_>) -> R
             match *note {
                 Note::Copied { of, version: Some(_), .. } => drop(held.insert((step.by, of))),
                 Note::Departed { of } => drop(noticed.insert(of, step.now)),
-                Note::Leaves { .. } => drop(left.insert(step.by)),
                 _ => {}
             }
             return Ok(());
@@ -181,15 +176,16 @@ pub(super) fn departed(departures: &mut Departures, step: &MessageStep<'_>) -> R
     };
     let keep = step.store_limits.keep_departed;
     for of in owners {
-        let is_gone = step.running.difference(left).all(|run| run.member != of);
-        let Some(&since) = noticed.get(&of).filter(|_| is_gone && !left.contains(&step.by)) else { continue };
-        // A fault may pause the holder, or delay the age on its way.
-        if step.now.since(since.max(step.repaired)) > keep.saturating_add(TRANSIT_MAX) {
-            return Err(format!(
-                "keeps the values of n{of} for {:?} after it is gone",
-                step.now.since(since)
-            ));
-        }
+        let is_gone = step.running.difference(step.leavers).all(|run| run.member != of);
+        let Some(&since) = noticed.get(&of).filter(|_| is_gone && step.stays(step.by)) else { continue };
+        let time = step.now.since(since);
+        let is_in_time = time <= keep.saturating_add(TRANSIT_MAX);
+        // A fault may pause the holder, or delay the age on its way. The time then counts from the end of the fault.
+        let exemption =
+            if is_in_time { None } else { step.fault(Parties::Around(step.by.member), step.now - keep) };
+        step.demand(is_in_time, exemption, || {
+            format!("keeps the values of n{of} for {time:?} after it is gone")
+        })?;
     }
     Ok(())
 }
@@ -219,9 +215,9 @@ pub(super) fn turns(Turns(readers): &mut Turns, step: &MessageStep<'_>) -> Resul
             }
         }
         Note::Watched { of, version } => {
-            if copies.get(&of) != Some(&version) {
-                return Err(format!("reads values of n{of} that are not the latest"));
-            }
+            step.demand(copies.get(&of) == Some(&version), None, || {
+                format!("reads values of n{of} that are not the latest")
+            })?;
             *reads += 1;
             unread.remove(&of);
             if let Some((of, since)) = unread.iter().find(|&(_, since)| *reads - since >= copies.len()) {

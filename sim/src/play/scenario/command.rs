@@ -145,11 +145,6 @@ impl Act {
         }
     }
 
-    /// Whether it can partition the cluster.
-    pub(super) fn cuts(&self) -> bool {
-        self.faults().iter().any(|fault| matches!(fault, Fault::Network(fault) if fault.cuts()))
-    }
-
     /// Returns the minimum time until the next command.
     pub(super) fn takes(&self) -> Duration {
         match self {
@@ -195,8 +190,10 @@ impl Command {
         matches!(self.act(), Some(Act::Perform { .. } | Act::LeaveWithJob { .. } | Act::Finish { .. }))
             || matches!(
                 self,
-                Self::Expect { condition: Condition::AllRead | Condition::Answered(_), .. }
-                    | Self::Ask(Query::Messages)
+                Self::Expect {
+                    condition: Condition::AllRead | Condition::Answered(_) | Condition::Progress,
+                    ..
+                } | Self::Ask(Query::Messages)
             )
     }
 
@@ -247,6 +244,8 @@ pub(super) enum Condition {
         first: NodeSet,
         beside: NodeSet,
     },
+    /// All faults end, and then members call, publish, write, take a lock and flush.
+    Progress,
     /// All nodes leave at once and end in time.
     Shutdown,
     /// Every message was read, or was reported as missed.

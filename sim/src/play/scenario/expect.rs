@@ -7,7 +7,7 @@ use swim_core::{Fact, Instant, Name, Node, State};
 use super::command::{Belief, Condition, FalsePositive, Timing};
 use super::format::NodeSet;
 use super::play::{Stage, node_of};
-use super::{messages, recovery, report};
+use super::{messages, progress, recovery, report};
 use crate::NodeId;
 use crate::world::Participant;
 use crate::world::agreement::{Group, state_name};
@@ -27,6 +27,7 @@ pub(super) fn expect<M: Participant>(
     match (condition, timing) {
         (Condition::Meeting, _) => Ok(recovery::meet(stage)),
         (Condition::Shutdown, _) => Ok(recovery::shut_down(stage)),
+        (Condition::Progress, _) => progress::expect(stage),
         (Condition::Recovery { .. }, _) if M::HAS_PROGRAM => messages::recover(stage),
         (Condition::Recovery { first, beside }, _) => {
             let together = if let Timing::For(time) = timing { time } else { Duration::ZERO };
@@ -138,6 +139,7 @@ fn holds(stage: &Stage<impl Participant>, condition: &Condition, since: Instant)
         | Condition::Traffic { .. }
         | Condition::Meeting
         | Condition::Shutdown
+        | Condition::Progress
         | Condition::Recovery { .. } => Err("this can only be expected for some time".into()),
     }
 }

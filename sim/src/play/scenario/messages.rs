@@ -8,8 +8,8 @@ use swim_talk::StoreConfig;
 use super::command::Repetition;
 use super::format::NodeSet;
 use super::play::Stage;
-use super::report;
 use super::verbs::{Fault, MemberFault};
+use super::{progress, report};
 use crate::NodeId;
 use crate::laws::messages::{Ended, MemberRun, Note};
 use crate::world::program::{CallSpec, To};
@@ -103,19 +103,21 @@ const ARRIVE_MAX_IF_LARGE: Duration = Duration::from_secs(40);
 const RESUMED_MAX: Duration = Duration::from_secs(10);
 /// Time after which a member has requested a refused copy of key-values again: it does so each minute.
 const REFUSED_MAX: Duration = Duration::from_secs(70);
+/// Time in which a forwarded message arrives without faults.
+const FORWARDED_MAX: Duration = Duration::from_secs(1);
 /// Time after the last message in which all connections close: they do after a minute.
 const CLOSE_MAX: Duration = Duration::from_secs(75);
 /// Time in which members must then have no deadline.
 const REST: Duration = Duration::from_secs(5);
 
 /// Ends the faults that last, and waits until the others are over, and all messages were sent and have arrived. Then every
-/// subscriber has received them, or knows how many it missed, and all connections are closed. The laws check that.
+/// subscriber has received them, or knows how many it missed. Later all connections are closed, and in the end the
+/// members make [progress] again. The laws check that.
 pub(super) fn recover<M: Participant>(stage: &mut Stage<M>) -> Result<String, String> {
     let begin = stage.now();
-    stage.world.heal_nodes();
+    stage.heal_hosts();
     if let Some(since) = stage.faulty_since.take() {
-        stage.world.repair();
-        stage.world.cluster.release();
+        stage.repair();
         stage.longest_fault = stage.longest_fault.max(begin.since(since));
     }
     while stage.now() < stage.busy_until || stage.programs().any(|(_, program)| !program.has_sent_all()) {
@@ -136,13 +138,18 @@ pub(super) fn recover<M: Participant>(stage: &mut Stage<M>) -> Result<String, St
     if has_store_limits {
         stage.world.cluster.run_for(REFUSED_MAX);
     }
+    // Old messages must have arrived without the help of new ones, and under the loss that the cluster has started with.
     perform_all(stage, |_| ProgramCommand::Settle);
-    // A member does not rest while it refuses a copy, or waits for the end of one.
-    if !is_large && !has_store_limits {
+    // A member does not rest while it refuses a copy, or waits for the end of one. Neither does a voter of an earlier recovery.
+    if !is_large && !has_store_limits && stage.voters.is_none() {
         stage.world.cluster.run_for(CLOSE_MAX);
         perform_all(stage, |_| ProgramCommand::Rest);
         stage.world.cluster.run_for(REST);
         perform_all(stage, |streams| ProgramCommand::HasRested { streams });
+    }
+    if progress::demand(stage) {
+        stage.world.cluster.run_for(FORWARDED_MAX);
+        perform_all(stage, |_| ProgramCommand::Settle);
     }
     Ok(format!("true after {}", report::time(stage.now().since(begin))))
 }

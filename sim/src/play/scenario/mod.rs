@@ -30,8 +30,9 @@
 //! |---|---|---|
 //! | 40 members or more exchange messages | membership | it would take most of the time |
 //! | `with identities` | membership | the laws cannot open frames that are sealed for one receiver |
-//! | with `steal` | messages, too | a thief may send in any name; the laws of identities apply instead |
+//! | with `steal` | messages, too, until `expect progress` | a thief may send in any name; the laws of identities apply instead |
 
+mod announce;
 mod command;
 mod draws;
 mod expect;
@@ -39,6 +40,7 @@ mod format;
 mod messages;
 mod parse;
 mod play;
+mod progress;
 mod recovery;
 mod report;
 mod settings;

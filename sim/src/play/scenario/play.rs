@@ -7,22 +7,20 @@ use std::time::Duration;
 
 use swim_core::{Config, Event, Instant, Name, Node, State};
 
+use super::announce::Announcer;
 use super::command::{Act, Command, Repetition, START, Wait};
 use super::format::NodeSet;
 use super::parse::{Line, Scenario};
 use super::settings::{Settings, Setup};
-use super::verbs::{AttackFault, FOR_EVER, Fault, MemberFault, NetworkFault};
+use super::verbs::{AttackFault, FOR_EVER, Fault, NetworkFault};
 use super::{expect, messages, report};
-use crate::laws::messages::{MessageJudge, Trouble};
+use crate::laws::messages::{Exemption, Judgements, MessageJudge, Scope, Tallies};
 use crate::laws::theft::{Guard, Theft};
 use crate::world::attack::Attack;
 use crate::world::population::Population;
-use crate::world::program::{Program, ProgramConfig};
+use crate::world::program::{Program, ProgramConfig, Voters};
 use crate::world::{NewAddress, Participant, ProgramCommand, Startup, World, exit};
 use crate::{Checker, Happened, Kernel, Link, NodeId, Rng, Seed, TraceHash, Traffic, Violation};
-
-/// Time before the last attempt of a first join.
-const JOIN_TIME: Duration = Duration::from_millis(3_600);
 
 /// Events of larger clusters need too much memory.
 const EVENTS_MAX: u32 = 64;
@@ -80,7 +78,11 @@ impl Scenario {
         if self.has_messages() {
             return self.run_programs(seed, programs, print);
         }
-        self.run_on(Stage::new(seed, &self.settings, &Rc::default(), Trouble::default(), nodes), print)
+        self.run_on(
+            Stage::new(seed, &self.settings, &Rc::default(), Announcer::default(), nodes),
+            None,
+            print,
+        )
     }
 
     fn run_programs(
@@ -89,7 +91,7 @@ impl Scenario {
         mut watchers: Vec<Box<dyn Checker<Program>>>,
         print: &mut dyn FnMut(Told<'_>),
     ) -> Outcome {
-        let trouble = Trouble::default();
+        let announcer = Announcer::default();
         let Setup { inboxes, max_direct, store_limits, name_bytes, identities, .. } =
             self.settings.setup.clone();
         let names =
@@ -98,28 +100,35 @@ impl Scenario {
             ProgramConfig::new((0..self.nodes()).map(|node| names.name_of(node)), inboxes, max_direct);
         programs.store_limits = store_limits;
         programs.handlers = self.settings.setup.handlers;
-        programs.have_stores = self.parsed().any(|command| {
+        programs.have_stores.set(self.parsed().any(|command| {
             let Some(Act::Perform { commands, .. }) = command.act() else { return false };
             commands.iter().any(|command| matches!(command, ProgramCommand::Store { .. }))
-        });
+        }));
         let theft = Theft::default();
         if identities {
             watchers.push(Box::new(Guard::new(theft.clone())));
         }
-        // A thief may send messages in any name until it is banned.
+        let judge = MessageJudge::new(announcer.log.clone(), programs.max_direct(), store_limits);
+        let tallies = judge.tallies();
+        watchers.push(Box::new(judge));
+        let mut stage = Stage::new(seed, &self.settings, &Rc::new(programs), announcer, watchers);
+        // From the start, because the laws could not account for a message that is under way when the thief appears.
         let is_theft = |fault: &Fault| matches!(fault, Fault::Attack(AttackFault::Steal { .. }));
-        if !self.parsed().filter_map(Command::act).any(|act| act.faults().iter().any(is_theft)) {
-            // Members also relay messages to one that is cut off.
-            let pass_on = programs.pass_on() || self.parsed().filter_map(Command::act).any(Act::cuts);
-            watchers.push(Box::new(MessageJudge::new(trouble.clone(), pass_on, store_limits)));
+        stage.has_thief = self.parsed().filter_map(Command::act).any(|act| act.faults().iter().any(is_theft));
+        if stage.has_thief {
+            stage.announcer.log.begin(Exemption::Theft, Scope::All);
         }
-        let mut stage = Stage::new(seed, &self.settings, &Rc::new(programs), trouble, watchers);
         stage.world.theft = theft;
         stage.world.cluster.network.set_kernel(Kernel::Linux);
-        self.run_on(stage, print)
+        self.run_on(stage, Some(&tallies), print)
     }
 
-    fn run_on(&self, mut stage: Stage<impl Participant>, print: &mut dyn FnMut(Told<'_>)) -> Outcome {
+    fn run_on(
+        &self,
+        mut stage: Stage<impl Participant>,
+        tallies: Option<&Tallies>,
+        print: &mut dyn FnMut(Told<'_>),
+    ) -> Outcome {
         let reads_events = self.parsed().any(Command::reads_events);
         stage.world.cluster.keep_events(self.nodes() <= EVENTS_MAX || reads_events);
         let explanation = self.lines.iter().find_map(|line| line.play(&mut stage, print).err());
@@ -133,6 +142,7 @@ impl Scenario {
             simulated: cluster.now().since(Instant::ZERO),
             hash: cluster.trace_hash(),
             marks: marks.hit(),
+            judgements: tallies.map(Tallies::judgements).unwrap_or_default(),
         }
     }
 
@@ -349,6 +359,8 @@ pub struct Outcome {
     pub hash: TraceHash,
     /// Marks that the run reached, of [`Marks::ALL`](crate::laws::Marks::ALL).
     pub marks: BTreeSet<&'static str>,
+    /// How often each law of messages has demanded something, and how often it was excused.
+    pub judgements: Judgements,
 }
 
 /// Children of a run's seed: when nodes start, and what faults leave open.
@@ -377,7 +389,11 @@ pub(super) struct Stage<M: Participant> {
     /// Duration of the longest fault of the network with an end.
     pub(super) longest_fault: Duration,
     /// Announces faults to the laws of messages.
-    trouble: Trouble,
+    pub(super) announcer: Announcer,
+    /// Whether the scenario has a thief, and has not reached `expect progress`.
+    pub(super) has_thief: bool,
+    /// The voters of the lock, once members have taken it.
+    pub(super) voters: Option<Voters>,
     /// Number of calls of each member that an expectation has covered.
     pub(super) judged: BTreeMap<NodeId, usize>,
 }
@@ -396,7 +412,7 @@ impl<M: Participant> Stage<M> {
         seed: u64,
         settings: &Settings,
         programs: &Rc<ProgramConfig>,
-        trouble: Trouble,
+        mut announcer: Announcer,
         watchers: Vec<Box<dyn Checker<M>>>,
     ) -> Self {
         let Setup {
@@ -437,10 +453,7 @@ impl<M: Participant> Stage<M> {
         world.cluster.network.set_idle_timeout(idle_timeout);
         proxied.iter().for_each(|node| world.cluster.network.add_proxy(node));
         let links = links.unwrap_or_default();
-        if links.loss > 0.0 {
-            trouble.fault(Instant::ZERO + FOR_EVER);
-            trouble.may_stall();
-        }
+        announcer.fault(Instant::ZERO, &NetworkFault::Links(links.clone()).into());
         world.cluster.network.set_links(links);
         Self {
             world,
@@ -454,7 +467,9 @@ impl<M: Participant> Stage<M> {
             busy_until: Instant::ZERO,
             faulty_since: None,
             longest_fault: Duration::ZERO,
-            trouble,
+            announcer,
+            has_thief: false,
+            voters: None,
             judged: BTreeMap::new(),
         }
     }
@@ -522,9 +537,6 @@ impl<M: Participant> Stage<M> {
         self.busy_until = self.busy_until.max(self.now() + act.continues_for());
         match act {
             Act::Passing { time, .. } => self.longest_fault = self.longest_fault.max(*time),
-            Act::Flap { .. } | Act::TakeOver(_) | Act::Lie { .. } | Act::LeaveWithJob { .. } => {
-                self.trouble.may_stall();
-            }
             Act::Faults(faults) | Act::OneByOne { faults, .. } => {
                 let is_lasting =
                     |fault: &Fault| matches!(fault, Fault::Network(_)) && fault.lasts() == FOR_EVER;
@@ -534,25 +546,20 @@ impl<M: Participant> Stage<M> {
             }
             _ => {}
         }
-        for fault in act.faults() {
-            match fault {
-                Fault::Network(NetworkFault::Throttle(_)) => {}
-                Fault::Network(NetworkFault::BlackHole(_)) => self.trouble.black_hole(),
-                Fault::Member(MemberFault::Readdress { .. }) => {
-                    self.trouble.member_moves();
-                    self.trouble.may_stall();
-                }
-                _ => self.trouble.may_stall(),
-            }
-        }
-        // A seed that reaches no other one during its join takes itself for the first member.
-        if matches!(act, Act::Launch { cut_off: Some(time), .. } if *time >= JOIN_TIME) {
-            self.trouble.may_stall();
-        }
-        match act.breaks_for() {
-            Some(time) => self.trouble.fault(self.now() + time),
-            None => self.trouble.lasts_until(self.now()),
-        }
+        self.announcer.act(self.world.cluster.now(), act);
+    }
+
+    /// Ends the faults of all hosts.
+    pub(super) fn heal_hosts(&mut self) {
+        self.world.heal_nodes();
+        self.announcer.heal_hosts(self.world.cluster.now());
+    }
+
+    /// Ends the faults of the network.
+    pub(super) fn repair(&mut self) {
+        self.world.repair();
+        self.world.cluster.release();
+        self.announcer.repair(self.world.cluster.now());
     }
 }
 

@@ -20,9 +20,9 @@ use crate::NodeId;
 use crate::world::{Participant, World};
 pub(super) use attacks::AttackFault;
 pub(crate) use attacks::draw_insider;
-use channels::ChannelWrite;
+pub(super) use channels::ChannelWrite;
 pub(super) use hosts::HostFault;
-pub(super) use members::{MemberFault, Value};
+pub(super) use members::{MemberFault, ORPHAN_TIME, Value};
 pub(super) use network::{MIDDLEBOX_DRAWS, NetworkFault};
 
 /// A command of the language.

@@ -72,7 +72,16 @@ impl Program {
         let (dest, is_many) = (self.dest(to, &filter), matches!(to, To::All | To::AllBut(_)));
         let Ok(id) = self.talk.ask(now, dest, TOPICS[usize::from(JOBS)], body.into(), ask) else { return };
         let (deadline, ready) = (now + within, now + job);
-        self.note(Note::Asked(Asked { number, deadline, ready, may_repeat, is_many, is_any: to == To::Any }));
+        self.note(Note::Asked(Asked {
+            number,
+            deadline,
+            ready,
+            may_repeat,
+            is_many,
+            is_any: to == To::Any,
+            to: if let To::One(member) = to { Some(member) } else { None },
+            bytes: bytes * (1 + parts.max(1)),
+        }));
         let call = PendingCall {
             id,
             number,

@@ -14,10 +14,11 @@ pub(super) struct Lifetime {
     /// Messages that wait for the join: topic, number and destination. Their receivers are noted after it.
     early: Vec<(u8, u64, To)>,
     has_joined: bool,
-    /// Open flushes, with the number of the last message before each.
-    flushes: Vec<(FlushId, u64)>,
+    /// Open flushes, with the number of the last message before each, and its timeout.
+    flushes: Vec<(FlushId, u64, Duration)>,
     stores: Option<StoresWait>,
-    has_overflowed: bool,
+    /// Number of messages that full inboxes had dropped at the last note of that.
+    overflows: u64,
     end: End,
 }
 
@@ -59,8 +60,12 @@ impl Program {
 
     pub(super) fn flush(&mut self, now: Instant, within: Duration) {
         let flush = self.talk.flush(now, within);
-        self.lifetime.flushes.push((flush, self.last));
+        self.lifetime.flushes.push((flush, self.last, within));
         self.step(now);
+    }
+
+    pub(super) fn is_flushing(&self) -> bool {
+        !self.lifetime.flushes.is_empty()
     }
 
     pub(super) fn await_stores(&mut self, now: Instant) {
@@ -92,14 +97,14 @@ impl Program {
 
     /// Notes the results of its waits, and leaves if it was to finish. Returns whether it has begun to leave.
     pub(super) fn note_results(&mut self, now: Instant) -> bool {
-        if !self.lifetime.has_overflowed && self.talk.stats().inboxes_full > 0 {
-            self.lifetime.has_overflowed = true;
+        let overflows = self.talk.stats().inboxes_full;
+        if mem::replace(&mut self.lifetime.overflows, overflows) != overflows {
             self.note(Note::Overflows);
         }
-        for (flush, last) in mem::take(&mut self.lifetime.flushes) {
+        for (flush, last, timeout) in mem::take(&mut self.lifetime.flushes) {
             match self.talk.poll_flush(flush) {
-                Some(result) => self.note(Note::Flushed(done(last, result.err()))),
-                None => self.lifetime.flushes.push((flush, last)),
+                Some(result) => self.note(Note::Flushed(done(last, result.err(), Some(timeout)))),
+                None => self.lifetime.flushes.push((flush, last, timeout)),
             }
         }
         if let Some(wait) = &mut self.lifetime.stores {
@@ -124,12 +129,12 @@ impl Program {
     pub(super) fn note_end(&mut self) {
         if self.lifetime.end == End::Leaves && self.talk.node().has_left() {
             self.lifetime.end = End::HasLeft;
-            self.note(Note::Left(done(self.last, self.talk.undelivered())));
+            self.note(Note::Left(done(self.last, self.talk.undelivered(), None)));
         }
     }
 }
 
-fn done(last: u64, error: Option<FlushError>) -> Done {
+fn done(last: u64, error: Option<FlushError>, timeout: Option<Duration>) -> Done {
     let unsent = error.as_ref().map_or(0, |error| error.unsent);
-    Done { last, error: error.map(|error| error.to_string()), unsent }
+    Done { last, error: error.map(|error| error.to_string()), unsent, timeout }
 }

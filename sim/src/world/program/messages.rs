@@ -328,6 +328,7 @@ impl Inboxes {
 impl Program {
     pub(super) fn read_slowly(&mut self, now: Instant, every: Duration, time: Duration) {
         self.note(Note::Pauses { until: now + every.min(time) });
+        self.note(Note::ReadsSlowly { until: now + time });
         self.inboxes.pace = Some(Pace { every, next: now + every, until: now + time });
     }
 

@@ -33,7 +33,12 @@ fn state(words: &mut Words<'_>) -> Result<Command, Problem> {
 }
 
 impl ChannelWrite {
-    pub(super) fn apply<M: Participant>(&self, world: &mut World<M>) -> Result<(), String> {
+    /// Returns a write of a short value that the channel has not had before.
+    pub(in super::super) fn fresh(node: NodeId, channel: String) -> Self {
+        Self { node, channel, value: Some(Value::Fresh { bytes: 16, times: 1 }) }
+    }
+
+    pub(in super::super) fn apply<M: Participant>(&self, world: &mut World<M>) -> Result<(), String> {
         let (time, log) = (world.cluster.now(), world.channel_writes.clone());
         let values: Vec<Option<Vec<u8>>> = match &self.value {
             Some(value) => value.bytes(time.as_nanos()).into_iter().map(Some).collect(),
@@ -46,7 +51,10 @@ impl ChannelWrite {
                     Some(value) => machine.member().set_state(now, &channel, value),
                     None => machine.member().remove_state(now, &channel),
                 };
-                written.inspect(|()| log.add(time, &channel, value.as_deref()))
+                written.inspect(|()| {
+                    log.add(time, &channel, value.as_deref());
+                    machine.note_channel_write(&channel, value.as_deref());
+                })
             })
         };
         world.command(self.node, write)?.map_err(|error| format!("{} refuses: {error}", self.node))

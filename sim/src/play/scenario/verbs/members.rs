@@ -124,7 +124,7 @@ pub(in super::super) enum Value {
 /// Maximum time by which the listener of a killed process outlasts its streams.
 const LINGER_MAX: Duration = Duration::from_millis(50);
 /// Time for which a child outlasts its killed parent.
-const ORPHAN_TIME: Duration = Duration::from_secs(60);
+pub(in super::super) const ORPHAN_TIME: Duration = Duration::from_secs(60);
 
 pub(super) const VERBS: &[Verb] = &[
     Verb::new(

@@ -452,11 +452,6 @@ impl NetworkFault {
             FOR_EVER
         }
     }
-
-    /// Whether it partitions the cluster.
-    pub(in super::super) fn cuts(&self) -> bool {
-        matches!(self, Self::Partition(_) | Self::Isolate(_) | Self::Oneway { .. } | Self::Ring { .. })
-    }
 }
 
 /// Returns the nodes that have dialed a watch to a node.

@@ -129,6 +129,7 @@ fn condition(words: &mut Words<'_>) -> Result<Condition, Problem> {
         ("agreement", Condition::Agreement),
         ("meeting", Condition::Meeting),
         ("shutdown", Condition::Shutdown),
+        ("progress", Condition::Progress),
         ("quiet", Condition::Quiet),
         ("answer", Condition::Answered(true)),
     ] {
@@ -179,7 +180,7 @@ fn no(words: &mut Words<'_>) -> Result<Condition, Problem> {
 fn condition_of_nodes(words: &mut Words<'_>) -> Result<Condition, Problem> {
     let observers = words.nodes().map_err(|problem| match problem {
         Problem::Unexpected { .. } => words.unexpected(
-            "agreement, quiet, recovery, meeting, no false deaths, no false suspicions but NODES, no flapping, traffic below N, \
+            "agreement, quiet, recovery, progress, meeting, no false deaths, no false suspicions but NODES, no flapping, traffic below N, \
              every message read or missed, answer, no answer, or nodes",
         ),
         problem => problem,

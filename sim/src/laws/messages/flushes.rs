@@ -1,0 +1,382 @@
+//! Laws of a flush and a leave: they succeed only if all has arrived, and without faults a flush succeeds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use swim_core::Instant;
+
+use super::{Done, Exemption, FAULTS, MemberRun, MessageStep, Note, Parties, Rules, Topic};
+
+/// Time after its join from which all members know a member.
+const KNOWN_AFTER: Duration = Duration::from_secs(5);
+/// Time for which a flush reports a lost broadcast, and any loss with a member that has failed.
+const RECENT_LOSS: Duration = Duration::from_secs(30);
+/// Time for which a flush waits for a write of key-values.
+const RECENT_WRITE: Duration = Duration::from_secs(60);
+
+/// Something that a member has sent or written.
+#[derive(Clone, Copy)]
+struct Item {
+    kind: Kind,
+    at: Instant,
+    /// Set once a flush has failed, which may have reported its loss.
+    is_reported: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Message(Topic),
+    Broadcast,
+    Write,
+    ChannelWrite,
+}
+
+impl Item {
+    fn new(kind: Kind, at: Instant) -> Self {
+        Self { kind, at, is_reported: false }
+    }
+
+    /// Returns the exemption if a flush at this time no longer answers for it.
+    fn expiry(&self, now: Instant) -> Option<Exemption> {
+        match self.kind {
+            // A flush asks again for the last write of key-values and of each channel.
+            Kind::Message(_) | Kind::Broadcast if self.is_reported => Some(Exemption::Reported),
+            Kind::Broadcast if now.since(self.at) >= RECENT_LOSS => Some(Exemption::Old),
+            Kind::Write if now.since(self.at) >= RECENT_WRITE => Some(Exemption::Old),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Message(_) => "message",
+            Self::Broadcast => "broadcast",
+            Self::Write => "write",
+            Self::ChannelWrite => "channel write",
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Owed {
+    /// What no successful flush has covered yet, by sender, reader and number.
+    all: BTreeMap<(MemberRun, MemberRun), BTreeMap<u64, Debt>>,
+    joined: BTreeMap<MemberRun, Instant>,
+}
+
+/// An item for one reader.
+struct Debt {
+    item: Item,
+    is_forwarded: bool,
+    progress: Progress,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Sent,
+    /// A flush has succeeded, because a forwarder or a relay has it.
+    Confirmed,
+    Arrived,
+}
+
+impl Owed {
+    fn add(&mut self, step: &MessageStep<'_>, readers: &[MemberRun], number: u64, kind: Kind) {
+        let is_forwarded = match kind {
+            Kind::Message(_) => readers.len() > step.max_direct,
+            // It also goes to members that have just joined, or have just ended.
+            _ => step.running.len().max(step.views.peers(step.by.member).len() + 1) > step.max_direct,
+        };
+        for &reader in readers.iter().filter(|&&reader| reader != step.by) {
+            let debt = Debt { item: Item::new(kind, step.now), is_forwarded, progress: Progress::Sent };
+            self.all.entry((step.by, reader)).or_default().insert(number, debt);
+        }
+    }
+
+    /// Records something for all members that the sender must know, or learn at its join.
+    fn add_for_all(&mut self, step: &MessageStep<'_>, number: u64, kind: Kind) {
+        let mut readers = Vec::new();
+        for (&reader, &joined) in &self.joined {
+            if joined + KNOWN_AFTER <= step.now && step.running.contains(&reader) {
+                readers.push(reader);
+            }
+        }
+        self.add(step, &readers, number, kind);
+    }
+
+    /// Records that an item has arrived, and with it the earlier ones of the kind that it `replaces`.
+    fn arrive(&mut self, path: (MemberRun, MemberRun), number: u64, replaces: Option<Kind>) {
+        let Some(debts) = self.all.get_mut(&path) else { return };
+        let first = if replaces.is_some() { 0 } else { number };
+        for (_, debt) in debts.range_mut(first..=number) {
+            if replaces.is_none_or(|kind| kind == debt.item.kind) {
+                debt.progress = Progress::Arrived;
+            }
+        }
+    }
+
+    /// Judges a flush or a leave that has succeeded for all up to the number `last`.
+    fn check_success(&mut self, step: &MessageStep<'_>, last: u64) -> Result<(), String> {
+        let by = step.by;
+        for (&(_, reader), debts) in self.all.iter_mut().filter(|((from, _), _)| *from == by) {
+            let joined = self.joined.get(&reader).copied().unwrap_or_default();
+            for (number, debt) in debts.range_mut(..=last) {
+                if debt.progress == Progress::Confirmed {
+                    continue;
+                }
+                let exemption = debt.exemption(step, reader, joined);
+                step.demand(debt.progress == Progress::Arrived, exemption, || {
+                    format!("finds that all has arrived, but {reader} lacks {} {number}", debt.item.kind)
+                })?;
+                // Only messages are followed further: a later run of the sender replaces its values.
+                if matches!(exemption, Some(Exemption::Forwarded | Exemption::Relay))
+                    && matches!((debt.item.kind, debt.progress), (Kind::Message(_), Progress::Sent))
+                {
+                    debt.progress = Progress::Confirmed;
+                }
+            }
+            debts.retain(|&number, debt| number > last || debt.progress == Progress::Confirmed);
+        }
+        Ok(())
+    }
+}
+
+impl Debt {
+    /// Returns why a flush may succeed now without it. The reader has joined at this time.
+    fn exemption(&self, step: &MessageStep<'_>, reader: MemberRun, joined: Instant) -> Option<Exemption> {
+        let Item { kind, at, .. } = self.item;
+        let (from, to) = (step.by.member, reader.member);
+        let path = Parties::Path { from, to };
+        let was_dead = step.views.was_dead(from, to, at);
+        let is_unreachable = match kind {
+            // The sender has named the receiver, so it must report the loss for a while.
+            Kind::Message(_) => was_dead && step.now.since(at) >= RECENT_LOSS,
+            _ => {
+                let was_known = step.views.alive_since(from, reader).is_some_and(|since| since <= at);
+                was_dead || !was_known && step.fault_among(FAULTS, Parties::Around(from), joined).is_some()
+            }
+        };
+        if !step.stays(reader) {
+            Some(Exemption::ReceiverGone)
+        } else if is_unreachable {
+            Some(Exemption::DeclaredDead)
+        } else if let Some(expiry) = self.item.expiry(step.now) {
+            Some(expiry)
+        } else if kind == Kind::Write && step.was_refused(reader, from, at) {
+            Some(Exemption::StoreLimit)
+        } else if kind != Kind::Write
+            && let Some(unread) = step.fault_among(UNREAD, path, at)
+        {
+            Some(unread)
+        } else if self.is_forwarded {
+            Some(Exemption::Forwarded)
+        } else {
+            step.fault_among(&[Exemption::Relay], path, at)
+        }
+    }
+}
+
+/// The exemptions under which the notes of a program do not show what has arrived in its inboxes.
+const UNREAD: &[Exemption] = &[Exemption::SlowReader, Exemption::FullInbox];
+
+/// If a flush or a leave succeeds, all that the member has sent or written has arrived at each receiver that lives. What
+/// travels through others arrives later, unless there is a fault.
+pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String> {
+    let by = step.by;
+    match *step.note {
+        Note::Joined => drop(owed.joined.insert(by, step.now)),
+        Note::Sent { topic, number, ref to, is_certain: true, .. } => {
+            owed.add(step, to, number, Kind::Message(topic));
+        }
+        Note::Broadcast { number } => owed.add_for_all(step, number, Kind::Broadcast),
+        Note::Stored { number } => owed.add_for_all(step, number, Kind::Write),
+        Note::Read { from, topic, number, rules: Rules::Coalesces } => {
+            // It has replaced the earlier messages of its topic, so they have arrived, too.
+            if let Some(debts) = owed.all.get_mut(&(from, by)) {
+                debts.retain(|&other, debt| other >= number || debt.item.kind != Kind::Message(topic));
+            }
+            owed.arrive((from, by), number, None);
+        }
+        Note::Read { from, number, .. } | Note::Heard { from, number } => {
+            owed.arrive((from, by), number, None);
+        }
+        Note::Copied { of, version: Some((run, last)), .. } => {
+            owed.arrive((MemberRun { member: of, run }, by), last, Some(Kind::Write));
+        }
+        Note::Flushed(Done { error: Some(_), .. }) => {
+            for (_, debts) in owed.all.iter_mut().filter(|((from, _), _)| *from == by) {
+                for debt in debts.values_mut() {
+                    debt.item.is_reported = true;
+                }
+            }
+        }
+        Note::Flushed(Done { last, error: None, .. }) | Note::Left(Done { last, error: None, .. }) => {
+            owed.check_success(step, last)?;
+        }
+        Note::Settled if step.stays(by) => {
+            for (&(from, _), debts) in owed.all.iter_mut().filter(|((_, reader), _)| *reader == by) {
+                for (number, debt) in debts.iter().filter(|(_, debt)| debt.progress == Progress::Confirmed) {
+                    step.demand(false, step.fault(Parties::Around(by.member), debt.item.at), || {
+                        format!("lacks message {number} of {from}, which has found that all has arrived")
+                    })?;
+                }
+                debts.retain(|_, debt| debt.progress != Progress::Confirmed);
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+pub(super) struct Handoffs {
+    /// What no successful flush has covered yet, by sender and number.
+    all: BTreeMap<MemberRun, BTreeMap<u64, Handoff>>,
+    /// The value that each member reads in each state channel.
+    channels: BTreeMap<(MemberRun, String), Vec<u8>>,
+    /// The members that have written to each state channel.
+    writers: BTreeMap<String, BTreeSet<MemberRun>>,
+}
+
+/// A broadcast or a write, which at least one other member must get.
+struct Handoff {
+    item: Item,
+    /// The members that the sender knew then, or at its join.
+    peers: Vec<MemberRun>,
+    /// Name and value of a state channel.
+    channel: Option<(String, Vec<u8>)>,
+    has_arrived: bool,
+}
+
+impl Handoffs {
+    fn add(&mut self, step: &MessageStep<'_>, number: u64, kind: Kind, channel: Option<(String, Vec<u8>)>) {
+        let mut others = step.running.iter().filter(|&&other| other != step.by);
+        let has_arrived = channel.as_ref().is_some_and(|(name, value)| {
+            others.any(|&other| self.channels.get(&(other, name.clone())) == Some(value))
+        });
+        let peers = step.views.peers(step.by.member);
+        let handoff = Handoff { item: Item::new(kind, step.now), peers, channel, has_arrived };
+        self.all.entry(step.by).or_default().insert(number, handoff);
+    }
+
+    fn of(&mut self, sender: MemberRun) -> impl Iterator<Item = (&u64, &mut Handoff)> {
+        self.all.get_mut(&sender).into_iter().flatten()
+    }
+
+    fn exemption(&self, step: &MessageStep<'_>, handoff: &Handoff) -> Option<Exemption> {
+        let Item { kind, at, .. } = handoff.item;
+        let by = step.by.member;
+        let peers: Vec<_> = handoff.peers.iter().filter(|peer| !step.leavers.contains(peer)).collect();
+        let has_rival = |(name, _): &(String, _)| self.writers.get(name).is_some_and(|all| all.len() > 1);
+        let unread =
+            |peer: &&MemberRun| step.fault_among(UNREAD, Parties::Path { from: by, to: peer.member }, at);
+        if peers.is_empty() {
+            Some(Exemption::Alone)
+        } else if let Some(expiry) = handoff.item.expiry(step.now) {
+            Some(expiry)
+        } else if handoff.channel.as_ref().is_some_and(has_rival) {
+            Some(Exemption::Overwritten)
+        } else if kind == Kind::Write && peers.iter().any(|&&peer| step.was_refused(peer, by, at)) {
+            Some(Exemption::StoreLimit)
+        } else if kind == Kind::Broadcast
+            && let Some(unread) = peers.iter().find_map(unread)
+        {
+            Some(unread)
+        } else if peers.iter().all(|peer| step.views.was_dead(by, peer.member, at)) {
+            Some(Exemption::LostAllPeers)
+        } else {
+            None
+        }
+    }
+}
+
+/// If a flush or a leave succeeds, another member has each broadcast, and the last write of the key-values and of each state
+/// channel, whatever the faults are. Only a first member, or one whose peers have left, is rightly alone.
+pub(super) fn handoff(handoffs: &mut Handoffs, step: &MessageStep<'_>) -> Result<(), String> {
+    let by = step.by;
+    match *step.note {
+        Note::Broadcast { number } => handoffs.add(step, number, Kind::Broadcast, None),
+        Note::Stored { number } => handoffs.add(step, number, Kind::Write, None),
+        Note::ChannelWritten { number, ref channel, ref value } => {
+            handoffs.writers.entry(channel.clone()).or_default().insert(by);
+            let own = handoffs.all.entry(by).or_default();
+            own.retain(|_, earlier| earlier.channel.as_ref().is_none_or(|(name, _)| name != channel));
+            // A member that never had the value shows no sign of its removal.
+            if let Some(value) = value {
+                handoffs.add(step, number, Kind::ChannelWrite, Some((channel.clone(), value.clone())));
+            }
+        }
+        Note::Joined => {
+            for (_, handoff) in handoffs.of(by) {
+                handoff.peers = step.views.peers(by.member);
+            }
+        }
+        Note::Heard { from, number } if from != by => {
+            if let Some(handoff) = handoffs.all.get_mut(&from).and_then(|all| all.get_mut(&number)) {
+                handoff.has_arrived = true;
+            }
+        }
+        Note::Copied { of, version: Some((run, last)), .. } if of != by.member => {
+            for (&number, handoff) in handoffs.of(MemberRun { member: of, run }) {
+                handoff.has_arrived |= handoff.item.kind == Kind::Write && number <= last;
+            }
+        }
+        Note::ChannelRead { ref channel, ref value } => {
+            handoffs.channels.insert((by, channel.clone()), value.clone());
+            let others = handoffs.all.iter_mut().filter(|(writer, _)| **writer != by);
+            for handoff in others.flat_map(|(_, all)| all.values_mut()) {
+                handoff.has_arrived |=
+                    handoff.channel.as_ref().is_some_and(|it| (&it.0, &it.1) == (channel, value));
+            }
+        }
+        Note::Flushed(Done { error: Some(_), .. }) => {
+            for (_, handoff) in handoffs.of(by) {
+                handoff.item.is_reported = true;
+            }
+        }
+        Note::Flushed(Done { last, error: None, .. }) | Note::Left(Done { last, error: None, .. }) => {
+            let mut covered = handoffs.all.remove(&by).unwrap_or_default();
+            handoffs.all.insert(by, covered.split_off(&(last + 1)));
+            for (number, handoff) in &covered {
+                step.demand(handoff.has_arrived, handoffs.exemption(step, handoff), || {
+                    format!(
+                        "finds that all has arrived, but no other member has {} {number}",
+                        handoff.item.kind
+                    )
+                })?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Time that a flush may take without faults.
+const FLUSH_MAX: Duration = Duration::from_secs(5);
+
+/// A flush succeeds if there was no fault since the one before it, which has reported all earlier losses. Remembers the end
+/// of each member's last flush, or its start.
+pub(super) fn flush(ends: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep<'_>) -> Result<(), String> {
+    match *step.note {
+        Note::Began => drop(ends.insert(step.by, step.now)),
+        Note::Flushed(Done { ref error, timeout, .. }) => {
+            let since = ends.insert(step.by, step.now).unwrap_or_default();
+            let around = Parties::Around(step.by.member);
+            let exemption = if timeout.is_some_and(|timeout| timeout < FLUSH_MAX) {
+                Some(Exemption::ShortTimeout)
+            } else if step.running.iter().any(|&holder| step.was_refused(holder, step.by.member, since)) {
+                // A member that refuses the key-values cannot confirm them.
+                Some(Exemption::StoreLimit)
+            } else {
+                step.fault(around, since)
+            };
+            step.demand(error.is_none(), exemption, || {
+                format!("fails to flush without any fault: {}", error.as_deref().unwrap_or_default())
+            })?;
+        }
+        _ => {}
+    }
+    Ok(())
+}

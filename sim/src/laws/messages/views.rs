@@ -1,0 +1,90 @@
+//! Compares what members know of each other with the truth.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swim_core::{Instant, State};
+
+use super::{MemberRun, Parties};
+
+/// Time after which a member that is known to be alive is also known with its topics.
+const TOPICS_KNOWN: Duration = Duration::from_secs(3);
+
+/// The view that each running member has of each other one, by observer and subject.
+#[derive(Default)]
+pub(super) struct Views(BTreeMap<(u32, u32), View>);
+
+struct View {
+    run: u32,
+    /// A suspect counts as alive, because members still send to it.
+    state: State,
+    since: Instant,
+    /// End of the last time in which the subject counted as dead.
+    dead_until: Option<Instant>,
+}
+
+impl Views {
+    pub(super) fn record(&mut self, now: Instant, observer: u32, subject: MemberRun, state: State) {
+        let state = if state == State::Suspect { State::Alive } else { state };
+        let new = View { run: subject.run, state, since: now, dead_until: None };
+        match self.0.get_mut(&(observer, subject.member)) {
+            Some(view) if (view.run, view.state) == (subject.run, state) => {}
+            Some(view) if view.state == State::Dead => *view = View { dead_until: Some(now), ..new },
+            Some(view) => *view = View { dead_until: view.dead_until, ..new },
+            None => drop(self.0.insert((observer, subject.member), new)),
+        }
+    }
+
+    /// Removes the views of a member whose process has ended.
+    pub(super) fn forget(&mut self, observer: u32) {
+        self.0.retain(|&(other, _), _| other != observer);
+    }
+
+    /// Whether these members have had a wrong view of each other at any time from `since` on.
+    pub(super) fn were_wrong(&self, parties: Parties, since: Instant, running: &BTreeSet<MemberRun>) -> bool {
+        let is_wrong = |a, b| self.was_wrong(a, b, since, running) || self.was_wrong(b, a, since, running);
+        match parties {
+            Parties::Path { from, to } => is_wrong(from, to),
+            Parties::Around(member) => {
+                let known = self.of(member).map(|(subject, _)| subject);
+                known.chain(running.iter().copied()).any(|other| is_wrong(member, other.member))
+            }
+        }
+    }
+
+    /// Whether the observer has considered the subject dead at any time from `since` on.
+    pub(super) fn was_dead(&self, observer: u32, subject: u32, since: Instant) -> bool {
+        let Some(view) = self.0.get(&(observer, subject)) else { return false };
+        view.state == State::Dead || view.dead_until.is_some_and(|until| since <= until)
+    }
+
+    /// Returns the time since which the observer considers this run alive.
+    pub(super) fn alive_since(&self, observer: u32, subject: MemberRun) -> Option<Instant> {
+        let view = self.0.get(&(observer, subject.member))?;
+        (view.run == subject.run && view.state == State::Alive).then_some(view.since)
+    }
+
+    /// Returns the members that the observer knows, other than those that have left.
+    pub(super) fn peers(&self, observer: u32) -> Vec<MemberRun> {
+        self.of(observer).filter(|(_, view)| view.state != State::Left).map(|(subject, _)| subject).collect()
+    }
+
+    fn of(&self, observer: u32) -> impl Iterator<Item = (MemberRun, &View)> {
+        let views = self.0.range((observer, 0)..=(observer, u32::MAX));
+        views.map(|(&(_, member), view)| (MemberRun { member, run: view.run }, view))
+    }
+
+    fn was_wrong(&self, observer: u32, subject: u32, since: Instant, running: &BTreeSet<MemberRun>) -> bool {
+        if observer == subject || run_of(observer, running).is_none() {
+            return false;
+        }
+        let Some(view) = self.0.get(&(observer, subject)) else { return run_of(subject, running).is_some() };
+        let believed = (view.state == State::Alive).then_some(view.run);
+        believed != run_of(subject, running) || since < view.since + TOPICS_KNOWN
+    }
+}
+
+/// Returns the current run of a member; `None` if it is down.
+pub(super) fn run_of(member: u32, running: &BTreeSet<MemberRun>) -> Option<u32> {
+    running.range(MemberRun { member, run: 0 }..=MemberRun { member, run: u32::MAX }).next().map(|it| it.run)
+}
