@@ -1,4 +1,4 @@
-"""Programs that were written for releases 0.5.0 and 0.6.0. Those named `written_for_0_5` pass with that release, too."""
+"""Programs written for releases 0.5.0 and 0.6.0. Those named `written_for_0_5` pass with that release, too."""
 
 import asyncio
 import socket

@@ -663,8 +663,8 @@ class Cluster(Running):
         runs in a thread, so it may block. `swim.caller()` returns the caller. An exception is raised there as
         `swim.Refused`. Cancelling the returned task ends the service.
 
-        A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so does
-        one from `publish`.
+        A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so
+        does one from `publish`.
 
         A generator sends several responses, as fast as its caller reads them with `ask_many`:
 

@@ -13,6 +13,7 @@ mod process;
 #[path = "../swim/scratch.rs"]
 #[allow(dead_code, reason = "it is shared, and each test uses a part")]
 mod scratch;
+mod three;
 mod topics;
 mod upgrades;
 
@@ -100,11 +101,18 @@ fn mixed() -> Trial {
     })
 }
 
+fn three() -> Trial {
+    tests::trial("the_last_two_releases_and_this_one_exchange_calls_messages_tags_and_channels", || {
+        let [.., (older, ..), (last, ..)] = RELEASES;
+        three::exchange(&Release::find(older, None), &Release::find(last, None));
+    })
+}
+
 fn main() -> ExitCode {
     let trials = RELEASES.iter().flat_map(|&(commit, version, tests)| {
         tests.iter().copied().flatten().map(move |&(name, test)| {
             tests::trial(format!("{commit}::{name}"), move || test(&Release::find(commit, version)))
         })
     });
-    tests::run(trials.chain([mixed()]).collect()).exit_code()
+    tests::run(trials.chain([mixed(), three()]).collect()).exit_code()
 }
