@@ -163,6 +163,18 @@ fn done(args: &[&str]) {
     assert_eq!(ended.code(), Some(0), "{}", ended.stderr);
 }
 
+/// Waits until a node of the release has the value `new` of the channel `mode`. `socket` returns that of its commands.
+fn wait_for_new_mode(release: &Release, node: &mut Swim, socket: impl FnOnce(&Swim) -> String) {
+    if release.version.is_some_and(|version| !["0.2.0", "0.3.0", "0.4.0", "0.5.0"].contains(&version)) {
+        // It prints no event for a channel.
+        node.addr();
+        let socket = socket(node);
+        assert!(eventually(|| Swim::run(["state", "get", "mode", "--rpc", &socket]).lines == ["new"]));
+    } else {
+        node.wait_for("updated", |event| event["key"] == "state/mode" && event["value"] == "new");
+    }
+}
+
 /// Earlier releases use the register `state/<channel>` with the largest stamp.
 pub(crate) fn channels(release: &Release) {
     let mut old = release.node("old", &format!("--plain {PATIENT} --set state/mode=old"));
@@ -179,7 +191,7 @@ pub(crate) fn channels(release: &Release) {
     let tool = start("tool");
     tool.set_state("mode", "new").expect("room");
     assert!(tool.leave(TIMEOUT));
-    old.wait_for("updated", |event| event["key"] == "state/mode" && event["value"] == "new");
+    wait_for_new_mode(release, &mut old, Swim::socket);
     assert!(reads(&reader, "new"));
 
     // More records than one frame of a join holds, which the earlier release skips.
@@ -199,7 +211,7 @@ pub(crate) fn later_write(release: &Release) {
     new.set_state("mode", "new").expect("room");
     let mut old =
         release.node("old", &format!("--plain {PATIENT} --rpc {socket} --join {}", new.local_addr()));
-    old.wait_for("updated", |event| event["key"] == "state/mode");
+    wait_for_new_mode(release, &mut old, |_| socket.clone());
     Swim::run(["set", "state/mode=old", "--rpc", &socket]).success();
     assert!(eventually(|| new.state("mode").is_some_and(|state| state.value == "old")));
 }
