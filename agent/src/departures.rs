@@ -284,7 +284,7 @@ impl Departures {
 
 /// Returns the tags and the version of a member.
 fn listed_registers(member: &Member<'_>) -> BTreeMap<String, String> {
-    let listed = member.registers().filter(|(key, _)| is_tag(key) || *key == VERSION);
+    let listed = member.listed_registers().filter(|(key, _)| is_tag(key) || *key == VERSION);
     listed.map(|(key, value)| (key.into(), String::from_utf8_lossy(value).into())).collect()
 }
 

@@ -14,8 +14,8 @@ use std::time::{Duration, SystemTime};
 
 use adapter_std::epoch_now;
 use swim_core::{
-    ClusterId, Config, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node, REGISTER_BYTES_MAX,
-    RegisterError, SetRegisters, State, ZONE, read_zone,
+    ClusterId, Config, Entry, Fact, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node,
+    REGISTER_BYTES_MAX, RegisterError, SetRegisters, State, ZONE, read_zone,
 };
 
 use crate::clock::today;
@@ -49,9 +49,31 @@ pub(crate) fn is_reserved(key: &str) -> bool {
     key == VERSION || key == IDENTITY || swim_talk::is_reserved(key)
 }
 
-/// Whether users see this register as a tag. One that stands for a state channel can be set, but is not shown.
+/// Whether users see a [listed](Member::listed_registers) register as a tag.
 pub(crate) fn is_tag(key: &str) -> bool {
-    !is_reserved(key) && swim_core::is_listed(key)
+    !is_reserved(key)
+}
+
+/// Returns the state channel to which a tag also writes.
+pub(crate) fn channel_of(key: &str) -> Option<&str> {
+    key.strip_prefix("state/").filter(|channel| !channel.is_empty())
+}
+
+/// Returns a fact as users see it, or `None` if it is about a register that is not a tag. `before` is its member in a
+/// roster that has not applied it yet.
+pub(crate) fn visible_fact(fact: &Fact, before: Option<&Entry>) -> Option<Fact> {
+    match fact {
+        Fact::Updated { key, .. } if channel_of(key).is_some() => {
+            before?.registers.contains_key(key).then(|| fact.clone())
+        }
+        Fact::Updated { key, .. } if !is_tag(key) => None,
+        // Its `Updated` follows.
+        Fact::Listed { value: Some(_), .. } => None,
+        Fact::Listed { member, key, .. } => {
+            Some(Fact::Updated { member: member.clone(), key: key.clone(), value: None })
+        }
+        _ => Some(fact.clone()),
+    }
 }
 
 /// End and reason of a maintenance, during which failures of a host are not reported.
@@ -212,11 +234,10 @@ where
     let is_kept = |key: &str, value: &[u8]| match key {
         // The restored state may be from another release.
         VERSION => value == OWN_VERSION.as_bytes(),
-        // The removal of a register `state/…` would remove its channel.
         key => !is_tag(key) || is_maintenance(key) && has_not_ended(value),
     };
     let outdated =
-        local.registers().filter(|(key, value)| !wanted.contains_key(*key) && !is_kept(key, value));
+        local.listed_registers().filter(|(key, value)| !wanted.contains_key(*key) && !is_kept(key, value));
     let outdated: Vec<_> = outdated.map(|(key, _)| key.to_owned()).collect();
     write(node, now, &outdated, wanted.iter().collect())?;
     publish_version(node, now);
@@ -228,7 +249,8 @@ pub(crate) fn change<M>(node: &mut M, now: Instant, old: &Registers, new: &Regis
 where
     M: Membership + SetRegisters,
 {
-    let outdated: Vec<_> = old.keys().filter(|key| !new.contains_key(*key)).cloned().collect();
+    let is_outdated = |key: &&String| !new.contains_key(*key) && !node.node().is_mirror(key);
+    let outdated: Vec<_> = old.keys().filter(is_outdated).cloned().collect();
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
     write(node, now, &outdated, changed.collect())?;
     publish_version(node, now);
@@ -245,6 +267,15 @@ pub(crate) fn update<M>(
 where
     M: Membership + SetRegisters,
 {
+    // The removal of its register would remove the channel for all members.
+    if let Some(channel) =
+        removed.iter().filter(|key| node.node().is_mirror(key)).find_map(|key| channel_of(key))
+    {
+        let channel = printable(channel);
+        return Err(format!(
+            "state/{channel} is not a tag but a state channel; `swim state remove {channel}` removes it for all members"
+        ));
+    }
     // Members receive each write, so it cannot be undone. The changes are tried on a copy first.
     let mut copy = idle_node()?;
     for (key, value) in node.node().local().registers().filter(|(key, _)| !node.node().is_mirror(key)) {
@@ -272,7 +303,7 @@ where
     };
     let (growing, others): (Vec<_>, Vec<_>) = wanted.into_iter().partition(grows);
     for (key, value) in others.into_iter().chain(growing) {
-        if node.node().local().register(key) != Some(value.as_bytes()) {
+        if node.node().local().register(key) != Some(value.as_bytes()) || node.node().is_mirror(key) {
             set(node, now, key, value).map_err(|error| refused(key, &error))?;
         }
     }
@@ -367,8 +398,8 @@ mod tests {
             let wanted: Registers = (0..tags).map(|number| (format!("tag{number}"), "x".into())).collect();
             let fits = kept + tags <= REGISTERS_MAX;
             prop_assert_eq!(update(&mut node, now, &[], &wanted).is_ok(), fits);
-            let written = node.local().registers().filter(|(key, _)| is_tag(key)).count();
-            prop_assert_eq!(written, if fits { tags } else { 0 });
+            let written = node.local().listed_registers().filter(|(key, _)| is_tag(key)).count();
+            prop_assert_eq!(written, kept + if fits { tags } else { 0 });
         }
     }
 

@@ -376,10 +376,10 @@ fn channel_record(state: &ChannelState) -> ChannelRecord {
 /// Whether the event is a warning, its kind, text and member, and the register with its value.
 type EventRecord = (bool, &'static str, String, Option<String>, Option<String>, Option<Octets>);
 
-/// Returns `None` for the registers that announce services and subscriptions.
+/// Returns `None` for internal events, such as those of the registers that announce services and subscriptions.
 fn fact(event: &Event) -> Option<EventRecord> {
     let (key, value) = match &event.fact {
-        Fact::Updated { key, .. } if is_reserved(key) => return None,
+        _ if event.is_internal() => return None,
         Fact::Updated { key, value, .. } => (
             Some(key.to_string()),
             value.as_ref().map(|value| Octets(Bytes::copy_from_slice(value.as_ref()))),

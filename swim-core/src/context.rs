@@ -432,6 +432,10 @@ impl Context {
         for register in row.registers().places().iter().filter_map(|&place| self.registers.get(place)) {
             if let Some(value) = register.value.as_ref().filter(|_| *register.key != *STORE) {
                 let (key, value) = (register.key.clone(), Some(value.clone()));
+                if row.registers().is_channel_tag(register) {
+                    let (member, key, value) = (row.name.clone(), key.clone(), value.clone());
+                    self.events.push(Fact::Listed { member, key, value });
+                }
                 self.events.push(Fact::Updated { member: row.name.clone(), key, value });
             }
         }
@@ -461,6 +465,8 @@ impl Context {
         let is_forwarded = relay == Relay::Forward && row.announced;
         let (id, epoch) = (row.id, row.epoch);
         let known = self.registers.find(row.registers(), &key);
+        let was_tag = known.is_some_and(|known| row.registers().is_channel_tag(known));
+        let is_tag = row.registers().is_channel_tag(&offered);
         let before = known.map_or(0, |known| self.table.register_hash(id, epoch, known));
         let after = self.table.register_hash(id, epoch, &offered);
         let registers = &mut self.registers;
@@ -481,6 +487,10 @@ impl Context {
                     self.store_changes += 1;
                 } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live() && *key != *CLOCK)
                 {
+                    if value.is_some() && is_tag != was_tag {
+                        let value = value.clone().filter(|_| is_tag);
+                        self.events.push(Fact::Listed { member: row.name.clone(), key: key.clone(), value });
+                    }
                     self.events.push(Fact::Updated { member: row.name.clone(), key, value });
                 }
                 if is_forwarded {
@@ -491,6 +501,19 @@ impl Context {
             Some(Merge::Full) => Err(RegisterError::Full),
             Some(Merge::Known) | None => Ok(()),
         }
+    }
+
+    /// Records that a member reserves stamps for mirrors, and reports those that were listed as tags so far.
+    pub(crate) fn recognize_mirrors(&mut self, owner: MemberIndex) {
+        let Some(row) = self.table.row(owner) else { return };
+        let owned = row.registers();
+        for register in owned.places().iter().filter_map(|&place| self.registers.get(place)) {
+            if row.is_live() && register.resembles_mirror() && !owned.is_mirror(register) {
+                let (member, key) = (row.name.clone(), register.key.clone());
+                self.events.push(Fact::Listed { member, key, value: None });
+            }
+        }
+        self.table.with_registers(owner, |owned| owned.has_mirrors = true);
     }
 
     pub(crate) fn uptime(&self) -> Duration {

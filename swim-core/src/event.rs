@@ -21,10 +21,14 @@ pub struct Event {
 
 impl Event {
     /// Returns whether the event is about a register that members use for messaging, and not about one of an
-    /// application.
+    /// application, or is [`Listed`](Fact::Listed).
     #[must_use]
     pub fn is_internal(&self) -> bool {
-        matches!(&self.fact, Fact::Updated { key, .. } if is_reserved(key))
+        match &self.fact {
+            Fact::Updated { key, .. } => is_reserved(key),
+            Fact::Listed { .. } => true,
+            _ => false,
+        }
     }
 }
 
@@ -177,6 +181,18 @@ pub enum Fact {
         /// The member's name.
         member: Name,
     },
+    /// Tells a [`Roster`](crate::Roster) whether a register `state/…` is [listed](crate::Member::listed_registers),
+    /// which its key does not show. It precedes the first [`Updated`](Self::Updated) of one that was set as a register.
+    /// Other readers can ignore it.
+    #[non_exhaustive]
+    Listed {
+        /// The register's owner.
+        member: Name,
+        /// The register's key.
+        key: Arc<str>,
+        /// Its value; `None` if it has turned out to repeat a state channel, and is no longer listed.
+        value: Option<Arc<[u8]>>,
+    },
 }
 
 /// Defines `KINDS` and `kind`.
@@ -222,6 +238,7 @@ kinds! {
     HasLeft = "has_left",
     Lagged = "lagged",
     Exited = "exited",
+    Listed = "listed",
 }
 
 impl Fact {
@@ -252,6 +269,7 @@ impl Fact {
             | Self::Forgotten { member }
             | Self::KeyMismatch { member, .. }
             | Self::Exited { member }
+            | Self::Listed { member, .. }
             | Self::Banned { member } => (Some(member), None),
             Self::HasJoined { .. }
             | Self::JoinFailed { .. }
@@ -384,6 +402,10 @@ impl fmt::Display for Fact {
             }
             Self::Updated { member, key, value: None } => {
                 write!(f, "{} removed {}", Text(member.as_str()), Text(key))
+            }
+            Self::Listed { member, key, value } => {
+                let what = if value.is_some() { "is a tag" } else { "repeats a state channel" };
+                write!(f, "{} of {} {what}", Text(key), Text(member.as_str()))
             }
             Self::Forgotten { member } => {
                 write!(f, "{} has been gone for so long that it is forgotten", Text(member.as_str()))

@@ -282,6 +282,10 @@ impl Refutation {
         }
         let mut register =
             Register { owner: MemberIndex::LOCAL, key, stamp: cx.stamp.saturating_add(1), value };
+        // A mirror stays a mirror, and a tag a tag.
+        while register.resembles_mirror() != known.is_some_and(Register::resembles_mirror) {
+            register.stamp += 1;
+        }
         if !cx.registers.has_room_for(cx.table.local().registers(), &register) {
             if forged.value.is_none() {
                 // All members keep the latest tombstones that fit. With new stamps, these would evict each other for ever.

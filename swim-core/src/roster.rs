@@ -45,7 +45,7 @@ pub struct Roster {
 pub struct Entry {
     /// Record of the member.
     pub peer: Peer,
-    /// Registers of the member.
+    /// The [listed](Member::listed_registers) registers of the member.
     pub registers: BTreeMap<Arc<str>, Arc<[u8]>>,
 }
 
@@ -104,6 +104,13 @@ impl Roster {
                 }
             }
             Fact::Updated { member, key, value } => {
+                if let Some(entry) = self.members.get_mut(member)
+                    && (is_listed(key) || entry.registers.contains_key(key))
+                {
+                    entry.update(key, value.as_ref());
+                }
+            }
+            Fact::Listed { member, key, value } => {
                 if let Some(entry) = self.members.get_mut(member) {
                     entry.update(key, value.as_ref());
                 }
@@ -165,15 +172,12 @@ impl Entry {
     }
 
     fn of(member: &Member<'_>) -> Self {
-        let registers = member
-            .registers()
-            .filter(|(key, _)| is_listed(key))
-            .map(|(key, value)| (key.into(), value.into()));
+        let registers = member.listed_registers().map(|(key, value)| (key.into(), value.into()));
         Self { peer: member.to_peer(), registers: registers.collect() }
     }
 
     fn update(&mut self, key: &Arc<str>, value: Option<&Arc<[u8]>>) {
-        match value.filter(|_| is_listed(key)) {
+        match value {
             Some(value) => self.registers.insert(key.clone(), value.clone()),
             None => self.registers.remove(key),
         };

@@ -526,13 +526,13 @@ impl<M: Membership> Handle<M> {
         self.with(|node, _| live_member(node, member)?.register(key).map(Value::from))
     }
 
-    /// Returns all registers of a member that is alive or suspected, sorted by key.
+    /// Returns the [listed](swim_core::Member::listed_registers) registers of a member that is alive or suspected, sorted
+    /// by key.
     #[must_use]
     pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
         self.with(|node, _| {
             let Some(member) = live_member(node, member) else { return Vec::new() };
-            let registers = member.registers().filter(|(key, _)| swim_core::is_listed(key));
-            registers.map(|(key, value)| (key.into(), value.into())).collect()
+            member.listed_registers().map(|(key, value)| (key.into(), value.into())).collect()
         })
     }
 

@@ -27,7 +27,7 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
             Status::Failed | Status::Left => departures.status_of(&member.to_peer())?,
             status => status,
         };
-        let mut listed = to_member(member.name().as_str(), &member.addr(), status, member.registers());
+        let mut listed = to_member(member.name().as_str(), &member.addr(), status, member.listed_registers());
         listed.since = Some(now.since(member.since()).as_secs());
         listed.suspected = member.state() == State::Suspect;
         listed.version = member.register(VERSION).map(|version| String::from_utf8_lossy(version).into());

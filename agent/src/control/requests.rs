@@ -273,7 +273,7 @@ impl Agent {
             let mut swim = section(counters.map(|(name, count)| (name, count.to_string())));
             swim.insert(KEEPS_STATE.into(), self.keeps_state.to_string());
             swim.extend(fingerprints(node.keyring()).into_iter().next().map(|key| (SEALING_KEY.into(), key)));
-            (swim, section(serf), members::tags(node.local().registers()))
+            (swim, section(serf), members::tags(node.local().listed_registers()))
         });
         let name = own_name(&self.handle).to_string();
         let processors = available_parallelism().map_or(1, NonZero::get).to_string();
@@ -377,7 +377,7 @@ pub(super) async fn watch_removed_members(agent: Arc<Agent>) {
 
 fn entry(node: &Node, name: &str) -> Option<Entry> {
     let member = node.member(name)?;
-    let registers = member.registers().map(|(key, value)| (key.into(), value.into())).collect();
+    let registers = member.listed_registers().map(|(key, value)| (key.into(), value.into())).collect();
     Some(Entry { peer: member.to_peer(), registers })
 }
 

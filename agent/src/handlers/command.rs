@@ -57,7 +57,7 @@ impl CommandInput {
                 ("SERF_SELF_NAME".into(), local.name().to_string()),
                 ("SERF_SELF_ROLE".into(), local.register("role").map(text).unwrap_or_default()),
             ];
-            let tags = local.registers().filter(|(key, _)| is_tag(key));
+            let tags = local.listed_registers().filter(|(key, _)| is_tag(key));
             variables.extend(tags.map(|(key, value)| (tag_variable(key), text(value))));
             variables
         });
@@ -92,7 +92,7 @@ fn tag_variable(key: &str) -> String {
 fn member_line(Entry { peer, registers }: &Entry, handle: &Handle) -> String {
     let current = |node: &Node| {
         let member = node.member(peer.name.as_str()).filter(|member| member.state() == State::Alive)?;
-        Some(line(&peer.name, &peer.addr, member.registers()))
+        Some(line(&peer.name, &peer.addr, member.listed_registers()))
     };
     let last = || line(&peer.name, &peer.addr, registers.iter().map(|(key, value)| (&**key, &**value)));
     handle.with_node(|node| current(node)).unwrap_or_else(last)

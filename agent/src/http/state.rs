@@ -128,7 +128,8 @@ fn snapshot(site: &Site, node: &Node, member: &Member<'_>, now: Instant) -> Opti
         State::Dead | State::Left => site.troubles.departures().status_of(&peer)?.as_str(),
     };
     let zone = member.zone();
-    let registers = member.registers().filter(|(key, _)| is_tag(key) && (*key != ZONE || zone.is_none()));
+    let registers =
+        member.listed_registers().filter(|(key, _)| is_tag(key) && (*key != ZONE || zone.is_none()));
     Some(MemberSnapshot {
         peer,
         state,
@@ -212,7 +213,8 @@ pub(crate) struct Events {
 impl Default for Events {
     fn default() -> Self {
         // Prometheus needs each counter before its first event, to calculate rates.
-        let counts = Fact::KINDS.iter().chain(&["user", "query"]).map(|kind| (*kind, 0)).collect();
+        let reported = Fact::KINDS.iter().filter(|kind| **kind != "listed");
+        let counts = reported.chain(&["user", "query"]).map(|kind| (*kind, 0)).collect();
         Self {
             recent: Latest::new(EVENTS_MAX),
             last: 0,

@@ -15,7 +15,7 @@ use crate::json;
 use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
-use crate::registers::is_tag;
+use crate::registers::visible_fact;
 use crate::reports::output::{FirstLine, Output};
 use crate::reports::{Feed, Membership, Report};
 use crate::run::hidden::HiddenLines;
@@ -126,9 +126,7 @@ impl<'a> Session<'a> {
             self.roster = self.handle.with_node(Roster::of);
         }
         self.troubles.handle_fact(fact);
-        if matches!(fact, Fact::Updated { key, .. } if !is_tag(key)) {
-            return Ok(());
-        }
+        let Some(fact) = &visible_fact(fact, before.as_ref()) else { return Ok(()) };
         if self.feed.has_readers() {
             // A member that has just been forgotten is reported with its last registers.
             let after = fact.member().and_then(|name| self.roster.get(name.as_str()).cloned());

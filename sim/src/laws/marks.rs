@@ -43,8 +43,8 @@ impl Marks {
         let (events, others) = hit.split_at_mut(EVENTS.len());
         let (drops, others) = others.split_at_mut(DROPS.len());
         for event in step.events.iter().filter(|event| !is_removal(&event.fact)) {
-            for (is_hit, kind) in events.iter_mut().zip(Fact::KINDS) {
-                *is_hit |= *kind == event.fact.kind();
+            for (is_hit, kind) in events.iter_mut().zip(KINDS) {
+                *is_hit |= kind == event.fact.kind();
             }
         }
         for (is_hit, (_, count)) in drops.iter_mut().zip(step.stats.drops()) {
@@ -89,8 +89,23 @@ macro_rules! marks {
     }};
 }
 
-/// In the order of [`Fact::KINDS`].
-const EVENTS: [&str; Fact::KINDS.len()] = marks!("event: ", Fact::KINDS, |kind| kind);
+/// [`Fact::KINDS`] without `listed`. It needs a state channel, and the class that must reach all marks has none.
+const KINDS: [&str; Fact::KINDS.len() - 1] = {
+    let mut kinds = [""; Fact::KINDS.len() - 1];
+    let mut from = 0;
+    let mut to = 0;
+    while from < Fact::KINDS.len() {
+        if !matches!(Fact::KINDS[from].as_bytes(), b"listed") {
+            kinds[to] = Fact::KINDS[from];
+            to += 1;
+        }
+        from += 1;
+    }
+    kinds
+};
+
+/// In the order of [`KINDS`].
+const EVENTS: [&str; KINDS.len()] = marks!("event: ", KINDS, |kind| kind);
 
 /// In the order of [`DropReason::ALL`].
 const DROPS: [&str; DropReason::ALL.len()] = marks!("drops: ", DropReason::ALL, |reason| reason.as_str());

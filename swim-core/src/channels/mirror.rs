@@ -6,27 +6,36 @@
 //!
 //! | stamp | for |
 //! |---|---|
+//! | `s - 3` | the register, if it is a tag: one that was set as a register. It stays a tag |
 //! | `s - 2` | the mirror |
 //! | `s - 1` | the tombstone that removes the mirror if a tag needs its room. The record outranks it |
 //! | `s` | the record, and the tombstone of [`CLOCK`], so that the next write of an earlier release wins |
 //!
 //! A tombstone that only makes room is a *withdrawal*, and must not remove the channel. Its stamp tells it from a removal,
 //! unless its owner is of an earlier release and uses all stamps. Only the owner knows that, so it is asked.
+//!
+//! Lists show tags and omit mirrors. The stamp tells these apart, too, with the same exception. Every member would have to
+//! ask, so a register counts as a tag until its owner is [recognized](recognize_by_register) as a writer of mirrors.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use swim_codec::{Frame, Message};
 
 use super::stamp::PER_MILLISECOND;
 use crate::context::{Context, Lifecycle};
 use crate::gossip::Relay;
 use crate::members::MemberIndex;
 use crate::members::channels::{Age, Record};
-use crate::members::registers::{CLOCK, REGISTER_BYTES_MAX, REGISTERS_MAX, Register, channel_of, key_of};
+use crate::members::registers::{
+    CLOCK, REGISTER_BYTES_MAX, REGISTERS_MAX, Register, channel_of, is_mirror_stamp, key_of,
+};
 use crate::members::row::RowRef;
 
 /// Distance between the stamps of a record and its mirror.
 const BELOW: u64 = 2;
+const _: () = assert!(is_mirror_stamp(2 * PER_MILLISECOND - 1 - BELOW));
 /// Number of tombstones for which a node needs room to withdraw mirrors one after the other.
 const TOMBSTONES_MIN: usize = 8;
 
@@ -81,9 +90,94 @@ fn as_removal(cx: &Context, row: &RowRef<'_>, register: &Register) -> Option<Rec
 }
 
 /// Returns whether a register of a channel has the stamp of a mirror, or that of the tombstone of one.
-pub(crate) fn has_reserved_stamp(register: &Register) -> bool {
+fn has_reserved_stamp(register: &Register) -> bool {
     let below = if register.value.is_some() { BELOW } else { BELOW - 1 };
     channel_of(&register.key).is_some() && register.stamp % PER_MILLISECOND == PER_MILLISECOND - 1 - below
+}
+
+/// Raises the stamp of an own register that is no mirror, until it is not mistaken for a part of a write to a channel.
+pub(crate) fn avoid_reserved_stamps(register: &mut Register) {
+    while has_reserved_stamp(register)
+        || register.value.is_none() && channel_of(&register.key).is_some() && is_record_stamp(register.stamp)
+    {
+        register.stamp += 1;
+    }
+}
+
+fn is_record_stamp(stamp: u64) -> bool {
+    stamp % PER_MILLISECOND == PER_MILLISECOND - 1
+}
+
+/// Returns whether a record was read from a register, and not written to its channel.
+pub(crate) fn is_from_register(cx: &Context, record: &Record) -> bool {
+    // Earlier releases use all stamps.
+    !is_record_stamp(record.stamp) || register_of(cx, record).is_some_and(|known| known.stamp == record.stamp)
+}
+
+/// Returns the register that the writer of a record has for its channel.
+fn register_of<'a>(cx: &'a Context, record: &Record) -> Option<&'a Register> {
+    let row = cx.table.get(cx.table.find(record.writer.as_str())?)?;
+    cx.registers.find(row.registers(), &key_of(&record.channel))
+}
+
+/// Recognizes a writer of mirrors by a register that is about to be merged: [`CLOCK`], or a mirror of a known record.
+pub(crate) fn recognize_by_register(
+    cx: &mut Context,
+    register: &swim_codec::Register<'_>,
+    frame: &Frame<'_>,
+) {
+    let channel = channel_of(register.key).filter(|_| is_mirror_stamp(register.stamp));
+    if channel.is_none() && register.key != CLOCK {
+        return;
+    }
+    let Some(owner) = cx.table.find(register.owner) else { return };
+    if cx.table.get(owner).is_none_or(|row| row.epoch != register.epoch || row.registers().has_mirrors) {
+        return;
+    }
+    let has_record = channel.and_then(|channel| cx.channels.find(channel)).is_some_and(|record| {
+        record.writer.as_str() == register.owner && is_mirror_of(record, register.stamp, register.value)
+    });
+    // The clock may be later in the frame, and the mirror must not be reported as a tag until then.
+    let is_clock = |message| {
+        matches!(message, Ok(Message::Register(other))
+            if other.key == CLOCK && other.owner == register.owner && other.epoch == register.epoch)
+    };
+    if has_record || frame.messages().any(is_clock) {
+        cx.recognize_mirrors(owner);
+    }
+}
+
+/// Recognizes a writer of mirrors by the record of one. It may have no room for [`CLOCK`].
+pub(super) fn recognize_by_record(cx: &mut Context, record: &Record) {
+    if let Some(register) = register_of(cx, record)
+        && is_mirror_of(record, register.stamp, register.value.as_deref())
+        && cx.table.get(register.owner).is_some_and(|row| row.registers().is_channel_tag(register))
+    {
+        cx.recognize_mirrors(register.owner);
+    }
+}
+
+fn is_mirror_of(record: &Record, stamp: u64, value: Option<&[u8]>) -> bool {
+    is_mirror_stamp(stamp)
+        && record.stamp.checked_sub(BELOW) == Some(stamp)
+        && value.is_some_and(|value| record.value.as_deref() == Some(value))
+}
+
+/// Removes an own tag, but not its channel, if another member has written that since. Returns whether it did.
+pub(crate) fn withdraw_outdated_tag(cx: &mut Context, key: &str) -> bool {
+    let Some(tag) = own_tag(cx, key).cloned() else { return false };
+    let record = channel_of(key).and_then(|channel| cx.channels.find(channel));
+    if record.is_none_or(|record| record.writer == cx.table.local().name) {
+        return false;
+    }
+    cx.stamp = cx.stamp.max(next_withdrawal(tag.stamp));
+    withdraw(cx, tag);
+    true
+}
+
+fn own_tag<'a>(cx: &'a Context, key: &str) -> Option<&'a Register> {
+    let owned = cx.table.local().registers();
+    cx.registers.find(owned, key).filter(|register| owned.is_channel_tag(register))
 }
 
 /// Returns the channels for which the register of some member has a value.
@@ -109,7 +203,10 @@ pub(super) fn publish(cx: &mut Context, record: &Record) {
         stamp: record.stamp - BELOW,
         value: record.value.clone(),
     };
-    if count + 2 <= REGISTERS_MAX && bytes + mirror.bytes() + CLOCK.len() <= REGISTER_BYTES_MAX {
+    if own_tag(cx, &mirror.key).is_some() {
+        // If the value does not fit, the tag keeps its previous one.
+        let _fits = cx.merge_register(Register { stamp: mirror.stamp - 1, ..mirror }, Relay::Forward);
+    } else if count + 2 <= REGISTERS_MAX && bytes + mirror.bytes() + CLOCK.len() <= REGISTER_BYTES_MAX {
         // A tombstone may find no room, if all others are later.
         let _fits = cx.merge_register(mirror, Relay::Forward);
     } else if let Some(previous) = cx.registers.find(cx.table.local().registers(), &mirror.key)
@@ -120,10 +217,10 @@ pub(super) fn publish(cx: &mut Context, record: &Record) {
     publish_clock(cx);
 }
 
-/// Returns whether an own write has a mirror.
+/// Returns whether an own write is in a register: its mirror, or a tag.
 pub(super) fn exists(cx: &Context, record: &Record) -> bool {
     let mirror = cx.registers.find(cx.table.local().registers(), &key_of(&record.channel));
-    mirror.is_some_and(|mirror| mirror.stamp + BELOW == record.stamp)
+    mirror.is_some_and(|mirror| [BELOW, BELOW + 1].map(|below| mirror.stamp + below).contains(&record.stamp))
 }
 
 /// Publishes the largest stamp of any channel, unless that was done.
@@ -139,7 +236,7 @@ pub(crate) fn publish_clock(cx: &mut Context) {
 /// Removes mirrors for an own register that does not fit. Returns `false`, and removes none, if that cannot make room.
 pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
     let others = own_values(cx).filter(|register| register.key != new.key);
-    let (mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(|register| is_mirror(cx, register));
+    let (mirrors, kept): (Vec<_>, Vec<_>) = others.cloned().partition(Register::resembles_mirror);
     let bytes: usize = kept.iter().map(Register::bytes).sum();
     if mirrors.is_empty() || kept.len() >= REGISTERS_MAX || bytes + new.bytes() > REGISTER_BYTES_MAX {
         return false;
@@ -151,16 +248,19 @@ pub(crate) fn make_room(cx: &mut Context, new: &Register) -> bool {
     true
 }
 
-pub(crate) fn is_mirror(cx: &Context, register: &Register) -> bool {
+/// Returns whether an own register of a snapshot is a mirror. A snapshot from before release 0.6 has tags with all stamps,
+/// and no records.
+pub(crate) fn is_saved_mirror(cx: &Context, register: &Register) -> bool {
     let record = channel_of(&register.key).and_then(|channel| cx.channels.find(channel));
-    record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
+    register.resembles_mirror()
+        && record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
 }
 
 /// Withdraws the oldest mirrors until [`TOMBSTONES_MIN`] places have no value. Returns `false`, and withdraws none, if
 /// there are too few mirrors.
 fn make_room_for_tombstones(cx: &mut Context) -> bool {
     let excess = (own_values(cx).count() + TOMBSTONES_MIN).saturating_sub(REGISTERS_MAX);
-    let mirrors: Vec<_> = own_values(cx).filter(|register| is_mirror(cx, register)).cloned().collect();
+    let mirrors: Vec<_> = own_values(cx).filter(|register| register.resembles_mirror()).cloned().collect();
     if mirrors.len() < excess {
         return false;
     }

@@ -40,7 +40,10 @@ use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
 
-pub(crate) use self::mirror::{has_reserved_stamp, is_mirror, make_room, publish_clock, withdraw_again};
+pub(crate) use self::mirror::{
+    avoid_reserved_stamps, is_from_register, is_saved_mirror, make_room, publish_clock,
+    recognize_by_register, withdraw_again, withdraw_outdated_tag,
+};
 use self::repair::Repair;
 
 /// Number of members that ask the owner of a tombstone whether it is a removal, on average.
@@ -217,6 +220,7 @@ impl Channels {
         if is_expired && relay == Relay::Forward && cx.channels.find(&record.channel).is_none() {
             return;
         }
+        mirror::recognize_by_record(cx, &record);
         self.adopt(cx, record.clone(), relay);
         self.on_rival(cx, &record, age);
     }

@@ -70,6 +70,11 @@ impl Register {
     pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
     }
+
+    /// Returns whether this is a value with the key and the stamp of a mirror.
+    pub(crate) fn resembles_mirror(&self) -> bool {
+        self.value.is_some() && is_mirror_stamp(self.stamp) && channel_of(&self.key).is_some()
+    }
 }
 
 /// Registers of one member in one epoch, sorted by key.
@@ -77,10 +82,22 @@ pub(crate) struct Owned {
     pub(crate) fingerprint: u64,
     places: Vec<RegisterIndex>,
     bytes: usize,
+    /// Set once the member is known to reserve some stamps for mirrors. Releases before 0.6 use all stamps for tags.
+    pub(crate) has_mirrors: bool,
 }
 
 impl Owned {
-    pub(crate) const NONE: Self = Self { fingerprint: 0, places: Vec::new(), bytes: 0 };
+    pub(crate) const NONE: Self = Self { fingerprint: 0, places: Vec::new(), bytes: 0, has_mirrors: false };
+
+    /// Returns whether one of these registers only repeats a write to a state channel for earlier releases.
+    pub(crate) fn is_mirror(&self, register: &Register) -> bool {
+        register.resembles_mirror() && (self.has_mirrors || register.owner == MemberIndex::LOCAL)
+    }
+
+    /// Returns whether one of these registers is a tag with the key of a state channel.
+    pub(crate) fn is_channel_tag(&self, register: &Register) -> bool {
+        register.value.is_some() && channel_of(&register.key).is_some() && !self.is_mirror(register)
+    }
 
     pub(crate) fn places(&self) -> &[RegisterIndex] {
         &self.places
@@ -335,8 +352,13 @@ pub(crate) fn channel_of(key: &str) -> Option<&str> {
     key.strip_prefix("state/").filter(|channel| !channel.is_empty())
 }
 
-/// Returns whether lists of a member's registers show this key. They omit [reserved](is_reserved) ones, and those that
-/// carry state channels to members of earlier releases.
+/// Returns whether a stamp is one of those that `channels::mirror` reserves for mirrors.
+pub(crate) const fn is_mirror_stamp(stamp: u64) -> bool {
+    stamp % 4 == 1
+}
+
+/// Returns whether lists of a member's registers show this key, however it was written. They omit
+/// [reserved](is_reserved) keys, and show `state/…` only if it was [set as a register](crate::Member::listed_registers).
 #[must_use]
 pub fn is_listed(key: &str) -> bool {
     !is_reserved(key) && channel_of(key).is_none()

@@ -5,7 +5,7 @@ use core::fmt;
 use swim_codec::{Addr, AddrRef, Epoch, Incarnation, Name, State};
 
 use crate::machine::Instant;
-use crate::members::registers::{IDENTITY, Registers, ZONE, read_zone};
+use crate::members::registers::{IDENTITY, Registers, ZONE, is_reserved, read_zone};
 use crate::members::row::{Refusal, RowRef};
 use crate::members::zones::ZoneIndex;
 use crate::members::{MemberIndex, Table};
@@ -120,6 +120,15 @@ impl<'a> Member<'a> {
             let register = self.registers.get(place)?;
             Some((&*register.key, register.value.as_deref()?))
         })
+    }
+
+    /// Returns the registers that lists show, sorted by key. It omits [reserved](crate::is_reserved) ones, and those in
+    /// which [`set_state`](crate::Node::set_state) repeats a state channel for members of earlier releases.
+    pub fn listed_registers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
+        let (owned, registers) = (self.row.registers(), self.registers);
+        let all = owned.places().iter().filter_map(|&place| registers.get(place));
+        all.filter(|register| !is_reserved(&register.key) && !owned.is_mirror(register))
+            .filter_map(|register| Some((&*register.key, register.value.as_deref()?)))
     }
 
     /// Returns an owned copy of the record, without registers.

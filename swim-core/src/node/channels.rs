@@ -3,9 +3,9 @@
 
 use alloc::vec::Vec;
 
-use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, MemberId, Name, Register};
+use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
-use crate::channels::{Carrier, is_mirror, publish_clock};
+use crate::channels::{Carrier, publish_clock, recognize_by_register};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
@@ -91,8 +91,8 @@ impl Node {
     /// register gives its room to any other that is [set](Self::set).
     #[must_use]
     pub fn is_mirror(&self, key: &str) -> bool {
-        let register = self.cx.registers.find(self.cx.table.local().registers(), key);
-        register.is_some_and(|register| is_mirror(&self.cx, register))
+        let owned = self.cx.table.local().registers();
+        self.cx.registers.find(owned, key).is_some_and(|register| owned.is_mirror(register))
     }
 
     /// Returns the number of state channels that this node has written, and that no other member is known to have.
@@ -116,11 +116,13 @@ impl Node {
     /// Handles a register that another member sends.
     pub(super) fn on_register(
         &mut self,
-        sender: MemberId,
+        frame: &Frame<'_>,
         register: &Register<'_>,
         relay: Relay,
         carrier: Carrier,
     ) {
+        recognize_by_register(&mut self.cx, register, frame);
+        let sender = frame.header.sender;
         if let Some(owner) = self.refutation.on_register(&mut self.cx, sender, register, relay) {
             self.sync.on_full_owner(&mut self.cx, owner);
         }

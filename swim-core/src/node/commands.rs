@@ -7,7 +7,7 @@ use core::time::Duration;
 use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
-use crate::channels::{Carrier, has_reserved_stamp, make_room};
+use crate::channels::{Carrier, avoid_reserved_stamps, make_room, withdraw_outdated_tag};
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
 use crate::event::{Event, JoinFailure};
@@ -99,6 +99,8 @@ impl Node {
 
     /// Sets a register of this node, which every member can read. Nothing is sent if it has this value already.
     ///
+    /// A key `state/<channel>` is listed like any other, and also writes to that [state channel](Self::set_state).
+    ///
     /// # Errors
     ///
     /// [`RegisterError`] names the limit that the key, the value or all registers together would exceed.
@@ -108,6 +110,9 @@ impl Node {
     }
 
     /// Removes a register of this node, if it exists.
+    ///
+    /// A key `state/<channel>` also removes that state channel, unless it was [set](Self::set) as a register and another
+    /// member has written the channel since.
     ///
     /// # Errors
     ///
@@ -129,15 +134,16 @@ impl Node {
         self.advance(now);
         validate(key, value)?;
         self.check_writable()?;
-        if value.is_some() && self.local().register(key) == value {
+        if value.is_some() && self.local().register(key) == value && !self.is_mirror(key) {
+            return Ok(());
+        }
+        if value.is_none() && withdraw_outdated_tag(&mut self.cx, key) {
             return Ok(());
         }
         let stamp = self.cx.stamp.saturating_add(1);
         let mut register =
             Register { owner: MemberIndex::LOCAL, key: key.into(), stamp, value: value.map(Into::into) };
-        if has_reserved_stamp(&register) {
-            register.stamp += 1;
-        }
+        avoid_reserved_stamps(&mut register);
         while let Err(error) = self.cx.merge_register(register.clone(), Relay::Forward) {
             if !make_room(&mut self.cx, &register) {
                 return Err(error);
@@ -331,6 +337,8 @@ pub trait SetRegisters {
     /// [`Node::remove_state`]. The default implementation sets and removes the register `state/<channel>`.
     fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
         let key = key_of(channel);
+        // A register that is empty already would not be written, and only the last writer removes the channel.
+        self.remove(now, &key)?;
         self.set(now, &key, b"")?;
         self.remove(now, &key)
     }

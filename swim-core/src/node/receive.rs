@@ -154,7 +154,7 @@ impl Node {
         if has_registers {
             for message in frame.messages() {
                 if let Ok(Message::Register(register)) = message {
-                    self.on_register(sender, &register, Relay::Forward, Carrier::Other);
+                    self.on_register(frame, &register, Relay::Forward, Carrier::Other);
                 }
             }
         }

@@ -7,7 +7,7 @@ use swim_codec::{
     AddrRef, Epoch, Keyring, Origin, Proof, Record, Snapshot, SnapshotError, SnapshotWriter, State,
 };
 
-use crate::channels::Carrier;
+use crate::channels::{Carrier, avoid_reserved_stamps, is_saved_mirror, publish_clock};
 use crate::config::{Config, ConfigError, Local};
 use crate::context::all_bans;
 use crate::gossip::Relay;
@@ -165,6 +165,7 @@ impl Node {
         for record in snapshot.channels() {
             self.channels.on_record(&mut self.cx, &record, Relay::Suppress);
         }
+        let mut has_mirrors = false;
         for record in snapshot.records() {
             if let Record::Register(known) = record
                 && known.owner == snapshot.origin.name
@@ -172,11 +173,20 @@ impl Node {
             {
                 let (key, value) = (known.key.into(), known.value.map(Into::into));
                 let stamp = known.stamp.min(STAMP_FOLLOWED_MAX);
-                let register = Register { owner: MemberIndex::LOCAL, key, stamp, value };
+                let mut register = Register { owner: MemberIndex::LOCAL, key, stamp, value };
+                if is_saved_mirror(&self.cx, &register) {
+                    has_mirrors = true;
+                } else {
+                    avoid_reserved_stamps(&mut register);
+                }
+                self.cx.stamp = self.cx.stamp.max(register.stamp);
                 self.cx.merge_register(register, Relay::Forward)?;
-                self.cx.stamp = self.cx.stamp.max(stamp);
                 self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, known.key, Carrier::Other);
             }
+        }
+        if has_mirrors {
+            // Otherwise the members would list those as tags whose channels have a later write.
+            publish_clock(&mut self.cx);
         }
         Ok(())
     }

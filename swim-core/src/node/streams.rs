@@ -423,7 +423,7 @@ impl Node {
                 (Message::Claim(claim), _) => {
                     self.on_claim(sender, &claim, relay, Source::Relayed);
                 }
-                (Message::Register(register), _) => self.on_register(sender, &register, relay, carrier),
+                (Message::Register(register), _) => self.on_register(frame, &register, relay, carrier),
                 (Message::Sync(_), Phase::AwaitingRequest(request @ Request::None)) => {
                     *request = Request::Records { sums: None, channels: None };
                 }

@@ -1,15 +1,17 @@
 //! State channels: their limits, removals, bad input, and the leave of a writer. Class c of the simulator searches for
 //! violations of their laws.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use swim_codec::{ChannelMessage, ChannelRecord};
+use swim_codec::{ChannelMessage, ChannelRecord, Origin, Record, Register, SnapshotWriter};
 use swim_core::{
-    CHANNELS_MAX, Config, DropReason, Membership as _, Name, Node, RegisterError, Roster, State,
+    CHANNELS_MAX, Config, DropReason, Event, Fact, Incarnation, Membership as _, Name, Node, RegisterError,
+    Roster, State,
 };
 
-use crate::lab::{Lab, MS, Puppet, SECOND, the_node};
+use crate::lab::{Lab, MS, Puppet, SECOND, cluster, the_node, to_epoch};
 use crate::world::World;
 
 /// An epoch in 2026, and a day in its unit.
@@ -42,6 +44,88 @@ fn receive(lab: &mut Lab, from: Puppet, channel: &str, stamp: u64, value: Option
     assert!(frame.push_channel(&ChannelMessage::Record(record)));
     frame.seal();
     lab.receive_bytes(&from.addr, &mut datagram);
+}
+
+/// Returns the registers that a roster lists for a member.
+fn listed(roster: &Roster, member: &str) -> BTreeMap<String, String> {
+    let registers = roster.get(member).into_iter().flat_map(|entry| &entry.registers);
+    registers.map(|(key, value)| (key.to_string(), String::from_utf8_lossy(value).into())).collect()
+}
+
+fn apply(roster: &mut Roster, fact: &Fact) {
+    roster.fold(&Event { version: roster.version() + 1, fact: fact.clone() }).expect("the next event");
+}
+
+#[test]
+fn a_tag_of_an_earlier_release_is_listed_with_any_stamp_also_after_a_write_to_its_channel() {
+    for stamp in 1..5 {
+        let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+        lab.receive(bob, &[bob.register("state/health", stamp, Some(b"ok"))]);
+        receive(&mut lab, carol, "health", 7, Some(b"ok"));
+        assert_eq!(listed(&Roster::of(&lab.node), "bob")["state/health"], "ok", "stamp {stamp}");
+    }
+}
+
+#[test]
+fn a_tag_in_a_snapshot_of_an_earlier_release_is_listed_with_any_stamp() {
+    for stamp in 1..5 {
+        let (mut saved, epoch) = (Vec::new(), to_epoch(1));
+        let origin =
+            Origin { cluster: cluster(), name: "m2", epoch, incarnation: Incarnation::default(), stamp };
+        let mut writer = SnapshotWriter::new(&origin, &mut saved).expect("a valid name");
+        let tag = Register { owner: "m2", epoch, key: "state/health", stamp, value: Some(b"ok") };
+        assert!(writer.push(&Record::Register(tag)));
+        writer.finish();
+        let mut world = World::joined(1);
+        world.restore(2, 2, 10, &saved);
+        world.join(2, 1);
+        write(&mut world, 2, "mode", Some("drain"));
+        world.pass(5 * SECOND);
+        for node in world.nodes.values() {
+            assert_eq!(listed(&Roster::of(node), "m2"), [("state/health".into(), "ok".into())].into());
+        }
+    }
+}
+
+#[test]
+fn the_register_that_repeats_a_channel_leaves_the_list_with_its_record_or_the_clock_of_its_writer() {
+    for has_record in [true, false] {
+        let (mut lab, bob) = (Lab::new(), Puppet::new("bob", 2));
+        lab.join_through(bob, &[bob.alive(0)]);
+        lab.receive(bob, &[bob.register("state/mode", 41, Some(b"drain"))]);
+        match has_record {
+            true => receive(&mut lab, bob, "mode", 43, Some(b"drain")),
+            false => lab.receive(bob, &[bob.register("talk/99", 43, None)]),
+        }
+        let mut roster = Roster::new();
+        lab.facts.iter().for_each(|fact| apply(&mut roster, fact));
+        for roster in [roster, Roster::of(&lab.node)] {
+            assert!(roster.get("bob").expect("it has joined").registers.is_empty());
+        }
+    }
+}
+
+#[test]
+fn the_removal_of_a_tag_removes_its_channel_only_if_no_other_member_has_written_that_since() {
+    for (earlier_writes, uses_register) in (0..4).flat_map(|count| [(count, true), (count, false)]) {
+        let mut world = World::joined(3);
+        // They move the stamps.
+        (0..earlier_writes).for_each(|number| world.set(1, "load", &[number]));
+        world.set(1, "state/mode", b"first");
+        world.pass(2 * SECOND);
+        match uses_register {
+            true => world.set(2, "state/mode", b"second"),
+            false => write(&mut world, 2, "mode", Some("second")),
+        }
+        for (port, remaining) in [(1, Some("second")), (2, None)] {
+            world.pass(2 * SECOND);
+            let now = world.now;
+            world.node(port).remove(now, "state/mode").expect("a valid key");
+            world.pass(5 * SECOND);
+            assert_all_read(&world, "mode", remaining);
+            assert_eq!(world.node(3).member("m1").expect("it runs").register("state/mode"), None);
+        }
+    }
 }
 
 #[test]
@@ -275,6 +359,62 @@ proptest! {
         }
     }
 
+    #[test]
+    fn a_register_of_a_channel_is_listed_and_reported_exactly_if_it_was_set_as_a_register(
+        steps in prop::collection::vec((1..4_u16, 0..8_u8, 0..2_u8, 0..2_u8), 1..30),
+    ) {
+        let mut world = World::joined(3);
+        let (mut tags, mut ever) = (BTreeMap::<u16, BTreeMap<String, String>>::new(), BTreeSet::new());
+        let mut rosters: BTreeMap<_, _> = world.nodes.iter().map(|(&port, node)| (port, Roster::of(node))).collect();
+        world.facts.clear();
+        for (epoch, (port, action, channel, value)) in (100..).zip(steps) {
+            let (key, channel, value) = (format!("state/{channel}"), channel.to_string(), value.to_string());
+            let own = tags.entry(port).or_default();
+            match action {
+                0 | 1 => {
+                    world.set(port, &key, value.as_bytes());
+                    own.insert(key.clone(), value);
+                    ever.insert((port, key));
+                }
+                2 => {
+                    let now = world.now;
+                    world.node(port).remove(now, &key).expect("a valid key");
+                    own.remove(&key);
+                }
+                3 => {
+                    write(&mut world, port, &channel, None);
+                    own.remove(&key);
+                }
+                4 => {
+                    let snapshot = world.stop(port).snapshot();
+                    world.restore(port, port, epoch, &snapshot);
+                    rosters.insert(port, Roster::new());
+                }
+                _ => {
+                    write(&mut world, port, &channel, Some(&value));
+                    own.entry(key).and_modify(|tag| *tag = value);
+                }
+            }
+            world.pass(15 * SECOND);
+            for (observer, _, fact) in world.facts.drain(..) {
+                let roster = rosters.get_mut(&observer).expect("a member");
+                apply(roster, &fact);
+                for &owner in tags.keys() {
+                    for key in listed(roster, &format!("m{owner}")).into_keys() {
+                        prop_assert!(ever.contains(&(owner, key)), "{observer} lists a channel: {fact:?}");
+                    }
+                }
+            }
+            for (observer, node) in &world.nodes {
+                for (owner, tags) in &tags {
+                    let owner = format!("m{owner}");
+                    prop_assert_eq!(&listed(&Roster::of(node), &owner), tags);
+                    prop_assert_eq!(&listed(&rosters[observer], &owner), tags);
+                }
+            }
+        }
+    }
+
     /// Earlier releases read the register with the largest stamp, and write with a stamp above all that they know.
     #[test]
     fn members_that_use_registers_exchange_values_with_the_others(
@@ -294,7 +434,7 @@ proptest! {
             let saved = world.node(1).snapshot();
             let snapshot = swim_core::Snapshot::open(&saved).expect("a snapshot");
             let registers = snapshot.records().filter_map(|record| match record {
-                swim_core::Record::Register(register) if register.key == "state/mode" => Some(register),
+                Record::Register(register) if register.key == "state/mode" => Some(register),
                 _ => None,
             });
             let latest = registers.max_by_key(|register| register.stamp).and_then(|register| register.value);

@@ -13,6 +13,7 @@ mod process;
 #[path = "../swim/scratch.rs"]
 #[allow(dead_code, reason = "it is shared, and each test uses a part")]
 mod scratch;
+mod tags;
 mod topics;
 mod upgrades;
 
@@ -44,8 +45,12 @@ const OF_COMMANDS: &[Test] = &[
     ("events_and_commands_pass_between_old_and_new_nodes", clusters::events),
     ("a_flush_is_confirmed_with_and_without_receipts", clusters::flush),
     ("a_write_of_an_old_member_wins_over_a_state_channel_of_a_new_one", clusters::later_write),
+    ("tags_that_begin_with_state_are_listed_across_releases", tags::across_releases),
     ("any_252_topics_are_seen_and_more_since_0_4", topics::are_seen),
 ];
+
+/// Tests of behaviour that release 0.6.0 lacks.
+const OF_0_5: &[Test] = &[("a_tag_that_begins_with_state_works_as_before", tags::as_before)];
 
 /// Tests of behaviour that changed after the first release.
 const OF_THE_FIRST: &[Test] = &[
@@ -62,7 +67,7 @@ const RELEASES: [TestedRelease; 7] = [
     ("4af54013", Some("0.2.0"), &[TESTS, OF_COMMANDS]),
     ("e95c3cb8", Some("0.3.0"), &[TESTS, OF_COMMANDS]),
     ("9a035194", Some("0.4.0"), &[TESTS, OF_COMMANDS]),
-    ("56150805", Some("0.5.0"), &[TESTS, OF_COMMANDS]),
+    ("56150805", Some("0.5.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
     ("8a46cbec", Some("0.6.0"), &[TESTS, OF_COMMANDS]),
 ];
 

@@ -290,7 +290,7 @@ fn own_members(ours: &Handle) -> (Values, BTreeMap<Name, (Values, Duration)>) {
     ours.with(|member, now| {
         let node = member.node();
         let values = |member: &Member<'_>| {
-            let registers = member.registers().filter(|(key, _)| is_tag(key));
+            let registers = member.listed_registers().filter(|(key, _)| is_tag(key));
             let name = (NAME, member.name().as_str().as_bytes());
             registers.chain([name]).map(|(key, value)| (key.into(), value.into())).collect::<Values>()
         };
