@@ -95,12 +95,16 @@ impl<M: Membership> Handle<M> {
         self.with_node(|node| node.channels(prefix).map(ChannelState::of).collect())
     }
 
-    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed).
+    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed)
+    /// by [`remove_state`](Self::remove_state).
+    ///
+    /// It skips a removal of the register `state/<channel>`, and logs a warning once: programs that remove a channel in
+    /// that way expect only values. [`watch_states`](Self::watch_states) reports those removals, too.
     pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
         StateChanges::new(Arc::clone(self.shared()), Selection::One(channel.into()))
     }
 
-    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`.
+    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`, and with every removal.
     ///
     /// ```
     /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
@@ -131,6 +135,8 @@ pub struct StateChanges<M: Machine = Node> {
     compared: Option<u64>,
     /// Channels that differed then. All get their turn before the next comparison, so a busy one hides no other.
     changed: VecDeque<Arc<str>>,
+    /// Set once a removal was not reported.
+    has_skipped_removal: bool,
 }
 
 #[derive(Debug)]
@@ -142,12 +148,33 @@ enum Selection {
 impl<M: Membership> StateChanges<M> {
     fn new(shared: Arc<Shared<M>>, selection: Selection) -> Self {
         let watcher = shared.lock().watchers.register();
-        Self { shared, watcher, selection, read: BTreeMap::new(), compared: None, changed: VecDeque::new() }
+        Self {
+            shared,
+            watcher,
+            selection,
+            read: BTreeMap::new(),
+            compared: None,
+            changed: VecDeque::new(),
+            has_skipped_removal: false,
+        }
     }
 
     /// Returns the next write; `None` when this member has ended. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<ChannelState> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    fn poll_change(&mut self, cx: &Context<'_>) -> Poll<Option<ChannelState>> {
+        let shared = Arc::clone(&self.shared);
+        let mut state = shared.lock();
+        let change = self.next_change(state.machine.node());
+        if change.is_some() || state.has_ended() {
+            return Poll::Ready(change);
+        }
+        let current = |member: &M| member.node().channels_version();
+        let version = Version { current, seen: current(&state.machine) };
+        state.deferred.drop_wakers(self.watcher.wait(version, cx.waker()));
+        Poll::Pending
     }
 
     fn next_change(&mut self, node: &Node) -> Option<ChannelState> {
@@ -180,6 +207,10 @@ impl<M: Membership> StateChanges<M> {
     /// Returns the latest write to a channel, unless the reader has it.
     fn take_change(&mut self, node: &Node, name: Arc<str>) -> Option<ChannelState> {
         let Some(now) = node.channel(&name) else {
+            if matches!(self.selection, Selection::One(_)) && node.is_channel_removed_by_register(&name) {
+                self.has_skipped_removal |= self.read.contains_key(&name);
+                return None;
+            }
             let last = self.read.remove(&name)?;
             let writer = node.channel_remover(&name).cloned().unwrap_or(last.writer);
             return Some(ChannelState {
@@ -202,16 +233,18 @@ impl<M: Membership> Stream for StateChanges<M> {
     type Item = ChannelState;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<ChannelState>> {
-        let shared = Arc::clone(&self.shared);
-        let mut state = shared.lock();
-        let change = self.next_change(state.machine.node());
-        if change.is_some() || state.has_ended() {
-            return Poll::Ready(change);
+        let has_warned = self.has_skipped_removal;
+        let change = self.poll_change(cx);
+        // Outside of the lock, because a subscriber may use the handle.
+        if let Selection::One(channel) = &self.selection
+            && self.has_skipped_removal != has_warned
+        {
+            tracing::warn!(
+                channel,
+                "watch_state does not report the removal of a channel's register; use remove_state or watch_states"
+            );
         }
-        let current = |member: &M| member.node().channels_version();
-        let version = Version { current, seen: current(&state.machine) };
-        state.deferred.drop_wakers(self.watcher.wait(version, cx.waker()));
-        Poll::Pending
+        change
     }
 }
 

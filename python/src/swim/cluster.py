@@ -259,11 +259,14 @@ class Cluster(Running):
         return Stream(self._member.store().watch(prefix), lambda change: [StoreChange(*change)])
 
     def watch_state(self, channel: str) -> Stream[str | None]:
-        """Return a stream of the values of a state channel, beginning with the current one; `None` for a removal."""
+        """Return a stream of the values of a state channel, beginning with the current one.
+
+        It has `None` for a removal by `remove_state`, and skips a removal of the register `state/<channel>`.
+        """
         return Stream(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
 
     def watch_states(self, prefix: str = "") -> Stream[tuple[str, str | None]]:
-        """Return a stream of names and values like `watch_state`, for all channels whose names start with `prefix`."""
+        """Return a stream of names and values of the channels that start with `prefix`; `None` for any removal."""
         return Stream(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
 
     def lock(self, name: str, *, timeout: float | None = None) -> AbstractAsyncContextManager[Lease]:

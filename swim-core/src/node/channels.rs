@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
-use crate::channels::{Carrier, publish_clock, recognize_by_register};
+use crate::channels::{Carrier, is_from_register, publish_clock, recognize_by_register};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
@@ -79,6 +79,14 @@ impl Node {
     pub fn channel_remover(&self, name: &str) -> Option<&Name> {
         let tombstone = self.cx.channels.find(name).filter(|record| record.value.is_none())?;
         Some(&tombstone.writer)
+    }
+
+    /// Returns whether a state channel was removed with the register `state/<name>`, and not by
+    /// [`remove_state`](Self::remove_state). Releases before 0.6 have only that way.
+    #[must_use]
+    pub fn is_channel_removed_by_register(&self, name: &str) -> bool {
+        let tombstone = self.cx.channels.find(name).filter(|record| record.value.is_none());
+        tombstone.is_some_and(|record| is_from_register(&self.cx, record))
     }
 
     /// Returns a number that rises with each change of a state channel. Such changes are no events.

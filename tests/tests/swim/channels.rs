@@ -41,6 +41,56 @@ fn a_value_is_set_listed_watched_and_removed_and_is_no_tag() {
 }
 
 #[test]
+fn unset_removes_a_tag_and_no_channel_that_was_written_as_one() {
+    let [alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
+    assert!(alice.command("set state/mode=tag").success().stderr.contains("`swim state set`"));
+    assert!(eventually(|| bob.output("state list") == "mode\talice\ttag"));
+    bob.command("state set mode drain").success();
+    assert!(bob.command("unset state/mode").refused(1).contains("`swim state remove mode`"));
+
+    assert!(eventually(|| alice.output("state get mode") == "drain"));
+    assert_eq!(alice.output("unset state/mode"), "removed 1 tag");
+    assert!(eventually(|| !bob.output("members --json").contains("state/")));
+    assert_eq!([&alice, &bob].map(|node| node.output("state get mode")), ["drain"; 2]);
+    for node in [alice, bob] {
+        let events = node.leave().events();
+        assert!(events.iter().all(|event| event["key"] != "state/mode" || event["name"] == "alice"));
+        assert!(events.iter().all(|event| event["event"] != "listed"));
+    }
+}
+
+#[test]
+fn a_handle_lists_a_register_that_begins_with_state_and_no_channel() {
+    let (node, _) = member("swim", "alone", Keyring::plain()).bind("127.0.0.1:0").spawn().expect("a member");
+    node.set("state/health", "ok").expect("room");
+    node.set_state("mode", "drain").expect("room");
+    let keys: Vec<_> = node.registers("alone").into_iter().map(|(key, _)| key).collect();
+    assert_eq!(keys, ["state/health".into()]);
+}
+
+#[test]
+fn a_watch_of_one_channel_reports_remove_state_and_not_the_removal_of_its_register() {
+    let (node, _) = member("swim", "alone", Keyring::plain()).bind("127.0.0.1:0").spawn().expect("a member");
+    let mut watches = [node.watch_state("mode"), node.watch_states("mode")];
+    let mut removals = || {
+        let next = watches.each_mut().map(|watch| watch.next_timeout(std::time::Duration::ZERO));
+        next.map(|state| state.map(|state| state.is_removed))
+    };
+    for other_writes in 0..4 {
+        node.set_state("mode", "drain").expect("room");
+        assert_eq!(removals(), [Some(false); 2]);
+        // They move the stamp of the removal.
+        (0..other_writes).for_each(|number| node.set("load", [other_writes, number]).expect("room"));
+        node.remove("state/mode").expect("a valid key");
+        assert_eq!((removals(), node.state("mode")), ([None, Some(true)], None));
+        node.set_state("mode", "run").expect("room");
+        assert_eq!(removals(), [Some(false); 2]);
+        node.remove_state("mode").expect("room");
+        assert_eq!(removals(), [Some(true); 2]);
+    }
+}
+
+#[test]
 fn a_value_of_a_member_that_is_gone_outlasts_a_restart_of_all_with_a_state_file() {
     let scratch = Scratch::new();
     let options = format!("--plain --state {}", scratch.path("state"));
