@@ -13,6 +13,7 @@ use swim_codec::{Bucket, Buckets, ChannelMessage, ChannelRecord, Digest, FrameWr
 
 use crate::machine::Instant;
 use crate::members::containers::Slab;
+use crate::members::row::{Row, RowRef};
 
 /// Number of state channels with a value, from which a member creates no further one.
 pub const CHANNELS_MAX: usize = 1_024;
@@ -106,6 +107,8 @@ impl Record {
 
 struct Entry {
     record: Record,
+    /// Stands for the writer once the table of members has forgotten it.
+    writer: Row,
     bucket: Bucket,
     /// Time from which anti-entropy spreads it instead of gossip.
     gossip_until: Instant,
@@ -163,6 +166,11 @@ impl ChannelTable {
         self.get(self.index_of(channel)?)
     }
 
+    /// Returns a row with only the name of the writer of a channel.
+    pub(crate) fn forgotten_writer(&self, channel: &str) -> Option<RowRef<'_>> {
+        Some(RowRef::without_extra(&self.entries.get(self.index_of(channel)?)?.writer))
+    }
+
     pub(crate) fn records(&self) -> impl Iterator<Item = &Record> {
         self.by_name.values().filter_map(|&index| self.get(index))
     }
@@ -210,6 +218,7 @@ impl ChannelTable {
                 return Merge::Equal;
             }
             Some((index, entry)) => {
+                entry.writer = Row::forgotten(offered.writer.clone(), offered.age.at);
                 let replaced = core::mem::replace(&mut entry.record, offered);
                 self.values -= usize::from(replaced.value.is_some());
                 (index, entry.bucket, replaced.hash())
@@ -217,8 +226,13 @@ impl ChannelTable {
             None if self.by_name.len() >= RECORDS_MAX => return Merge::Full,
             None => {
                 let (channel, bucket) = (offered.channel.clone(), bucket_of(&offered.channel));
-                let index =
-                    self.entries.insert(Entry { record: offered, bucket, gossip_until: Instant::ZERO });
+                let writer = Row::forgotten(offered.writer.clone(), offered.age.at);
+                let index = self.entries.insert(Entry {
+                    record: offered,
+                    writer,
+                    bucket,
+                    gossip_until: Instant::ZERO,
+                });
                 self.by_name.insert(channel, index);
                 (index, bucket, 0)
             }

@@ -63,6 +63,22 @@ impl Row {
         row
     }
 
+    /// Returns a row outside of the table, for a member of which only the name is known.
+    pub(super) fn forgotten(name: Name, now: Instant) -> Self {
+        Self {
+            id: name.id(),
+            name,
+            epoch: Epoch::default(),
+            incarnation: Incarnation::default(),
+            since: now,
+            extra: NONE,
+            place: NONE,
+            v4: Default::default(),
+            state: State::Left,
+            announced: false,
+        }
+    }
+
     pub(crate) fn state(&self) -> State {
         self.state
     }
@@ -176,6 +192,10 @@ impl<'a> RowRef<'a> {
     #[inline]
     pub(super) fn new(row: &'a Row, extras: &'a Slab<Extra>) -> Self {
         Self { row, extra: extras.get(row.extra) }
+    }
+
+    pub(super) fn without_extra(row: &'a Row) -> Self {
+        Self { row, extra: None }
     }
 
     pub(crate) fn name(&self) -> &'a Name {

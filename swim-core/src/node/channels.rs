@@ -65,13 +65,14 @@ impl Node {
         self.cx.channels.channels(prefix)
     }
 
-    /// Returns the value of the state channel `slot`, and the member that wrote it, or this node if that member is
-    /// forgotten. [`channel`](Self::channel) always names the writer.
+    /// Returns the value of the state channel `slot`, and the member that wrote it. A writer that is forgotten has
+    /// only its name: it counts as left, and has no registers and the address `0.0.0.0:0`.
     #[must_use]
     pub fn state(&self, slot: &str) -> Option<(Member<'_>, &[u8])> {
         let Channel { writer, value, .. } = self.channel(slot)?;
         let row = self.cx.table.find(writer.as_str()).and_then(|index| self.cx.table.get(index));
-        Some((Member::new(row.unwrap_or_else(|| self.cx.table.local()), &self.cx.registers), value))
+        let row = row.or_else(|| self.cx.channels.forgotten_writer(slot))?;
+        Some((Member::new(row, &self.cx.registers), value))
     }
 
     /// Returns the member that has removed a state channel, for as long as that is remembered.

@@ -411,7 +411,8 @@ fn the_value_of_a_state_channel_stays_after_its_writer_is_forgotten() {
         assert_eq!(leader(&lab), state("bob", "b"));
         lab.pass(SECOND * 6);
         assert!(lab.node.member("bob").is_none());
-        assert_eq!(leader(&lab), state("node", "b"));
+        assert_eq!(leader(&lab), state("bob", "b"));
+        assert_eq!(lab.node.state("leader").map(|(writer, _)| writer.state()), Some(swim_core::State::Left));
         assert_eq!(lab.node.channel("leader").map(|channel| channel.writer), Some(&bob.name));
     }
 }
