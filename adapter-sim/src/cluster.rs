@@ -137,7 +137,7 @@ impl Cluster {
     {
         let name = Name::new(name)
             .unwrap_or_else(|error| panic!("{name:?} is not a valid name for a member: {error}"));
-        let (program, starts, seeds) = (Rc::new(program), Cell::new(0), Rc::clone(&self.seeds));
+        let (program, last_epoch, seeds) = (Rc::new(program), Cell::new(None), Rc::clone(&self.seeds));
         let (config, messages, known) = (self.config.clone(), self.talk, name.clone());
         let zone = self.zone.clone();
         if let Some(text) = zone.as_ref().filter(|zone| read_zone(zone.as_bytes()).is_none()) {
@@ -148,8 +148,9 @@ impl Cluster {
         let setup =
             Setup { seed: self.seed(), reads_events, has_tokio: self.tokio, hardware: hardware.clone() };
         let start: Start = Rc::new(move |addr, seed, now| {
-            starts.set(starts.get() + 1);
-            let epoch = Epoch::new(starts.get()).unwrap_or(Epoch::MAX);
+            // The epoch is the time of the start, from 1, because a node derives the dates of its writes from it.
+            let epoch = Epoch::after(last_epoch.get(), 1 + now.as_nanos() / 1_000_000).unwrap_or(Epoch::MAX);
+            last_epoch.set(Some(epoch));
             let local = Local { cluster: ClusterId::from_name(NAME), name: known.clone(), addr, epoch };
             let others: Vec<Addr> =
                 seeds.borrow().iter().filter(|seed| **seed != local.addr).cloned().collect();

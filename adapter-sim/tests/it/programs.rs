@@ -66,6 +66,31 @@ fn a_restart_runs_the_program_again_and_its_captures_survive() {
 }
 
 #[test]
+fn of_two_writes_to_a_state_channel_the_later_wins_whichever_member_has_run_longer() {
+    check(0..8, |cluster| {
+        let mut rng = sim::Rng::new(cluster.seed());
+        let nodes = ["a", "b", "c", "d"].map(|name| cluster.spawn(name, |_| std::future::pending()));
+        cluster.run_for(secs(30 + rng.below(60)));
+        cluster.restart(nodes[2 * rng.index(2)]);
+        cluster.run_for(secs(5));
+        // Each side confirms its write, so only the dates decide.
+        cluster.network.partition(&[&nodes[..2], &nodes[2..]]);
+        for (node, value) in [(nodes[0], "earlier"), (nodes[2], "later")] {
+            let written = cluster.with(node, |talk, now| talk.set_state(now, "mode", value.as_bytes()));
+            assert_eq!(written, Some(Ok(())));
+            cluster.run_for(secs(10));
+        }
+        cluster.network.repair();
+        cluster.run_for(secs(60));
+        for node in nodes {
+            let read =
+                cluster.with(node, |talk, _| talk.node().channel("mode").map(|mode| mode.value.to_vec()));
+            assert_eq!(read.flatten().as_deref(), Some(&b"later"[..]));
+        }
+    });
+}
+
+#[test]
 fn pauses_and_wrong_clocks_affect_the_program_too() {
     let counts = [(); 3].map(|()| Count::new());
     let mut cluster = Cluster::new(3);
