@@ -3,9 +3,9 @@
 
 use alloc::vec::Vec;
 
-use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, MemberId, Name, Register};
+use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
-use crate::channels::{Carrier, is_mirror, publish_clock};
+use crate::channels::{Carrier, is_from_register, publish_clock, recognize_by_register};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
@@ -65,13 +65,14 @@ impl Node {
         self.cx.channels.channels(prefix)
     }
 
-    /// Returns the value of the state channel `slot`, and the member that wrote it, or this node if that member is
-    /// forgotten. [`channel`](Self::channel) always names the writer.
+    /// Returns the value of the state channel `slot`, and the member that wrote it. A writer that is forgotten has
+    /// only its name: it counts as left, and has no registers and the address `0.0.0.0:0`.
     #[must_use]
     pub fn state(&self, slot: &str) -> Option<(Member<'_>, &[u8])> {
         let Channel { writer, value, .. } = self.channel(slot)?;
         let row = self.cx.table.find(writer.as_str()).and_then(|index| self.cx.table.get(index));
-        Some((Member::new(row.unwrap_or_else(|| self.cx.table.local()), &self.cx.registers), value))
+        let row = row.or_else(|| self.cx.channels.forgotten_writer(slot))?;
+        Some((Member::new(row, &self.cx.registers), value))
     }
 
     /// Returns the member that has removed a state channel, for as long as that is remembered.
@@ -79,6 +80,14 @@ impl Node {
     pub fn channel_remover(&self, name: &str) -> Option<&Name> {
         let tombstone = self.cx.channels.find(name).filter(|record| record.value.is_none())?;
         Some(&tombstone.writer)
+    }
+
+    /// Returns whether a state channel was removed with the register `state/<name>`, and not by
+    /// [`remove_state`](Self::remove_state). Releases before 0.6 have only that way.
+    #[must_use]
+    pub fn is_channel_removed_by_register(&self, name: &str) -> bool {
+        let tombstone = self.cx.channels.find(name).filter(|record| record.value.is_none());
+        tombstone.is_some_and(|record| is_from_register(&self.cx, record))
     }
 
     /// Returns a number that rises with each change of a state channel. Such changes are no events.
@@ -91,8 +100,8 @@ impl Node {
     /// register gives its room to any other that is [set](Self::set).
     #[must_use]
     pub fn is_mirror(&self, key: &str) -> bool {
-        let register = self.cx.registers.find(self.cx.table.local().registers(), key);
-        register.is_some_and(|register| is_mirror(&self.cx, register))
+        let owned = self.cx.table.local().registers();
+        self.cx.registers.find(owned, key).is_some_and(|register| owned.is_mirror(register))
     }
 
     /// Returns the number of state channels that this node has written, and that no other member is known to have.
@@ -116,11 +125,13 @@ impl Node {
     /// Handles a register that another member sends.
     pub(super) fn on_register(
         &mut self,
-        sender: MemberId,
+        frame: &Frame<'_>,
         register: &Register<'_>,
         relay: Relay,
         carrier: Carrier,
     ) {
+        recognize_by_register(&mut self.cx, register, frame);
+        let sender = frame.header.sender;
         if let Some(owner) = self.refutation.on_register(&mut self.cx, sender, register, relay) {
             self.sync.on_full_owner(&mut self.cx, owner);
         }
