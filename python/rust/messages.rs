@@ -371,12 +371,6 @@ impl CallInfo {
                 Some(text) => unanswered(&text),
                 None => fault(why),
             },
-            // It has waited at this member until its timeout. Release 0.5 sent it, and raised `TimedOut`.
-            CallErrorKind::Busy if why.member().is_none() => {
-                let text =
-                    format!("all members that serve {:?} were busy for {} s", self.topic, self.timeout);
-                exception("Expired", &text, false, Vec::new())
-            }
             CallErrorKind::TimedOut => {
                 let member = why.member().and_then(|member| name_of(handle, member));
                 let member = member.map(|member| format!(" of {member:?}")).unwrap_or_default();
