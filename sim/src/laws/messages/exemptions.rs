@@ -116,9 +116,9 @@ exemptions! {
         reason: "Retransmissions have no time limit, and members may suspect each other.",
     }
     DeadLink = "dead-link" {
-        cause: "A black hole, a move or a partition may have left a dead connection that has not been used since.",
+        cause: "A black hole, a move or a partition may have left a dead connection that is not closed yet.",
         end: "It ends after 75 s, when idle connections have closed.",
-        reason: "The first message on such a connection waits for its replacement.",
+        reason: "The first message on such a connection waits for its replacement, and its losses are known only when it closes.",
     }
     Relay = "relay" {
         cause: "Two members could not connect, so their messages may travel through a third member.",

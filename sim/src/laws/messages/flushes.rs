@@ -370,7 +370,8 @@ pub(super) fn flush(ends: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep<
                 // A member that refuses the key-values cannot confirm them.
                 Some(Exemption::StoreLimit)
             } else {
-                step.fault(around, since)
+                // Messages on a dead link count as lost only when it is closed, which can be after the earlier flush.
+                step.fault(around, since).or_else(|| step.fault_among(&[Exemption::DeadLink], around, since))
             };
             step.demand(error.is_none(), exemption, || {
                 format!("fails to flush without any fault: {}", error.as_deref().unwrap_or_default())
