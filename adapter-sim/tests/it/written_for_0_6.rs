@@ -112,6 +112,31 @@ fn a_long_message_delays_no_other_subscription() {
 }
 
 #[test]
+fn messages_for_which_the_link_is_fast_enough_are_not_lost_behind_a_long_one() {
+    let (mut cluster, count) = (Cluster::new(1), kept::<RefCell<usize>>());
+    cluster.network.set_stream_bandwidth(Some(4_000_000));
+    cluster.spawn("reader", move |cluster| async move {
+        let mut inbox =
+            cluster.subscribe(&[&Job::new("job/")], SubscribeOptions::new().max_bytes(32 << 20))?;
+        while let Some(TypedDelivery::Message { .. }) = inbox.next().await {
+            *count.borrow_mut() += 1;
+        }
+        Ok(())
+    });
+    cluster.spawn("writer", |cluster| async move {
+        cluster.sleep(5 * SECOND).await;
+        cluster.publish(&Job::new("job/file"), &vec![7; 15_000_000].into()).await?;
+        for _ in 0..250 {
+            cluster.publish(&Job::new("job/row"), &vec![7; 30_000].into()).await?;
+            cluster.sleep(SECOND / 50).await;
+        }
+        pending().await
+    });
+    cluster.run_for(15 * SECOND);
+    assert_eq!(count.take(), 251);
+}
+
+#[test]
 fn a_message_that_fills_the_queue_leaves_room_for_another_topic_of_its_subscription() {
     for_each_seed(|cluster| {
         let mut lengths = lengths_read(cluster, &[&["job/"]]);

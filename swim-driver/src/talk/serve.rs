@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use swim_core::{MemberId, RegisterError};
+use swim_core::{MemberId, Name, RegisterError};
 use swim_talk::{
     CallError, CallErrorKind, CodecError, Delivery, Format, InboxId, Postcard, RawResponse, Request,
     ResponseError, SenderSchema, SubscribeOptions, Talk, Topic,
@@ -182,9 +182,10 @@ impl<Q, A, F> Requests<Q, A, F> {
     /// Logs the first published message. In release 0.6 it has run the handler, and a program may rely on that.
     fn note_published(&mut self, from: MemberId) {
         if let Some(topic) = self.unreported_topic.take() {
+            let name = self.open.shared.lock().machine.node().member_by_id(from).map(|it| it.name().clone());
+            let name = name.as_ref().map_or("a member", Name::as_str);
             tracing::warn!(
-                ?from,
-                "published messages do not run the handler of {topic:?}; if they should, send them with `tell`, or serve \
+                "{name:?} publishes on {topic:?}, and published messages do not run the handler; if they should, send them with `tell`, or serve \
                  with `messages_as_requests`, in Python with `published=True`"
             );
         }

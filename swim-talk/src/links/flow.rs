@@ -50,6 +50,8 @@ struct Topics {
     bytes: BTreeMap<TopicKey, usize>,
     /// Those with more than [`TURN`]. They are few, whereas each message may have another topic.
     large: BTreeSet<TopicKey>,
+    /// Topic and length of the longest message so far. It counts after it is written, because those behind it are still queued.
+    longest: (TopicKey, usize),
 }
 
 #[derive(Clone, Copy)]
@@ -167,6 +169,10 @@ impl Topics {
         if *bytes > TURN {
             self.large.insert(queued.topic());
         }
+        let len = queued.count_and_len().1;
+        if len > self.longest.1 {
+            self.longest = (queued.topic(), len);
+        }
     }
 
     fn subtract(&mut self, queued: &Queued) {
@@ -212,6 +218,14 @@ impl Flow {
 
     pub(super) fn count_topics(&self) -> usize {
         self.topics.as_ref().map_or(0, |topics| topics.bytes.len())
+    }
+
+    /// Returns the length of the longest message on another topic that this topic has shared the flow with.
+    pub(super) fn longest_beside(&self, topic: TopicKey) -> usize {
+        match &self.topics {
+            Some(Topics { longest: (other, len), .. }) if *other != topic && self.has_topic(topic) => *len,
+            _ => 0,
+        }
     }
 
     /// Returns the topics with more than [`TURN`] bytes, and those bytes.

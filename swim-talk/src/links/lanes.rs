@@ -83,10 +83,14 @@ impl LaneState {
         self.queue.is_empty()
     }
 
-    /// Returns whether a message fits. An empty queue accepts one of any length.
-    fn has_room(&self, topic: TopicKey, size: usize, extra: usize) -> bool {
+    /// Returns whether a message fits. An empty queue accepts one of any length. `room` is what all lanes have left.
+    fn has_room(&self, topic: TopicKey, size: usize, extra: usize, room: usize) -> bool {
         let queued = self.queue.bytes_for(topic);
-        queued == 0 || queued + size <= LANE_BYTES_MAX + extra || self.queue.has_reserve(topic, size)
+        if queued == 0 || queued + size <= LANE_BYTES_MAX + extra || self.queue.has_reserve(topic, size) {
+            return true;
+        }
+        // Only from the first half of the total, so that a slow reader leaves room for the others.
+        room >= TOTAL_BYTES_MAX / 2 + size && queued + size <= LANE_BYTES_MAX + self.queue.held_up_by(topic)
     }
 
     fn has_room_for_long(&self, size: usize) -> bool {
@@ -108,7 +112,7 @@ impl Lanes {
     pub(crate) fn has_room(&self, key: LaneKey, topic: TopicKey, size: usize) -> bool {
         match self.get(key) {
             Some(lane) if self.is_long(size) => lane.has_room_for_long(size),
-            Some(lane) => size <= self.room() && lane.has_room(topic, size, 0),
+            Some(lane) => size <= self.room() && lane.has_room(topic, size, 0, self.room()),
             None => self.is_long(size) || size <= self.room(),
         }
     }
@@ -136,7 +140,7 @@ impl Lanes {
         let lane = self.all.entry(key).or_default();
         let fits = match is_long {
             true => lane.has_room_for_long(size),
-            false => size <= room && lane.has_room(payload.topic, size, self.extra_per_lane),
+            false => size <= room && lane.has_room(payload.topic, size, self.extra_per_lane, room),
         };
         if !fits {
             return Err(QueueError::Full);

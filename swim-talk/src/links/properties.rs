@@ -245,6 +245,21 @@ fn the_messages_on_one_topic_arrive_whole_once_and_in_their_order_however_the_gr
 }
 
 #[test]
+fn a_topic_behind_a_long_message_has_room_for_as_many_bytes_again_up_to_half_of_the_total() {
+    let zeros = Bytes::from(alloc::vec![0; 60 << 20]);
+    let tell = |topic, len| Payload::to_subscribers(topic, &[], SeqNo::default(), zeros.slice(..len));
+    for_each_seed(20, |rng| {
+        let mut lanes = Lanes::default();
+        lanes.has_long_messages = true;
+        let (long, short) = ((2 << 20) + rng.index(58 << 20), 10_000 + rng.index(50_000));
+        lanes.push(Instant::ZERO, key(), tell(1, long)).map(drop).unwrap();
+        while lanes.push(Instant::ZERO, key(), tell(2, short)).is_ok() {}
+        let limit = (long + (4 << 20)).min(32 << 20);
+        assert!(lanes.queued.abs_diff(limit) < 2 * short, "{} bytes behind {long}", lanes.queued);
+    });
+}
+
+#[test]
 fn a_last_sequence_number_follows_its_messages_although_it_has_no_parents() {
     let [prefix, topic, other] = ["a/", "a/1", "c"].map(|name| TopicId::new(name, "raw"));
     let tell = |topic: TopicKey, parents: &[TopicKey], len| {

@@ -100,6 +100,12 @@ impl Queue {
             && self.backlogs().count() <= FLOWS_MAX
     }
 
+    /// Returns the length of the longest message that has held up those on this topic. That many bytes can pile up behind it
+    /// although the link is fast enough for them.
+    pub(super) fn held_up_by(&self, topic: TopicKey) -> usize {
+        self.flows.iter().map(|(_, flow)| flow.longest_beside(topic)).max().unwrap_or(0)
+    }
+
     fn backlogs(&self) -> impl Iterator<Item = (TopicKey, usize)> {
         self.flows.iter().flat_map(|(_, flow)| flow.backlogs())
     }
