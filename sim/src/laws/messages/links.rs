@@ -10,12 +10,18 @@ use super::{Exemption, MemberRun, MessageStep, Note, Parties};
 /// Longest time that a message, a broadcast or a write takes.
 const REACH: Duration = Duration::from_secs(10);
 
-/// Start of each message, broadcast and write by its sender and number, and whether other members may forward it.
-type Starts = BTreeMap<(MemberRun, u64), (Instant, bool)>;
+#[derive(Default)]
+pub(super) struct Arrivals {
+    /// Start of each message, broadcast and write by its sender and number, and whether other members may forward it.
+    starts: BTreeMap<(MemberRun, u64), (Instant, bool)>,
+    /// Number of the last write that has arrived, by its reader and its writer.
+    writes: BTreeMap<(MemberRun, MemberRun), u64>,
+}
 
 /// A message for all is sent to each member that runs. Messages, broadcasts and key-values arrive within 10 s, whatever has
 /// happened to the connections before. Other laws find what never arrives, and calls that are late.
-pub(super) fn reach(starts: &mut Starts, step: &MessageStep<'_>) -> Result<(), String> {
+pub(super) fn reach(arrivals: &mut Arrivals, step: &MessageStep<'_>) -> Result<(), String> {
+    let Arrivals { starts, writes } = arrivals;
     let by = step.by;
     let (what, from, number) = match *step.note {
         Note::Sent { number, ref to, is_for_all, .. } => {
@@ -36,7 +42,12 @@ pub(super) fn reach(starts: &mut Starts, step: &MessageStep<'_>) -> Result<(), S
         Note::Read { from, number, .. } => ("message", from, number),
         Note::Heard { from, number } => ("broadcast", from, number),
         Note::Copied { of, version: Some((run, number)), .. } => {
-            ("write", MemberRun { member: of, run }, number)
+            let writer = MemberRun { member: of, run };
+            // A copy also changes when one of its values expires.
+            if writes.insert((by, writer), number) == Some(number) {
+                return Ok(());
+            }
+            ("write", writer, number)
         }
         _ => return Ok(()),
     };

@@ -629,6 +629,12 @@ mod tests {
     }
 
     #[test]
+    fn the_expiry_of_a_value_is_no_late_arrival_of_its_write() {
+        let copied = |ms| (ms, B, Note::Copied { of: 0, version: Some((0, 1)), is_whole: true });
+        assert_eq!(violated([(20_000, A, Note::Stored { number: 1 }), copied(20_100), copied(40_000)]), None);
+    }
+
+    #[test]
     fn copies_of_an_owner_that_is_gone_are_equal_in_the_end() {
         let copied =
             |by, number| (20_000, by, Note::Copied { of: 7, version: Some((0, number)), is_whole: true });
