@@ -403,10 +403,10 @@ fn a_wait_for_key_values_that_outlasts_a_failed_join_is_woken_when_a_seed_respon
         let script = script(&mut cluster, &runs);
         cluster.network.isolate(script);
         cluster.at(cluster.now() + ms(rng.number(4_000..=20_000)), move |cluster| {
-            cluster.network.rejoin(script)
+            cluster.network.rejoin(script);
         });
         cluster.with(script, |app, now| {
-            app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap()
+            app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap();
         });
         let (mut wait, end) = (StoresWait::until_joined(), cluster.now() + ms(120_000));
         while let Some(number) =
