@@ -14,7 +14,6 @@ use crate::members::view::Member;
 use crate::node::Node;
 use crate::node::commands::JournalInput;
 use crate::stats::DropReason;
-use crate::sync::join_status::JoinStatus;
 use crate::transport::exchange::{AboutChannels, Opening, Phase, Purpose, Request, Writing};
 
 /// State channels: values that belong to the cluster, and that any member may set.
@@ -114,9 +113,7 @@ impl Node {
     /// no other member to confirm them, and no seed to wait for.
     #[must_use]
     pub fn unconfirmed_channels_until(&self, time: Instant) -> usize {
-        let is_alone = self.cx.table.others().is_empty()
-            && matches!(self.join_status(), JoinStatus::First | JoinStatus::Joined);
-        if is_alone { 0 } else { self.channels.count_unconfirmed_until(time) }
+        if self.is_alone() { 0 } else { self.channels.count_unconfirmed_until(time) }
     }
 }
 

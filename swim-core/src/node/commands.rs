@@ -16,7 +16,7 @@ use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
 use crate::members::registers::{Register, RegisterError, key_of, validate};
 use crate::node::Node;
-use crate::node::leave::HANDOFF_TIME;
+use crate::node::handoff::HANDOFF_TIME;
 use crate::node::metrics::Metrics;
 use crate::sync::join_status::{JoinError, JoinStatus, SeedList};
 use crate::sync::seed_timeout;

@@ -56,7 +56,8 @@ pub(crate) struct Context {
     last_id: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// The state of the leave, for the parts below it. Only the leave sets it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifecycle {
     Running,
     /// Open requests are answered, and new ones are rejected.
@@ -64,7 +65,7 @@ pub(crate) enum Lifecycle {
     /// Messages in flight are delivered, and the program can send no new ones.
     Sending,
     /// The node is leaving the cluster.
-    Leaving,
+    Announcing,
 }
 
 impl Context {

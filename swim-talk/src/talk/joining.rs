@@ -149,7 +149,7 @@ impl Talk {
     /// Records a message for other members that is sent although the join has failed.
     fn count_if_alone(&mut self, to: Dest<'_>, topic: &TopicId) {
         if matches!(self.cx.join, JoinStatus::Failed(_)) && !self.is_received_here(to, topic) {
-            self.flushes.on_sent_alone(self.cx.now, 1);
+            self.losses.on_sent_alone(&self.cx, 1);
         }
     }
 
@@ -175,7 +175,7 @@ impl Talk {
     fn on_join_ended(&mut self) {
         self.cx.subscriptions.forget_receivers();
         if matches!(self.cx.join, JoinStatus::Failed(_)) {
-            self.flushes.on_sent_alone(self.cx.now, self.broadcasts.count_before_join());
+            self.losses.on_sent_alone(&self.cx, self.broadcasts.count_before_join());
         }
         self.broadcasts.send_after_join(&mut self.cx);
         self.send_early();
@@ -185,7 +185,7 @@ impl Talk {
 
     fn send_early(&mut self) {
         // The leave has given them up, and reports them as unsent. Now it would cut them without a farewell.
-        if self.cx.lifecycle == Lifecycle::Leaving {
+        if self.cx.lifecycle == Lifecycle::Announcing {
             self.early.retry = None;
             return;
         }
@@ -200,9 +200,9 @@ impl Talk {
                 _ if matches!(self.cx.join, JoinStatus::Failed(_)) => self.count_if_alone(to.dest(), topic),
                 // It is too late to return the error, so a flush reports it.
                 (Err(_), OwnedDest::One(member)) => self.cx.lose(*member, Cargo::Message),
-                (Err(_), _) => self.flushes.on_sent_alone(self.cx.now, 1),
+                (Err(_), _) => self.losses.on_sent_alone(&self.cx, 1),
                 // The program was told of one receiver.
-                (Ok((0, _)), _) if !to.dest().is_many() => self.flushes.on_sent_alone(self.cx.now, 1),
+                (Ok((0, _)), _) if !to.dest().is_many() => self.losses.on_sent_alone(&self.cx, 1),
                 (Ok(_), _) => {}
             }
             self.early.bytes -= message.size();

@@ -1,6 +1,5 @@
 //! The interface to the driver, and the dispatch of received messages.
 
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -62,7 +61,7 @@ impl Talk {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);
         }
         if !self.cx.links.lost.is_empty() {
-            self.flushes.collect_losses(&mut self.cx);
+            self.losses.collect(&mut self.cx);
         }
         if self.cx.links.is_flushing() {
             self.process_flushes(now);
@@ -70,7 +69,7 @@ impl Talk {
     }
 
     /// Handles all events of links and all received messages.
-    fn dispatch(&mut self) {
+    pub(super) fn dispatch(&mut self) {
         loop {
             // Events first: the end of a member's earlier epoch precedes messages of its current one.
             if let Some(event) = self.cx.links.events.pop_front() {
@@ -95,24 +94,22 @@ impl Talk {
     /// Advances the flushes and the leave.
     #[cold]
     fn process_flushes(&mut self, now: Instant) {
-        if self.take_due_rejection() {
-            self.responder.reject_queued(&mut self.cx);
-            self.dispatch();
-        }
+        self.reject_for_leave();
         self.await_copies();
-        self.advance_flushes();
-        if self.flushes.is_idle() && self.leave.is_none() {
+        self.review_flushes();
+        if self.flushes.is_idle() && self.leaving.is_none() {
             self.cx.links.stop_flushing();
         }
         self.await_copies();
-        if self.advance_leave() {
+        if self.review_leave() {
             self.process(now);
         }
     }
 
     /// Tells the store which change the flushes and the leave wait for.
     fn await_copies(&mut self) {
-        let write = self.flushed_write().into_iter().chain(self.leave_write()).min();
+        let leave_write = self.leave_goal().and_then(|goal| goal.write);
+        let write = self.flushed_write().into_iter().chain(leave_write).min();
         if self.store.as_mut().is_some_and(|store| store.await_copies(&self.cx, write)) {
             self.dispatch();
         }
@@ -147,7 +144,7 @@ impl Talk {
         links.check_addresses(&mut cx);
         self.calls.retry_waiting(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
-        self.flushes.on_members_changed(&self.cx);
+        self.losses.on_members_changed(&self.cx);
         if let Some(locks) = &mut self.locks {
             locks.on_members_changed(&mut self.cx);
         }
@@ -448,13 +445,7 @@ impl Membership for Talk {
     }
 
     fn leave_warning(&self) -> Option<String> {
-        self.leave.as_ref()?;
-        // The node has its own warning about state channels.
-        let messages = self.undelivered_with(None).map(|what| format!("left before all had arrived: {what}"));
-        let jobs = self.cx.inboxes.count_jobs();
-        let jobs = (jobs > 0).then(|| format!("left with messages that no handler has begun: {jobs}"));
-        let warnings = [messages, jobs, self.cx.node.leave_warning()];
-        warnings.into_iter().flatten().reduce(|first, next| format!("{first}. It also {next}"))
+        Self::leave_warning(self)
     }
 
     fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {

@@ -39,9 +39,9 @@ mod long;
 mod machine;
 mod overtaking;
 
-use self::flush::Flushes;
+use self::flush::{Flushes, Losses};
 use self::joining::Early;
-use self::leave::Leave;
+use self::leave::Leaving;
 use self::overtaking::HeldNumbers;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
@@ -61,8 +61,9 @@ pub struct Talk {
     locks: Option<Box<Locks>>,
     early: Early,
     flushes: Flushes,
+    losses: Losses,
     /// Set from the command to leave on.
-    leave: Option<Leave>,
+    leaving: Option<Leaving>,
     held: HeldNumbers,
     /// Set while other members may wait for a response.
     next_keepalive: Option<Instant>,
@@ -109,7 +110,8 @@ impl Talk {
             locks: None,
             early: Early::default(),
             flushes: Flushes::default(),
-            leave: None,
+            losses: Losses::default(),
+            leaving: None,
             held: HeldNumbers::default(),
             next_keepalive: None,
             members_version: 0,
@@ -392,7 +394,7 @@ impl Talk {
         self.cx.schemas.add_local(&topic);
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
         if matches!(self.cx.join, JoinStatus::Failed(_)) {
-            self.flushes.on_sent_alone(self.cx.now, 1);
+            self.losses.on_sent_alone(&self.cx, 1);
         }
         self.process(now);
         Ok(stamp)

@@ -1,0 +1,176 @@
+//! The first part of a leave: the node waits until another member has its writes to state channels.
+//!
+//! ```text
+//!          leave                  another member is known
+//!  Idle ─────────► AwaitingJoin ───────────────────────────► AwaitingConfirmation
+//!                       └──────────────────► Ended ◄─────────────────────┘
+//! ```
+//!
+//! [`Handoff::next`] decides each transition after the first. Then the node [announces](super::leave) its leave.
+
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+
+use crate::context::Lifecycle;
+use crate::machine::Instant;
+use crate::node::Node;
+use crate::sync::join_status::JoinStatus;
+use crate::timers::Timer;
+
+/// Maximum time for the handoff, unless the program has chosen one: that of a join, and a second for a stream.
+pub(super) const HANDOFF_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Handoff {
+    /// The node does not leave.
+    Idle,
+    AwaitingJoin {
+        until: Instant,
+    },
+    AwaitingConfirmation {
+        until: Instant,
+    },
+    Ended(End),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// Another member has each write, or there was none.
+    Arrived,
+    /// No member is there to miss the writes.
+    Alone,
+    /// Members may miss them, and none can be reached.
+    NoPeer,
+    TimeIsUp,
+}
+
+/// The members that could take a write.
+#[derive(Clone, Copy)]
+enum Peers {
+    Live,
+    /// The wait for the join ends at this time; `None` while a seed is responding.
+    Awaited(Option<Instant>),
+    Unreachable,
+    /// This node is the first member, or the last one.
+    None,
+}
+
+enum Verdict {
+    Wait {
+        review_at: Instant,
+    },
+    /// Send the writes to a member, and wait.
+    Send {
+        review_at: Instant,
+    },
+    Announce,
+}
+
+impl Handoff {
+    fn next(self, now: Instant, until: Instant, has_unconfirmed: bool, peers: Peers) -> (Self, Verdict) {
+        let end = |end| (Self::Ended(end), Verdict::Announce);
+        match (self, peers) {
+            _ if !has_unconfirmed => end(End::Arrived),
+            (_, Peers::None) => end(End::Alone),
+            (_, Peers::Unreachable) => end(End::NoPeer),
+            _ if until <= now => end(End::TimeIsUp),
+            (_, Peers::Awaited(join_ends)) => {
+                (self, Verdict::Wait { review_at: until.min(join_ends.unwrap_or(until)) })
+            }
+            (Self::AwaitingJoin { .. }, Peers::Live) => {
+                (Self::AwaitingConfirmation { until }, Verdict::Send { review_at: until })
+            }
+            // The timer of the channels repeats the attempt.
+            (_, Peers::Live) => (self, Verdict::Wait { review_at: until }),
+        }
+    }
+}
+
+impl Node {
+    pub(crate) fn is_handing_off(&self) -> bool {
+        self.handoff_deadline().is_some()
+    }
+
+    fn handoff_deadline(&self) -> Option<Instant> {
+        match self.handoff {
+            Handoff::AwaitingJoin { until } | Handoff::AwaitingConfirmation { until }
+                if !self.cx.has_left() =>
+            {
+                Some(until)
+            }
+            _ => None,
+        }
+    }
+
+    /// Leaves once another member has this node's writes, or after `time`.
+    pub(super) fn leave_after_handoff(&mut self, time: Duration) {
+        if self.cx.lifecycle != Lifecycle::Running {
+            return;
+        }
+        let latest = self.cx.now + time;
+        match &mut self.handoff {
+            Handoff::Idle => self.handoff = Handoff::AwaitingJoin { until: latest },
+            Handoff::AwaitingJoin { until } | Handoff::AwaitingConfirmation { until } => {
+                *until = latest.min(*until);
+            }
+            Handoff::Ended(_) => violated!("a node stops running at the end of its handoff"),
+        }
+        self.continue_handoff();
+    }
+
+    pub(super) fn continue_handoff(&mut self) {
+        let Some(until) = self.handoff_deadline() else { return };
+        let has_unconfirmed = self.channels.count_unconfirmed() > 0;
+        let (handoff, verdict) = self.handoff.next(self.cx.now, until, has_unconfirmed, self.peers());
+        self.handoff = handoff;
+        match verdict {
+            Verdict::Wait { review_at } => self.cx.timers.set(Timer::Leave, review_at),
+            Verdict::Send { review_at } => {
+                self.channels.hand_off(&mut self.cx, true);
+                self.cx.timers.set(Timer::Leave, review_at);
+            }
+            Verdict::Announce => self.start_leaving(),
+        }
+    }
+
+    fn peers(&self) -> Peers {
+        if !self.cx.table.others().is_empty() {
+            return Peers::Live;
+        }
+        match self.join_status() {
+            JoinStatus::Joining { until } => Peers::Awaited(until),
+            JoinStatus::Failed(_) => Peers::Unreachable,
+            JoinStatus::First | JoinStatus::Joined => Peers::None,
+        }
+    }
+
+    /// Returns whether no other member is there to miss a write, and no seed to wait for.
+    pub(super) fn is_alone(&self) -> bool {
+        matches!(self.peers(), Peers::None)
+    }
+
+    pub(super) fn on_handoff_timeout(&mut self) {
+        let is_urgent = self.is_handing_off();
+        self.channels.hand_off(&mut self.cx, is_urgent);
+    }
+
+    /// Returns a line that says which writes may be lost, if the node has left without a confirmation.
+    pub(super) fn handoff_warning(&self) -> Option<String> {
+        let count = self.channels.count_unconfirmed();
+        if matches!(self.handoff, Handoff::Idle | Handoff::Ended(End::Arrived | End::Alone)) || count == 0 {
+            return None;
+        }
+        let channels = if count == 1 { "1 state channel".into() } else { format!("{count} state channels") };
+        let cure = if self.cx.table.others().is_empty() {
+            format!("{}", self.join_error())
+        } else if self.channels.lacks_mirror(&self.cx) {
+            "check the network, or allow more time. Members before 0.6 take only the channels that fit the registers of their \
+             writer"
+                .into()
+        } else {
+            "check the network, or allow more time".into()
+        };
+        Some(format!("left before another member had confirmed the last write to {channels}: {cure}"))
+    }
+}

@@ -1,0 +1,121 @@
+//! What a flush or a leave waits for, and how much of it has arrived.
+
+use alloc::vec::Vec;
+
+use swim_core::{Instant, JoinError, JoinStatus, MemberId, State};
+
+use super::losses::{Lost, is_excused};
+use crate::flush_error::{FlushError, Unconfirmed};
+use crate::links::Ticket;
+use crate::talk::Talk;
+
+#[derive(Clone, Copy, Default)]
+pub(in crate::talk) struct Goal {
+    /// The last message; `None` while some are not on a link yet.
+    pub(in crate::talk) ticket: Option<Ticket>,
+    /// Number of the last change of the key-values, if it is recent.
+    pub(in crate::talk) write: Option<u64>,
+    /// Time up to which writes to state channels count.
+    pub(in crate::talk) channels: Option<Instant>,
+}
+
+impl Goal {
+    /// It has no state channels, because the node waits for them itself.
+    pub(in crate::talk) fn of_leave(write: Option<u64>) -> Self {
+        Self { ticket: None, write, channels: None }
+    }
+}
+
+/// How far a goal is reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::talk) enum Arrival {
+    /// A live member or the join is waited for.
+    Pending,
+    /// Each part has arrived, or is known to be lost.
+    Complete,
+    /// Nothing is left to wait for, but no member could take what is missing.
+    NoPeer,
+}
+
+impl Talk {
+    /// Returns how far a goal is reached. Fixes its last message as soon as all are on a link.
+    pub(in crate::talk) fn arrival(&self, goal: &mut Goal) -> Arrival {
+        if goal.ticket.is_none() && !self.has_unqueued() {
+            goal.ticket = Some(self.cx.links.lanes.last_ticket);
+        }
+        let awaits_join = goal.write.is_some() && self.cx.is_joining();
+        if goal.ticket.is_none() || awaits_join || self.awaited(*goal).next().is_some() {
+            Arrival::Pending
+        } else if matches!(self.cx.join, JoinStatus::Failed(_)) {
+            Arrival::NoPeer
+        } else if self.count_unconfirmed_channels(*goal) > 0 {
+            Arrival::Pending
+        } else {
+            Arrival::Complete
+        }
+    }
+
+    pub(in crate::talk) fn recent_write(&self) -> Option<u64> {
+        self.store.as_ref()?.recent_write(&self.cx)
+    }
+
+    fn count_unconfirmed_channels(&self, goal: Goal) -> usize {
+        goal.channels.map_or(0, |time| self.cx.node.unconfirmed_channels_until(time))
+    }
+
+    /// Returns whether messages are not on a link yet.
+    fn has_unqueued(&self) -> bool {
+        self.count_early() > 0 || self.responder.unsent().next().is_some()
+    }
+
+    /// Returns the members that a goal waits for, some of them more than once.
+    pub(in crate::talk) fn awaited(&self, goal: Goal) -> impl Iterator<Item = MemberId> {
+        let lacking = self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number));
+        let members = self.cx.links.awaited(goal.ticket.unwrap_or(Ticket::MAX)).chain(lacking);
+        // Not those that only begin to leave: they may wait for a response.
+        members.filter(|&member| self.cx.node.member_by_id(member).is_none_or(|it| it.state() != State::Left))
+    }
+
+    /// Returns the losses together with what is missing for a goal; `None` if there is nothing.
+    pub(in crate::talk) fn report(&self, goal: Goal, lost: Lost) -> Option<FlushError> {
+        let Lost { by_member: mut counts, sent_alone: mut unsent } = lost;
+        for (member, tally) in self.cx.links.count_in_flight(goal.ticket.unwrap_or(Ticket::MAX)) {
+            *counts.entry(member).or_default() += tally.total();
+        }
+        if goal.ticket.is_none() {
+            unsent += self.count_early();
+            for member in self.responder.unsent() {
+                *counts.entry(member).or_default() += 1;
+            }
+        }
+        let lacking: Vec<MemberId> =
+            self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number)).collect();
+        for &member in &lacking {
+            counts.entry(member).or_default();
+        }
+        let mut members = Vec::new();
+        for (member, messages) in counts {
+            let lacks_store = lacking.contains(&member);
+            if (messages > 0 || lacks_store) && !is_excused(&self.cx, member) {
+                let name = self.cx.node.member_by_id(member).map(|member| member.name().clone());
+                members.push(Unconfirmed { member, name, messages, lacks_store });
+            }
+        }
+        let join = self.join_problem();
+        let has_unsent = unsent > 0 || goal.write.is_some() && join.is_some();
+        let channels = self.count_unconfirmed_channels(goal);
+        if members.is_empty() && !has_unsent && channels == 0 {
+            None
+        } else {
+            Some(FlushError { members, unsent, channels, join })
+        }
+    }
+
+    fn join_problem(&self) -> Option<JoinError> {
+        match &self.cx.join {
+            JoinStatus::Failed(error) => Some(error.clone()),
+            JoinStatus::Joining { .. } => Some(self.cx.node.join_error()),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Messages that are known not to arrive. Each loss is kept until a flush has reported it, or it has stopped to matter.
+
+use alloc::collections::BTreeMap;
+use core::mem;
+use core::time::Duration;
+
+use swim_core::{Epoch, Instant, JoinStatus, MemberId};
+
+use crate::context::Context;
+use crate::subscriptions::is_leaving;
+
+/// Time for which each loss is reported. After it, only messages to a member that still runs are: callers have had their
+/// errors, and members have fetched their broadcasts.
+const RECENT: Duration = Duration::from_secs(30);
+/// Number of members with losses at which the outdated ones are removed, also without a change of the members.
+const LOSSES_MAX: usize = 4_096;
+
+#[derive(Default)]
+pub(in crate::talk) struct Losses {
+    by_member: BTreeMap<MemberId, Loss>,
+    /// Number of messages that were sent while no seed responded, and the time of the last.
+    sent_alone: (u64, Instant),
+}
+
+struct Loss {
+    messages: u64,
+    transient: u64,
+    at: Instant,
+    /// Epoch of the receiver at that time.
+    epoch: Option<Epoch>,
+}
+
+/// Numbers of lost messages.
+#[derive(Clone, Default)]
+pub(in crate::talk) struct Lost {
+    pub(in crate::talk) by_member: BTreeMap<MemberId, u64>,
+    pub(super) sent_alone: u64,
+}
+
+impl Loss {
+    /// Returns the number of messages that are still to be reported.
+    fn count(&self, cx: &Context, member: MemberId) -> u64 {
+        if cx.now.since(self.at) < RECENT {
+            self.messages + self.transient
+        } else if cx.is_live(member) && cx.epoch_of(member) == self.epoch {
+            self.messages
+        } else {
+            0
+        }
+    }
+}
+
+impl Lost {
+    pub(in crate::talk) fn add(&mut self, other: &Self) {
+        for (&member, count) in &other.by_member {
+            *self.by_member.entry(member).or_default() += count;
+        }
+        self.sent_alone += other.sent_alone;
+    }
+}
+
+impl Losses {
+    pub(in crate::talk) fn on_sent_alone(&mut self, cx: &Context, count: u64) {
+        if count > 0 {
+            self.sent_alone = (self.sent_alone.0 + count, cx.now);
+        }
+    }
+
+    /// Takes over the losses that the links have recorded.
+    pub(in crate::talk) fn collect(&mut self, cx: &mut Context) {
+        for (member, lost) in mem::take(&mut cx.links.lost) {
+            let (messages, transient) = match self.by_member.get(&member) {
+                Some(loss) if cx.now.since(loss.at) < RECENT => (loss.messages, loss.transient),
+                Some(loss) => (loss.count(cx, member), 0),
+                None => (0, 0),
+            };
+            let (messages, transient) = (messages + lost.messages, transient + lost.transient);
+            self.by_member
+                .insert(member, Loss { messages, transient, at: cx.now, epoch: cx.epoch_of(member) });
+        }
+        if self.by_member.len() >= LOSSES_MAX {
+            // Unknown members can invent any number of names.
+            self.by_member.retain(|&member, _| cx.node.member_by_id(member).is_some());
+        }
+    }
+
+    /// Removes the losses that no flush would report.
+    pub(in crate::talk) fn on_members_changed(&mut self, cx: &Context) {
+        self.by_member.retain(|&member, loss| loss.count(cx, member) > 0 && !is_excused(cx, member));
+    }
+
+    pub(in crate::talk) fn members(&self) -> impl Iterator<Item = MemberId> {
+        self.by_member.keys().copied()
+    }
+
+    /// Returns the losses that a flush would report now.
+    pub(in crate::talk) fn due(&self, cx: &Context) -> Lost {
+        let (alone, at) = self.sent_alone;
+        let is_due = cx.now.since(at) < RECENT || !matches!(cx.join, JoinStatus::Joined);
+        Lost {
+            by_member: self
+                .by_member
+                .iter()
+                .map(|(&member, loss)| (member, loss.count(cx, member)))
+                .collect(),
+            sent_alone: if is_due { alone } else { 0 },
+        }
+    }
+
+    /// Like [`due`](Self::due), for a flush that reports them. No later one does.
+    pub(super) fn take(&mut self, cx: &Context) -> Lost {
+        let lost = self.due(cx);
+        self.by_member.clear();
+        self.sent_alone.0 = 0;
+        lost
+    }
+}
+
+/// Returns whether a member leaves or has left, so that it expects nothing.
+pub(super) fn is_excused(cx: &Context, member: MemberId) -> bool {
+    cx.node.member_by_id(member).is_some_and(|member| is_leaving(&member))
+}

@@ -1,0 +1,147 @@
+//! One meaning of *done*, for a flush and for a leave: all that the program has sent or written has arrived.
+//!
+//! | | has arrived when |
+//! |---|---|
+//! | a message, request, response or broadcast | its receiver, or the member that forwards it, has confirmed it |
+//! | a change of the key-values | the live members with a store have it; `max_direct` of them if there are more |
+//! | a write to a state channel | another member has it. For a leave, the node waits for that itself |
+//!
+//! A flush waits for its [`Goal`] until [`Flush::end`] names a reason to stop. Whatever the reason, it succeeds only if
+//! nothing of the goal is missing then, and no message was [lost](losses). Members that leave in order are owed nothing.
+
+mod goal;
+mod losses;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use swim_core::Instant;
+
+pub(super) use self::goal::{Arrival, Goal};
+pub(super) use self::losses::{Losses, Lost};
+use super::Talk;
+use crate::flush_error::FlushError;
+use crate::message::FlushId;
+
+const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+
+#[derive(Default)]
+pub(super) struct Flushes {
+    open: BTreeMap<u64, Flush>,
+    /// Results that the program has not read.
+    ended: BTreeMap<u64, Result<(), FlushError>>,
+}
+
+struct Flush {
+    until: Instant,
+    goal: Goal,
+    /// Losses that another flush has reported meanwhile.
+    lost: Lost,
+}
+
+/// Why a flush or a leave has stopped to wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
+pub(super) enum End {
+    Arrived,
+    NoPeer,
+    /// Only for a leave. A flush has the time that the program has chosen.
+    NoProgress,
+    TimeIsUp,
+}
+
+impl Flush {
+    /// Returns `None` while the flush waits.
+    fn end(&self, now: Instant, arrival: Arrival) -> Option<End> {
+        match arrival {
+            Arrival::Complete => Some(End::Arrived),
+            Arrival::NoPeer => Some(End::NoPeer),
+            Arrival::Pending if self.until <= now => Some(End::TimeIsUp),
+            Arrival::Pending => None,
+        }
+    }
+}
+
+impl Flushes {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.open.values().map(|flush| flush.until).min()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+}
+
+/// Flushes.
+impl Talk {
+    /// Starts to wait until all that this member has sent or written so far has arrived, for at most `timeout`, up to
+    /// 1 h. [`poll_flush`](Self::poll_flush) returns the result.
+    ///
+    /// A message has arrived when its receiver has confirmed it, whether or not the program there has read it. One that
+    /// travels through another member has arrived when that member has it.
+    pub fn flush(&mut self, now: Instant, timeout: Duration) -> FlushId {
+        self.begin(now);
+        let id = self.cx.next_id();
+        let goal = Goal { ticket: None, write: self.recent_write(), channels: Some(self.cx.now) };
+        let flush = Flush { until: self.cx.now + timeout.min(TIMEOUT_MAX), goal, lost: Lost::default() };
+        self.flushes.open.insert(id, flush);
+        self.cx.links.start_flushing();
+        self.process(now);
+        FlushId(id)
+    }
+
+    /// Returns the result of a flush, once; `None` while it waits. Each loss fails only the flushes that are open when
+    /// the first of them ends, so a later one can succeed.
+    pub fn poll_flush(&mut self, flush: FlushId) -> Option<Result<(), FlushError>> {
+        self.flushes.ended.remove(&flush.0)
+    }
+
+    /// Ends a flush without a result.
+    pub fn cancel_flush(&mut self, now: Instant, flush: FlushId) {
+        self.flushes.open.remove(&flush.0);
+        self.flushes.ended.remove(&flush.0);
+        self.process(now);
+    }
+
+    /// Lets all flushes and the leave wait for what is queued now, because an earlier message has taken another route.
+    pub(super) fn on_rerouted(&mut self) {
+        for flush in self.flushes.open.values_mut() {
+            flush.goal.ticket = None;
+        }
+        if let Some(leaving) = &mut self.leaving {
+            leaving.goal.ticket = None;
+        }
+    }
+
+    /// Returns the earliest change of the key-values that a flush still waits for.
+    pub(super) fn flushed_write(&self) -> Option<u64> {
+        let store = self.store.as_ref()?;
+        let writes = || self.flushes.open.values().filter_map(|flush| flush.goal.write);
+        let lacking = writes().filter(|&number| store.lacking(number).next().is_some()).min();
+        lacking.or_else(|| writes().max())
+    }
+
+    /// Ends the flushes that have nothing more to wait for, or whose time is over.
+    pub(super) fn review_flushes(&mut self) {
+        for id in self.flushes.open.keys().copied().collect::<Vec<_>>() {
+            let Some(mut flush) = self.flushes.open.remove(&id) else { continue };
+            let arrival = self.arrival(&mut flush.goal);
+            if flush.end(self.cx.now, arrival).is_none() {
+                self.flushes.open.insert(id, flush);
+                continue;
+            }
+            let lost = self.losses.take(&self.cx);
+            for other in self.flushes.open.values_mut() {
+                other.lost.add(&lost);
+            }
+            if let Some(leaving) = &mut self.leaving {
+                leaving.lost.add(&lost);
+            }
+            flush.lost.add(&lost);
+            let error = self.report(flush.goal, flush.lost);
+            self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
+            self.cx.ready.push_back(id);
+        }
+    }
+}

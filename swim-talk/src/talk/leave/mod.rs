@@ -1,0 +1,208 @@
+//! The leave of a member with messages. [`state`] makes all decisions. This module collects their facts, and carries them out.
+
+#[cfg(test)]
+mod model;
+mod state;
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+
+use swim_core::{Instant, Machine as _, MemberId, Membership as _};
+
+use self::state::{Action, Command, Facts, Input, Leave};
+use super::Talk;
+use super::flush::{Arrival, End, Goal, Lost};
+use crate::context::Lifecycle;
+use crate::flush_error::FlushError;
+use crate::links::Ticket;
+
+/// Maximum number of readers that get a farewell.
+const FAREWELLS_TO_MAX: usize = 256;
+
+pub(super) struct Leaving {
+    leave: Leave,
+    pub(super) goal: Goal,
+    /// Losses that a flush has reported meanwhile. They fail the leave, like any other open flush.
+    pub(super) lost: Lost,
+}
+
+/// Leaving.
+impl Talk {
+    /// Leaves the cluster without losing a message or a call.
+    ///
+    /// Removes all topics, and rejects new requests as `Busy`, so that callers ask other members. Open requests are
+    /// answered for up to [`leave_time`](crate::TalkConfig::leave_time); those that have not started by then are
+    /// rejected, too. Then it waits like a [flush](Self::flush), as long
+    /// as bytes make progress and for up to 8 s, and leaves like [`Node::leave`](swim_core::Node::leave). In the end,
+    /// [`undelivered`](Self::undelivered) returns what has not arrived.
+    ///
+    /// Leases of locks end at once. The leave waits for their release as it does for open requests.
+    pub fn leave(&mut self, now: Instant) {
+        self.on_leave_command(now, Command::Leave { serve: self.cx.config.leave_time });
+    }
+
+    /// Leaves like [`leave`](Self::leave), and waits for requests and messages for this time, with or without progress.
+    /// It shortens a leave that has begun.
+    pub fn leave_within(&mut self, now: Instant, time: Duration) {
+        self.on_leave_command(now, Command::LeaveWithin(time));
+    }
+
+    /// Leaves like [`leave`](Self::leave), for a program whose handlers no longer run.
+    pub fn leave_without_serving(&mut self, now: Instant) {
+        self.on_leave_command(now, Command::Leave { serve: Duration::ZERO });
+    }
+
+    /// Returns what has not arrived so far, unless a flush has reported it as lost before a leave began. After a
+    /// leave, that is final.
+    #[must_use]
+    pub fn undelivered(&self) -> Option<FlushError> {
+        self.undelivered_with(Some(self.cx.now))
+    }
+
+    fn on_leave_command(&mut self, now: Instant, command: Command) {
+        self.process(now);
+        if self.leaving.is_some() {
+            self.step_leave(&Input::Command(command));
+        } else {
+            let leave = Leave::new(self.cx.now, command);
+            self.cx.lifecycle = leave.lifecycle();
+            let goal = Goal::of_leave(self.recent_write());
+            self.leaving = Some(Leaving { leave, goal, lost: Lost::default() });
+            self.cx.subscriptions.clear(&mut self.cx.node, self.cx.now);
+            self.cx.links.start_flushing();
+            if let Some(locks) = &mut self.locks {
+                locks.on_leave(&mut self.cx);
+            }
+        }
+        self.process(now);
+    }
+
+    /// Rejects the requests that have not started, if that is due.
+    pub(super) fn reject_for_leave(&mut self) {
+        self.step_leave(&Input::Time);
+    }
+
+    /// Takes the next step of a leave. Returns whether that has caused anything to process.
+    pub(super) fn review_leave(&mut self) -> bool {
+        let (Some(leaving), Some(mut goal)) = (&self.leaving, self.leave_goal()) else { return false };
+        let lifecycle = self.cx.lifecycle;
+        if leaving.leave.review_at().is_none() {
+            return false;
+        }
+        let arrival = self.arrival(&mut goal);
+        let last_progress = if leaving.leave.needs_progress() {
+            self.awaited(goal).filter_map(|member| self.cx.links.last_progress(self.cx.now, member)).max()
+        } else {
+            None
+        };
+        let facts = Facts {
+            arrival,
+            is_serving: !self.responder.is_idle() || self.cx.inboxes.count_jobs() > 0,
+            has_chores: !self.cx.links.is_idle()
+                || self.locks.as_ref().is_some_and(|locks| !locks.is_released(self.cx.now))
+                || self.store.as_ref().is_some_and(|store| !store.is_handed_off(&self.cx)),
+            is_held: self.cx.is_joining() || self.early.len() > 0,
+            last_progress,
+            has_lacking_readers: !self.cx.node.has_left() && self.lacking_readers().next().is_some(),
+            farewell_interval: self.cx.node.config().gossip_interval / 2,
+        };
+        if let Some(leaving) = &mut self.leaving {
+            leaving.goal = goal;
+        }
+        self.step_leave(&Input::Review(facts));
+        lifecycle != Lifecycle::Announcing && self.cx.lifecycle == Lifecycle::Announcing
+    }
+
+    fn step_leave(&mut self, input: &Input) {
+        let Some(Leaving { leave, .. }) = &mut self.leaving else { return };
+        let actions = leave.step(self.cx.now, input);
+        self.cx.lifecycle = leave.lifecycle();
+        for action in actions {
+            match action {
+                Action::Reject => {
+                    self.responder.reject_queued(&mut self.cx);
+                    self.dispatch();
+                }
+                Action::SendFarewells => self.send_farewells(),
+                Action::Announce(time) => {
+                    if let Some(store) = &mut self.store {
+                        store.on_left(&self.cx);
+                    }
+                    self.cx.node.leave_within(self.cx.now, time);
+                    // The first gossip round is due now, and the node may already have handled this timeout.
+                    self.cx.node.handle_timeout(self.cx.now);
+                }
+                Action::Hurry(time) => self.cx.node.leave_within(self.cx.now, time),
+            }
+        }
+    }
+
+    /// Returns the readers that may lack messages, some of them more than once.
+    fn lacking_readers(&self) -> impl Iterator<Item = MemberId> {
+        self.awaited(Goal::default()).chain(self.losses.members())
+    }
+
+    /// Tells the readers that may lack messages how many there were.
+    fn send_farewells(&mut self) {
+        let readers: BTreeSet<MemberId> = self.lacking_readers().collect();
+        // Any of them may be a forwarder.
+        let mut others = self.publisher.readers_behind_forwarders();
+        others.remove(&self.cx.id);
+        for &reader in readers.iter().chain(others.difference(&readers)).take(FAREWELLS_TO_MAX) {
+            self.send_farewell(reader);
+        }
+    }
+}
+
+/// Queries.
+impl Talk {
+    /// Returns what the leave waits for. While the program may still send, that is all that it has sent by now.
+    pub(super) fn leave_goal(&self) -> Option<Goal> {
+        let goal = self.leaving.as_ref()?.goal;
+        if self.cx.accepts_messages() {
+            Some(Goal::of_leave(self.recent_write().or(goal.write)))
+        } else {
+            Some(goal)
+        }
+    }
+
+    /// Returns whether this member leaves, and waits for messages of its program.
+    pub(super) fn is_delivering(&self) -> bool {
+        let Some(leaving) = self.leaving.as_ref().filter(|it| it.leave.end().is_none()) else { return false };
+        self.arrival(&mut { leaving.goal }) == Arrival::Pending
+    }
+
+    /// Returns why the result of a leave is `false`, if it is.
+    pub(super) fn leave_warning(&self) -> Option<String> {
+        self.leaving.as_ref()?;
+        // The node has its own warning about state channels.
+        let messages = self.undelivered_with(None).map(|what| format!("left before all had arrived: {what}"));
+        let jobs = self.cx.inboxes.count_jobs();
+        let jobs = (jobs > 0).then(|| format!("left with messages that no handler has begun: {jobs}"));
+        let warnings = [messages, jobs, self.cx.node.leave_warning()];
+        warnings.into_iter().flatten().reduce(|first, next| format!("{first}. It also {next}"))
+    }
+
+    /// Returns what has not arrived, with the writes to state channels up to this time.
+    fn undelivered_with(&self, channels: Option<Instant>) -> Option<FlushError> {
+        let mut lost = self.losses.due(&self.cx);
+        let mut goal = Goal { ticket: None, write: self.recent_write(), channels };
+        if let Some(leaving) = &self.leaving {
+            lost.add(&leaving.lost);
+            if leaving.leave.end() == Some(End::Arrived) {
+                // Only responses of late handlers are left. Later calls end with an error.
+                for (member, tally) in self.cx.links.count_in_flight(Ticket::MAX) {
+                    *lost.by_member.entry(member).or_default() += tally.transient + tally.messages;
+                }
+                goal = Goal { ticket: Some(Ticket::default()), write: None, channels };
+            }
+        }
+        self.report(goal, lost)
+    }
+
+    pub(super) fn next_leave_deadline(&self) -> Option<Instant> {
+        self.leaving.as_ref()?.leave.review_at()
+    }
+}

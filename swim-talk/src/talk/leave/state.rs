@@ -1,0 +1,301 @@
+//! The leave of a member with messages: what it waits for, and why it stops.
+//!
+//! ```text
+//!             no request is open after a second, or their time is over
+//!  Serving ───────────────────────────────────────────────────────────► Sending
+//!     │  answers open requests,                 accepts no new message,    │
+//!     │  whose handlers may send                delivers the others        │
+//!     └─────────────────────────────┬──────────────────────────────────────┘
+//!                                   │ an `End`
+//!                                   ▼
+//!                              Announcing: the node hands off its state channels, and tells the others that it has left
+//! ```
+//!
+//! | [`End`] | when |
+//! |---|---|
+//! | `Arrived` | all that the program has sent or written [has arrived](crate::talk::flush), or is known to be lost |
+//! | `NoPeer` | no member is left to wait for, and none could take the rest: no seed has responded |
+//! | `NoProgress` | no receiver has sent a byte for 4 s, and the program has not chosen the time |
+//! | `TimeIsUp` | after 8 s, or the time that the program has chosen |
+//!
+//! # The result
+//!
+//! `leave` of a handle returns `true` if the node has ended by itself, and `leave_warning` of [`Talk`](crate::Talk) has
+//! nothing to say. That is the case if all of these hold:
+//!
+//! * No message or change of the key-values is unconfirmed. `Arrived` ensures that. After another end, it holds only if the
+//!   rest arrives during the announcement, or if the program has sent nothing that `NoPeer` leaves behind.
+//! * No message was lost, apart from those that a flush has reported before the leave began.
+//! * No message still waits for a handler of this member.
+//! * Another member has each write to a state channel, or none is there to miss it. The node waits for that itself.
+//!
+//! # Rules
+//!
+//! [`Leave::step`] is the only transition. Each branch that keeps a rule names it, and `model` checks them in all orders of steps.
+//!
+//! * **Requests get their time.** No end comes while a request is open and the time for requests lasts.
+//! * **Rejected in time.** Requests that have not started are rejected once, early enough for the errors to arrive.
+//! * **No needless wait.** The leave ends in the step in which nothing is left to wait for.
+//! * **Progress is waited for.** A receiver that sends bytes is not given up before the time is up.
+//! * **Bounded.** No input makes a leave longer.
+//! * **Readers are told.** Those that may lack messages get a few farewells, with the number of the last one.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use swim_core::Instant;
+
+use crate::context::Lifecycle;
+use crate::talk::flush::{Arrival, End};
+
+/// Maximum time for messages. That leaves 2 s of Docker's grace period for the node's own leave.
+const SEND_TIME: Duration = Duration::from_secs(8);
+/// Time without a byte from any receiver after which they are given up. A link that hangs is replaced within it.
+const STALL_TIME: Duration = Duration::from_secs(4);
+/// Time for which tasks of the program may go on sending when no request is open.
+const GRACE: Duration = Duration::from_secs(1);
+/// Time before the end of a leave at which requests that have not started are rejected, so that the errors still arrive.
+const REJECT_AHEAD: Duration = Duration::from_millis(100);
+/// Number of times that readers are sent a farewell. Datagrams share a full link with the messages.
+const FAREWELLS: u8 = 3;
+
+#[cfg_attr(test, derive(Clone, Debug, Hash))]
+pub(super) struct Leave {
+    limits: Limits,
+    state: State,
+    /// Set once the requests that had not started were rejected. That can happen in each state.
+    has_rejected: bool,
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug, Hash))]
+struct Limits {
+    since: Instant,
+    /// End of the time for open requests. It is no later than `until`.
+    serve_until: Instant,
+    until: Instant,
+    /// Whether receivers without progress are given up before `until`.
+    needs_progress: bool,
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug, Hash))]
+enum State {
+    Serving(Wait),
+    Sending(Wait),
+    Announcing { end: End, next_farewell: Option<Farewell> },
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug, Hash))]
+struct Wait {
+    /// Time since which all messages are on links; `None` while some are held.
+    linked_since: Option<Instant>,
+    review_at: Instant,
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug, Hash))]
+struct Farewell {
+    at: Instant,
+    /// Number of farewells that are left, with this one.
+    left: u8,
+}
+
+/// How the program has asked for the leave.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Command {
+    /// Requests get this time, and messages as long as they make progress.
+    Leave { serve: Duration },
+    /// Both get this time, with or without progress.
+    LeaveWithin(Duration),
+}
+
+pub(super) enum Input {
+    /// The program asks again.
+    Command(Command),
+    /// Time has passed. This precedes each review, which must see the errors for rejected requests.
+    Time,
+    Review(Facts),
+}
+
+/// What the other parts of the member have left to do.
+#[derive(Clone, Copy)]
+pub(super) struct Facts {
+    /// Of all that the program has sent or written.
+    pub(super) arrival: Arrival,
+    /// Whether a request is open, or a message waits for a handler.
+    pub(super) is_serving: bool,
+    /// Whether a control message, the release of a lock, or an old change of the key-values is unconfirmed.
+    pub(super) has_chores: bool,
+    /// Whether messages wait for the join, or for a reader since then. They do not wait for a link.
+    pub(super) is_held: bool,
+    /// Time of the last byte from a member that the leave waits for. Only read if the leave [needs progress](Leave::needs_progress).
+    pub(super) last_progress: Option<Instant>,
+    /// Whether a reader may lack messages.
+    pub(super) has_lacking_readers: bool,
+    pub(super) farewell_interval: Duration,
+}
+
+/// Actions for the caller to perform, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Reject the requests that have not started.
+    Reject,
+    SendFarewells,
+    /// Let the node leave, with this time for its state channels.
+    Announce(Duration),
+    /// Give the node, which is leaving, no more than this time.
+    Hurry(Duration),
+}
+
+impl Leave {
+    pub(super) fn new(now: Instant, command: Command) -> Self {
+        let (serve, send, needs_progress) = match command {
+            Command::Leave { serve } => (serve, SEND_TIME.max(serve), true),
+            Command::LeaveWithin(time) => (time, time, false),
+        };
+        Self {
+            limits: Limits { since: now, serve_until: now + serve, until: now + send, needs_progress },
+            state: State::Serving(Wait { linked_since: None, review_at: now }),
+            has_rejected: false,
+        }
+    }
+
+    pub(super) fn step(&mut self, now: Instant, input: &Input) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let limits = &mut self.limits;
+        match (self.state, input) {
+            // Rule "bounded": a command can only shorten the limits.
+            (state, &Input::Command(Command::LeaveWithin(time))) => {
+                limits.serve_until = limits.serve_until.min(now + time);
+                limits.until = limits.until.min(now + time);
+                if let State::Announcing { .. } = state {
+                    actions.push(Action::Hurry(time));
+                }
+            }
+            // The handlers no longer run.
+            (_, Input::Command(Command::Leave { serve })) if serve.is_zero() => {
+                limits.serve_until = limits.serve_until.min(now);
+            }
+            // Such as the drop of the last handle, which must not shorten the time that the program has chosen.
+            (_, Input::Command(Command::Leave { .. })) => {}
+
+            // Rule "rejected in time": their callers can still ask another member.
+            (_, Input::Time) if !self.has_rejected && limits.rejects_at() <= now => {
+                self.has_rejected = true;
+                actions.push(Action::Reject);
+            }
+            (_, Input::Time) => {}
+
+            (State::Serving(wait) | State::Sending(wait), Input::Review(facts)) => {
+                let may_send = limits.serve_until > now && (facts.is_serving || now < limits.since + GRACE);
+                self.state = match limits.review(now, wait, facts) {
+                    Ok(wait) if may_send && matches!(self.state, State::Serving(_)) => State::Serving(wait),
+                    Ok(wait) => State::Sending(wait),
+                    Err(end) => {
+                        let first = Farewell { at: now, left: FAREWELLS };
+                        let next_farewell = first.send(now, facts, &mut actions);
+                        actions.push(Action::Announce(limits.until.since(now)));
+                        State::Announcing { end, next_farewell }
+                    }
+                };
+            }
+            (State::Announcing { end, next_farewell: Some(farewell) }, Input::Review(facts))
+                if farewell.at <= now =>
+            {
+                self.state =
+                    State::Announcing { end, next_farewell: farewell.send(now, facts, &mut actions) };
+            }
+            (State::Announcing { .. }, Input::Review(_)) => {}
+        }
+        actions
+    }
+}
+
+impl Limits {
+    /// Returns how the wait goes on, or its end.
+    fn review(self, now: Instant, wait: Wait, facts: &Facts) -> Result<Wait, End> {
+        // Rule "requests get their time". Chores are not worth more than that time.
+        let is_busy = (facts.is_serving || facts.has_chores) && now < self.serve_until;
+        // Rule "no needless wait".
+        match facts.arrival {
+            Arrival::Complete if !is_busy => return Err(End::Arrived),
+            Arrival::NoPeer if !is_busy => return Err(End::NoPeer),
+            Arrival::Complete | Arrival::NoPeer | Arrival::Pending => {}
+        }
+        // Rule "bounded".
+        if self.until <= now {
+            return Err(End::TimeIsUp);
+        }
+        let linked_since = if facts.is_held { None } else { wait.linked_since.or(Some(now)) };
+        let mut review_at = self.until;
+        if self.needs_progress && facts.arrival == Arrival::Pending {
+            // Rule "progress is waited for": no receiver is to blame for the time in which messages were held.
+            let progress = linked_since.unwrap_or(now).max(facts.last_progress.unwrap_or(Instant::ZERO));
+            // Rule "requests get their time".
+            let stalls_at = (progress + STALL_TIME).max(self.serve_until);
+            if stalls_at <= now {
+                return Err(End::NoProgress);
+            }
+            review_at = review_at.min(stalls_at);
+        }
+        for at in [self.since + GRACE, self.rejects_at(), self.serve_until] {
+            if now < at {
+                review_at = review_at.min(at);
+            }
+        }
+        Ok(Wait { linked_since, review_at })
+    }
+
+    fn rejects_at(self) -> Instant {
+        self.serve_until.min(self.until - REJECT_AHEAD.min(self.until.since(self.since) / 4))
+    }
+}
+
+impl Farewell {
+    /// Sends this farewell if any reader needs it, and returns the next one.
+    fn send(self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) -> Option<Self> {
+        if !facts.has_lacking_readers {
+            return None;
+        }
+        // Rule "readers are told": it is repeated, because a datagram is not confirmed.
+        actions.push(Action::SendFarewells);
+        if self.left > 1 {
+            Some(Self { at: now + facts.farewell_interval, left: self.left - 1 })
+        } else {
+            None
+        }
+    }
+}
+
+/// Queries.
+impl Leave {
+    pub(super) fn lifecycle(&self) -> Lifecycle {
+        match self.state {
+            State::Serving(_) => Lifecycle::Serving,
+            State::Sending(_) => Lifecycle::Sending,
+            State::Announcing { .. } => Lifecycle::Announcing,
+        }
+    }
+
+    /// Returns `None` while the leave waits.
+    pub(super) fn end(&self) -> Option<End> {
+        match self.state {
+            State::Serving(_) | State::Sending(_) => None,
+            State::Announcing { end, .. } => Some(end),
+        }
+    }
+
+    pub(super) fn needs_progress(&self) -> bool {
+        self.limits.needs_progress && self.end().is_none()
+    }
+
+    /// Returns the latest time for the next [`Input::Review`].
+    pub(super) fn review_at(&self) -> Option<Instant> {
+        match self.state {
+            State::Serving(wait) | State::Sending(wait) => Some(wait.review_at),
+            State::Announcing { next_farewell, .. } => next_farewell.map(|farewell| farewell.at),
+        }
+    }
+}
