@@ -24,6 +24,7 @@ mod demo;
 mod departures;
 mod discovery;
 mod dns;
+mod earlier;
 mod endpoint;
 mod files;
 #[doc(hidden)]

@@ -6,11 +6,11 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use swim_core::{Addr, ClusterId, DropReason, Stats};
+use swim_core::{Addr, DropReason, Stats};
 
 use crate::adapter::Handle;
 use crate::config::quote;
-use crate::files::unquoted;
+use crate::earlier::written_as;
 
 /// Reason why a node and a peer cannot communicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,17 +64,6 @@ impl Counters {
             other => Some(other),
         }
     }
-}
-
-/// Finds a spelling of `name`, with other surrounding quotes or spaces, that identifies `cluster`. Release 0.1.0 kept
-/// the quotes that `docker run --env-file` passes.
-pub(crate) fn written_as(name: &str, cluster: ClusterId) -> Option<String> {
-    let bare = unquoted(name);
-    let quoted = ["", "\"", "'"].map(|quote| format!("{quote}{bare}{quote}"));
-    let forms = quoted.iter().flat_map(|form| {
-        ["", " ", "\r"].into_iter().flat_map(move |end| ["", " "].map(|start| format!("{start}{form}{end}")))
-    });
-    forms.into_iter().find(|form| form != name && ClusterId::from_name(form) == cluster)
 }
 
 impl Mismatch {
@@ -166,6 +155,8 @@ fn ping_serf(addr: SocketAddr, greeting_timeout: Duration, timeout: Duration) ->
 mod tests {
     use std::net::TcpListener;
     use std::thread;
+
+    use swim_core::ClusterId;
 
     use super::*;
 

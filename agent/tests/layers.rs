@@ -13,7 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["departures", "json"],
     &["problem", "trouble"],
     &["files", "tasks"],
-    &["credentials", "rpc"],
+    &["credentials", "earlier", "rpc"],
     &["overrides", "signals"],
     &["config"],
     &["mismatch"],

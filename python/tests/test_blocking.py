@@ -105,9 +105,9 @@ def test_polling_receives_messages_whose_value_or_topic_is_requested_from_their_
     with start("alice") as alice, start("bob", alice) as bob:
         stream, long = alice.subscribe("cache/"), "cache/" + "a" * 300
         bob.reading("cache/", timeout=100)
-        bob._messages.tell("cache/a", True, bob._bulk.keep(False, b"kept"), ["alice"])  # as version 0.4 does
+        bob._messages.tell("cache/a", True, bob._earlier.keep(False, b"kept"), ["alice"])  # as version 0.4 does
         bob.tell(long, b"named", to="alice")
-        alice.serving(swim.bulk.TOPIC, timeout=100)
+        alice.serving(swim.earlier.TOPIC, timeout=100)
         received, deadline = [], time.monotonic() + 30
         while len(received) < 2 and time.monotonic() < deadline:
             time.sleep(0.01)

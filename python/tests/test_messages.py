@@ -198,12 +198,12 @@ async def test_a_service_begins_in_any_thread_and_needs_a_function(member):
 async def test_a_caller_of_an_older_release_is_told_what_it_cannot_read(member):
     async with member("alice") as alice:
         with pytest.raises(swim.Refused, match="differ in format") as whole:
-            alice._bulk.answer(True, b"3", None, is_part=False)
+            alice._earlier.answer(True, b"3", None, is_part=False)
         with pytest.raises(swim.Refused, match="differ in format") as part:
-            alice._bulk.answer(False, b"abc", b"1", is_part=True)
+            alice._earlier.answer(False, b"abc", b"1", is_part=True)
         # With a reference, it would take this response for the only one.
         assert not part.value.context
-        assert await alice._bulk.fetch(b"\xffswim\x02" + whole.value.context["swim/kept"].encode()) == (True, b"3")
+        assert await alice._earlier.fetch(b"\xffswim\x02" + whole.value.context["swim/kept"].encode()) == (True, b"3")
 
 
 def count(until):

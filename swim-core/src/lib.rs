@@ -147,6 +147,7 @@ mod channels;
 mod config;
 mod context;
 mod detector;
+mod earlier;
 mod event;
 mod gossip;
 mod limits;

@@ -6,8 +6,8 @@ use core::time::Duration;
 
 use swim_codec::{Addr, Claim, Epoch, Incarnation, MemberId, State};
 
-use crate::channels::withdraw_again;
 use crate::context::Context;
+use crate::earlier::mirror::withdraw_again;
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::limits::RateLimit;

@@ -10,6 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["members"],
     &["event", "gossip", "timers", "transport"],
     &["context"],
+    &["earlier"],
     &["channels"],
     &["detector", "refutation", "replay", "sync"],
     &["verify"],

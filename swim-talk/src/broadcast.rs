@@ -18,13 +18,13 @@ use swim_core::{Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
+use crate::earlier::names;
 use crate::header::{
     BroadcastHeader, Header, Intent, Origin, Payload, Received, SeqNo, decode_topics, encode_topics,
 };
 use crate::inbox::{Audience, Incoming, Series};
 use crate::links::Lane;
 use crate::message::{Run, Stamp};
-use crate::names;
 use crate::schema::SenderSchema;
 use crate::topic::{TopicId, TopicKey};
 

@@ -17,10 +17,8 @@ use swim_core::{Epoch, MemberId};
 
 use crate::call_error::CallError;
 use crate::message::{Run, TraceContext};
-use crate::names;
-use crate::owners::mix;
 use crate::parts::PartNumber;
-use crate::schema::{SchemaHash, SenderSchema, ShapeId};
+use crate::schema::SchemaHash;
 use crate::topic::{TopicId, TopicKey};
 
 /// Version of this protocol: 2 has receipts, 3 chunks. A new header does not change it, because receivers skip unknown headers.
@@ -35,12 +33,9 @@ pub(crate) const STORE_TOPIC: TopicId = TopicId::new("talk/store", "1");
 /// The topic of locks.
 pub(crate) const LOCK_TOPIC: TopicId = TopicId::new("talk/locks", "1");
 
-/// The id that marks a message to all subscribers as [told](Intent::Tell). It is no hash, so no member subscribes to it.
-pub(crate) const TOLD: TopicKey = u64::from_be_bytes(*b"told all");
-
-const ID_LEN: usize = 8;
+pub(crate) const ID_LEN: usize = 8;
 /// Upper bound of all counters in headers, so that adding to a received one cannot overflow.
-const COUNT_MAX: u64 = 1 << 62;
+pub(crate) const COUNT_MAX: u64 = 1 << 62;
 
 /// The id of a member on the wire.
 pub(crate) type Id = [u8; ID_LEN];
@@ -175,30 +170,12 @@ pub(crate) enum Header {
 }
 
 /// Terms of a request that any member may handle, and that is [returned](Header::Returned) if it has to wait.
-///
-/// They are the last id of the request. Earlier releases take that for a parent topic without subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LateBinding {
     /// Number of slots of the caller, if this request takes the last one; otherwise `u16::MAX`.
     pub(crate) exhausts: u16,
     /// Maximum time for which the request waits for a busy handler.
     pub(crate) patience: Duration,
-}
-
-impl LateBinding {
-    const MARK: [u8; 4] = *b"late";
-
-    pub(crate) fn to_id(self) -> TopicKey {
-        let patience = u16::try_from(self.patience.as_millis()).unwrap_or(u16::MAX);
-        u64::from(u32::from_be_bytes(Self::MARK)) << 32 | u64::from(self.exhausts) << 16 | u64::from(patience)
-    }
-
-    fn decode(ids: &[u8]) -> Option<Self> {
-        let &[a, b, c, d] = ids.last_chunk::<ID_LEN>()?.strip_prefix(&Self::MARK)? else { return None };
-        // At least 1 ms, so that no timer is due at once.
-        let patience = Duration::from_millis(u16::from_be_bytes([c, d]).max(1).into());
-        Some(Self { exhausts: u16::from_be_bytes([a, b]), patience })
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -262,8 +239,7 @@ impl SeqNo {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ids {
-    /// Number of parent topics that follow the header. Other ids may be among them: see [`Payload::to_member`] and
-    /// [`SchemaHash`].
+    /// Number of parent topics that follow the header, with the [extensions](crate::earlier::ids) among them.
     pub(crate) parents: u8,
 }
 
@@ -467,39 +443,6 @@ impl Payload {
         Self::with_ids(Header::Tell { topic, number, ids }, bytes, body)
     }
 
-    /// Creates a message to one member.
-    pub(crate) fn to_member(topic: &TopicId, name: &str, SeqNo { epoch, count }: SeqNo, body: Bytes) -> Self {
-        // Earlier releases read `number` as that of a message to all subscribers. So the count is one more id, which
-        // they take for a parent topic without subscribers, and `number` only says that it is there.
-        let marker = SeqNo { epoch: epoch.wrapping_add(1), count: 0 };
-        let ids: Vec<TopicKey> = names::with_parents(topic, name).chain([!count]).collect();
-        Self::to_subscribers(topic.raw(), &ids, marker, body)
-    }
-
-    /// Returns a copy for a reader that may not have received the `earlier` messages of the series, so that it counts
-    /// them as missed. It must not travel separately, because a relay can deliver one message and lose another.
-    pub(crate) fn with_earlier_count(&self, earlier: u64, reader: Epoch) -> Self {
-        let earlier = u32::try_from(earlier).unwrap_or(u32::MAX);
-        self.with_id(earlier_id(self.topic, SeqNo::new(reader, 0).epoch, earlier))
-    }
-
-    /// Marks a message of a series that was started after this number, because its sender had evicted the earlier one.
-    pub(crate) fn with_base(self, base: u64) -> Self {
-        let [_, _, _, _, a, b, c, d] = base.to_be_bytes();
-        if base == 0 { self } else { self.with_id(base_id(self.topic, u32::from_be_bytes([a, b, c, d]))) }
-    }
-
-    fn with_id(&self, id: TopicKey) -> Self {
-        let Header::Tell { topic, number, ids } = self.header else { return self.clone() };
-        let mut all: Vec<TopicKey> = decode_topics(&self.ids).collect();
-        if all.contains(&id) || ids.parents == u8::MAX {
-            return self.clone();
-        }
-        // The number of a message to one member stays the last id.
-        all.insert(all.len().saturating_sub(usize::from(number.count == 0)), id);
-        Self::to_subscribers(topic, &all, number, self.body.clone())
-    }
-
     /// Creates a [`Header::FirstSeqNo`] with the parent topics of the message with this number, as they were encoded for it.
     pub(crate) fn first_seq_no(
         topic: TopicKey,
@@ -628,19 +571,6 @@ impl Prefix {
     }
 }
 
-/// Returns the id that says how many earlier messages of a series were sent to a reader in this epoch. Members of earlier
-/// releases take it for a parent topic without subscribers.
-fn earlier_id(topic: TopicKey, reader: u32, earlier: u32) -> TopicKey {
-    let earlier = u64::from(earlier);
-    earlier << 32 | mix(topic ^ (u64::from(reader) << 32 | earlier)) >> 32
-}
-
-/// Returns the id with the lower bits of the number after which a series has started.
-fn base_id(topic: TopicKey, base: u32) -> TopicKey {
-    let base = u64::from(base);
-    base << 32 | mix(topic.rotate_left(16) ^ base) >> 32
-}
-
 /// Encodes the ids that follow a header, and counts them.
 pub(crate) fn encode_topics(topics: &[TopicKey], last: Option<TopicKey>) -> (Bytes, Ids) {
     let count = topics.len() + usize::from(last.is_some());
@@ -727,51 +657,6 @@ impl Received {
     pub(crate) fn parents(&self) -> impl Iterator<Item = TopicKey> + Clone {
         decode_topics(&self.ids)
     }
-
-    /// Returns the schema of the value, if its sender has added one.
-    pub(crate) fn schema(&self, topic: TopicKey) -> Option<SenderSchema> {
-        // A base can begin like the id of a shape.
-        let is_base =
-            |id: TopicKey| ShapeId::from_id(id).is_some() && base_id(topic, (id >> 32) as u32) == id;
-        SenderSchema::find(topic, self.parents().filter(|&id| !is_base(id)))
-    }
-
-    /// Returns how many earlier messages of the series were sent to this member, if the message says so; see
-    /// [`Payload::with_earlier_count`].
-    pub(crate) fn earlier(&self, topic: TopicKey, local: Epoch) -> Option<u64> {
-        let reader = SeqNo::new(local, 0).epoch;
-        let earlier = |id: TopicKey| (id >> 32) as u32;
-        let id = self.parents().find(|&id| earlier_id(topic, reader, earlier(id)) == id)?;
-        Some(earlier(id).into())
-    }
-
-    /// Returns the number after which the series of this message has started; see [`Payload::with_base`].
-    pub(crate) fn base(&self, topic: TopicKey, number: SeqNo) -> Option<SeqNo> {
-        let id = self.parents().find(|&id| base_id(topic, (id >> 32) as u32) == id)?;
-        let distance = number.count.wrapping_sub(id >> 32) & u64::from(u32::MAX);
-        Some(SeqNo { count: number.count.checked_sub(distance.max(1))?, ..number })
-    }
-
-    /// Returns the intent of a [`Header::Tell`]. Earlier releases mark none, so all that they send to all subscribers counts
-    /// as published.
-    pub(crate) fn intent(&self) -> Intent {
-        let is_to_all = matches!(self.header, Header::Tell { number: SeqNo { count: 1.., .. }, .. });
-        if is_to_all && self.parents().all(|id| id != TOLD) { Intent::Publish } else { Intent::Tell }
-    }
-
-    /// Returns the terms of a request that may be returned. Only its caller knows other members to ask.
-    pub(crate) fn late_binding(&self) -> Option<LateBinding> {
-        if self.from == self.peer { LateBinding::decode(&self.ids) } else { None }
-    }
-
-    /// Returns the sequence number of a message to this member alone; see [`Payload::to_member`].
-    pub(crate) fn unicast_seq_no(&self) -> Option<SeqNo> {
-        let Header::Tell { number: SeqNo { epoch: epoch @ 1.., count: 0 }, .. } = self.header else {
-            return None;
-        };
-        let count = !self.parents().last()?;
-        if (1..COUNT_MAX).contains(&count) { Some(SeqNo { epoch: epoch - 1, count }) } else { None }
-    }
 }
 
 #[cfg(test)]
@@ -796,38 +681,6 @@ mod tests {
         };
         let payload = Payload::new(Header::Broadcast(broadcast), Bytes::new());
         assert!(!payload.encode().is_empty());
-    }
-
-    /// Earlier releases take the count for a parent topic.
-    #[test]
-    fn the_number_of_a_message_to_one_member_follows_the_parent_topics() {
-        let topic = TopicId::new("a/b", "raw");
-        for epoch in [0, 7, u32::MAX - 1] {
-            let payload = Payload::to_member(&topic, "", SeqNo { epoch, count: 3 }, Bytes::from_static(b"x"));
-            let Header::Tell { number, ids, .. } = payload.header else { panic!("{payload:?}") };
-            assert_eq!((number.count, ids.parents), (0, 2));
-            let received = payload.into_received(MemberId::from_bytes([1; 8]));
-            assert_eq!(received.unicast_seq_no(), Some(SeqNo { epoch, count: 3 }));
-            assert_eq!(received.parents().next(), Some(topic.parents()[0]));
-        }
-    }
-
-    #[test]
-    fn a_message_says_how_many_were_sent_before_it_to_one_epoch_of_the_reader() {
-        let (topic, epoch) = (TopicId::new("a/b", "raw"), |epoch| Epoch::new(epoch).unwrap());
-        let number = SeqNo { epoch: 5, count: 9 };
-        let published = Payload::to_subscribers(topic.raw(), topic.parents(), number, Bytes::new());
-        for payload in [published, Payload::to_member(&topic, "", number, Bytes::new())] {
-            let after = payload.with_earlier_count(7, epoch(3));
-            assert_eq!(after.with_earlier_count(7, epoch(3)).ids, after.ids);
-            let [before, after] =
-                [payload, after].map(|payload| payload.into_received(MemberId::from_bytes([1; 8])));
-            assert_eq!(before.earlier(topic.raw(), epoch(3)), None);
-            assert_eq!(after.earlier(topic.raw(), epoch(3)), Some(7));
-            assert_eq!(after.earlier(topic.raw(), epoch(4)), None);
-            assert_eq!(after.unicast_seq_no(), before.unicast_seq_no());
-            assert_eq!(after.parents().next(), Some(topic.parents()[0]));
-        }
     }
 
     #[test]

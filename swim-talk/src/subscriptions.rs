@@ -1,7 +1,7 @@
 //! The topics of all members. Without a broker, each sender selects the receivers itself.
 //!
 //! Each member publishes its topics in its registers `talk/0` to `talk/7`. A member without `talk/0` does not exchange
-//! messages. Releases before 0.4 read only the first four, so those are filled first.
+//! messages. Some [peers](crate::earlier) read only the first four, so those are filled first.
 //!
 //! ```text
 //! register = flags (u64) · topics, ascending (u64 each) · with 32 to 62 topics: trailer (u56)
@@ -14,8 +14,8 @@
 //! | 62, with 1 to 62 topics | the member returns requests that wait, and reports reads for a whole prefix |
 //! | 63 of `talk/0` | the member accepts broadcasts, and forwards messages |
 //!
-//! The trailer has the flags for receiving only, of the first 56 topics. It is shorter than a topic, so releases before
-//! 0.5 skip it. A topic without such a flag counts as served, and callers learn from the response.
+//! The trailer has the flags for receiving only, of the first 56 topics. It is shorter than a topic, so a peer that does
+//! not know it skips it. A topic without such a flag counts as served, and callers learn from the response.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -24,10 +24,11 @@ use core::time::Duration;
 
 use swim_core::{Instant, Member, MemberId, Node, RegisterError, State};
 
+use crate::earlier::{Ability, Sign, can};
 use crate::topic::{TopicId, TopicKey};
 
 const REGISTERS: [&str; 8] = ["talk/0", "talk/1", "talk/2", "talk/3", "talk/4", "talk/5", "talk/6", "talk/7"];
-/// Number of registers that all releases read.
+/// Number of registers that all peers read.
 const READ_BY_ALL: usize = 4;
 /// Maximum number of topics in a register.
 const TOPICS_MAX: usize = 63;
@@ -39,7 +40,7 @@ const TOPICS_IN_TRAILER: usize = 8 * TRAILER_LEN;
 const FORWARDS: u64 = 1 << 63;
 /// Flag of a first register without topics: the member has removed them, because it leaves.
 const LEAVES: u64 = 1 << 62;
-/// Flag of a register with 1 to 62 topics: the member runs release 0.6 or a later one.
+/// Flag of a register with 1 to 62 topics; see [`Sign::Registers`].
 const SHARES_WORK: u64 = 1 << 62;
 /// Time after a leave within which a member is expected back.
 const RESTART_TIME: Duration = Duration::from_secs(30);
@@ -136,7 +137,7 @@ pub(crate) fn is_leaving(member: &Member<'_>) -> bool {
     member.state() == State::Left || member.register(REGISTERS[0]) == Some(&(FORWARDS | LEAVES).to_be_bytes())
 }
 
-/// Returns whether a member has the flag [`SHARES_WORK`]. One whose registers are all full counts as an earlier release.
+/// Returns whether a member has the flag [`SHARES_WORK`].
 fn shares_work(member: &Member<'_>) -> bool {
     REGISTERS.iter().map_while(|register| member.register(register)).any(|value| {
         let Some((flags, topics)) = value.split_first_chunk() else { return false };
@@ -230,7 +231,7 @@ impl Subscriptions {
         }
     }
 
-    /// Returns the number of topics that members of releases before 0.4 do not see.
+    /// Returns the number of topics that not all peers see.
     pub(crate) fn hidden(&self) -> usize {
         self.local[READ_BY_ALL..].iter().map(BTreeMap::len).sum()
     }
@@ -356,15 +357,14 @@ impl Receivers {
                 (Some(local), Some(zone)) => zone != local,
                 _ => false,
             };
-            let is_current = shares_work(&member);
+            let sign = Sign::Registers { has_flag: shares_work(&member) };
             receivers.members.push(Receiver {
                 id: member.name().id(),
                 backpressure,
                 serves,
                 in_other_zone,
-                binds_late: is_current,
-                // Earlier releases report each topic by itself, so the sum of many would never be reported.
-                shared_window: if is_current { shared_window } else { None },
+                binds_late: can(sign, Ability::LateBinding),
+                shared_window: if can(sign, Ability::SharedWindows) { shared_window } else { None },
             });
         }
         receivers

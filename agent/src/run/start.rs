@@ -10,10 +10,10 @@ use adapter_std::{BindError, Sockets, epoch_now};
 use dns_lookup::get_hostname;
 use serde_json::json;
 use smol::net::TcpListener;
-use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Origin, Record, Snapshot};
+use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Record, Snapshot};
 use swim_driver::internal::{
-    LookupError, Lookups, StateFile, SystemRoutes, address_from_state, can_reach, copy_snapshot,
-    guess_address, host_addresses, ipv4_fallback, list_addresses, select_address,
+    LookupError, Lookups, StateFile, SystemRoutes, address_from_state, can_reach, guess_address,
+    host_addresses, ipv4_fallback, list_addresses, select_address,
 };
 use swim_talk::{Talk, TalkConfigError};
 use swim_trace::{InitialState, RecordError, Recording, record};
@@ -23,10 +23,10 @@ use crate::config::{Settings, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
 use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
 use crate::dns;
+use crate::earlier::rename_snapshot;
 use crate::endpoint::{Endpoint, Host, is_unix, listen, selector_of};
-use crate::files::{make_folder, record_error, unquoted};
+use crate::files::{make_folder, record_error};
 use crate::json::{self, seconds};
-use crate::mismatch::written_as;
 use crate::overrides::{Overrides, TagOverrides};
 use crate::ports::Port;
 use crate::problem::{Problem, warn};
@@ -170,24 +170,6 @@ fn has_other_members(snapshot: &[u8]) -> bool {
             Record::Claim(claim) => claim.name != own,
             Record::Register(_) => false,
         })
-    })
-}
-
-/// Migrates a snapshot of release 0.1.0, which kept the quotes that `docker run --env-file` passes on as a part of each
-/// name. Returns `None` unless the names of the member and the cluster differ from the current ones only in that way.
-fn rename_snapshot(snapshot: &[u8], local: &Local, cluster: &str) -> Option<Vec<u8>> {
-    let (snapshot, name) = (Snapshot::open(snapshot).ok()?, local.name.as_str());
-    let old = snapshot.origin;
-    let is_same_cluster = old.cluster == local.cluster || written_as(cluster, old.cluster).is_some();
-    let is_same_member = unquoted(old.name) == unquoted(name);
-    if !is_same_cluster || !is_same_member || (old.cluster, old.name) == (local.cluster, name) {
-        return None;
-    }
-    copy_snapshot(&snapshot, &Origin { cluster: local.cluster, name, ..old }, |record| match record {
-        Record::Seed(_) => true,
-        Record::Claim(claim) => claim.name != old.name,
-        // The settings have the registers of this node.
-        Record::Register(_) => false,
     })
 }
 

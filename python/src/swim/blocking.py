@@ -93,7 +93,7 @@ class Cluster(Running):
         """Use a member that runs in another thread."""
         super().__init__(cluster.name, cluster._member)
         self._cluster = cluster
-        self._bulk = cluster._bulk
+        self._earlier = cluster._earlier
         self._max_value = cluster._max_value
 
     ask = _calls(swim.Cluster.ask)

@@ -12,7 +12,7 @@ from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
-from swim.bulk import KEPT, READS_ALL, Bulk
+from swim.earlier import Earlier, as_request, is_reference, reference_in
 from swim.faults import Expired, Fault, Refused, Unanswered
 from swim.locks import Lease, acquire, hold
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
@@ -21,7 +21,7 @@ from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Missed, Stream
 from swim.topics import Topic, topic_of
 from swim.unwinding import running_loop
-from swim.values import REFERENCE, decode_register
+from swim.values import decode_register
 
 _Delivery = tuple[str | None, bool, bool, bytes | None, int | str, int]
 """Sender, whether it was authenticated, whether the value is JSON, the value, the topic or its id, lost messages."""
@@ -229,7 +229,7 @@ class Cluster(Running):
         self._leaving: asyncio.Task[bool] | None = None
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
-        self._bulk = Bulk(self)
+        self._earlier = Earlier(self)
         self._tasks = set[asyncio.Task[None]]()
         events = streams.Events(started.events)
         self._begin(self._follow(events))
@@ -486,8 +486,7 @@ class Cluster(Running):
         check_timeout(timeout)
         topic, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(topic, value, names, is_shared=may_repeat or keep_trying)
-        if is_json:
-            body += READS_ALL
+        body = as_request(is_json, body)
         if self._has_left:
             raise self._gone()
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
@@ -495,11 +494,11 @@ class Cluster(Running):
             call = self._messages.ask(topic.name, is_json, body, names, key, timeout, may_repeat, keep_trying)
             is_json, answer = await call
         except Refused as refused:
-            if KEPT not in refused.context:
+            if (reference := reference_in(refused)) is None:
                 raise
-            is_json, answer = True, REFERENCE + refused.context[KEPT].encode()
-        if is_json and answer.startswith(REFERENCE):
-            is_json, answer = await self._bulk.fetch(answer, ends)
+            is_json, answer = True, reference
+        if is_reference(is_json, answer):
+            is_json, answer = await self._earlier.fetch(answer, ends)
         return topic.decode_answer(is_json, answer)
 
     @overload
@@ -519,8 +518,7 @@ class Cluster(Running):
         check_timeout(timeout)
         typed, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(typed, value, names)
-        if is_json:
-            body += READS_ALL
+        body = as_request(is_json, body)
 
         async def fetch(replies: list[tuple[str | None, Any, Exception | None]]) -> list[tuple[str | None, Any, Any]]:
             return [await self._fetched(*reply) for reply in replies]
@@ -537,20 +535,20 @@ class Cluster(Running):
     async def _fetched(
         self, name: str | None, answer: tuple[bool, bytes] | None, error: Exception | None
     ) -> tuple[str | None, tuple[bool, bytes] | None, Exception | None]:
-        """Fetch one of several responses if a member of version 0.4 only refers to it."""
-        if isinstance(error, Refused) and KEPT in error.context:
-            answer, error = (True, REFERENCE + error.context[KEPT].encode()), None
-        if answer is None or not answer[0] or not answer[1].startswith(REFERENCE):
+        """Fetch one of several responses if its member only refers to it."""
+        if (reference := reference_in(error)) is not None:
+            answer, error = (True, reference), None
+        if answer is None or not is_reference(*answer):
             return name, answer, error
         try:
-            return name, await self._bulk.fetch(answer[1]), None
+            return name, await self._earlier.fetch(answer[1]), None
         except (Fault, ValueError) as lost:
             return name, None, lost
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
         """Send a message to all subscribers, and return their number. Waits for the join, and for those with `wait`."""
         topic = topic_of(topic)
-        self._bulk.remember(topic.name)
+        self._earlier.remember(topic.name)
         return await self._messages.publish(topic.name, *self._encode(topic, value, None))
 
     @overload
@@ -612,10 +610,10 @@ class Cluster(Running):
             if lost:
                 unfit.note_lost(sender, typed.name, lost)
             if isinstance(key, int) and name.endswith("/") and body is not None:
-                name = await self._bulk.name_of(key, sender) or name
-            if is_json and body is not None and body.startswith(REFERENCE):
+                name = await self._earlier.name_of(key, sender) or name
+            if body is not None and is_reference(is_json, body):
                 try:
-                    is_json, body = await self._bulk.fetch(body, is_last=False)
+                    is_json, body = await self._earlier.fetch(body, is_last=False)
                 except Exception:  # the sender has left, has dropped the value, or has sent an invalid reference
                     unfit.note_lost(sender, name, 1)
                     body, lost = None, lost + 1

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from swim import _swim, streams
-from swim.bulk import MESSAGE_MAX, Bulk
+from swim.earlier import Earlier
 from swim.stores import Store
 from swim.streams import Member
 from swim.topics import Topic, topic_of
@@ -19,7 +19,7 @@ Q = TypeVar("Q")
 class Running:
     """A running member. Its own registers, small values that all members can read, are available as items."""
 
-    _bulk: Bulk
+    _earlier: Earlier
     _max_value: int
 
     def __init__(self, name: str, started: _swim.Member) -> None:
@@ -167,14 +167,14 @@ class Running:
         minute. To keep an event loop running, call `await cluster.flush()` between them, or use `asyncio.to_thread`.
         """
         topic, names = topic_of(topic), names_of(to)
-        self._bulk.remember(topic.name)
+        self._earlier.remember(topic.name)
         return self._messages.tell(topic.name, *self._encode(topic, value, names), names)
 
     def broadcast(self, topic: str | Topic[Q, Any], value: Q | None = None) -> None:
         """Send at most 64 KiB to all subscribers, also to partitioned ones that return within ten minutes."""
         topic = topic_of(topic)
         is_json, body = topic.encode(value)
-        self._bulk.remember(topic.name)
+        self._earlier.remember(topic.name)
         self._messages.broadcast(topic.name, is_json, body)
 
     def _encode(
@@ -183,9 +183,7 @@ class Running:
         """Return whether a message or a request is JSON, and its body."""
         is_json, body = topic.encode(value)
         self._check_length(len(body))
-        if len(body) > MESSAGE_MAX and self._messages.has_earlier_receiver(topic.name, to):
-            return True, self._bulk.keep(is_json, body, is_shared=is_shared)
-        return is_json, body
+        return self._earlier.message(topic.name, is_json, body, to, is_shared=is_shared)
 
     def _check_length(self, length: int) -> None:
         if length > self._max_value:

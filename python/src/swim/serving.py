@@ -13,10 +13,11 @@ from threading import Semaphore, Thread
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swim._swim import OTHER_FORMAT, Request, Source
+from swim.earlier import is_reference
 from swim.faults import Refused
 from swim.streams import Unfit
 from swim.topics import Topic
-from swim.values import REFERENCE, clean, pack_bytes
+from swim.values import clean, pack_bytes
 
 if TYPE_CHECKING:
     from swim.cluster import Cluster
@@ -241,7 +242,7 @@ async def _answer(
         is_text, encoded = topic.encode_answer(answer)
         cluster._check_length(len(encoded))
         if not request.accepts_any_format:
-            return cluster._bulk.answer(is_text, encoded, body if is_json else None, is_part=is_part)
+            return cluster._earlier.answer(is_text, encoded, body if is_json else None, is_part=is_part)
         if encoded.startswith(OTHER_FORMAT):
             is_text, encoded = True, pack_bytes(encoded)
         return encoded if is_text == is_json else OTHER_FORMAT + encoded
@@ -252,8 +253,8 @@ async def _answer(
 
     try:
         try:
-            is_kept = is_json and body.startswith(REFERENCE)
-            value = topic.decode_question(*(await cluster._bulk.fetch(body) if is_kept else (is_json, body)))
+            is_kept = is_reference(is_json, body)
+            value = topic.decode_question(*(await cluster._earlier.fetch(body) if is_kept else (is_json, body)))
         except Exception as error:  # of any kind, because programs can have their own `read`
             unfit.note(asks.name, topic.name, topic, error)
             raise Refused(f"{type(error).__name__}: {error}") from error

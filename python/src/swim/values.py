@@ -10,9 +10,6 @@ _read = json.JSONDecoder().decode
 PACKED = b"\xffswim\x01"
 """Prefix of JSON with bytes inside. UTF-8 never contains 0xFF, so programs that read only JSON reject it."""
 
-REFERENCE = b"\xffswim\x02"
-"""Prefix of a reference to a value that the sender stores."""
-
 
 def encode(value: Any) -> tuple[bool, bytes]:
     """Encode a value. Returns whether it is JSON, and its bytes."""

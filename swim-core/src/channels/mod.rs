@@ -16,9 +16,8 @@
 //!   their stamps: a host that was suspended underestimates ages, and would bring back old values.
 //! * **Equal at rest.** Pings carry a checksum of all records (see [`repair`]).
 //! * **A removal is a write.** Its tombstone is kept for [`tombstone`](crate::Config::tombstone).
-//! * **Earlier releases** read and write registers instead (see [`mirror`]).
+//! * **Members without records** read and write registers instead (see [`mirror`]).
 
-mod mirror;
 mod repair;
 mod stamp;
 
@@ -31,6 +30,7 @@ use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_VALUE_MAX};
 use swim_codec::{Addr, Bucket, Buckets, ChannelRecord, MemberId};
 
 use crate::context::Context;
+use crate::earlier::mirror;
 use crate::gossip::{Relay, Update};
 use crate::machine::Instant;
 use crate::members::MemberIndex;
@@ -40,14 +40,7 @@ use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
 
-pub(crate) use self::mirror::{
-    avoid_reserved_stamps, is_from_register, is_saved_mirror, make_room, publish_clock,
-    recognize_by_register, withdraw_again, withdraw_outdated_tag,
-};
 use self::repair::Repair;
-
-/// Number of members that ask the owner of a tombstone whether it is a removal, on average.
-const ASKERS: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Channels {
@@ -59,7 +52,7 @@ pub(crate) struct Channels {
     handoffs: u32,
     /// Time of the last change of a record.
     changed_at: Option<Instant>,
-    /// A member whose tombstone may be a removal, until it is asked for its release.
+    /// A member whose tombstone may be a removal, until it is asked whether it has records.
     doubted: Option<MemberId>,
     repair: Repair,
 }
@@ -88,7 +81,7 @@ impl Channels {
         self.unconfirmed.values().filter(|own| own.record.age.at <= time).count()
     }
 
-    /// Returns whether members of earlier releases cannot see an unconfirmed write.
+    /// Returns whether members without records cannot see an unconfirmed write.
     pub(crate) fn lacks_mirror(&self, cx: &Context) -> bool {
         self.unconfirmed.values().any(|own| !mirror::exists(cx, &own.record))
     }
@@ -183,7 +176,7 @@ impl Channels {
 
     /// Opens a stream that sends the unconfirmed writes, and receives the records that differ.
     fn dial(&self, cx: &mut Context, to: Addr) {
-        // A member of an earlier release takes the registers of this node instead.
+        // A member without records takes the registers of this node instead.
         let mut local = Buckets::default();
         if !self.unconfirmed.is_empty() {
             local.insert(Bucket::of(cx.id()));
@@ -195,12 +188,21 @@ impl Channels {
         self.unconfirmed.keys().filter_map(|channel| cx.channels.index_of(channel)).collect()
     }
 
-    /// Records that a member has responded to the writes up to this number. Unless channels are supported there, it has
-    /// only those that are in registers.
-    pub(crate) fn on_stream_response(&mut self, cx: &Context, writes: u64, is_supported: bool) {
+    /// Records that a member has responded to the writes up to this number. Without records, it has only those that are in
+    /// registers, and its own tombstones are removals.
+    pub(crate) fn on_stream_response(
+        &mut self,
+        cx: &mut Context,
+        member: MemberId,
+        writes: u64,
+        has_records: bool,
+    ) {
         let has_arrived =
-            |own: &OwnWrite| own.number <= writes && (is_supported || mirror::exists(cx, &own.record));
+            |own: &OwnWrite| own.number <= writes && (has_records || mirror::exists(cx, &own.record));
         self.unconfirmed.retain(|_, own| !has_arrived(own));
+        if !has_records {
+            self.apply_removals(cx, member);
+        }
     }
 }
 
@@ -231,32 +233,21 @@ impl Channels {
         if let Some(record) = mirror::read(cx, owner, key) {
             self.on_write_in_register(cx, owner, &record, carrier);
         }
-        // Without a record, a tombstone has had no effect so far.
-        let remover = if is_new {
-            cx.table.rows().find(|row| mirror::may_have_removed(cx, row, key))
-        } else {
-            cx.table.get(owner).filter(|row| mirror::may_have_removed(cx, row, key))
-        };
-        // One that learns of a removal gossips it.
-        if let Some(remover) = remover.filter(|row| row.is_live() && row.id != cx.id()).map(|row| row.id)
-            && !cx.is_leaving()
-            && (is_new || cx.rng.below(cx.table.live().max(1)) < ASKERS)
-        {
+        if let Some(remover) = mirror::doubted_remover(cx, owner, key, is_new) {
             // Not at once: no stream can be opened while the frame of another one is read.
             self.doubted = Some(remover);
             cx.timers.set(Timer::Handoff, cx.now);
         }
     }
 
-    /// Opens a stream to the owner of a tombstone that may be a removal. The response shows its release.
+    /// Opens a stream to the owner of a tombstone that may be a removal. The response shows whether it has records.
     pub(crate) fn ask_doubted(&mut self, cx: &mut Context) {
         if let Some(member) = self.doubted.take() {
             self.request(cx, member, true);
         }
     }
 
-    /// Applies the removals of a member that has turned out to be of an earlier release.
-    pub(crate) fn on_earlier_release(&mut self, cx: &mut Context, member: MemberId) {
+    fn apply_removals(&mut self, cx: &mut Context, member: MemberId) {
         let Some(row) = cx.table.find_id(member).and_then(|index| cx.table.get(index)) else { return };
         for removal in mirror::removals_of(cx, &row) {
             if stamp::is_plausible(date(cx), removal.stamp) {

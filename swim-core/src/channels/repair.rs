@@ -8,7 +8,7 @@
 //!
 //! What only this node has, the others pull in turn. At rest, few pings have the checksum, and fewer acks have a
 //! coordinate, so channels cost an idle cluster nothing. They are not in the fingerprint, which would then never
-//! equal that of a member of an earlier release.
+//! equal that of a member without records.
 
 use swim_codec::{Digest, MemberId};
 

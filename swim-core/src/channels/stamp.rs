@@ -8,10 +8,9 @@ use core::time::Duration;
 
 use swim_codec::Epoch;
 
+use crate::members::channels::PER_MILLISECOND;
 use crate::members::row::STAMP_FOLLOWED_MAX;
 
-/// Stamps in a millisecond. A write takes the last one; the others are for its [register](super::mirror).
-pub(super) const PER_MILLISECOND: u64 = 4;
 /// Start of 2023, in milliseconds since 1970. Dates count from then, because members of earlier releases follow a stamp
 /// only in steps of 2^40.
 const ORIGIN: u64 = 1_672_531_200_000;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  dialer                                    acceptor
-//!  │ ◄─────────────────────── challenge a, watch │  an offer; releases before 0.5 make none, and are not watched
+//!  │ ◄─────────────────────── challenge a, watch │  an offer; a member that makes none is not watched
 //!  │ echo a, challenge d, watch, keepalive ────► │  now each side watches the other
 //!  │ ◄──────────────────────────────── keepalive │  at the interval that the dialer has requested
 //!  │ ◄────────────────────────────────────── FIN │  from the kernel: the process may have ended (see `exit`)
@@ -46,7 +46,7 @@ const BACKOFF_MAX: u8 = 16;
 const KEEPALIVE_INTERVALS: u32 = 45;
 /// Probe intervals without a keepalive after which a watch is renewed.
 const SILENT_INTERVALS: u32 = 60;
-/// Number of times that this is doubled for a member that sends none, such as one of 0.5. The renewals then cost about as
+/// Number of times that this is doubled for a member that sends none. The renewals then cost about as
 /// many packets as keepalives.
 const DOUBLINGS_MAX: u8 = 2;
 /// Number of forwarded probes, without a direct one, after which a node stops offering watches.

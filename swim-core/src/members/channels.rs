@@ -17,6 +17,8 @@ use crate::members::row::{Row, RowRef};
 
 /// Number of state channels with a value, from which a member creates no further one.
 pub const CHANNELS_MAX: usize = 1_024;
+/// Stamps in a millisecond. A write takes the last one; the others are for its [register](crate::earlier::mirror).
+pub(crate) const PER_MILLISECOND: u64 = 4;
 /// Number of records, with those of removed channels, from which a member creates no further one.
 const CREATED_MAX: usize = 4 * CHANNELS_MAX;
 /// Maximum number of records. It leaves room for those that were created on both sides of a partition.

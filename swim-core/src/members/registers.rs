@@ -352,7 +352,7 @@ pub(crate) fn channel_of(key: &str) -> Option<&str> {
     key.strip_prefix("state/").filter(|channel| !channel.is_empty())
 }
 
-/// Returns whether a stamp is one of those that `channels::mirror` reserves for mirrors.
+/// Returns whether a stamp is one of those that `earlier::mirror` reserves for mirrors.
 pub(crate) const fn is_mirror_stamp(stamp: u64) -> bool {
     stamp % 4 == 1
 }

@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
-use crate::channels::{Carrier, is_from_register, publish_clock, recognize_by_register};
+use crate::channels::Carrier;
+use crate::earlier::mirror::{is_from_register, publish_clock, recognize_by_register};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
@@ -218,7 +219,7 @@ impl Node {
         writing.channels = match differing {
             Some(buckets) => self.cx.channels.in_buckets(buckets),
             None if is_join => {
-                // The new member may be of an earlier release, and the writers with their registers may be gone.
+                // The new member may take no records, and the writers with their registers may be gone.
                 publish_clock(&mut self.cx);
                 self.cx.channels.in_buckets(Buckets::ALL)
             }

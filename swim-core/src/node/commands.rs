@@ -7,9 +7,10 @@ use core::time::Duration;
 use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
-use crate::channels::{Carrier, avoid_reserved_stamps, make_room, withdraw_outdated_tag};
+use crate::channels::Carrier;
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
+use crate::earlier::mirror::{avoid_reserved_stamps, make_room, withdraw_outdated_tag};
 use crate::event::{Event, JoinFailure};
 use crate::gossip::Relay;
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};

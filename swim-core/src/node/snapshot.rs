@@ -7,9 +7,10 @@ use swim_codec::{
     AddrRef, Epoch, Keyring, Origin, Proof, Record, Snapshot, SnapshotError, SnapshotWriter, State,
 };
 
-use crate::channels::{Carrier, avoid_reserved_stamps, is_saved_mirror, publish_clock};
+use crate::channels::Carrier;
 use crate::config::{Config, ConfigError, Local};
 use crate::context::all_bans;
+use crate::earlier::mirror::{avoid_reserved_stamps, is_saved_mirror, publish_clock};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::MemberIndex;

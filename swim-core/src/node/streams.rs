@@ -5,6 +5,7 @@ use swim_codec::{Addr, Buckets, Frame, Header, LinkMessage, LinkMessages, Messag
 
 use crate::channels::Carrier;
 use crate::detector::watch::WatchState;
+use crate::earlier::has_records;
 use crate::event::JoinFailure;
 use crate::gossip::Relay;
 use crate::limits::Inbound;
@@ -191,11 +192,7 @@ impl Node {
                     Purpose::Leave { .. } => self.on_leave_stream_closed(Some(member)),
                     Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(false),
                     Purpose::Channels { writes, .. } => {
-                        // Members of earlier releases send no checksum.
-                        self.channels.on_stream_response(&self.cx, writes, checksum.is_some());
-                        if checksum.is_none() {
-                            self.channels.on_earlier_release(&mut self.cx, member);
-                        }
+                        self.channels.on_stream_response(&mut self.cx, member, writes, has_records(checksum));
                     }
                     Purpose::Probe { .. } => {
                         if let Some(checksum) = checksum {
@@ -409,8 +406,8 @@ impl Node {
         // A seed with records opens with their checksum. If it then sends a register without its record, it has learned
         // that register during this response.
         let carrier = match phase {
-            Phase::AwaitingResponse { purpose: Purpose::Join { .. }, checksum: None, .. }
-                if !compares_channels =>
+            Phase::AwaitingResponse { purpose: Purpose::Join { .. }, checksum, .. }
+                if !has_records(*checksum) && !compares_channels =>
             {
                 Carrier::SeedWithoutRecords
             }

@@ -224,7 +224,7 @@ impl Balance {
         let has_room = |candidate: &Candidate| match handler(candidate) {
             None => true,
             Some(handler) if candidate.binds_late => handler.slots.has_room(now),
-            // An earlier release does not say how many slots it has. It probably runs the program of the others.
+            // Without late binding, a member does not say how many slots it has. It probably runs the program of the others.
             Some(old) => {
                 let others = candidates.iter().filter(|other| other.binds_late);
                 let capacity = others.map(|other| handler(other).map_or(1, |it| it.slots.capacity())).max();

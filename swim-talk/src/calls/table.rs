@@ -11,7 +11,7 @@ use super::options::{CallEvent, CallOptions};
 use super::unbound::{Group, Unbound};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::dest::OwnedDest;
-use crate::links::FIRST_BARRIER;
+use crate::earlier::barrier;
 use crate::owners::{ShardKey, mix};
 use crate::parts::{ReceivedParts, part_size};
 use crate::topic::{TopicId, TopicKey};
@@ -418,7 +418,8 @@ impl CallTable {
     ) -> u32 {
         loop {
             self.last_number = self.last_number.wrapping_add(1);
-            if self.last_number < FIRST_BARRIER && !self.requests.contains_key(&self.last_number) {
+            if barrier::lane_of(self.last_number).is_none() && !self.requests.contains_key(&self.last_number)
+            {
                 break;
             }
         }

@@ -8,9 +8,9 @@ use swim_core::{Instant, MemberId};
 
 use super::progress::Progress;
 use super::{Audience, Incoming, Jobs, Series, SubscribeOptions, WhenFull};
+use crate::earlier::names;
 use crate::header::{SeqNo, decode_topics};
 use crate::message::{Delivery, Message, Run};
-use crate::names;
 use crate::requests::{PER_MEMBER_MAX, Requests};
 use crate::stats::{TalkStats, count};
 use crate::topic::{TopicId, TopicKey};

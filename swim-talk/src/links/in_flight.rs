@@ -4,8 +4,7 @@
 //! what the kernel has not sent. So a message has arrived only once its peer has confirmed it:
 //!
 //! * with a receipt. While a flush waits, each frame asks for one at once;
-//! * or, before version 2 of the protocol, by rejecting a *barrier*: a request on a topic that no member serves, which
-//!   follows the messages on their link.
+//! * or, on a link without receipts, by rejecting a [`barrier`].
 //!
 //! Each message gets a [`Ticket`] when it is queued, so that a flush need not wait for later ones.
 
@@ -13,7 +12,6 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;
 
-use bytes::Bytes;
 use swim_core::{Instant, MemberId, StreamId};
 
 use super::flow::Queued;
@@ -22,12 +20,8 @@ use super::receipts::Outbound;
 use super::state::{DELIVERED_AFTER, LinkState};
 use super::transport::{Transport, Wire};
 use super::{Link, Links};
-use crate::header::{Cargo, Header, Ids, Payload};
-use crate::topic::TopicId;
-
-const BARRIER_TOPIC: TopicId = TopicId::new("talk/barrier", "1");
-/// Call numbers from this one on are those of barriers, one for each lane.
-pub(crate) const FIRST_BARRIER: u32 = u32::MAX - 1;
+use crate::earlier::barrier;
+use crate::header::{Cargo, Payload};
 
 /// Position of a message among all that this member has queued.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,9 +114,7 @@ impl Unreceipted {
             return None;
         }
         self.before_barrier = Some(mem::take(&mut self.others));
-        let (call, topic) = (FIRST_BARRIER + lane as u32, BARRIER_TOPIC.raw());
-        let header = Header::Ask { call, topic, timeout: 1, acks: false, ids: Ids::default() };
-        Some(Payload::new(header, Bytes::new()))
+        Some(barrier::request(lane as u8))
     }
 
     fn tally(&self) -> Tally {
@@ -229,11 +221,9 @@ impl<T: Transport> Links<T> {
     }
 
     /// Handles the rejection of a barrier, which confirms the messages before it.
-    pub(crate) fn on_barrier_rejected(&mut self, from: MemberId, call: u32) {
+    pub(crate) fn on_barrier_rejected(&mut self, from: MemberId, lane: u8) {
         let is_sender = |link: &Link<T::Wire>| {
-            link.wire.peer() == from
-                && FIRST_BARRIER + link.lane as u32 == call
-                && link.unreceipted.before_barrier.is_some()
+            link.wire.peer() == from && link.lane as u8 == lane && link.unreceipted.before_barrier.is_some()
         };
         let streams: Vec<StreamId> = self.streams_where(is_sender);
         // With barriers on two links of a lane, it is unknown which one was rejected.

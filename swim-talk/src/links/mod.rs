@@ -21,7 +21,7 @@
 //! Each branch that keeps a rule names it: search for `"at most once"`. `model` checks them in all orders of steps.
 //!
 //! * **Accepted first.** A dialler writes no message before the peer has accepted the link, so a refusal loses none.
-//!   Members of earlier releases do not confirm a link, and get messages at once.
+//!   A peer that [cannot](crate::earlier) confirm a link gets messages at once.
 //! * **At most once.** No message arrives twice, also if its link is replaced. Calls rely on that.
 //! * **In order.** A message overtakes an earlier one of its lane and topic only if the sender gets a [`LinkEvent`].
 //! * **No silent loss.** A message arrives, or is returned, or its sender gets a [`LinkEvent`] after it was written.
@@ -65,23 +65,22 @@ use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 use self::dial::DialInput;
 use self::flow::{Framing, Queued};
 use self::in_flight::Unreceipted;
-pub(crate) use self::in_flight::{FIRST_BARRIER, Tally, Ticket};
+pub(crate) use self::in_flight::{Tally, Ticket};
 pub(crate) use self::lanes::{Lane, QueueError};
 use self::lanes::{LaneKey, Lanes};
 use self::reassembly::Incomplete;
-use self::receipts::{RECEIPTS_VERSION, Receipts};
+use self::receipts::Receipts;
 use self::receive::{Arrived, Buffers, FrameReader};
 use self::send::{Announce, Command, Urgent, WriteState};
 use self::state::{Input, LinkState, Verdict};
 use self::transport::{Transport, Wire};
 use crate::config::TalkConfig;
+use crate::earlier::{Ability, Sign, can};
 use crate::header::{Payload, Received};
 use crate::stats::{TalkStats, count};
 
 /// Maximum length of a message on [`Lane::Quick`], in bytes: one frame, so no call waits for longer than that takes.
 const QUICK_MAX: usize = 60 * 1024;
-/// First version of the protocol with [`Framing::Chunks`].
-const CHUNKS_VERSION: u16 = 3;
 
 /// All links, and the messages queued for them.
 pub(crate) struct Links<T: Transport = Node> {
@@ -408,17 +407,18 @@ impl<T: Transport> Links<T> {
         }
         if matches!(link.state, LinkState::Dialing | LinkState::Connected) {
             if link.wire.is_ready() {
-                let confirms = link.wire.is_confirmed_by_peer();
+                let sign = Sign::Challenge { announces_link: link.wire.is_confirmed_by_peer() };
+                let confirms = can(sign, Ability::ConfirmLinks);
                 let key = link.lane_key();
                 self.step(cx, stream, Input::Challenge { confirms, carrier: self.carrier(cx, key) });
             }
             return;
         }
         if let Some(open) = arrived.open
-            && open.version >= RECEIPTS_VERSION
+            && can(Sign::LinkVersion(open.version), Ability::Receipts)
         {
             link.receipts.get_or_insert_default();
-            if open.version >= CHUNKS_VERSION {
+            if can(Sign::LinkVersion(open.version), Ability::Chunks) {
                 link.framing = Framing::Chunks;
             }
         }

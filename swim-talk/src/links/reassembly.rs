@@ -2,7 +2,7 @@
 //!
 //! A sender of chunks stops after the first MiB of a message until it has a *grant*. Grants are given in the order of the
 //! requests, as far as the limit of all links allows, so long messages wait for each other and none is dropped.
-//! Earlier releases cannot wait: beyond the limit, their messages are discarded.
+//! A sender without chunks cannot wait: beyond the limit, its messages are discarded.
 
 use alloc::vec::Vec;
 

@@ -18,8 +18,6 @@ use super::send::Urgent;
 use super::transport::Transport;
 use super::{Link, LinkDeadline, Links};
 
-/// First version of the protocol with receipts.
-pub(super) const RECEIPTS_VERSION: u16 = 2;
 /// Maximum delay of a receipt. Most travel with a response, or confirm many messages.
 const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 /// Number of bytes after which a receipt is sent at once, so that the sender can free its messages.

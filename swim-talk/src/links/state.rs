@@ -181,7 +181,7 @@ impl LinkState {
         match (self, input) {
             // Opening.
             (Self::Dialing, Input::Connected) => (Self::Connected, Verdict::AwaitHandshake),
-            // Members of earlier releases do not confirm a link, so there is nothing to wait for.
+            // The peer does not confirm links, so there is nothing to wait for.
             (Self::Dialing | Self::Connected, Input::Challenge { confirms: false, .. }) => {
                 (Self::Open, Verdict::Establish)
             }

@@ -32,10 +32,11 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::header::{Cargo, HEADER_MAX, Header, Intent, Payload, Prefix, SeqNo, TOLD, decode_topics};
+use crate::earlier::ids::TOLD;
+use crate::earlier::names;
+use crate::header::{Cargo, HEADER_MAX, Header, Intent, Payload, Prefix, SeqNo, decode_topics};
 use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
-use crate::names;
 use crate::publish::windows::{Opened, Windows};
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};

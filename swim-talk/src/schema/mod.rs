@@ -325,8 +325,7 @@ impl SchemaHash {
         Self((first_bits(text.as_bytes(), text.len(), b"form") >> 32) as u32)
     }
 
-    /// Returns the id that is sent with the parent topics of a message. Members of earlier releases take it for one
-    /// without subscribers.
+    /// Returns the id that is sent with the parent topics of a message.
     pub(crate) fn to_id(self, topic: u64) -> u64 {
         u64::from(self.0) << 32 | mix(!topic ^ u64::from(self.0)) >> 32
     }

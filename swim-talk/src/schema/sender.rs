@@ -16,7 +16,7 @@ const HASH_MASK: u32 = (1 << HASH_BITS) - 1;
 #[derive(Clone, PartialEq, Eq)]
 pub struct SenderSchema {
     pub(crate) hash: SchemaHash,
-    /// `None` from earlier releases, and from programs that encode their values themselves.
+    /// `None` from a sender that checks no shapes, such as a program that encodes its values itself.
     pub(super) shape: Option<ShapeId>,
     /// Set at the delivery, unless the comparison of the schemas has covered all values.
     pub(super) check: Option<Check>,
@@ -68,8 +68,7 @@ impl fmt::Debug for SenderSchema {
     }
 }
 
-/// The id that follows that of a schema: a tag with three flags, and the hashes of the shape. Members of earlier releases
-/// take it for a parent topic without subscribers.
+/// The id that follows that of a schema: a tag with three flags, and the hashes of the shape.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShapeId(u64);
 

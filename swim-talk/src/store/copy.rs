@@ -36,8 +36,8 @@
 //! Rule 3 has three limits:
 //!
 //! * Rule 1 comes first, so a copy that has dropped a version does not take an older one.
-//! * Values that a member of 0.4 has passed on have no epoch, so only their owner's record can order them against another run.
-//! * Members before 0.6 ignore the report of a start.
+//! * Values that were passed on without their [`Provenance`] have no epoch, so only their owner's record can order them against another run.
+//! * Some [peers](crate::earlier) ignore the report of a start.
 
 use core::num::NonZeroU64;
 use core::time::Duration;

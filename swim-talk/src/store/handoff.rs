@@ -19,7 +19,7 @@ use crate::subscriptions::is_leaving;
 /// Pause after the first request to a member, doubled after each further one. Requests share a slow link with the values.
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// Limit of a request. Releases before 0.6 respond with the values, of which the first part has up to 1 MiB.
+/// Limit of a request. A peer that cannot tell versions alone responds with the values, of which the first part has up to 1 MiB.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A change that others must confirm.

@@ -12,10 +12,11 @@ use swim_core::{
 use super::Talk;
 use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
+use crate::earlier::barrier;
 use crate::groups::Groups;
 use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Payload, Received, SeqNo};
 use crate::inbox::{Audience, Series};
-use crate::links::{FIRST_BARRIER, Lane, LinkEvent};
+use crate::links::{Lane, LinkEvent};
 use crate::stats::count;
 use crate::store::Services;
 
@@ -235,8 +236,10 @@ impl Talk {
             Header::End { call, part, load } => {
                 calls.on_response(cx, &received, call, Some(part), Some(load));
             }
-            Header::Error { call: call @ FIRST_BARRIER.. } => cx.links.on_barrier_rejected(peer, call),
-            Header::Error { call } => calls.on_error(cx, &received, call),
+            Header::Error { call } => match barrier::lane_of(call) {
+                Some(lane) => cx.links.on_barrier_rejected(peer, lane),
+                None => calls.on_error(cx, &received, call),
+            },
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             // Only by datagram; see `handle_datagram`.

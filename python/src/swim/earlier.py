@@ -1,6 +1,11 @@
-"""Exchanges long values and the names of topics with members of version 0.4, whose messages carry neither.
+"""Translates for members in Python of earlier releases. No other module knows of them.
 
-Such a member receives a reference to a long value, and requests that in pieces. It requests the name of a topic, too.
+| from | a member can                          | known by                 | otherwise                      |
+|------|---------------------------------------|--------------------------|--------------------------------|
+| 0.4  | read a reference, and fetch its value | a space after a request  | it is refused, like Rust       |
+| 0.5  | receive a value of any length         | its limit, in a register | it gets a reference            |
+| 0.5  | read a response in the other format   | a mark of its request    | it gets JSON with bytes inside |
+| 0.5  | send the name of a topic              | the name is there        | it is asked for the name       |
 """
 
 import json
@@ -12,12 +17,14 @@ from typing import TYPE_CHECKING, Any
 
 from swim import _swim
 from swim.faults import Fault, Refused, Unanswered
-from swim.values import REFERENCE, pack_bytes
+from swim.values import pack_bytes
 
 if TYPE_CHECKING:
     from swim.cluster import Cluster
 
 TOPIC = "swim/python"
+REFERENCE = b"\xffswim\x02"
+"""Prefix of a reference to a value that the sender stores."""
 READS_ALL = b" "
 """Suffix of a JSON request whose caller reads references. Other programs ignore the space."""
 KEPT = "swim/kept"
@@ -29,7 +36,24 @@ KEPT_FOR = 60
 """Minimum of seconds after its last request until a stored value is dropped."""
 
 
-class Bulk:
+def as_request(is_json: bool, body: bytes) -> bytes:
+    """Return the body of a request, with the sign that its caller reads references."""
+    return body + READS_ALL if is_json else body
+
+
+def is_reference(is_json: bool, body: bytes) -> bool:
+    """Return whether a body only refers to its value, which `Earlier.fetch` returns."""
+    return is_json and body.startswith(REFERENCE)
+
+
+def reference_in(error: Exception | None) -> bytes | None:
+    """Return the reference to a response that a refusal stands for."""
+    if isinstance(error, Refused) and KEPT in error.context:
+        return REFERENCE + error.context[KEPT].encode()
+    return None
+
+
+class Earlier:
     """Stores values for earlier members, and fetches theirs."""
 
     def __init__(self, cluster: "Cluster") -> None:
@@ -43,6 +67,14 @@ class Bulk:
         self._names = dict[int, str]()
         self._found = dict[tuple[int, str | None], str]()
         self._is_served = False
+
+    def message(
+        self, topic: str, is_json: bool, body: bytes, to: list[str] | None, *, is_shared: bool
+    ) -> tuple[bool, bytes]:
+        """Return a message or a request as it is, or a reference if it is too long for one of its receivers."""
+        if len(body) > MESSAGE_MAX and self._cluster._messages.has_earlier_receiver(topic, to):
+            return True, self.keep(is_json, body, is_shared=is_shared)
+        return is_json, body
 
     def answer(self, is_json: bool, body: bytes, request: bytes | None, *, is_part: bool) -> bytes:
         """Return a response for a caller in Rust or of an earlier release. `request` is `None` unless it is JSON."""

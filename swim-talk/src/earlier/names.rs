@@ -1,7 +1,7 @@
 //! The name of a topic, for subscribers of a parent topic, who only know its hash.
 //!
 //! It travels among the ids of the message, so it shares its route and its fate: in pieces of 8 bytes, followed by an id
-//! with its length. Members of earlier releases take these for parent topics without subscribers, and forward them.
+//! with its length.
 
 use alloc::sync::Arc;
 

@@ -21,13 +21,12 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use swim_codec::{Frame, Message};
+use swim_codec::{Frame, MemberId, Message};
 
-use super::stamp::PER_MILLISECOND;
 use crate::context::{Context, Lifecycle};
 use crate::gossip::Relay;
 use crate::members::MemberIndex;
-use crate::members::channels::{Age, Record};
+use crate::members::channels::{Age, PER_MILLISECOND, Record};
 use crate::members::registers::{
     CLOCK, REGISTER_BYTES_MAX, REGISTERS_MAX, Register, channel_of, is_mirror_stamp, key_of,
 };
@@ -38,9 +37,11 @@ const BELOW: u64 = 2;
 const _: () = assert!(is_mirror_stamp(2 * PER_MILLISECOND - 1 - BELOW));
 /// Number of tombstones for which a node needs room to withdraw mirrors one after the other.
 const TOMBSTONES_MIN: usize = 8;
+/// Number of members that ask the owner of a tombstone whether it is a removal, on average.
+const ASKERS: usize = 8;
 
 /// Returns the write that a register stands for, if it is that of a channel.
-pub(super) fn read(cx: &Context, owner: MemberIndex, key: &str) -> Option<Record> {
+pub(crate) fn read(cx: &Context, owner: MemberIndex, key: &str) -> Option<Record> {
     let channel = channel_of(key)?;
     let mut row = cx.table.get(owner)?;
     let mut register = write_of(cx, &row, key)?;
@@ -68,13 +69,32 @@ fn may_be_withdrawal(register: &Register) -> bool {
     register.value.is_none() && has_reserved_stamp(register)
 }
 
+/// Returns the member to ask for its release after a register has arrived, because it has a tombstone that may be a removal.
+/// `is_new` is set if the channel had no record before.
+pub(crate) fn doubted_remover(
+    cx: &mut Context,
+    owner: MemberIndex,
+    key: &str,
+    is_new: bool,
+) -> Option<MemberId> {
+    // Without a record, a tombstone has had no effect so far.
+    let remover = if is_new {
+        cx.table.rows().find(|row| may_have_removed(cx, row, key))
+    } else {
+        cx.table.get(owner).filter(|row| may_have_removed(cx, row, key))
+    };
+    let remover = remover.filter(|row| row.is_live() && row.id != cx.id() && !cx.is_leaving())?.id;
+    // A few are enough: one that learns of a removal gossips it.
+    if is_new || cx.rng.below(cx.table.live().max(1)) < ASKERS { Some(remover) } else { None }
+}
+
 /// Returns whether a member has a tombstone that removes the value of a channel, if that member is of an earlier release.
-pub(super) fn may_have_removed(cx: &Context, row: &RowRef<'_>, key: &str) -> bool {
+fn may_have_removed(cx: &Context, row: &RowRef<'_>, key: &str) -> bool {
     cx.registers.find(row.registers(), key).is_some_and(|register| as_removal(cx, row, register).is_some())
 }
 
 /// Returns the removals of a member of an earlier release that look like withdrawals.
-pub(super) fn removals_of(cx: &Context, row: &RowRef<'_>) -> Vec<Record> {
+pub(crate) fn removals_of(cx: &Context, row: &RowRef<'_>) -> Vec<Record> {
     let registers = row.registers().places().iter().filter_map(|&place| cx.registers.get(place));
     registers.filter_map(|register| as_removal(cx, row, register)).collect()
 }
@@ -148,7 +168,7 @@ pub(crate) fn recognize_by_register(
 }
 
 /// Recognizes a writer of mirrors by the record of one. It may have no room for [`CLOCK`].
-pub(super) fn recognize_by_record(cx: &mut Context, record: &Record) {
+pub(crate) fn recognize_by_record(cx: &mut Context, record: &Record) {
     if let Some(register) = register_of(cx, record)
         && is_mirror_of(record, register.stamp, register.value.as_deref())
         && cx.table.get(register.owner).is_some_and(|row| row.registers().is_channel_tag(register))
@@ -181,7 +201,7 @@ fn own_tag<'a>(cx: &'a Context, key: &str) -> Option<&'a Register> {
 }
 
 /// Returns the channels for which the register of some member has a value.
-pub(super) fn channels_with_values(cx: &Context) -> BTreeSet<String> {
+pub(crate) fn channels_with_values(cx: &Context) -> BTreeSet<String> {
     let mut channels = BTreeSet::new();
     for row in cx.table.rows() {
         let registers = row.registers().places().iter().filter_map(|&place| cx.registers.get(place));
@@ -192,7 +212,7 @@ pub(super) fn channels_with_values(cx: &Context) -> BTreeSet<String> {
 }
 
 /// Publishes the mirror of an own write, or removes the previous one if it does not fit.
-pub(super) fn publish(cx: &mut Context, record: &Record) {
+pub(crate) fn publish(cx: &mut Context, record: &Record) {
     let key = key_of(&record.channel);
     let others = own_values(cx).filter(|register| *register.key != *key);
     let (count, bytes) =
@@ -218,7 +238,7 @@ pub(super) fn publish(cx: &mut Context, record: &Record) {
 }
 
 /// Returns whether an own write is in a register: its mirror, or a tag.
-pub(super) fn exists(cx: &Context, record: &Record) -> bool {
+pub(crate) fn exists(cx: &Context, record: &Record) -> bool {
     let mirror = cx.registers.find(cx.table.local().registers(), &key_of(&record.channel));
     mirror.is_some_and(|mirror| [BELOW, BELOW + 1].map(|below| mirror.stamp + below).contains(&record.stamp))
 }
