@@ -112,14 +112,14 @@ impl Messages {
         to: Option<Vec<String>>,
         owner: Option<&[u8]>,
         timeout: f64,
-        may_repeat: bool,
+        idempotent: bool,
         keep_trying: bool,
     ) -> PyResult<Awaitable> {
         let (topic, body) = (called(name, is_json), shared(body));
         // The next owner is known only after a while.
-        let ask = match keep_trying || may_repeat && owner.is_some() {
+        let ask = match keep_trying || idempotent && owner.is_some() {
             true => CallOptions::keep_trying(duration(timeout)?),
-            false => options(timeout, may_repeat)?,
+            false => options(timeout, idempotent)?,
         };
         let handle = self.handle.get()?;
         let call = match (owner, to.as_deref()) {
@@ -434,9 +434,9 @@ fn among(names: &[String]) -> Arc<dyn Fn(&Member<'_>) -> bool + Send + Sync> {
     Arc::new(move |member| names.iter().any(|name| name == member.name().as_str()))
 }
 
-fn options(timeout: f64, may_repeat: bool) -> PyResult<CallOptions> {
+fn options(timeout: f64, idempotent: bool) -> PyResult<CallOptions> {
     let ask = CallOptions::new().timeout(duration(timeout)?);
-    Ok(if may_repeat { ask.idempotent() } else { ask })
+    Ok(if idempotent { ask.idempotent() } else { ask })
 }
 
 /// Returns `None` if the member is no longer known.

@@ -66,4 +66,4 @@ async def test_a_call_goes_on_to_the_next_owner_of_a_key(member, python_member):
         key = next(key for key in map(str, range(1000)) if alice.owners("cache/get", key) == ["bob"])
         assert await alice.ask("cache/get", owner=key) == "bob"
         bob.process.kill()
-        assert await alice.ask("cache/get", owner=key, timeout=100, may_repeat=True) == "alice"
+        assert await alice.ask("cache/get", owner=key, timeout=100, idempotent=True) == "alice"

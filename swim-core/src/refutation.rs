@@ -7,7 +7,7 @@ use core::time::Duration;
 use swim_codec::{Addr, Claim, Epoch, Incarnation, MemberId, State};
 
 use crate::context::Context;
-use crate::earlier::mirror::withdraw_again;
+use crate::earlier::mirror::{keep_kind, withdraw_again};
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::limits::RateLimit;
@@ -282,10 +282,7 @@ impl Refutation {
         }
         let mut register =
             Register { owner: MemberIndex::LOCAL, key, stamp: cx.stamp.saturating_add(1), value };
-        // A mirror stays a mirror, and a tag a tag.
-        while register.resembles_mirror() != known.is_some_and(Register::resembles_mirror) {
-            register.stamp += 1;
-        }
+        keep_kind(&mut register, known);
         if !cx.registers.has_room_for(cx.table.local().registers(), &register) {
             if forged.value.is_none() {
                 // All members keep the latest tombstones that fit. With new stamps, these would evict each other for ever.

@@ -270,10 +270,48 @@ impl<S> Builder<S> {
     /// [`Error`] describes what to change.
     pub fn spawn(mut self) -> Result<S, Error> {
         let name = Name::new(&self.name)?;
-        add_identity(&mut self.keyring, &name, self.identity, self.requires_identities)?;
+        add_identity(&mut self.keyring, &name, self.identity.take(), self.requires_identities)?;
         if let Some(zone) = self.zone.as_ref().filter(|zone| read_zone(zone.as_bytes()).is_none()) {
             return Err(Error::Zone(zone.clone()));
         }
+        let place = self.bind_sockets()?;
+        let (mut node, state) = self.create_node(&name, &place)?;
+        let Place { binding, bound, discovery, follows_address, selector, .. } = place;
+        node.watch_exits();
+        node.join(Instant::ZERO, &discovery.addrs);
+
+        let launch = Launch {
+            binding,
+            bound,
+            has_own_thread: self.has_own_thread,
+            cluster: self.cluster,
+            state,
+            discovery,
+            follows_address,
+            selector,
+        };
+        match self.kind {
+            Kind::Node(run, carry) => {
+                // Watches stay open, and the node limits the time of all other streams.
+                let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
+                let options = Options { limits, farewell: Some(Node::leave) };
+                let deliver = |node: &mut Node, now| {
+                    if node.unconfirmed_channels() > 0 {
+                        node.leave(now);
+                    }
+                };
+                launch.start(node, options, Some(deliver), run, carry)
+            }
+            #[cfg(feature = "talk")]
+            Kind::Talk(run, carry) => {
+                let talk = Talk::new(node, self.messages)?;
+                launch.start(talk, crate::talk::options(), Some(Talk::leave_without_serving), run, carry)
+            }
+        }
+    }
+
+    /// Reads all addresses, and binds the sockets.
+    fn bind_sockets(&self) -> Result<Place, Error> {
         let bind = match self.transport {
             Some(addr) => OwnEndpoint::Addr(addr.into()),
             None => self.bind.as_deref().map_or(Ok(OwnEndpoint::Port(PORT)), parse_bind)?,
@@ -323,19 +361,29 @@ impl<S> Builder<S> {
             }
             (bound, advertise) => advertise.unwrap_or_else(|| bound.clone()),
         };
+        let discovery = Discovery { addrs: seeds, names: hosts, advertise: None };
+        let selector = selected.map(|(selector, _)| selector);
+        Ok(Place { binding, bound, addr, wildcard_without_seeds, discovery, follows_address, selector })
+    }
 
+    /// Creates the node with its saved state, its registers and its bans.
+    fn create_node(&self, name: &Name, place: &Place) -> Result<(Node, Option<StateFile>), Error> {
         let cluster = ClusterId::from_name(&self.cluster);
-        let (local, seed) = (Local { cluster, name: name.clone(), addr, epoch: epoch_now() }, seed()?);
+        let (local, seed) =
+            (Local { cluster, name: name.clone(), addr: place.addr.clone(), epoch: epoch_now() }, seed()?);
         // First without the state, so that a wrong configuration is not blamed on the file.
         let mut node =
             Node::new(self.config.clone(), local.clone(), self.keyring.clone(), seed, Instant::ZERO)?;
-        let mut state =
-            self.state.map(|file| StateFile::new(&absolute(file), |text| warn!("{text}"))).transpose()?;
+        let mut state = self
+            .state
+            .clone()
+            .map(|file| StateFile::new(&absolute(file), |text| warn!("{text}")))
+            .transpose()?;
         if let Some(state) = &mut state {
-            state.lock(&name)?;
+            state.lock(name)?;
             let restored = state.restore(|saved| {
                 let mut local = local.clone();
-                if let Some(bound) = wildcard_without_seeds
+                if let Some(bound) = place.wildcard_without_seeds
                     && let Some(ip) = address_from_state(&SystemRoutes, bound, saved)
                 {
                     local.addr = SocketAddr::new(ip, bound.port()).into();
@@ -361,38 +409,21 @@ impl<S> Builder<S> {
                 warn!("ignored the ban of {}: it was not signed by the operator of this member", ban.name());
             }
         }
-        node.watch_exits();
-        node.join(Instant::ZERO, &seeds);
-
-        let launch = Launch {
-            binding,
-            bound,
-            has_own_thread: self.has_own_thread,
-            cluster: self.cluster,
-            state,
-            discovery: Discovery { addrs: seeds, names: hosts, advertise: None },
-            follows_address,
-            selector: selected.map(|(selector, _)| selector),
-        };
-        match self.kind {
-            Kind::Node(run, carry) => {
-                // Watches stay open, and the node limits the time of all other streams.
-                let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
-                let options = Options { limits, farewell: Some(Node::leave) };
-                let deliver = |node: &mut Node, now| {
-                    if node.unconfirmed_channels() > 0 {
-                        node.leave(now);
-                    }
-                };
-                launch.start(node, options, Some(deliver), run, carry)
-            }
-            #[cfg(feature = "talk")]
-            Kind::Talk(run, carry) => {
-                let talk = Talk::new(node, self.messages)?;
-                launch.start(talk, crate::talk::options(), Some(Talk::leave_without_serving), run, carry)
-            }
-        }
+        Ok((node, state))
     }
+}
+
+/// The sockets of a member, its address, and its seeds.
+struct Place {
+    binding: Binding,
+    bound: Addr,
+    /// The advertised address.
+    addr: Addr,
+    /// The bound address, if neither it nor a seed says which one to advertise.
+    wildcard_without_seeds: Option<SocketAddr>,
+    discovery: Discovery<HostPort>,
+    follows_address: bool,
+    selector: Option<Selector>,
 }
 
 /// Parameters of a start that do not depend on the kind of member.

@@ -16,8 +16,9 @@ pub(super) struct HiddenLines(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Members whose suspicion or failure is not in the log.
-    missing: BTreeSet<String>,
+    /// Members whose suspicion or failure is not in the log. Unlike those that an outage explains, they stay after its
+    /// end, until they return or their trouble is printed.
+    unlogged: BTreeSet<String>,
     /// The member that has just returned without a line. Its registers follow.
     returned: Option<String>,
 }
@@ -25,11 +26,11 @@ struct State {
 impl HiddenLines {
     /// Records a fact, and returns whether its line is omitted. `is_in_outage` tells that of its member.
     pub(super) fn hides(&self, fact: &Fact, is_in_outage: bool) -> bool {
-        let State { missing, returned } = &mut *self.0.lock();
+        let State { unlogged, returned } = &mut *self.0.lock();
         let Some(name) = fact.member().map(Name::as_str) else {
             // The lost events may include returns.
             if let Fact::Lagged { .. } = fact {
-                missing.clear();
+                unlogged.clear();
             }
             return false;
         };
@@ -39,15 +40,15 @@ impl HiddenLines {
         *returned = None;
         match fact {
             Fact::Suspected { .. } | Fact::Failed { .. } if is_in_outage => {
-                missing.insert(name.into());
+                unlogged.insert(name.into());
                 true
             }
             Fact::Refuted { .. } | Fact::Joined { .. } => {
-                *returned = missing.take(name);
+                *returned = unlogged.take(name);
                 returned.is_some()
             }
             Fact::Failed { .. } | Fact::Left { .. } | Fact::Restarted { .. } | Fact::Forgotten { .. } => {
-                missing.remove(name);
+                unlogged.remove(name);
                 false
             }
             _ => false,
@@ -56,7 +57,7 @@ impl HiddenLines {
 
     /// Returns whether the failure of a member is not in the log. The caller then prints it.
     pub(super) fn reveal(&self, name: &str) -> bool {
-        self.0.lock().missing.remove(name)
+        self.0.lock().unlogged.remove(name)
     }
 }
 

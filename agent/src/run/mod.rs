@@ -12,8 +12,13 @@ use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use adapter_std::Sockets;
 use clap::Args;
-use swim_driver::internal::follow_selector;
+use smol::net::TcpListener;
+use swim_driver::Events;
+use swim_driver::internal::{StateFile, follow_selector};
+use swim_talk::Talk;
+use swim_trace::Recording;
 
 use crate::adapter::{self, Handle};
 use crate::clock::Clock;
@@ -26,6 +31,8 @@ use crate::handlers::Handlers;
 use crate::http::{self, Site};
 use crate::log;
 use crate::losses::warn_of_losses;
+use crate::overrides::Overrides;
+use crate::ports::Port;
 use crate::problem::{self, Problem};
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
@@ -34,9 +41,10 @@ use crate::run::last_member::LastMemberMark;
 use crate::run::reload::{Reloader, reload_before_start};
 use crate::run::session::Session;
 use crate::run::start::{PreparedNode, StartError, apply_bans};
-use crate::serf_events;
+use crate::serf_events::{self, SerfEvent};
 use crate::services::Services;
 use crate::signals::Signals;
+use crate::sync::Hub;
 use crate::system;
 use crate::tasks::{self, thread_error};
 use crate::trouble::{TroubleKind, Troubles};
@@ -85,63 +93,118 @@ pub(crate) fn run_with<B>(
         }
     };
 
-    let started = settings.adapter.spawn(node, sockets);
-    let (handle, events) =
-        started.map_err(|error| Problem::failed(format!("cannot start the node: {error}")))?;
-    if settings.advertise.is_none() {
-        handle.follow_address(&seeds(&settings, 0).addrs).map_err(|error| thread_error(&error))?;
-    }
-    if let Some(selector) = settings.selector() {
-        follow_selector(&handle, selector).map_err(|error| thread_error(&error))?;
-    }
-    let services = Services::new(handle.clone(), clock);
-    let leave = {
-        let (handle, services) = (handle.clone(), services.clone());
-        move || {
-            services.end();
-            let leave_timeout = handle.with_node(|node| node.config().leave_timeout);
-            adapter::leave(&handle, leave_timeout + DRAIN_TIMEOUT);
-        }
-    };
-    let output_finished = signals.on_terminate(leave.clone())?;
-    signals.on_status({
-        let (handle, output) = (handle.clone(), output.clone());
-        move || status::print_members(&handle, &output)
-    });
-    status::watch_recording(recording, output.clone());
-    let feed = Feed::default();
-    log::copy_to_feed(&feed);
-    tasks::spawn(warn_of_losses()).detach();
-    let serf_events = serf_events::start(&feed, clock);
-
-    let mut running = Running {
-        feed: feed.clone(),
-        output_finished,
-        bridge: None,
-        leave: None,
-        control: None,
-        state_writer: None,
-    };
-    let troubles = Troubles::new(handle.clone());
+    let (handle, events) = spawn(&settings, node, sockets)?;
+    let parts = Parts::new(settings, output, handle, clock);
+    let Parts { settings, output, handle, services, feed, serf_events, troubles, .. } = &parts;
+    let mut running = parts.start_reports(&signals, recording)?;
     let mark = settings.state.as_deref().map(LastMemberMark::open);
     let was_last_member = mark.as_ref().is_some_and(|mark| mark.is_set);
     let control = running.control.insert(Control::start(
-        &settings,
-        &feed,
-        &output,
+        settings,
+        feed,
+        output,
         &overrides,
-        &serf_events,
-        &troubles,
+        serf_events,
+        troubles,
         signals.leave_trigger(),
     )?);
     signals.before_exit({
         let port = control.port();
         move || port.remove_socket_file()
     });
-    running.leave = Some(Box::new(leave));
-    if let Some((state, mut mark)) = state.zip(mark) {
-        let troubles = troubles.clone();
-        let writer = state.keep(&handle, settings.state_interval, move |failure| {
+    running.leave = Some(Box::new(parts.leave()));
+    if let Some((state, mark)) = state.zip(mark) {
+        running.state_writer = Some(parts.keep_state(state, mark)?);
+    }
+    running.bridge = Some(start_bridge(settings, handle)?);
+    let mut session = parts.session();
+
+    // The parts below print lines, too. Those wait until `session` has printed the first one.
+    let first_line = output.hold();
+    let handlers = parts.start_handlers(&overrides)?;
+    let expected_peers = ExpectedPeers::new(settings, was_last_member);
+    parts.serve(dns, http, &handlers, &expected_peers);
+    services.set(&settings.services, settings.check_interval)?;
+    apply_bans(handle, &bans);
+    system::notify_ready();
+    let watched = handle.clone();
+    tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
+    discover(settings, output, &expected_peers, troubles)?;
+    parts.reloader(source, overrides, expected_peers, handlers, control).start(signals.reloads)?;
+    session.print_listening(first_line)?;
+    session.run(events)
+}
+
+/// Starts the node, and lets it follow the address of its host.
+fn spawn(settings: &Settings, node: Talk, sockets: Sockets) -> Result<(Handle, Events<Talk>), Problem> {
+    let started = settings.adapter.spawn(node, sockets);
+    let (handle, events) =
+        started.map_err(|error| Problem::failed(format!("cannot start the node: {error}")))?;
+    if settings.advertise.is_none() {
+        handle.follow_address(&seeds(settings, 0).addrs).map_err(|error| thread_error(&error))?;
+    }
+    if let Some(selector) = settings.selector() {
+        follow_selector(&handle, selector).map_err(|error| thread_error(&error))?;
+    }
+    Ok((handle, events))
+}
+
+/// What the parts of a running node share.
+struct Parts {
+    settings: Settings,
+    output: Output,
+    handle: Handle,
+    clock: Clock,
+    services: Services,
+    feed: Feed,
+    serf_events: Hub<SerfEvent>,
+    troubles: Troubles,
+    hidden: HiddenLines,
+}
+
+impl Parts {
+    fn new(settings: Settings, output: Output, handle: Handle, clock: Clock) -> Self {
+        let feed = Feed::default();
+        Self {
+            services: Services::new(handle.clone(), clock),
+            serf_events: serf_events::start(&feed, clock),
+            troubles: Troubles::new(handle.clone()),
+            hidden: HiddenLines::default(),
+            settings,
+            output,
+            handle,
+            clock,
+            feed,
+        }
+    }
+
+    /// Returns a function that ends the services, and then leaves.
+    fn leave(&self) -> impl Fn() + Send + use<> {
+        let (handle, services) = (self.handle.clone(), self.services.clone());
+        move || {
+            services.end();
+            let leave_timeout = handle.with_node(|node| node.config().leave_timeout);
+            adapter::leave(&handle, leave_timeout + DRAIN_TIMEOUT);
+        }
+    }
+
+    /// Connects the signals and the log with the node.
+    fn start_reports<B>(&self, signals: &Signals, recording: Recording) -> Result<Running<B>, Problem> {
+        let output_finished = signals.on_terminate(self.leave())?;
+        signals.on_status({
+            let (handle, output) = (self.handle.clone(), self.output.clone());
+            move || status::print_members(&handle, &output)
+        });
+        status::watch_recording(recording, self.output.clone());
+        log::copy_to_feed(&self.feed);
+        tasks::spawn(warn_of_losses()).detach();
+        let feed = self.feed.clone();
+        Ok(Running { feed, output_finished, bridge: None, leave: None, control: None, state_writer: None })
+    }
+
+    fn keep_state(&self, state: StateFile, mut mark: LastMemberMark) -> Result<JoinHandle<()>, Problem> {
+        let troubles = self.troubles.clone();
+        let writer = state.keep(&self.handle, self.settings.state_interval, move |failure| {
             troubles.report(TroubleKind::State, "", failure.map(Into::into));
             if let Some(has_others) =
                 troubles.handle().with_node(|node| (!node.has_left()).then(|| node.members().len() > 1))
@@ -149,66 +212,79 @@ pub(crate) fn run_with<B>(
                 mark.update(has_others);
             }
         });
-        running.state_writer = Some(writer.map_err(|error| thread_error(&error))?);
+        writer.map_err(|error| thread_error(&error))
     }
-    running.bridge = Some(start_bridge(&settings, &handle)?);
-    let hidden = HiddenLines::default();
-    let mut session = Session::new(
-        &settings,
-        output.clone(),
-        handle.clone(),
-        feed.clone(),
-        troubles.clone(),
-        hidden.clone(),
-    );
 
-    // The parts below print lines, too. Those wait until `session` has printed the first one.
-    let first_line = output.hold();
-    let handlers =
-        Handlers::start(&settings.on, settings.on_timeout, troubles.clone(), serf_events.clone(), clock)?;
-    status::watch_troubles(
-        troubles.clone(),
-        hidden,
-        overrides.keys.clone(),
-        serf_events,
-        feed.clone(),
-        output.clone(),
-    );
-    let expected_peers = ExpectedPeers::new(&settings, was_last_member);
-    if let Some(port) = dns {
-        let index = MemberIndex::new(handle.clone(), troubles.clone(), settings.cluster.clone());
-        let output = output.clone();
-        port.serve(&troubles, move |sockets| dns::serve(sockets, index, &output));
+    fn session(&self) -> Session<'_> {
+        let Self { settings, output, handle, feed, troubles, hidden, .. } = self;
+        Session::new(settings, output.clone(), handle.clone(), feed.clone(), troubles.clone(), hidden.clone())
     }
-    if let Some(port) = http {
-        let (handle, handlers, peers) = (handle.clone(), handlers.clone(), expected_peers.clone());
-        let site = Site::new(&settings, handle, &feed, handlers, troubles.clone(), peers, clock);
-        let output = output.clone();
-        port.serve(&troubles, move |listeners| http::serve(listeners, site, &output));
+
+    /// Starts the handlers of events, and the reports of troubles, which are events, too.
+    fn start_handlers(&self, overrides: &Overrides) -> Result<Handlers, Problem> {
+        let Self { settings, output, clock, feed, serf_events, troubles, hidden, .. } = self;
+        let handlers = Handlers::start(
+            &settings.on,
+            settings.on_timeout,
+            troubles.clone(),
+            serf_events.clone(),
+            *clock,
+        )?;
+        status::watch_troubles(
+            troubles.clone(),
+            hidden.clone(),
+            overrides.keys.clone(),
+            serf_events.clone(),
+            feed.clone(),
+            output.clone(),
+        );
+        Ok(handlers)
     }
-    services.set(&settings.services, settings.check_interval)?;
-    apply_bans(&handle, &bans);
-    system::notify_ready();
-    let watched = handle.clone();
-    tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
-    discover(&settings, &output, &expected_peers, &troubles)?;
-    Reloader {
-        source,
-        handle,
-        output: output.clone(),
-        overrides,
-        expected_peers,
-        handlers,
-        services,
-        troubles,
-        port: control.port(),
-        started: settings.clone(),
-        current: settings.clone(),
-        shown: control.settings(),
+
+    fn serve(
+        &self,
+        dns: Option<Port<dns::DnsSockets>>,
+        http: Option<Port<Vec<TcpListener>>>,
+        handlers: &Handlers,
+        peers: &ExpectedPeers,
+    ) {
+        let Self { settings, output, handle, clock, feed, troubles, .. } = self;
+        if let Some(port) = dns {
+            let index = MemberIndex::new(handle.clone(), troubles.clone(), settings.cluster.clone());
+            let output = output.clone();
+            port.serve(troubles, move |sockets| dns::serve(sockets, index, &output));
+        }
+        if let Some(port) = http {
+            let (handle, handlers, peers) = (handle.clone(), handlers.clone(), peers.clone());
+            let site = Site::new(settings, handle, feed, handlers, troubles.clone(), peers, *clock);
+            let output = output.clone();
+            port.serve(troubles, move |listeners| http::serve(listeners, site, &output));
+        }
     }
-    .start(signals.reloads)?;
-    session.print_listening(first_line)?;
-    session.run(events)
+
+    fn reloader(
+        &self,
+        source: Source,
+        overrides: Overrides,
+        expected_peers: ExpectedPeers,
+        handlers: Handlers,
+        control: &Control,
+    ) -> Reloader {
+        Reloader {
+            source,
+            handle: self.handle.clone(),
+            output: self.output.clone(),
+            overrides,
+            expected_peers,
+            handlers,
+            services: self.services.clone(),
+            troubles: self.troubles.clone(),
+            port: control.port(),
+            started: self.settings.clone(),
+            current: self.settings.clone(),
+            shown: control.settings(),
+        }
+    }
 }
 
 /// Parts of the process that end in a fixed order.

@@ -15,7 +15,7 @@ Values are encoded as JSON, which programs in other languages can read. `bytes` 
 
 from swim._swim import __version__
 from swim.cluster import Cluster, member
-from swim.faults import Expired, Fault, LockLost, Refused, TimedOut, Unanswered
+from swim.faults import CallError, Expired, Fault, LockLost, Refused, TimedOut, Unanswered
 from swim.locks import Lease
 from swim.serving import Caller, caller
 from swim.stores import Store, StoreChange
@@ -24,6 +24,7 @@ from swim.topics import Topic
 
 __all__ = [
     "Answer",
+    "CallError",
     "Caller",
     "Cluster",
     "Event",

@@ -109,7 +109,7 @@ class Messages:
         to: list[str] | None,
         owner: bytes | None,
         timeout: float,
-        may_repeat: bool,
+        idempotent: bool,
         keep_trying: bool,
     ) -> Awaitable[tuple[bool, bytes]]: ...
     def has_earlier_receiver(self, topic: str, to: list[str] | None) -> bool: ...

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
 from swim.earlier import Earlier, as_request, is_reference, reference_in
-from swim.faults import Expired, Fault, Refused, Unanswered
+from swim.faults import CallError, Expired, Refused, Unanswered
 from swim.locks import Lease, acquire, hold
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
@@ -433,8 +433,9 @@ class Cluster(Running):
         to: Names | None = None,
         owner: str | bytes | None = None,
         timeout: float = 5,
-        may_repeat: bool = False,
+        idempotent: bool = False,
         keep_trying: bool = False,
+        may_repeat: bool = False,
     ) -> A: ...
 
     @overload
@@ -446,8 +447,9 @@ class Cluster(Running):
         to: Names | None = None,
         owner: str | bytes | None = None,
         timeout: float = 5,
-        may_repeat: bool = False,
+        idempotent: bool = False,
         keep_trying: bool = False,
+        may_repeat: bool = False,
     ) -> Any: ...
 
     async def ask(
@@ -458,19 +460,21 @@ class Cluster(Running):
         to: Names | None = None,
         owner: str | bytes | None = None,
         timeout: float = 5,
-        may_repeat: bool = False,
+        idempotent: bool = False,
         keep_trying: bool = False,
+        may_repeat: bool = False,
     ) -> Any:
         """Call one member and return its response: the one expected to respond first, of those in `to` if given.
 
         With `owner`, call the member that owns this key, as returned by `owners`.
 
-        Cancelling the task also cancels the handler. With `may_repeat`, the request is sent again if the member fails,
+        Cancelling the task also cancels the handler. With `idempotent`, the request is sent again if the member fails,
         or to the next owner of the key. Use it only for requests that may be executed twice. `keep_trying` does
-        the same, and also waits for the whole `timeout` while no member serves the topic.
+        the same, and also waits for the whole `timeout` while no member serves the topic. `may_repeat` is the earlier
+        name of `idempotent`.
 
         Raises `swim.TimedOut` (a `TimeoutError`), `swim.Unanswered` (a `ConnectionError`), or `swim.Refused` with the
-        error of the handler. All are a `swim.Fault`, whose `may_have_run` tells whether the request may have been
+        error of the handler. All are a `swim.CallError`, whose `may_have_run` tells whether the request may have been
         executed. If all members stay busy, the error is `swim.Expired`, which is both of the first two.
 
         >>> import asyncio, swim
@@ -484,14 +488,14 @@ class Cluster(Running):
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
         check_timeout(timeout)
-        topic, names = topic_of(topic), some_of(to)
-        is_json, body = self._encode(topic, value, names, is_shared=may_repeat or keep_trying)
+        topic, names, idempotent = topic_of(topic), some_of(to), idempotent or may_repeat
+        is_json, body = self._encode(topic, value, names, is_shared=idempotent or keep_trying)
         body = as_request(is_json, body)
         if self._has_left:
             raise self._gone()
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
-            call = self._messages.ask(topic.name, is_json, body, names, key, timeout, may_repeat, keep_trying)
+            call = self._messages.ask(topic.name, is_json, body, names, key, timeout, idempotent, keep_trying)
             is_json, answer = await call
         except Refused as refused:
             if (reference := reference_in(refused)) is None:
@@ -542,7 +546,7 @@ class Cluster(Running):
             return name, answer, error
         try:
             return name, await self._earlier.fetch(answer[1]), None
-        except (Fault, ValueError) as lost:
+        except (CallError, ValueError) as lost:
             return name, None, lost
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:

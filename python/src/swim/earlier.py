@@ -16,7 +16,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from swim import _swim
-from swim.faults import Fault, Refused, Unanswered
+from swim.faults import CallError, Refused, Unanswered
 from swim.values import pack_bytes
 
 if TYPE_CHECKING:
@@ -118,11 +118,11 @@ class Earlier:
             self._cluster._check_length(sum(map(abs, sizes)))
             count = sum(-(-size // PIECE) for size in sizes)
             pieces = [await self._ask(owner, f"{number} {index + 1}", ends) for index in range(count)]
-        except Fault as fault:
+        except CallError as fault:
             fault.may_have_run = True  # this concerns the call that the value belongs to
             raise
         if is_last:
-            with suppress(Fault):
+            with suppress(CallError):
                 await self._ask(owner, f"{number} -1", ends)
         if sum(map(len, pieces)) != sum(sizes):
             raise Unanswered(f"{owner!r} has sent another length than it announced")
@@ -145,7 +145,7 @@ class Earlier:
         """Request the name of a topic from its sender. Returns `None` if it does not support that."""
         if (key, sender) not in self._found and sender is not None:
             name = ""
-            with suppress(Fault, ValueError):
+            with suppress(CallError, ValueError):
                 name = (await self._ask(sender, f"name {key}", time.monotonic() + 2)).decode()
             _forget_oldest(self._found)
             self._found[key, sender] = name

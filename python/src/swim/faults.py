@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Self
 
 
-class Fault(Exception):
+class CallError(Exception):
     """A call failed. `context` has details as text."""
 
     may_have_run = True
@@ -24,7 +24,11 @@ class Fault(Exception):
         return fault
 
 
-class Refused(Fault):
+Fault = CallError
+"""Earlier name of `CallError`."""
+
+
+class Refused(CallError):
     """The handler refused the request. Handlers can raise it, too.
 
     >>> async def price(item):
@@ -34,11 +38,11 @@ class Refused(Fault):
     """
 
 
-class TimedOut(Fault, TimeoutError):
+class TimedOut(CallError, TimeoutError):
     """No response was received in time. Also a `TimeoutError`."""
 
 
-class Unanswered(Fault, ConnectionError):
+class Unanswered(CallError, ConnectionError):
     """No member accepted the request, or it failed before it responded or confirmed. Also a `ConnectionError`."""
 
 
@@ -46,5 +50,5 @@ class Expired(TimedOut, Unanswered):
     """The timeout has passed before any member accepted the request. Both a `TimedOut` and an `Unanswered`."""
 
 
-class LockLost(Fault):
+class LockLost(CallError):
     """The lease of a lock has ended before its block, so another member may hold the lock."""

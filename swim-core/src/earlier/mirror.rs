@@ -124,6 +124,13 @@ pub(crate) fn avoid_reserved_stamps(register: &mut Register) {
     }
 }
 
+/// Raises the stamp of an own register that replaces `known`, until a mirror stays a mirror, and a tag a tag.
+pub(crate) fn keep_kind(register: &mut Register, known: Option<&Register>) {
+    while register.resembles_mirror() != known.is_some_and(Register::resembles_mirror) {
+        register.stamp += 1;
+    }
+}
+
 fn is_record_stamp(stamp: u64) -> bool {
     stamp % PER_MILLISECOND == PER_MILLISECOND - 1
 }

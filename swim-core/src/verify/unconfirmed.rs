@@ -165,7 +165,8 @@ impl Verify {
             _ => None,
         });
         let claim = checked.or(self.waiting.get(&row.id))?;
-        let is_leave = claim.belief.status == Status::Left && claim.belief.precedence() > row.precedence();
+        let is_leave =
+            claim.belief.status == Status::Left && find_outdated(cx, row.id, &claim.belief).is_some();
         is_leave.then(|| (claim.belief.clone(), claim.relay))
     }
 

@@ -175,7 +175,7 @@ impl Holder {
 
     pub(super) fn step(&mut self, now: Instant, input: Input) -> Step {
         let mut step = Step::default();
-        // Rule 3.
+        // Rule 3: the input may be a response that would prolong a lease which has already ended.
         self.expire(now, &mut step);
         match input {
             Input::Claim { id, name, timeout } => {
@@ -235,7 +235,7 @@ impl Holder {
             if matches!(self.claims[&id].state, State::Held { until } if until <= now) {
                 self.lose(id, step);
             }
-            // Rule 4.
+            // Rule 4: by now the voters may have dropped the grant themselves, so sending it protects no work.
             if let Some(OwnClaim { state: State::Lost { sent_until, is_abandoned }, .. }) =
                 self.claims.get_mut(&id)
                 && sent_until.take_if(|until| *until <= now).is_some()
@@ -260,11 +260,11 @@ impl Holder {
         } else if voter.unanswered > 1 {
             voter.unanswered -= 1;
         }
-        // Rule 1.
+        // Rule 1: the voter has started its lease no earlier than this member sent the request.
         let grant_end = Instant::from_nanos(sent).min(now) + self.lease * 4 / 5;
         let majority = self.majority();
         for &(id, verdict) in &response.verdicts {
-            // Rule 2.
+            // Rule 2: a later request has given up what an earlier one was granted.
             let Some(claim) = self.claims.get_mut(&id).filter(|claim| claim.first_seq <= seq) else {
                 continue;
             };
@@ -273,11 +273,21 @@ impl Holder {
             }
             let majority_end = nth_latest(claim.grants, majority);
             match (&mut claim.state, verdict, majority_end) {
-                (State::Held { until }, Verdict::Granted, Some(end)) => *until = end,
+                (State::Held { until }, Verdict::Granted, Some(end)) => {
+                    debug_assert!(
+                        now < *until && *until <= end,
+                        "a renewal neither revives nor shortens a lease"
+                    );
+                    *until = end;
+                }
                 // With less time left, the lease could end before its first renewal.
                 (State::Waiting { .. }, Verdict::Granted, Some(until))
                     if now + self.lease * 2 / 5 <= until =>
                 {
+                    debug_assert!(
+                        until <= now + self.lease * 4 / 5,
+                        "a lease ends before the grants of its voters"
+                    );
                     claim.state = State::Held { until };
                     step.changed.push(id);
                     self.on_change(now);
@@ -323,7 +333,7 @@ impl Holder {
         } else {
             self.asks_since = None;
         }
-        // Rule 5.
+        // Rule 5: the grants of a minority are of no use here, and may be those that another member lacks.
         let is_withdrawn = self.withdraws_at().is_some_and(|at| at <= now);
         if is_withdrawn != self.is_withdrawn {
             self.is_withdrawn = is_withdrawn;
@@ -366,7 +376,7 @@ impl Holder {
         if let Some(claim) = self.claims.get_mut(&id)
             && let State::Held { until } = claim.state
         {
-            // Rule 4.
+            // Rule 4: the program may not have noticed yet, so the voters are to keep their grants for now.
             claim.state = State::Lost { sent_until: Some(until + self.lease / 5), is_abandoned: false };
             self.lost += 1;
             step.changed.push(id);
@@ -484,7 +494,7 @@ impl Holder {
 }
 
 impl OwnClaim {
-    /// Rule 2. `seq` is the number of the last request.
+    /// Rule 2: the next request gives the grants up, so none may count any more. `seq` is the number of the last one.
     fn forget_grants(&mut self, seq: u64) {
         self.grants = [None; VOTERS_MAX];
         self.first_seq = seq + 1;

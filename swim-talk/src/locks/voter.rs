@@ -144,13 +144,13 @@ impl Voter {
         let is_certain = saved.is_some_and(|saved| saved.is_certain);
         Self {
             setup,
-            // Rule 2.
+            // Rule 2: a grant of the earlier run may last that long, with the lease that it had.
             silent_until: Some(now + saved.map_or(setup.lease, |saved| saved.lease)),
             recovery: if is_certain { None } else { Some(Recovery::default()) },
             saved,
             has_write_failed: false,
             counter: ceiling,
-            // Rule 3.
+            // Rule 3: the earlier run may have granted any ticket up to its ceiling.
             floor: ceiling,
             claimants: BTreeMap::new(),
             next_expiry: None,
@@ -182,6 +182,8 @@ impl Voter {
         for name in mem::take(&mut changed.locks) {
             self.decide(&name, &mut changed.runs);
         }
+        debug_assert!(self.floor <= self.counter, "the counter covers the locks that are not in the table");
+        debug_assert_eq!(self.locks.is_empty(), self.queued == 0, "each lock in the table has a claim");
         for run in changed.runs {
             if let Some(claimant) = self.claimants.get(&run) {
                 step.verdicts
@@ -197,7 +199,7 @@ impl Voter {
             return;
         }
         for (run, claimant) in mem::take(&mut self.claimants) {
-            // Rule 1.
+            // Rule 1: only time ends the grants of a silent member, because its work may go on.
             if now < claimant.expires {
                 self.claimants.insert(run, claimant);
             } else {
@@ -252,7 +254,7 @@ impl Voter {
             Some(known) => *known = entry,
             None if self.queued >= QUEUED_MAX => return,
             None => {
-                // Rule 3.
+                // Rule 3: the lock may have been granted before, and removed from the table since.
                 let new = Lock { last_ticket: self.floor, grant: None, queue: BTreeMap::new() };
                 self.locks.entry(claim.name.clone()).or_insert(new).queue.insert(key, entry);
                 self.queued += 1;
@@ -279,31 +281,39 @@ impl Voter {
         let ceiling = self.saved.map_or(TICKET_MAX, |saved| saved.ceiling);
         let Some(lock) = self.locks.get_mut(name) else { return violated!("a changed lock is in the table") };
         if lock.queue.is_empty() {
-            // Rule 3.
+            // Rule 3: the floor remembers its last ticket, so that the table needs no row for a free lock.
+            debug_assert!(lock.grant.is_none(), "a grant ends with its claim");
             self.floor = self.floor.max(lock.last_ticket);
             self.locks.remove(name);
             return;
         }
-        // Rule 5. Of two claims that say they are held, the one with the older token has lost its lease.
+        // Rule 5: a holder goes before all that wait. Of two claims that say they are held, the one with the older token has lost its lease.
         let held = lock.queue.iter().filter(|(_, entry)| entry.is_held);
         let holder = held.min_by_key(|(_, entry)| Reverse(entry.ticket));
-        // Rule 3.
+        // Rule 3: a ticket that was granted before, or a smaller one, would be a token that does not rise.
         let eligible = lock.queue.iter().filter(|(_, entry)| entry.ticket > lock.last_ticket);
         let first = holder.or_else(|| eligible.min_by_key(|(_, entry)| entry.ticket));
         let has_holder = holder.is_some();
-        // Rules 1, 2 and 4.
+        // Rule 1: no second grant. Rule 2: none while one of an earlier run may last. Rule 4: none with a ticket that
+        // the next run could grant again.
         if let Some((&key, entry)) = first
             && lock.grant.is_none()
             && is_ready
             && entry.ticket <= ceiling
         {
+            debug_assert!(entry.is_held || entry.ticket > lock.last_ticket, "tickets rise");
             lock.grant = Some(key);
             lock.last_ticket = lock.last_ticket.max(entry.ticket);
             notified.insert(key.0);
         }
+        debug_assert!(
+            lock.grant.is_none_or(|key| lock.queue.contains_key(&key)),
+            "a grant is for a queued claim"
+        );
         if self.recovery.is_some() {
             return;
         }
+        debug_assert!(lock.last_ticket <= self.counter, "a new ticket is above all that were granted");
         for (&key, entry) in &mut lock.queue {
             let needs_ticket = if entry.is_held || entry.next_ticket.is_some() {
                 false

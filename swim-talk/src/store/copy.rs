@@ -269,7 +269,7 @@ impl Copy {
                 }
             },
             Input::Restart(start) => match (self.state, facts.owner) {
-                // Rule 2.
+                // Rule 2: only the register of a live owner can end its values.
                 (_, Owner::Local(_) | Owner::Live(_)) => self.stay(Verdict::Reject(Rejection::OwnerIsLive)),
                 // The local record says as much, and the review allows for a register that is late.
                 (_, Owner::Departed(record)) if record.epoch >= start.epoch => self.stay(Verdict::Keep),
@@ -299,7 +299,7 @@ impl Copy {
             },
             Input::Evict => match self.state {
                 State::Departed(departure, _) => self.end(departure, Removal::Evicted),
-                // Rule 5.
+                // Rule 5: only departed copies give up their room.
                 State::Live(_) => self.stay(Verdict::Keep),
                 State::Absent | State::Superseded(..) | State::Ended(_) => self.stay(Verdict::Keep),
             },
