@@ -275,8 +275,8 @@ impl Refutation {
         let (key, value) = (forged.key.into(), known.and_then(|known| known.value.clone()));
         if value.is_none() && channel_of(forged.key).is_some() {
             // An ordinary tombstone would remove the channel.
-            if !withdraw_again(cx, forged) {
-                self.raise_epoch_above(cx, forged.epoch);
+            if let Some(tombstone) = withdraw_again(cx, forged) {
+                self.send_tombstone(cx, sender, tombstone);
             }
             return;
         }
@@ -287,17 +287,23 @@ impl Refutation {
             if forged.value.is_none() {
                 // All members keep the latest tombstones that fit. With new stamps, these would evict each other for ever.
                 register.stamp = forged.stamp;
-            } else if let Some(to) = cx.table.find_id(sender)
-                && self.sent_tombstones.allows(cx.now, cx.config.gossip_interval)
-            {
-                // The tombstone may not last here until it is gossiped, but it fits the place of the value at the sender.
-                // Otherwise the value would stay there, and keep out another register of this node.
-                cx.send(Outgoing::Register { to, register: Box::new(register.clone()) });
+            } else {
+                self.send_tombstone(cx, sender, register.clone());
             }
         }
         cx.stamp = cx.stamp.max(register.stamp);
         if cx.merge_register(register, Relay::Forward).is_err() {
             cx.stats.drop(DropReason::TooManyRegisters);
+        }
+    }
+
+    /// Sends an own tombstone that has no room here to a member that has the value. It fits the place of that value, which
+    /// would otherwise stay there, and keep out another register of this node.
+    fn send_tombstone(&mut self, cx: &mut Context, member: MemberId, tombstone: Register) {
+        if let Some(to) = cx.table.find_id(member)
+            && self.sent_tombstones.allows(cx.now, cx.config.gossip_interval)
+        {
+            cx.send(Outgoing::Register { to, register: Box::new(tombstone) });
         }
     }
 }

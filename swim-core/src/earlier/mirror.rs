@@ -35,8 +35,6 @@ use crate::members::row::RowRef;
 /// Distance between the stamps of a record and its mirror.
 const BELOW: u64 = 2;
 const _: () = assert!(is_mirror_stamp(2 * PER_MILLISECOND - 1 - BELOW));
-/// Number of tombstones for which a node needs room to withdraw mirrors one after the other.
-const TOMBSTONES_MIN: usize = 8;
 /// Number of members that ask the owner of a tombstone whether it is a removal, on average.
 const ASKERS: usize = 8;
 
@@ -283,18 +281,6 @@ pub(crate) fn is_saved_mirror(cx: &Context, register: &Register) -> bool {
         && record.is_some_and(|record| record.stamp >= register.stamp.saturating_add(BELOW))
 }
 
-/// Withdraws the oldest mirrors until [`TOMBSTONES_MIN`] places have no value. Returns `false`, and withdraws none, if
-/// there are too few mirrors.
-fn make_room_for_tombstones(cx: &mut Context) -> bool {
-    let excess = (own_values(cx).count() + TOMBSTONES_MIN).saturating_sub(REGISTERS_MAX);
-    let mirrors: Vec<_> = own_values(cx).filter(|register| register.resembles_mirror()).cloned().collect();
-    if mirrors.len() < excess {
-        return false;
-    }
-    withdraw_oldest(cx, mirrors, excess);
-    true
-}
-
 fn withdraw_oldest(cx: &mut Context, mut mirrors: Vec<Register>, count: usize) {
     mirrors.sort_unstable_by_key(|mirror| mirror.stamp);
     for mirror in mirrors.into_iter().take(count) {
@@ -310,27 +296,16 @@ fn withdraw(cx: &mut Context, mirror: Register) {
 }
 
 /// Overwrites a register of a channel that another member has of this node, and this node has not: its tombstone gave
-/// its room to a tag before it was sent. May withdraw mirrors. Returns `false` if there is still too little room.
-pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>) -> bool {
-    let merge = |cx: &mut Context, stamp: u64| {
-        cx.stamp = cx.stamp.max(stamp);
-        let tombstone = Register { owner: MemberIndex::LOCAL, key: stale.key.into(), stamp, value: None };
-        cx.merge_register(tombstone, Relay::Forward).is_ok()
-    };
-    let is_tombstone = stale.value.is_none();
-    if merge(cx, if is_tombstone { stale.stamp } else { next_withdrawal(stale.stamp) }) {
-        return true;
-    }
-    // It makes room for a later tombstone at the other member, too. Earlier releases keep it if the stamps are equal.
-    if is_tombstone && own_registers(cx).all(|own| own.value.is_some() || own.stamp != stale.stamp) {
-        return true;
-    }
-    // Without free places, each tombstone would replace the previous one before that was sent.
-    if !make_room_for_tombstones(cx) {
-        return false;
-    }
-    // Only a later tombstone can replace another. This one also hides later writes of others from earlier releases.
-    merge(cx, next_withdrawal(cx.stamp))
+/// its room to a tag before it was sent. Returns the tombstone if it has no room here, and that member needs it.
+pub(crate) fn withdraw_again(cx: &mut Context, stale: &swim_codec::Register<'_>) -> Option<Register> {
+    // A tombstone keeps its stamp: at the other member, too, it gives its room to any later one.
+    let stamp = if stale.value.is_some() { next_withdrawal(stale.stamp) } else { stale.stamp };
+    cx.stamp = cx.stamp.max(stamp);
+    let tombstone = Register { owner: MemberIndex::LOCAL, key: stale.key.into(), stamp, value: None };
+    // Even one that has found room may lose it to the next one before it is gossiped.
+    let is_lasting = cx.registers.has_room_for(cx.table.local().registers(), &tombstone);
+    let _fits = cx.merge_register(tombstone.clone(), Relay::Forward);
+    if is_lasting || stale.value.is_none() { None } else { Some(tombstone) }
 }
 
 /// Returns the first stamp of a withdrawal above this one.

@@ -355,8 +355,49 @@ proptest! {
             let writer = roster.members().find(|member| member.peer.name.as_str() == "m1").expect("it runs");
             prop_assert_eq!((node.channels("").count(), writer.registers.len()), (channels, tags));
             // To the others, a new epoch is a restart.
-            prop_assert!(tags > 56 || node.member("m1").is_some_and(|writer| writer.epoch() == epoch));
+            prop_assert!(node.member("m1").is_some_and(|writer| writer.epoch() == epoch));
         }
+    }
+
+    /// The program `swim` gives the room of its version to the last tag.
+    #[test]
+    fn tags_up_to_the_limit_beside_channels_reach_all_members_without_a_restart(
+        members in 2..8_u16,
+        first_tags in 40..64_usize,
+        steps in prop::collection::vec((0..4_u8, prop_oneof![Just(0_u64), 1..1_500_u64]), 1..60),
+    ) {
+        let mut world = World::joined(members);
+        let epoch = world.node(1).local().epoch();
+        let mut tags: Vec<String> = (0..first_tags).map(|number| format!("first{number}")).collect();
+        for tag in &tags {
+            world.set(1, tag, b"v");
+        }
+        world.pass(10 * SECOND);
+        for (number, (action, pause_ms)) in steps.into_iter().enumerate() {
+            if action < 2 {
+                write(&mut world, 1, &format!("channel{}", number % 16), Some("v"));
+            } else {
+                if action == 2 || tags.len() == swim_core::REGISTERS_MAX {
+                    let now = world.now;
+                    world.node(1).remove(now, &tags.remove(0)).expect("it runs");
+                }
+                tags.push(format!("later{number}"));
+                world.set(1, &format!("later{number}"), b"v");
+            }
+            world.pass(Duration::from_millis(pause_ms));
+        }
+        world.pass(60 * SECOND);
+        tags.sort();
+        for node in world.nodes.values() {
+            let writer = node.member("m1").expect("it runs");
+            prop_assert_eq!(writer.epoch(), epoch);
+            prop_assert_eq!(&writer.listed_registers().map(|(key, _)| key).collect::<Vec<_>>(), &tags);
+            prop_assert_eq!(node.channels("").count(), world.nodes[&1].channels("").count());
+        }
+        let digests = |world: &World| world.nodes.values().map(|node| node.stats().digests_sent).sum::<u64>();
+        let settled = digests(&world);
+        world.pass(60 * SECOND);
+        prop_assert_eq!(digests(&world), settled, "the tables are equal, with their tombstones");
     }
 
     #[test]
