@@ -143,7 +143,10 @@ pub(super) enum Input {
     Reachable(usize, bool),
     /// The clock has stood still for an unknown time.
     Suspended,
+    /// The member has begun to leave. Its leases go on.
     Leave,
+    /// The member no longer serves requests, under which work may have gone on.
+    EndLeases,
     /// Time has passed.
     Review,
 }
@@ -219,8 +222,12 @@ impl Holder {
             Input::Leave => {
                 self.always_asks = false;
                 for id in self.ids() {
-                    self.lose(id, &mut step);
                     self.fail(now, id, Failure::Leaving, &mut step);
+                }
+            }
+            Input::EndLeases => {
+                for id in self.ids() {
+                    self.lose(id, &mut step);
                 }
             }
             Input::Review => {}

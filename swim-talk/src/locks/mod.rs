@@ -165,6 +165,10 @@ impl Locks {
         self.step_holder(cx, holder::Input::Leave);
     }
 
+    pub(crate) fn end_leases(&mut self, cx: &mut Context) {
+        self.step_holder(cx, holder::Input::EndLeases);
+    }
+
     pub(crate) fn has_claims(&self) -> bool {
         self.holder.states().len() > 0
     }

@@ -38,7 +38,8 @@ impl Talk {
     /// as bytes make progress and for up to 8 s, and leaves like [`Node::leave`](swim_core::Node::leave). In the end,
     /// [`undelivered`](Self::undelivered) returns what has not arrived.
     ///
-    /// Leases of locks end at once. The leave waits for their release as it does for open requests.
+    /// Claims that wait for a lock fail at once. Leases last until no request is open, or the time for requests is over. The
+    /// leave waits for their release for the rest of that time.
     pub fn leave(&mut self, now: Instant) {
         self.on_leave_command(now, Command::Leave { serve: self.cx.config.leave_time });
     }
@@ -124,6 +125,12 @@ impl Talk {
                 Action::Reject => {
                     self.responder.reject_queued(&mut self.cx);
                     self.dispatch();
+                }
+                Action::EndLeases => {
+                    if let Some(locks) = &mut self.locks {
+                        locks.end_leases(&mut self.cx);
+                        self.dispatch();
+                    }
                 }
                 Action::SendFarewells => self.send_farewells(),
                 Action::Announce(time) => {

@@ -89,6 +89,7 @@ struct World {
     promise: Promise,
     has_asked_again: bool,
     rejections: u8,
+    has_lease: bool,
     farewells: u8,
 }
 
@@ -128,6 +129,7 @@ impl World {
             promise,
             has_asked_again: false,
             rejections: 0,
+            has_lease: true,
             farewells: 0,
         }
     }
@@ -204,6 +206,8 @@ impl World {
         };
         actions.extend(self.leave.step(self.now, &Input::Review(facts)));
         self.farewells += u8::from(actions.contains(&Action::SendFarewells));
+        self.has_lease &= !actions.contains(&Action::EndLeases);
+        law(self.has_lease == self.has_handler(), "leases last")?;
         law(self.farewells <= 3, "readers are told")?;
         law(self.leave.review_at().is_none_or(|at| self.now < at), "bounded")?;
 
@@ -213,6 +217,10 @@ impl World {
             (None, Some(end)) => law(announces, "one end").and(self.check_end(end)),
             (Some(_), end) => law(end == before && !announces, "one end"),
         }
+    }
+
+    fn has_handler(&self) -> bool {
+        self.request != Request::Ended && self.now < self.promise.serve_until
     }
 
     fn is_busy(&self) -> bool {
@@ -234,8 +242,7 @@ impl World {
         law(self.is_busy() || is_pending && !self.is_stalled(), "no needless wait")?;
         law(self.now < self.promise.until, "bounded")?;
         // A handler may send until it has answered.
-        let has_handler = self.request != Request::Ended && self.now < self.promise.serve_until;
-        law(!has_handler || self.leave.lifecycle() == Lifecycle::Serving, "requests get their time")?;
+        law(!self.has_handler() || self.leave.lifecycle() == Lifecycle::Serving, "requests get their time")?;
         law(self.request != Request::Queued || self.now < self.promise.serve_until, "rejected in time")
     }
 

@@ -14,7 +14,7 @@
 //! | [`End`] | when |
 //! |---|---|
 //! | `Arrived` | all that the program has sent or written [has arrived](crate::talk::flush), or is known to be lost |
-//! | `NoPeer` | no member is left to wait for, and none could take the rest: no seed has responded |
+//! | `NoPeer` | no member is left to wait for, and none could take the rest: no seed has responded, or all others have failed |
 //! | `NoProgress` | no receiver has sent a byte for 4 s, and the program has not chosen the time |
 //! | `TimeIsUp` | after 8 s, or the time that the program has chosen |
 //!
@@ -27,13 +27,18 @@
 //!   rest arrives during the announcement, or if the program has sent nothing that `NoPeer` leaves behind.
 //! * No message was lost, apart from those that a flush has reported before the leave began.
 //! * No message still waits for a handler of this member.
-//! * Another member has each write to a state channel, or none is there to miss it. The node waits for that itself.
+//! * Another member has each write to a state channel. The node waits for that itself.
+//!
+//! The first member of a cluster needs no confirmation, and neither does one whose peers have all *left*. If one of them has
+//! *failed*, it may be running behind a partition, so a write or a broadcast that no member is known to have makes the result
+//! `false`.
 //!
 //! # Rules
 //!
 //! [`Leave::step`] is the only transition. Each branch that keeps a rule names it, and `model` checks them in all orders of steps.
 //!
 //! * **Requests get their time.** No end comes while a request is open and the time for requests lasts.
+//! * **Leases last** for just as long. Then they end, and their release is a chore that the leave waits for.
 //! * **Rejected in time.** Requests that have not started are rejected once, early enough for the errors to arrive.
 //! * **No needless wait.** The leave ends in the step in which nothing is left to wait for.
 //! * **Progress is waited for.** A receiver that sends bytes is not given up before the time is up.
@@ -65,6 +70,8 @@ pub(super) struct Leave {
     state: State,
     /// Set once the requests that had not started were rejected. That can happen in each state.
     has_rejected: bool,
+    /// Set until the leases of locks were ended, which happens with the end at the latest.
+    has_leases: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -142,6 +149,8 @@ pub(super) struct Facts {
 pub(super) enum Action {
     /// Reject the requests that have not started.
     Reject,
+    /// End the leases of locks, so that the program releases them.
+    EndLeases,
     SendFarewells,
     /// Let the node leave, with this time for its state channels.
     Announce(Duration),
@@ -159,6 +168,7 @@ impl Leave {
             limits: Limits { since: now, serve_until: now + serve, until: now + send, needs_progress },
             state: State::Serving(Wait { linked_since: None, review_at: now }),
             has_rejected: false,
+            has_leases: true,
         }
     }
 
@@ -189,7 +199,13 @@ impl Leave {
             (_, Input::Time) => {}
 
             (State::Serving(wait) | State::Sending(wait), Input::Review(facts)) => {
-                let may_send = limits.serve_until > now && (facts.is_serving || now < limits.since + GRACE);
+                let has_time = now < limits.serve_until;
+                // Rule "leases last": a handler may hold a lock, and would be cut off with its lease.
+                if self.has_leases && !(facts.is_serving && has_time) {
+                    self.has_leases = false;
+                    actions.push(Action::EndLeases);
+                }
+                let may_send = has_time && (facts.is_serving || now < limits.since + GRACE);
                 self.state = match limits.review(now, wait, facts) {
                     Ok(wait) if may_send && matches!(self.state, State::Serving(_)) => State::Serving(wait),
                     Ok(wait) => State::Sending(wait),

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, VoterState};
+use swim_talk::{
+    Bytes, CallOptions, ClaimId, ClaimState, Delivery, Dest, LockError, LockSettings, RawResponse, RequestId,
+    SubscribeOptions, Talk, VoterState,
+};
 
 use super::{World, host, settings};
-use crate::app::ms;
+use crate::app::{ECHO, ms};
 
 const LEASE: Duration = Duration::from_secs(2);
 
@@ -200,6 +203,46 @@ fn a_leave_ends_the_lease_and_waits_for_its_release() {
     world.with(3, |talk, now| talk.release_claim(now, first));
     world.run(ms(5));
     world.token(4, second);
+}
+
+/// Returns a world in which host 3 holds a lock, and has begun a request of host 4.
+fn world_with_a_job() -> (World, ClaimId, RequestId) {
+    let mut world = world();
+    let inbox = world.with(3, |talk, now| talk.open(now, &[ECHO], SubscribeOptions::new())).unwrap();
+    world.run(ms(2_000));
+    let options = CallOptions::new().timeout(ms(60_000));
+    world.with(4, |talk, now| talk.ask(now, Dest::Any, ECHO, Bytes::new(), options)).unwrap();
+    let claim = world.claim(3, "job", None);
+    let Some(Delivery::Message(job)) = world.with(3, |talk, now| talk.next_delivery(now, inbox)) else {
+        panic!("the request has arrived");
+    };
+    (world, claim, job.request().unwrap().id())
+}
+
+#[test]
+fn a_lease_lasts_while_the_leave_waits_for_a_request() {
+    let (mut world, first, request) = world_with_a_job();
+    let (second, own) = (world.claim(4, "job", None), world.claim(3, "job", None));
+    world.with(3, |talk, now| talk.leave_within(now, ms(30_000)));
+    world.run(10 * LEASE);
+    world.token(3, first);
+    assert_eq!(world.state(3, own), ClaimState::Ended(LockError::Leaving));
+    world.with(3, |talk, now| talk.answer(now, request, RawResponse::Last(Bytes::new()))).unwrap();
+    assert_eq!(world.state(3, first), ClaimState::Ended(LockError::Lost));
+    assert_eq!(world.state(4, second), ClaimState::Waiting);
+    world.with(3, |talk, now| talk.release_claim(now, first));
+    world.run(ms(5));
+    world.token(4, second);
+}
+
+#[test]
+fn a_lease_ends_with_the_time_for_requests() {
+    let (mut world, claim, _) = world_with_a_job();
+    world.with(3, |talk, now| talk.leave_within(now, ms(5_000)));
+    world.run(ms(4_990));
+    world.token(3, claim);
+    world.run(ms(20));
+    assert_eq!(world.state(3, claim), ClaimState::Ended(LockError::Lost));
 }
 
 #[test]
