@@ -23,7 +23,6 @@ pub(crate) enum Problem {
     #[error("{0}")]
     Failed(String),
     /// Another exit code, such as that of a command, and a message unless the command has printed its own.
-    #[cfg_attr(windows, expect(dead_code, reason = "`swim lock` runs no command there"))]
     #[error("{}", .1.as_deref().unwrap_or_default())]
     Status(u8, Option<String>),
     /// The reader of standard output has closed the pipe, as `head` does: exit code 0 without a message.

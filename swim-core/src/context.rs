@@ -47,6 +47,10 @@ pub(crate) struct Context {
     /// stamp.
     pub(crate) stamp: u64,
     pub(crate) lost_addresses: LostAddresses,
+    /// See [`Node::time_in_contact`](crate::Node::time_in_contact).
+    pub(crate) time_in_contact: Duration,
+    /// That time when a failed member was last forgotten.
+    pub(crate) forgot_failure_at: Option<Duration>,
     pub(crate) gossip: Gossip,
     /// Number of gossip rounds that still follow each other quickly.
     pub(crate) urgent_rounds: u8,
@@ -107,6 +111,8 @@ impl Context {
             channels: ChannelTable::default(),
             stamp: 0,
             lost_addresses: LostAddresses::default(),
+            time_in_contact: Duration::ZERO,
+            forgot_failure_at: None,
             gossip: Gossip::default(),
             urgent_rounds: 0,
             health: Health::new(config.health_max),

@@ -180,6 +180,8 @@ pub use node::Node;
 #[deprecated(note = "use `JournalInput`")]
 pub use node::commands::JournalInput as Told;
 pub use node::commands::{Journal, JournalInput, Membership, SetRegisters};
+#[doc(hidden)]
+pub use node::handoff::LOST_PEERS;
 pub use node::links::{AcceptedLink, BrokenLink, Link};
 pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;

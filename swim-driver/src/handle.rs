@@ -374,7 +374,8 @@ impl<M: Membership> Handle<M> {
     ///
     /// Returns whether all has arrived, and the node has ended by itself: after others have confirmed that it left, or
     /// after its [`leave_timeout`](swim_core::Config::leave_timeout). [`Node::leave_confirmations`] distinguishes the
-    /// two. A warning in the log says what has not arrived.
+    /// two. A warning in the log says what has not arrived. If all other members have failed, a write that none of them is known to
+    /// have has not arrived.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub async fn leave(&self) -> bool {
         self.leave_by(M::leave).await

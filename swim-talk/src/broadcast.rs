@@ -129,15 +129,26 @@ impl Broadcasts {
     /// Sends the broadcasts that have waited for the join.
     pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
         let (epoch, last) = self.last;
-        let first = (last + 1).saturating_sub(core::mem::take(&mut self.before_join));
+        let count = core::mem::take(&mut self.before_join);
         let origin = Origin::new(cx.id, epoch);
         // Members skip what is older than their start, and the seed may have started just now.
-        for number in first..=last {
+        for number in (last + 1).saturating_sub(count)..=last {
             self.store.reset_age(cx.now, origin, number);
         }
-        for payload in self.store.payloads(cx.now, origin, first, last) {
+        self.send_last(cx, count);
+    }
+
+    /// Sends the last broadcasts of this member to all. Returns how many of them were still stored.
+    pub(crate) fn send_last(&mut self, cx: &mut Context, count: u64) -> u64 {
+        let (epoch, last) = self.last;
+        let mut sent = 0;
+        for payload in
+            self.store.payloads(cx.now, Origin::new(cx.id, epoch), (last + 1).saturating_sub(count), last)
+        {
             send_to_all(cx, &payload);
+            sent += 1;
         }
+        sent
     }
 
     pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: &Received, header: BroadcastHeader) {

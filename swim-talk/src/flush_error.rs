@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use swim_core::{JoinError, MemberId, Name};
+use swim_core::{JoinError, LOST_PEERS, MemberId, Name};
 
 /// Maximum number of members that the text names.
 const NAMED_MAX: usize = 5;
@@ -14,12 +14,15 @@ const NAMED_MAX: usize = 5;
 pub struct FlushError {
     /// The members that have not confirmed something, sorted by id.
     pub members: Vec<Unconfirmed>,
-    /// Number of messages that were sent to no other member: before the join, or behind backpressure since then.
+    /// Number of messages that were sent to no other member: before the join, behind backpressure since then, or while
+    /// all others had failed.
     pub unsent: u64,
     /// Number of state channels whose last write no other member has confirmed.
     pub channels: usize,
     /// Set if this member has not joined.
     pub join: Option<JoinError>,
+    /// Set if this member [has lost all others](swim_core::Node::has_lost_peers).
+    pub has_lost_peers: bool,
 }
 
 /// What one member has not confirmed.
@@ -90,6 +93,7 @@ impl fmt::Display for FlushError {
         }
         match &self.join {
             Some(error) => error.fmt(f),
+            None if self.has_lost_peers => f.write_str(LOST_PEERS),
             None if self.members.is_empty() && self.channels == 0 => {
                 f.write_str("the join was late or found no receiver, or a subscriber reads too slowly")
             }

@@ -4,10 +4,10 @@ use std::io::{self, Read as _};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use serf_rpc::Query;
+use serf_rpc::{Query, Record};
 
 use super::internal::{next_response, print_value, start_query};
-use super::{ClientArgs, Connection, exit_on_output_closed, table};
+use super::{ClientArgs, Connection, exit_on_output_closed, failed, table};
 use crate::control::channels::{CHANGES, ChannelWrite, LIST, REMOVE, SET};
 use crate::json::{object, register};
 use crate::problem::{Problem, warn};
@@ -20,10 +20,14 @@ Examples:
   swim state get mode
   # The channels that begin with flag/, and then each change
   swim state watch flag/
-  swim state remove mode";
+  swim state remove mode
+  # A default, only if the cluster has no value: the exit code is then 1, and 75 if the node cannot know
+  swim state get mode || { [ $? = 1 ] && swim state set mode normal; }";
 
 /// Maximum length of a value, in bytes.
 const VALUE_MAX: usize = 512;
+/// Exit code if the node cannot know whether a channel exists: `EX_TEMPFAIL`, as for `swim lock`.
+const UNKNOWN: u8 = 75;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -79,7 +83,20 @@ struct Written {
     value: Option<Vec<u8>>,
 }
 
+/// The channels with a prefix.
+struct Listing {
+    found: Vec<Written>,
+    /// Why the node may lack some, or have outdated values.
+    doubt: Option<String>,
+}
+
 impl Written {
+    fn decode(writer: String, record: &Record) -> Result<Self, Problem> {
+        let (channel, value): ChannelWrite =
+            record.msgpack().map_err(|error| Problem::failed(error.to_string()))?;
+        Ok(Self { channel, writer, value })
+    }
+
     fn json(&self) -> Value {
         register(object(json!({"channel": self.channel, "writer": self.writer})), self.value.as_deref())
             .into()
@@ -98,15 +115,25 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
 }
 
 fn get(OneChannel { channel, client }: &OneChannel) -> Result<(), Problem> {
-    let mut node = query(client, LIST, channel.as_bytes())?;
-    // Channels are sorted, so that of the prefix itself comes first.
-    let Some(written) = next_write(&mut node)?.filter(|written| written.channel == *channel) else {
-        let channel = printable(channel);
-        return Err(Problem::failed(format!(
-            "there is no state channel {channel}; `swim state list` lists all"
-        )));
+    let name = printable(channel);
+    let unknown = |why: &str| {
+        Problem::Status(UNKNOWN, Some(format!("cannot know whether the state channel {name} exists: {why}")))
     };
-    print_value(client, written.value.as_deref().unwrap_or_default(), || written.json())
+    let Listing { mut found, doubt } = match read_all(client, channel) {
+        Err(Problem::Failed(why)) => return Err(unknown(&why)),
+        listing => listing?,
+    };
+    found.retain(|written| written.channel == *channel);
+    match (found.first(), doubt) {
+        (Some(written), doubt) => {
+            doubt.inspect(|why| warn(why));
+            print_value(client, written.value.as_deref().unwrap_or_default(), || written.json())
+        }
+        (None, Some(why)) => Err(unknown(&why)),
+        (None, None) => {
+            Err(Problem::failed(format!("there is no state channel {name}; `swim state list` lists all")))
+        }
+    }
 }
 
 fn write(OneChannel { channel, client }: &OneChannel, value: Option<&[u8]>) -> Result<(), Problem> {
@@ -121,12 +148,10 @@ fn write(OneChannel { channel, client }: &OneChannel, value: Option<&[u8]>) -> R
 }
 
 fn list(Selection { prefix, client }: &Selection) -> Result<(), Problem> {
-    let mut node = query(client, LIST, prefix.as_bytes())?;
-    let mut found = Vec::new();
-    while let Some(written) = next_write(&mut node)? {
-        found.push(written);
-    }
-    if found.is_empty() {
+    let Listing { found, doubt } = read_all(client, prefix)?;
+    if let Some(why) = doubt {
+        warn(&why);
+    } else if found.is_empty() {
         warn("there are no such state channels; `swim state set CHANNEL VALUE` sets one");
     }
     let row = |Written { channel, writer, value }: &Written| {
@@ -136,6 +161,22 @@ fn list(Selection { prefix, client }: &Selection) -> Result<(), Problem> {
         || table(&["CHANNEL", "WRITER", "VALUE"], &found.iter().map(row).collect::<Vec<_>>()),
         || json!({"channels": found.iter().map(Written::json).collect::<Vec<_>>()}),
     )
+}
+
+fn read_all(client: &ClientArgs, prefix: &str) -> Result<Listing, Problem> {
+    let mut node = query(client, LIST, prefix.as_bytes())?;
+    let mut listing = Listing { found: Vec::new(), doubt: None };
+    loop {
+        let record = node.next_record().map_err(failed)?.1;
+        match &record {
+            Record::Response { from, .. } => listing.found.push(Written::decode(from.clone(), &record)?),
+            Record::Failed { from, why } => {
+                listing.doubt = Some(format!("{}: {}", printable(from), printable(why)));
+            }
+            Record::Done => return Ok(listing),
+            _ => {}
+        }
+    }
 }
 
 fn watch(Selection { prefix, client }: &Selection) -> Result<(), Problem> {
@@ -172,7 +213,5 @@ fn query(client: &ClientArgs, name: &str, payload: &[u8]) -> Result<Connection, 
 
 fn next_write(node: &mut Connection) -> Result<Option<Written>, Problem> {
     let Some((writer, record)) = next_response(node)? else { return Ok(None) };
-    let (channel, value): ChannelWrite =
-        record.msgpack().map_err(|error| Problem::failed(error.to_string()))?;
-    Ok(Some(Written { channel, writer, value }))
+    Written::decode(writer, &record).map(Some)
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 use serf_rpc::{Query, Record, to_msgpack};
 use smol::Timer;
 use smol::stream::{self, Boxed, StreamExt};
+use swim_core::{LOST_PEERS, Node};
 use swim_driver::ChannelState;
 
 use crate::adapter::Handle;
 
 /// Query for the channels with a prefix, which is its payload. The payload of a response is a [`ChannelWrite`].
+/// A failure precedes them if this node cannot know all channels.
 pub(crate) const LIST: &str = "_serf_state_list";
 /// The same, and then for each later write.
 pub(crate) const CHANGES: &str = "_serf_state_changes";
@@ -48,11 +50,11 @@ pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Reco
 
 fn list(handle: Handle, prefix: String) -> Boxed<Record> {
     let records = async move {
-        let failure = handle
-            .joined()
-            .await
-            .err()
-            .map(|error| failed(&handle, format!("values may be missing: {error}")));
+        let why = match handle.joined().await {
+            Err(error) => Some(error.to_string()),
+            Ok(()) => lost_peers(&handle),
+        };
+        let failure = why.map(|why| failed(&handle, format!("values may be missing: {why}")));
         let states = handle.states(&prefix);
         stream::iter(failure.into_iter().chain(states.into_iter().filter_map(|state| record(&state))))
     };
@@ -66,17 +68,21 @@ fn confirmation(handle: Handle) -> Boxed<Record> {
         let deadline = written + CONFIRM_TIMEOUT;
         let is_awaited =
             || joined.is_ok() && handle.with_node(|node| node.unconfirmed_channels_until(written) > 0);
-        while is_awaited() && handle.now() < deadline {
+        while is_awaited() && lost_peers(&handle).is_none() && handle.now() < deadline {
             Timer::after(CONFIRM_INTERVAL).await;
         }
         let why = match &joined {
             Err(error) => Some(error.to_string()),
-            Ok(()) if is_awaited() => Some("no other member responds".into()),
+            Ok(()) if is_awaited() => lost_peers(&handle).or_else(|| Some("no other member responds".into())),
             Ok(()) => None,
         };
         stream::iter(why.map(|why| failed(&handle, format!("only this node has the write so far: {why}"))))
     };
     stream::once_future(outcome).flatten().chain(stream::once(Record::Done)).boxed()
+}
+
+fn lost_peers(handle: &Handle) -> Option<String> {
+    handle.with_node(Node::has_lost_peers).then(|| LOST_PEERS.into())
 }
 
 fn record(state: &ChannelState) -> Option<Record> {

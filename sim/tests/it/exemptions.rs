@@ -1,6 +1,6 @@
 //! The laws of messages judge again after each fault, and beside it where it has no effect.
 
-use sim::messages::{self, Exemption};
+use sim::messages::Exemption;
 use sim::scenario::{Outcome, Scenario};
 
 const SEED: u64 = 1;
@@ -76,17 +76,4 @@ fn the_laws_of_messages_judge_again_after_the_ban_of_a_thief() {
     let outcome = run(&sim::thefts::text(SEED));
     assert_eq!(outcome.explanation, None);
     assert!(["answered", "reach", "flush", "lock"].iter().all(|law| outcome.judgements.judged(law) > 0));
-}
-
-/// The exemption hides a known bug. With its cure, the exemption and this test go.
-#[test]
-fn the_search_finds_a_flush_that_succeeds_after_all_peers_were_declared_dead() {
-    // Every eighth seed has flushes beside faults.
-    let found = (1..400).step_by(8).find(|&seed| {
-        let outcome = messages::draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {});
-        assert_eq!(outcome.explanation, None, "seed {seed}");
-        outcome.judgements.needed("handoff", Exemption::LostAllPeers) > 0
-    });
-    println!("seed {found:?}");
-    assert!(found.is_some());
 }

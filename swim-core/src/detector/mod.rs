@@ -134,6 +134,9 @@ impl Detector {
             cx.events.push(Fact::Forgotten { member: row.name.clone() });
             if row.state() == State::Dead {
                 cx.lost_addresses.replace_oldest(row.addr());
+                if !cx.keyring.is_banned(row.id) {
+                    cx.forgot_failure_at = Some(cx.time_in_contact);
+                }
             }
         }
         cx.keyring.forget(row.id);

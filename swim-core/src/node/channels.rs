@@ -110,8 +110,8 @@ impl Node {
         self.channels.count_unconfirmed()
     }
 
-    /// Like [`unconfirmed_channels`](Self::unconfirmed_channels), for the writes until this time. Returns 0 if there is
-    /// no other member to confirm them, and no seed to wait for.
+    /// Like [`unconfirmed_channels`](Self::unconfirmed_channels), for the writes until this time. Returns 0 if this
+    /// node is the first member, or all others have left.
     #[must_use]
     pub fn unconfirmed_channels_until(&self, time: Instant) -> usize {
         if self.is_alone() { 0 } else { self.channels.count_unconfirmed_until(time) }

@@ -21,6 +21,10 @@ use crate::timers::Timer;
 /// Maximum time for the handoff, unless the program has chosen one: that of a join, and a second for a stream.
 pub(super) const HANDOFF_TIME: Duration = Duration::from_secs(5);
 
+/// Cause and cure for a node that [has lost its peers](Node::has_lost_peers).
+pub const LOST_PEERS: &str =
+    "all other members have failed, or this one is cut off from them; check its network";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Handoff {
     /// The node does not leave.
@@ -51,8 +55,9 @@ enum Peers {
     Live,
     /// The wait for the join ends at this time; `None` while a seed is responding.
     Awaited(Option<Instant>),
+    /// No seed has responded, or the others have failed.
     Unreachable,
-    /// This node is the first member, or the last one.
+    /// This node is the first member, or all others have left.
     None,
 }
 
@@ -141,6 +146,8 @@ impl Node {
         match self.join_status() {
             JoinStatus::Joining { until } => Peers::Awaited(until),
             JoinStatus::Failed(_) => Peers::Unreachable,
+            // Failed members may be running behind a partition.
+            _ if self.has_lost_peers() => Peers::Unreachable,
             JoinStatus::First | JoinStatus::Joined => Peers::None,
         }
     }
@@ -162,7 +169,9 @@ impl Node {
             return None;
         }
         let channels = if count == 1 { "1 state channel".into() } else { format!("{count} state channels") };
-        let cure = if self.cx.table.others().is_empty() {
+        let cure = if self.has_lost_peers() {
+            LOST_PEERS.into()
+        } else if self.cx.table.others().is_empty() {
             format!("{}", self.join_error())
         } else if self.channels.lacks_mirror(&self.cx) {
             "check the network, or allow more time. Members before 0.6 take only the channels that fit the registers of their \

@@ -68,6 +68,13 @@ pub(crate) enum Lifecycle {
     Announcing,
 }
 
+/// A time, also on the clock that [stands still](Node::time_in_contact) while this member reaches nobody.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Moment {
+    at: Instant,
+    in_contact: Duration,
+}
+
 impl Context {
     pub(crate) fn new(node: Node, config: TalkConfig) -> Self {
         Self {
@@ -93,6 +100,16 @@ impl Context {
     /// Sets the time, which never goes back.
     pub(crate) fn advance(&mut self, now: Instant) {
         self.now = self.now.max(now);
+    }
+
+    pub(crate) fn moment(&self) -> Moment {
+        Moment { at: self.now, in_contact: self.node.time_in_contact() }
+    }
+
+    /// Returns whether the other members have had less than this time to learn what happened then.
+    pub(crate) fn is_within(&self, time: Duration, then: Moment) -> bool {
+        // The second clock advances in whole probe intervals, so it can be ahead.
+        self.now.since(then.at) < time || self.node.time_in_contact().saturating_sub(then.in_contact) < time
     }
 
     pub(crate) fn is_running(&self) -> bool {

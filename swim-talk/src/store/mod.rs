@@ -21,10 +21,10 @@ use core::mem;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId, Name, RegisterError};
+use swim_core::{Instant, MemberId, Name, RegisterError, State};
 
 use crate::calls::Calls;
-use crate::context::Context;
+use crate::context::{Context, Moment};
 use crate::header::{Intent, STORE_TOPIC as TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
@@ -112,8 +112,9 @@ struct Unpublished {
     keys: BTreeSet<Key>,
     /// Number of the last change that was sent.
     sent: u64,
-    /// Time of the last write, and earliest time of the next message.
-    written: Instant,
+    /// Time of the last write.
+    written: Moment,
+    /// Earliest time of the next message.
     next: Instant,
     /// Number in the register, and earliest time to change it.
     registered: u64,
@@ -204,7 +205,7 @@ impl Store {
             return Err(StoreError::Full { max });
         }
         self.unpublished.keys.extend(update.changes.iter().map(|change| Key::clone(&change.key)));
-        self.unpublished.written = cx.now;
+        self.unpublished.written = cx.moment();
         self.copies.apply_own(update);
         Ok(())
     }
@@ -267,7 +268,7 @@ impl Store {
     /// Returns the number of the last change, if it is so recent that other members may still lack it.
     pub(crate) fn recent_write(&self, cx: &Context) -> Option<u64> {
         let number = self.own_version(cx).number;
-        if number > 0 && cx.now.since(self.unpublished.written) < RECENT_WRITE { Some(number) } else { None }
+        if number > 0 && cx.is_within(RECENT_WRITE, self.unpublished.written) { Some(number) } else { None }
     }
 
     /// Sets the change that the other members are asked for, until they have confirmed it. Returns whether it is another.
@@ -286,6 +287,16 @@ impl Store {
     /// Returns the members that have not confirmed a change that is [awaited](Self::await_copies).
     pub(crate) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
         self.handoff.lacking(number)
+    }
+
+    /// Returns whether no member is known to have a change, and all that could have it have failed.
+    pub(crate) fn is_stranded(&self, cx: &Context, number: u64) -> bool {
+        if number <= self.handoff.confirmed || !cx.node.has_lost_peers() {
+            return false;
+        }
+        // Members that are forgotten may have had a store.
+        let mut failed = cx.node.departed().filter(|member| member.state() == State::Dead).peekable();
+        failed.peek().is_none() || failed.any(|member| StoreView::is_published_by(&member))
     }
 
     /// Returns whether another member has the last change, or none could.

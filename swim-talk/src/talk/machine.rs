@@ -62,6 +62,9 @@ impl Talk {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);
         }
         if !self.cx.links.lost.is_empty() {
+            if self.cx.links.lost.values().any(|lost| lost.transient > 0) {
+                self.own_broadcasts.on_loss(&self.cx);
+            }
             self.losses.collect(&mut self.cx);
         }
         if self.cx.links.is_flushing() {
@@ -146,6 +149,12 @@ impl Talk {
         self.calls.retry_waiting(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
         self.losses.on_members_changed(&self.cx);
+        let stranded = self.own_broadcasts.on_members_changed(&self.cx);
+        if stranded > 0 {
+            let evicted = stranded - self.broadcasts.send_last(&mut self.cx, stranded);
+            self.losses.on_sent_alone(&self.cx, evicted);
+            self.on_rerouted();
+        }
         if let Some(locks) = &mut self.locks {
             locks.on_members_changed(&mut self.cx);
         }

@@ -39,7 +39,7 @@ mod long;
 mod machine;
 mod overtaking;
 
-use self::flush::{Flushes, Losses};
+use self::flush::{Flushes, Losses, OwnBroadcasts};
 use self::joining::Early;
 use self::leave::Leaving;
 use self::overtaking::HeldNumbers;
@@ -62,6 +62,7 @@ pub struct Talk {
     early: Early,
     flushes: Flushes,
     losses: Losses,
+    own_broadcasts: OwnBroadcasts,
     /// Set from the command to leave on.
     leaving: Option<Leaving>,
     held: HeldNumbers,
@@ -111,6 +112,7 @@ impl Talk {
             early: Early::default(),
             flushes: Flushes::default(),
             losses: Losses::default(),
+            own_broadcasts: OwnBroadcasts::default(),
             leaving: None,
             held: HeldNumbers::default(),
             next_keepalive: None,
@@ -393,6 +395,7 @@ impl Talk {
         self.begin(now);
         self.cx.schemas.add_local(&topic);
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
+        self.own_broadcasts.add(&self.cx);
         if matches!(self.cx.join, JoinStatus::Failed(_)) {
             self.losses.on_sent_alone(&self.cx, 1);
         }

@@ -40,7 +40,7 @@ fn body(len: usize) -> Bytes {
 }
 
 /// Lets a member leave. Returns how long that took, and what has not arrived.
-fn leave(
+pub(crate) fn leave(
     cluster: &mut Cluster<App>,
     node: NodeId,
     within: Option<Duration>,
@@ -56,7 +56,11 @@ fn leave(
 }
 
 /// Returns how long a flush took, and its result.
-fn flush(cluster: &mut Cluster<App>, node: NodeId, timeout: Duration) -> (Duration, Result<(), FlushError>) {
+pub(crate) fn flush(
+    cluster: &mut Cluster<App>,
+    node: NodeId,
+    timeout: Duration,
+) -> (Duration, Result<(), FlushError>) {
     let start = cluster.now();
     let flush = cluster.with(node, |app, now| app.talk.flush(now, timeout)).unwrap();
     while cluster.now() <= start + timeout {

@@ -41,6 +41,43 @@ fn a_value_is_set_listed_watched_and_removed_and_is_no_tag() {
 }
 
 #[test]
+fn a_node_without_a_seed_and_a_missing_node_cannot_know_whether_a_channel_exists() {
+    // It accepts connections, and never responds.
+    let seed = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let mut alice =
+        Swim::node("alice", &format!("--plain --join {}", seed.local_addr().expect("it is bound")));
+    alice.addr();
+    let why = "cannot know whether the state channel mode exists: alice: values may be missing: cannot join";
+    assert!(alice.command("state get mode").refused(75).contains(why));
+    let missing =
+        Swim::run(["state", "get", "mode", "--rpc", &format!("unix:{}", Scratch::new().path("none"))]);
+    assert!(missing.refused(75).contains("cannot know whether the state channel mode exists"));
+}
+
+#[test]
+fn a_node_whose_peer_has_failed_warns_of_its_write_and_one_whose_peer_has_left_does_not() {
+    for has_failed in [true, false] {
+        let [mut alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
+        if has_failed {
+            bob.crash();
+            alice.wait_for_member("failed", "bob");
+        } else {
+            bob.leave().success();
+            alice.wait_for_member("left", "bob");
+        }
+        alice.command("state get mode").refused(if has_failed { 75 } else { 1 });
+        for command in ["state set mode drain", "state get mode", "state list"] {
+            let warnings = alice.command(command).success().stderr;
+            assert_eq!(
+                warnings.contains("all other members have failed"),
+                has_failed,
+                "{command}: {warnings}"
+            );
+        }
+    }
+}
+
+#[test]
 fn unset_removes_a_tag_and_no_channel_that_was_written_as_one() {
     let [alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
     assert!(alice.command("set state/mode=tag").success().stderr.contains("`swim state set`"));

@@ -200,11 +200,6 @@ exemptions! {
         end: "It covers only what the member has sent or written without a peer that stays.",
         reason: "No member is there to receive it.",
     }
-    LostAllPeers = "lost-all-peers" {
-        cause: "The member has declared all its peers dead.",
-        end: "It covers only what the member has sent or written before one of them returned.",
-        reason: "This is a known bug: the member takes itself for the first one, and its flush or leave succeeds.",
-    }
 }
 
 /// Time after a fault within which connections may still break, or be missing.

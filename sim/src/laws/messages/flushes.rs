@@ -280,12 +280,8 @@ impl Handoffs {
             Some(Exemption::Overwritten)
         } else if kind == Kind::Write && peers.iter().any(|&&peer| step.was_refused(peer, by, at)) {
             Some(Exemption::StoreLimit)
-        } else if kind == Kind::Broadcast
-            && let Some(unread) = peers.iter().find_map(unread)
-        {
-            Some(unread)
-        } else if peers.iter().all(|peer| step.views.was_dead(by, peer.member, at)) {
-            Some(Exemption::LostAllPeers)
+        } else if kind == Kind::Broadcast {
+            peers.iter().find_map(unread)
         } else {
             None
         }

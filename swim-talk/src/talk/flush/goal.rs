@@ -7,6 +7,7 @@ use swim_core::{Instant, JoinError, JoinStatus, MemberId, State};
 use super::losses::{Lost, is_excused};
 use crate::flush_error::{FlushError, Unconfirmed};
 use crate::links::Ticket;
+use crate::store::Store;
 use crate::talk::Talk;
 
 #[derive(Clone, Copy, Default)]
@@ -33,7 +34,7 @@ pub(in crate::talk) enum Arrival {
     Pending,
     /// Each part has arrived, or is known to be lost.
     Complete,
-    /// Nothing is left to wait for, but no member could take what is missing.
+    /// Nothing is left to wait for, but no member could take what is missing: no seed has responded, or all others have failed.
     NoPeer,
 }
 
@@ -46,7 +47,7 @@ impl Talk {
         let awaits_join = goal.write.is_some() && self.cx.is_joining();
         if goal.ticket.is_none() || awaits_join || self.awaited(*goal).next().is_some() {
             Arrival::Pending
-        } else if matches!(self.cx.join, JoinStatus::Failed(_)) {
+        } else if matches!(self.cx.join, JoinStatus::Failed(_)) || self.cx.node.has_lost_peers() {
             Arrival::NoPeer
         } else if self.count_unconfirmed_channels(*goal) > 0 {
             Arrival::Pending
@@ -102,12 +103,17 @@ impl Talk {
             }
         }
         let join = self.join_problem();
-        let has_unsent = unsent > 0 || goal.write.is_some() && join.is_some();
+        let has_lost_peers = self.cx.node.has_lost_peers();
+        if members.is_empty() && has_lost_peers {
+            unsent = unsent.max(self.own_broadcasts.count_stranded());
+        }
+        let is_stranded = |(store, number)| join.is_some() || Store::is_stranded(store, &self.cx, number);
+        let has_unsent = unsent > 0 || self.store.as_deref().zip(goal.write).is_some_and(is_stranded);
         let channels = self.count_unconfirmed_channels(goal);
         if members.is_empty() && !has_unsent && channels == 0 {
             None
         } else {
-            Some(FlushError { members, unsent, channels, join })
+            Some(FlushError { members, unsent, channels, join, has_lost_peers })
         }
     }
 

@@ -4,14 +4,14 @@ use alloc::collections::BTreeMap;
 use core::mem;
 use core::time::Duration;
 
-use swim_core::{Epoch, Instant, JoinStatus, MemberId};
+use swim_core::{Epoch, JoinStatus, MemberId};
 
-use crate::context::Context;
+use crate::context::{Context, Moment};
 use crate::subscriptions::is_leaving;
 
 /// Time for which each loss is reported. After it, only messages to a member that still runs are: callers have had their
-/// errors, and members have fetched their broadcasts.
-const RECENT: Duration = Duration::from_secs(30);
+/// errors, and members have fetched their broadcasts. It does not pass while this member reaches nobody.
+pub(super) const RECENT: Duration = Duration::from_secs(30);
 /// Number of members with losses at which the outdated ones are removed, also without a change of the members.
 const LOSSES_MAX: usize = 4_096;
 
@@ -19,13 +19,13 @@ const LOSSES_MAX: usize = 4_096;
 pub(in crate::talk) struct Losses {
     by_member: BTreeMap<MemberId, Loss>,
     /// Number of messages that were sent while no seed responded, and the time of the last.
-    sent_alone: (u64, Instant),
+    sent_alone: (u64, Moment),
 }
 
 struct Loss {
     messages: u64,
     transient: u64,
-    at: Instant,
+    at: Moment,
     /// Epoch of the receiver at that time.
     epoch: Option<Epoch>,
 }
@@ -40,7 +40,7 @@ pub(in crate::talk) struct Lost {
 impl Loss {
     /// Returns the number of messages that are still to be reported.
     fn count(&self, cx: &Context, member: MemberId) -> u64 {
-        if cx.now.since(self.at) < RECENT {
+        if cx.is_within(RECENT, self.at) {
             self.messages + self.transient
         } else if cx.is_live(member) && cx.epoch_of(member) == self.epoch {
             self.messages
@@ -62,7 +62,7 @@ impl Lost {
 impl Losses {
     pub(in crate::talk) fn on_sent_alone(&mut self, cx: &Context, count: u64) {
         if count > 0 {
-            self.sent_alone = (self.sent_alone.0 + count, cx.now);
+            self.sent_alone = (self.sent_alone.0 + count, cx.moment());
         }
     }
 
@@ -70,13 +70,13 @@ impl Losses {
     pub(in crate::talk) fn collect(&mut self, cx: &mut Context) {
         for (member, lost) in mem::take(&mut cx.links.lost) {
             let (messages, transient) = match self.by_member.get(&member) {
-                Some(loss) if cx.now.since(loss.at) < RECENT => (loss.messages, loss.transient),
+                Some(loss) if cx.is_within(RECENT, loss.at) => (loss.messages, loss.transient),
                 Some(loss) => (loss.count(cx, member), 0),
                 None => (0, 0),
             };
             let (messages, transient) = (messages + lost.messages, transient + lost.transient);
             self.by_member
-                .insert(member, Loss { messages, transient, at: cx.now, epoch: cx.epoch_of(member) });
+                .insert(member, Loss { messages, transient, at: cx.moment(), epoch: cx.epoch_of(member) });
         }
         if self.by_member.len() >= LOSSES_MAX {
             // Unknown members can invent any number of names.
@@ -96,7 +96,7 @@ impl Losses {
     /// Returns the losses that a flush would report now.
     pub(in crate::talk) fn due(&self, cx: &Context) -> Lost {
         let (alone, at) = self.sent_alone;
-        let is_due = cx.now.since(at) < RECENT || !matches!(cx.join, JoinStatus::Joined);
+        let is_due = cx.is_within(RECENT, at) || !matches!(cx.join, JoinStatus::Joined);
         Lost {
             by_member: self
                 .by_member

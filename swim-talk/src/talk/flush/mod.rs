@@ -8,9 +8,13 @@
 //!
 //! A flush waits for its [`Goal`] until [`Flush::end`] names a reason to stop. Whatever the reason, it succeeds only if
 //! nothing of the goal is missing then, and no message was [lost](losses). Members that leave in order are owed nothing.
+//!
+//! A member whose peers have all *failed* is not alone: they may be running behind a partition. It waits for none of them, but
+//! fails for each write and [broadcast](stranded) that none is known to have.
 
 mod goal;
 mod losses;
+mod stranded;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,6 +24,7 @@ use swim_core::Instant;
 
 pub(super) use self::goal::{Arrival, Goal};
 pub(super) use self::losses::{Losses, Lost};
+pub(super) use self::stranded::OwnBroadcasts;
 use super::Talk;
 use crate::flush_error::FlushError;
 use crate::message::FlushId;
@@ -92,7 +97,8 @@ impl Talk {
     }
 
     /// Returns the result of a flush, once; `None` while it waits. Each loss fails only the flushes that are open when
-    /// the first of them ends, so a later one can succeed.
+    /// the first of them ends, so a later one can succeed. While all other members have failed, none succeeds for a write or a
+    /// broadcast that they may lack.
     pub fn poll_flush(&mut self, flush: FlushId) -> Option<Result<(), FlushError>> {
         self.flushes.ended.remove(&flush.0)
     }
@@ -140,6 +146,9 @@ impl Talk {
             }
             flush.lost.add(&lost);
             let error = self.report(flush.goal, flush.lost);
+            if error.is_none() && self.awaited(Goal::default()).next().is_none() {
+                self.own_broadcasts.on_all_arrived();
+            }
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push_back(id);
         }

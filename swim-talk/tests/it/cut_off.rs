@@ -1,0 +1,168 @@
+//! Flushes and leaves of a member without live peers: one that has lost them, and one that is rightly alone.
+
+use std::time::Duration;
+
+use sim::{Cluster, NodeId};
+use swim_core::{Config, Membership as _, SeedList};
+use swim_talk::{Bytes, StoreWrite};
+
+use crate::app::{App, Apps as _, NEWS, for_each_seed, ms, run, run_until_whole};
+use crate::lifetime::{flush, leave};
+use crate::stores::{with_stores, write};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Item {
+    Channel,
+    KeyValue,
+    Broadcast,
+}
+
+const ITEMS: [Item; 3] = [Item::Channel, Item::KeyValue, Item::Broadcast];
+
+fn make(cluster: &mut Cluster<App>, node: NodeId, item: Item) {
+    let value = Bytes::from_static(b"drain");
+    match item {
+        Item::Channel => {
+            cluster.with(node, |app, now| app.talk.set_state(now, "mode", &value)).unwrap().unwrap()
+        }
+        Item::KeyValue => write(cluster, node, StoreWrite::new().set("mode", value)),
+        Item::Broadcast => {
+            cluster.with(node, |app, now| app.talk.broadcast(now, NEWS, value)).unwrap().unwrap();
+        }
+    }
+}
+
+fn run_until_alone(cluster: &mut Cluster<App>, node: NodeId) {
+    let is_alone = |cluster: &Cluster<App>| cluster.app(node).talk.node().members().len() == 1;
+    assert!(cluster.run_until(cluster.now() + ms(600_000), is_alone).is_some());
+}
+
+/// Returns the warning of a leave, with which the result of a handle is `false`.
+fn warning_of_leave(cluster: &mut Cluster<App>, node: NodeId) -> Option<String> {
+    leave(cluster, node, None);
+    cluster.app(node).talk.leave_warning()
+}
+
+#[test]
+fn a_member_that_is_cut_off_neither_flushes_nor_leaves_with_success_in_any_order() {
+    for_each_seed(36, |seed, rng| {
+        let item = ITEMS[usize::try_from(seed).unwrap() % ITEMS.len()];
+        let (mut cluster, nodes, _) = with_stores(seed, 2 + rng.index(4));
+        let writer = nodes[rng.index(nodes.len())];
+        let (is_late, flushes) = (rng.chance(0.5), rng.index(3));
+        let pause = ms([0, 3_000, 45_000, 200_000][rng.index(4)]);
+        println!("{item:?}, after the deaths: {is_late}, then {pause:?} and {flushes} flushes");
+        cluster.network.isolate(writer);
+        if is_late {
+            run_until_alone(&mut cluster, writer);
+        }
+        make(&mut cluster, writer, item);
+        run(&mut cluster, pause);
+        for _ in 0..flushes {
+            assert!(flush(&mut cluster, writer, ms(30_000)).1.is_err());
+            // Until then, the loss of a broadcast is reported once, like any other.
+            run_until_alone(&mut cluster, writer);
+        }
+        assert!(warning_of_leave(&mut cluster, writer).is_some());
+    });
+}
+
+#[test]
+fn the_error_of_a_member_without_peers_comes_at_once_and_names_the_cause() {
+    for item in ITEMS {
+        let (mut cluster, nodes, _) = with_stores(1, 3);
+        cluster.network.isolate(nodes[2]);
+        run_until_alone(&mut cluster, nodes[2]);
+        make(&mut cluster, nodes[2], item);
+        let (time, result) = flush(&mut cluster, nodes[2], ms(30_000));
+        let error = result.unwrap_err();
+        assert_eq!((time, error.has_lost_peers), (Duration::ZERO, true), "{item:?}");
+        for text in [error.to_string(), warning_of_leave(&mut cluster, nodes[2]).unwrap()] {
+            assert!(text.contains("all other members have failed"), "{item:?}: {text}");
+        }
+    }
+}
+
+#[test]
+fn a_write_does_not_grow_old_while_its_member_reaches_nobody() {
+    for item in ITEMS {
+        let (mut cluster, nodes, _) = with_stores(2, 48);
+        cluster.network.isolate(nodes[2]);
+        make(&mut cluster, nodes[2], item);
+        run(&mut cluster, ms(70_000));
+        assert!(cluster.app(nodes[2]).talk.node().members().len() > 1, "it still lists others as alive");
+        assert!(flush(&mut cluster, nodes[2], ms(1_000)).1.is_err(), "{item:?}");
+    }
+}
+
+#[test]
+fn a_member_stays_cut_off_after_it_has_forgotten_its_peers() {
+    for item in ITEMS {
+        let (mut cluster, nodes, _) = with_stores(3, 3);
+        let mut config = Config::lan();
+        config.tombstone = ms(120_000);
+        cluster.with(nodes[2], |app, now| app.talk.reconfigure(now, config)).unwrap().unwrap();
+        cluster.network.isolate(nodes[2]);
+        run(&mut cluster, ms(300_000));
+        assert_eq!(cluster.app(nodes[2]).talk.node().departed().count(), 0);
+        make(&mut cluster, nodes[2], item);
+        assert!(flush(&mut cluster, nodes[2], ms(1_000)).1.is_err(), "{item:?}");
+    }
+}
+
+#[test]
+fn a_flush_succeeds_again_once_the_peers_are_back() {
+    for item in ITEMS {
+        let (mut cluster, nodes, _) = with_stores(4, 3);
+        cluster.network.isolate(nodes[2]);
+        run_until_alone(&mut cluster, nodes[2]);
+        make(&mut cluster, nodes[2], item);
+        assert!(flush(&mut cluster, nodes[2], ms(1_000)).1.is_err(), "{item:?}");
+        cluster.network.rejoin(nodes[2]);
+        run_until_whole(&mut cluster, 3);
+        run(&mut cluster, ms(5_000));
+        assert_eq!(flush(&mut cluster, nodes[2], ms(5_000)).1, Ok(()), "{item:?}");
+        assert_eq!(warning_of_leave(&mut cluster, nodes[2]), None, "{item:?}");
+    }
+}
+
+#[test]
+fn a_lone_survivor_has_no_error_for_what_has_arrived_before() {
+    for_each_seed(12, |seed, rng| {
+        let (mut cluster, nodes, _) = with_stores(seed, 3);
+        for item in ITEMS.into_iter().filter(|_| rng.chance(0.7)) {
+            make(&mut cluster, nodes[0], item);
+        }
+        if rng.chance(0.5) {
+            assert_eq!(flush(&mut cluster, nodes[0], ms(5_000)).1, Ok(()));
+        } else {
+            run(&mut cluster, ms(65_000));
+        }
+        for &other in &nodes[1..] {
+            cluster.crash(other);
+        }
+        run_until_alone(&mut cluster, nodes[0]);
+        assert_eq!(flush(&mut cluster, nodes[0], ms(5_000)), (Duration::ZERO, Ok(())));
+        assert_eq!(leave(&mut cluster, nodes[0], None), (Duration::ZERO, None));
+        assert_eq!(cluster.app(nodes[0]).talk.leave_warning(), None);
+    });
+}
+
+#[test]
+fn the_first_member_and_the_last_one_flush_and_leave_at_once() {
+    for size in [1, 2, 5] {
+        let (mut cluster, nodes, _) = with_stores(5, size);
+        cluster.with(nodes[0], |app, now| app.talk.describe_seeds(now, SeedList::WithSelf));
+        for &other in &nodes[1..] {
+            cluster.with(other, |app, now| app.talk.leave(now));
+        }
+        run_until_alone(&mut cluster, nodes[0]);
+        run(&mut cluster, ms(5_000));
+        for item in ITEMS {
+            make(&mut cluster, nodes[0], item);
+        }
+        assert_eq!(flush(&mut cluster, nodes[0], ms(5_000)), (Duration::ZERO, Ok(())), "{size}");
+        assert_eq!(leave(&mut cluster, nodes[0], None), (Duration::ZERO, None), "{size}");
+        assert_eq!(cluster.app(nodes[0]).talk.leave_warning(), None, "{size}");
+    }
+}
