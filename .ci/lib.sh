@@ -51,9 +51,14 @@ as_in_readme() {
 # rustup fails while the other lane of the gate runs it.
 need_rust_target() { flock "$(command -v rustup)" rustup target add "$1"; }
 
-# need_cargo_tool NAME VERSION builds cargo-NAME, unless cargo has this command.
+# need_cargo_tool NAME VERSION [CRATE…] builds cargo-NAME, unless cargo has this command. Only these crates are optimised:
+# the manifest of a tool may ask that for all its dependencies, which takes longer than any check.
 need_cargo_tool() {
-    cargo "$1" --version >/dev/null 2>&1 || CARGO_PROFILE_DEV_DEBUG=0 cargo install "cargo-$1" --debug --locked --version "$2"
+    local name=$1 version=$2 crate profile=(--config 'profile.dev.package."*".opt-level=0')
+    shift 2
+    for crate; do profile+=(--config "profile.dev.package.$crate.opt-level=2"); done
+    cargo "$name" --version >/dev/null 2>&1 ||
+        CARGO_PROFILE_DEV_DEBUG=0 cargo install "cargo-$name" --debug --locked --version "$version" "${profile[@]}"
 }
 
 # need_conda FOLDER PACKAGE… installs packages of conda-forge below target/ci, and puts their programs first on the path.

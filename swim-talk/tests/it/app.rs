@@ -9,7 +9,7 @@ use std::time::Duration;
 use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{
     Addr, ClusterId, Config, Epoch, Event, Instant, Key, Keyring, Local, Machine, MemberId, Name, Node,
-    StreamId, StreamInput, Transmit,
+    StreamId, StreamInput, Suite, Transmit,
 };
 use swim_talk::{
     Bytes, CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, Message,
@@ -293,8 +293,9 @@ pub(crate) fn node(number: usize, epoch: u64, keyring: Keyring, seed: [u8; 32], 
     node
 }
 
+/// These tests send gigabytes. Without instructions for SHA-256, the default suite would take half of their time.
 pub(crate) fn sealed() -> Keyring {
-    Keyring::sealed(Key::from_bytes([7; 32]))
+    Keyring::sealed(Key::new(Suite::Aes256Gcm, [7; 32]))
 }
 
 /// Creates a member, which serves `ECHO` and subscribes to `NEWS` if `serves` is set.
