@@ -1,6 +1,5 @@
 //! The laws of messages judge again after each fault, and beside it where it has no effect.
 
-use sim::messages::Exemption;
 use sim::scenario::{Outcome, Scenario};
 
 const SEED: u64 = 1;

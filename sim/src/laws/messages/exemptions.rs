@@ -200,6 +200,11 @@ exemptions! {
         end: "It covers only what the member has sent or written without a peer that stays.",
         reason: "No member is there to receive it.",
     }
+    NoPeer = "no-peer" {
+        cause: "The member has declared all its peers dead, apart from those that have left.",
+        end: "It ends when one of them is back.",
+        reason: "They may be running, so a flush fails for each write and broadcast that none of them is known to have.",
+    }
 }
 
 /// Time after a fault within which connections may still break, or be missing.

@@ -362,6 +362,8 @@ pub(super) fn flush(ends: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep<
             let around = Parties::Around(step.by.member);
             let exemption = if timeout.is_some_and(|timeout| timeout < FLUSH_MAX) {
                 Some(Exemption::ShortTimeout)
+            } else if step.views.has_lost_peers(step.by.member) {
+                Some(Exemption::NoPeer)
             } else if step.running.iter().any(|&holder| step.was_refused(holder, step.by.member, since)) {
                 // A member that refuses the key-values cannot confirm them.
                 Some(Exemption::StoreLimit)

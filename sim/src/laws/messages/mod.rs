@@ -345,7 +345,7 @@ fn laws() -> Vec<MessageLaw> {
         law("handoff", with_memory(flushes::handoff), &[],
             &[SlowReader, FullInbox, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
-            &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit]),
+            &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer]),
         law("early", with_memory(lifetime::early), &[], &[]),
         law("ready", with_memory(lifetime::ready), FAULTS, &[DeclaredDead, StoreLimit]),
         law("reach", with_memory(links::reach), FAULTS,

@@ -69,6 +69,13 @@ impl Views {
         self.of(observer).filter(|(_, view)| view.state != State::Left).map(|(subject, _)| subject).collect()
     }
 
+    /// Returns whether a member has declared another one dead, and knows no live one.
+    pub(super) fn has_lost_peers(&self, observer: u32) -> bool {
+        let has =
+            |state| self.of(observer).any(|(other, view)| other.member != observer && view.state == state);
+        has(State::Dead) && !has(State::Alive)
+    }
+
     fn of(&self, observer: u32) -> impl Iterator<Item = (MemberRun, &View)> {
         let views = self.0.range((observer, 0)..=(observer, u32::MAX));
         views.map(|(&(_, member), view)| (MemberRun { member, run: view.run }, view))
