@@ -52,7 +52,9 @@ fn list(handle: Handle, prefix: String) -> Boxed<Record> {
     let records = async move {
         let why = match handle.joined().await {
             Err(error) => Some(error.to_string()),
-            Ok(()) => lost_peers(&handle),
+            Ok(()) => lost_peers(&handle).or_else(|| {
+                handle.with_node(|node| node.is_presumed_first().then(|| node.join_error().to_string()))
+            }),
         };
         let failure = why.map(|why| failed(&handle, format!("values may be missing: {why}")));
         let states = handle.states(&prefix);

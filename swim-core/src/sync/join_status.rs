@@ -108,6 +108,11 @@ impl Sync {
         }
     }
 
+    pub(crate) fn is_presumed_first(&self, cx: &Context) -> bool {
+        let FirstJoin { wait, has_seeds, .. } = self.first_join;
+        has_seeds && matches!(wait, Wait::Until(_)) && self.join_status(cx) == JoinStatus::First
+    }
+
     /// Names a seed, preferably one whose attempt has ended with a reason.
     pub(crate) fn join_error(&self) -> JoinError {
         let failed = self.seeds().find_map(|(addr, result)| Some((addr.clone(), Some(result?.err()?))));

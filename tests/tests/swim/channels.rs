@@ -55,6 +55,18 @@ fn a_node_without_a_seed_and_a_missing_node_cannot_know_whether_a_channel_exists
 }
 
 #[test]
+fn a_seed_cannot_know_a_channel_while_the_other_seeds_are_silent_unless_there_is_none() {
+    let scratch = Scratch::new();
+    let other = format!("--join unix:{}", scratch.path("silent"));
+    for (name, other, code) in [("alice", other.as_str(), 75), ("bob", "", 1)] {
+        let own = format!("unix:{}", scratch.path(name));
+        let mut node = Swim::node(name, &format!("--plain --bind {own} --join {own} {other}"));
+        node.place();
+        node.command("state get mode").refused(code);
+    }
+}
+
+#[test]
 fn a_node_whose_peer_has_failed_warns_of_its_write_and_one_whose_peer_has_left_does_not() {
     for has_failed in [true, false] {
         let [mut alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
