@@ -89,7 +89,7 @@ impl fmt::Display for FlushError {
         if self.unsent > 0 {
             write!(f, "{} reached no other member; ", Messages(self.unsent))?;
         } else if self.members.is_empty() && self.channels == 0 {
-            f.write_str("the key-values reached no other member; ")?;
+            f.write_str("no other member has confirmed the key-values; ")?;
         }
         match &self.join {
             Some(error) => error.fmt(f),

@@ -99,7 +99,7 @@ def member(
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
 
-    `leave_within`: the maximum seconds for a leave, also at SIGTERM. See `Cluster.leave` for the default.
+    `leave_within`: the seconds for a leave, also at SIGTERM. See `Cluster.leave` for the details.
 
     `lock_voters`: the names of the 1, 3 or 5 members that grant locks; see `Cluster.lock`. `lock_lease`: the seconds
     after which the lock of a crashed holder is free, from 1 to 60. Both must be equal in all members. `lock_file`: the
@@ -365,7 +365,8 @@ class Cluster(Running):
         """Leave the cluster, so that the other members do not report a failure. Called at the end of `async with`.
 
         Requests in progress get 1 s. Then it waits like `flush`, as long as bytes make progress and for up to 8 s.
-        `within`, or else `leave_within` of `member`, replaces both by one limit for the whole leave.
+        `within`, or else `leave_within` of `member`, replaces both by one limit, of which the last second is for the
+        announcement. That can take up to 3 s if no member confirms it.
 
         Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
         the same, also after the block.

@@ -1,38 +1,40 @@
 //! Members of earlier releases: what they cannot do, how that shows, and the encodings that exist for their sake.
 //!
-//! No member says which release it runs. So each [`Sign`] proves a release, each [`Ability`] needs one, and [`can`] compares
-//! the two. The rest of the crate asks for abilities, and never for a release.
+//! The protocol has no field for the release of a member; only the program `swim` publishes one, for people. So each [`Sign`]
+//! proves a release, each [`Ability`] needs one, and [`can`] compares the two. The rest of the crate asks for abilities, and never
+//! for a release.
 //!
-//! A member lacks all that has a later release in this table than its own. So one of 0.4.0 lacks all from 0.5 on.
+//! A member lacks all that has a later release in this table than its own. So one of 0.4.0 lacks all from 0.5 on. An *id* is a field
+//! that travels among the parent topics of a message; see [`ids`].
 //!
-//! | from | a member can | known by | otherwise |
+//! | from | a member can | others know that by | an earlier member |
 //! |---|---|---|---|
-//! | 0.2 | count messages to itself alone | | it ignores that [id](ids) |
-//! | 0.3 | confirm that it has accepted a link | [`Sign::Challenge`] | it gets messages at once, and a refusal loses them |
-//! | 0.3 | compare the schemas of types | | it ignores that id |
-//! | 0.4 | see more than 252 topics of a member | | the first four registers are filled first |
-//! | 0.4 | in Python, read a reference to a long value | a space after its request | it is refused |
-//! | 0.5 | confirm messages with receipts | [`Sign::LinkVersion`] | a flush sends a [`barrier`]; a link that hangs is not replaced |
-//! | 0.5 | tell a served topic from a subscribed one | | each of its topics counts as served |
-//! | 0.5 | send the [name of a topic](names) | the id is there | the subscriber learns only the hash; in Python it asks |
-//! | 0.5 | in Python, take long values, and responses in the other format | its limit in a register; an id | it gets a reference |
-//! | 0.5 | pass key-values on with their time, epoch and owner's name | they follow the values | only the owner's record orders them |
-//! | 0.5 | accept a watch, and so be known to have exited | its offer | probes detect its end |
-//! | 0.6 | take several long messages at once, and make their sender wait | [`Sign::LinkVersion`] | they wait for each other; beyond its memory they are dropped |
-//! | 0.6 | return a request that waits, and offer slots | [`Sign::Registers`] | a call stays with the member that gets it |
-//! | 0.6 | report reads for a whole prefix | [`Sign::Registers`] | each topic has its own window |
-//! | 0.6 | check the shape of each value | the id is there | only schemas are compared |
-//! | 0.6 | tell the version of key-values alone, and learn of restarts of their owner | | it responds with the values, and ignores the report |
-//! | 0.6 | read a farewell, run a handler for a message, and tolerate a pause | | it ignores them |
-//! | 0.6 | take state channels as records | a checksum in its response | it reads and writes registers |
-//! | 0.6 | take part in locks | a voter has their topic | nothing stands in for them |
-//! | 0.7 | tell `publish` from `tell` to all | the id is there | all that it sends to all counts as published |
-//! | 0.7 | name the topics that share a subscription | its response | all messages to it keep one order |
+//! | 0.2 | count the messages to itself alone | | skips that id |
+//! | 0.3 | confirm that it has accepted a link | [`Sign::Challenge`] | gets messages at once, and loses them if it refuses the link |
+//! | 0.3 | compare the schemas of types | | skips that id |
+//! | 0.4 | see more than 252 topics of a member | | reads only the first four registers, which are filled first |
+//! | 0.4 | in Python, fetch a long response in pieces | a space at the end of its request | gets a refusal |
+//! | 0.5 | confirm messages with receipts | [`Sign::LinkVersion`] | gets a [`barrier`] at a flush, and keeps a link that hangs |
+//! | 0.5 | mark the topics that it only subscribes to | | seems to serve all its topics, and rejects such calls |
+//! | 0.5 | send the [name of a topic](names) | the name in its message | sends only the hash; in Python it is asked for the name |
+//! | 0.5 | in Python, take long values, and responses in the other format | its limit in a register; an id | has to fetch them in pieces |
+//! | 0.5 | pass key-values on with their time, epoch and owner's name | those fields behind the values | omits them |
+//! | 0.5 | accept a watch, and so be known to have exited | its offer | is only probed |
+//! | 0.6 | take several long messages at once, and make their sender wait | [`Sign::LinkVersion`] | gets one after the other |
+//! | 0.6 | return a request that waits, and offer slots | [`Sign::Registers`] | keeps each call that it gets |
+//! | 0.6 | report reads for a whole prefix | [`Sign::Registers`] | gets a window for each topic |
+//! | 0.6 | check the shape of each value | the shape in its message | compares only schemas |
+//! | 0.6 | tell the version of key-values alone, and learn of restarts of their owner | | sends the values, and skips the report |
+//! | 0.6 | read a farewell, run a handler for a message, and tolerate a pause | | does none of that |
+//! | 0.6 | take state channels as records | a checksum in its response | reads and writes them as registers |
+//! | 0.6 | take part in locks | their topic, at a voter | takes no part |
+//! | 0.7 | tell `publish` from `tell` to all | a mark in its message | seems to publish all that it sends to all |
+//! | 0.7 | name the topics that share a subscription | its response | gets all messages in one order |
 //!
-//! An empty sign means that nothing depends on knowing it: the member skips what it does not understand. Watches and channels are
-//! the matter of `swim-core`, and Python's rows that of its package; each has a module `earlier`, too.
+//! Where no sign is named, members treat all releases alike. Watches and channels are the matter of `swim-core`, and Python's rows
+//! that of its package; each has a module `earlier`, too.
 //!
-//! A new feature needs new members, as locks do. It is not emulated for earlier ones, and gets no further disguise. The next change
+//! A new feature needs new members, as locks do. It is not emulated for earlier ones, and gets no id. The next change
 //! of the wire begins with an announcement of what a member supports, and with tagged extensions.
 
 pub(crate) mod barrier;

@@ -23,7 +23,7 @@ fn make(cluster: &mut Cluster<App>, node: NodeId, item: Item) {
     let value = Bytes::from_static(b"drain");
     match item {
         Item::Channel => {
-            cluster.with(node, |app, now| app.talk.set_state(now, "mode", &value)).unwrap().unwrap()
+            cluster.with(node, |app, now| app.talk.set_state(now, "mode", &value)).unwrap().unwrap();
         }
         Item::KeyValue => write(cluster, node, StoreWrite::new().set("mode", value)),
         Item::Broadcast => {

@@ -20,18 +20,18 @@
 //!
 //! # The result
 //!
-//! `leave` of a handle returns `true` if the node has ended by itself, and `leave_warning` of [`Talk`](crate::Talk) has
-//! nothing to say. That is the case if all of these hold:
+//! `leave` of a handle returns `true` if the node has announced its leave, and was neither aborted nor banned meanwhile, and
+//! `leave_warning` of [`Talk`](crate::Talk) has nothing to say. No end alone decides that. All of these must hold:
 //!
 //! * No message or change of the key-values is unconfirmed. `Arrived` ensures that. After another end, it holds only if the
 //!   rest arrives during the announcement, or if the program has sent nothing that `NoPeer` leaves behind.
 //! * No message was lost, apart from those that a flush has reported before the leave began.
-//! * No message still waits for a handler of this member.
+//! * No message still waits for a handler of this member. A handler that is cut off does not count: its caller gets an error.
 //! * Another member has each write to a state channel. The node waits for that itself.
 //!
-//! The first member of a cluster needs no confirmation, and neither does one whose peers have all *left*. If one of them has
-//! *failed*, it may be running behind a partition, so a write or a broadcast that no member is known to have makes the result
-//! `false`.
+//! The first member of a cluster needs no confirmation; a seed counts as that if no other one has ever responded. Neither does
+//! a member whose peers have all *left*. If none is live and one has *failed*, that one may be running behind a partition. A
+//! write or a broadcast that no member is known to have then makes the result `false`.
 //!
 //! # Rules
 //!
@@ -53,7 +53,7 @@ use swim_core::Instant;
 use crate::context::Lifecycle;
 use crate::talk::flush::{Arrival, End};
 
-/// Maximum time for messages. That leaves 2 s of Docker's grace period for the node's own leave.
+/// Maximum time for messages. That leaves 2 s of Docker's grace period, in which members usually confirm the announcement.
 const SEND_TIME: Duration = Duration::from_secs(8);
 /// Time without a byte from any receiver after which they are given up. A link that hangs is replaced within it.
 const STALL_TIME: Duration = Duration::from_secs(4);
