@@ -199,7 +199,7 @@ impl Handle<Talk> {
     }
 
     /// Returns the members that currently serve requests on a topic, including this one, sorted by id.
-    /// [`peer`](Self::peer) returns their names. A new service is known to other members after about a second.
+    /// [`peer`](Self::peer) returns their names. A new service is known to other members within some round trips.
     #[must_use]
     pub fn serving<Q, A, F: FormatName>(&self, topic: &Topic<Q, A, F>) -> Vec<MemberId> {
         self.inner().serving(topic)

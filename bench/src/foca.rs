@@ -79,14 +79,14 @@ impl PartialOrd for Due {
 
 /// Changes of the member list.
 pub(crate) enum FocaEvent {
-    Up,
+    Up(u32),
     Down(u32),
 }
 
 impl Runtime<Id> for &mut Outside {
     fn notify(&mut self, notification: Notification<'_, Id>) {
         match notification {
-            Notification::MemberUp(_) => self.events.push_back(FocaEvent::Up),
+            Notification::MemberUp(id) => self.events.push_back(FocaEvent::Up(number_at(id.addr))),
             Notification::MemberDown(id) => self.events.push_back(FocaEvent::Down(number_at(id.addr))),
             _ => {}
         }
@@ -159,6 +159,17 @@ impl FocaPeer {
         Self { foca, outside }
     }
 
+    /// Joins the cluster through the member with this address.
+    pub(crate) fn announce(&mut self, now: Instant, seed: SocketAddr) {
+        self.outside.now = now;
+        self.foca.announce(Id { addr: seed, epoch: 0 }, &mut self.outside).expect("a short packet");
+    }
+
+    pub(crate) fn leave(&mut self, now: Instant) {
+        self.outside.now = now;
+        self.foca.leave_cluster(&mut self.outside).expect("a short packet");
+    }
+
     /// Adds members without gossiping about them.
     pub(crate) fn learn(&mut self, now: Instant, others: impl Iterator<Item = SocketAddr>) {
         self.outside.now = now;
@@ -213,8 +224,7 @@ impl Peer for FocaPeer {
     }
 
     fn join(&mut self, now: Instant, seed: u32) {
-        self.outside.now = now;
-        self.foca.announce(id(seed), &mut self.outside).expect("a short packet");
+        self.announce(now, socket(seed));
     }
 
     fn with_members(members: u32) -> Self {
@@ -227,7 +237,7 @@ impl Peer for FocaPeer {
 
     fn declared_dead(event: &FocaEvent) -> Option<u32> {
         match event {
-            FocaEvent::Up => None,
+            FocaEvent::Up(_) => None,
             FocaEvent::Down(number) => Some(*number),
         }
     }

@@ -12,6 +12,7 @@ use crate::cluster::{Peer, TestCluster};
 use crate::figures::{Row, Table};
 use crate::foca::FocaPeer;
 use crate::swim::{forged, keyring, pairwise_keyring, sealed};
+use crate::talk::repeat as messages;
 use crate::word;
 
 /// An operation whose instructions are counted.
@@ -29,7 +30,7 @@ const fn work(case: Case, members: u32, rounds: u32, parts: u32, what: &'static 
     Work { case, members, rounds, parts, what }
 }
 
-const ALL: [Work; 14] = [
+const ALL: [Work; 18] = [
     work(Case::Ping, 64, 1_000, 1, "ping to ack"),
     work(Case::Ping, 10_000, 1_000, 1, "ping to ack"),
     work(Case::Sealed, 1_000, 1_000, 1, "ping to ack, sealed with HMAC-SHA256"),
@@ -44,6 +45,10 @@ const ALL: [Work; 14] = [
     work(Case::Table, 8_000, 1, 1, "table taken in"),
     work(Case::Idle, 64, 60, 64, "idle, per node and second"),
     work(Case::Idle, 256, 60, 256, "idle, per node and second"),
+    work(Case::Call, 2, 2_000, 1, "call of 100 B on tokio, both sides"),
+    work(Case::TypedCall, 2, 2_000, 1, "typed call on tokio, both sides"),
+    work(Case::Publication, 2, 2_000, 1, "publication on tokio, both sides"),
+    work(Case::Broadcast, 2, 2_000, 1, "broadcast on tokio, both sides"),
 ];
 
 /// Name of [`counted`] in callgrind.
@@ -145,8 +150,10 @@ impl Work {
     fn row(&self) -> Result<Row, String> {
         let swim = self.count(Library::Swim)?;
         Ok(match self.case {
-            Case::Sealed | Case::Proven | Case::Forged | Case::ForgedProven => Row::alone(self.name(), swim),
-            _ => Row::new(self.name(), swim, self.count(Library::Foca)?),
+            Case::Ping | Case::Known | Case::Fill | Case::Table | Case::Idle => {
+                Row::new(self.name(), swim, self.count(Library::Foca)?)
+            }
+            _ => Row::alone(self.name(), swim),
         })
     }
 
@@ -204,6 +211,14 @@ pub(crate) enum Case {
     Table,
     /// Run an idle cluster for one second
     Idle,
+    /// Call another member with 100 bytes, on tokio; swim only and two members, like the next three
+    Call,
+    /// Like `call`, with a small struct
+    TypedCall,
+    /// Send 100 bytes to a subscriber, which reads them
+    Publication,
+    /// Like `publication`, as a broadcast
+    Broadcast,
 }
 
 /// Repeats an operation, each time through [`counted`]. The preparation is not counted.
@@ -228,6 +243,10 @@ fn repeat_with<P: Peer + 'static>(case: Case, members: u32, rounds: u32) {
             return tables.into_iter().for_each(counted);
         }
         Case::Idle => return idle::<P>(members, rounds),
+        Case::Call => return messages::call(rounds),
+        Case::TypedCall => return messages::typed_call(rounds),
+        Case::Publication => return messages::publication(rounds),
+        Case::Broadcast => return messages::broadcast(rounds),
     };
     (0..rounds).for_each(|_| counted(&mut call));
 }

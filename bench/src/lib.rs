@@ -12,8 +12,10 @@ mod instructions;
 mod locks;
 mod pings;
 mod processes;
+mod programs;
 mod silence;
 mod simulated;
+mod spread;
 mod stores;
 mod swim;
 mod talk;
@@ -88,9 +90,12 @@ enum Command {
         #[arg(default_value_t = 200)]
         nodes: u32,
     },
-    /// Run one member for the parts `exits` and `silence` until it is killed
+    /// Run one member for the parts `exits`, `silence` and `spread` until it is killed
     #[command(hide = true)]
     Member { name: String, addr: SocketAddr, seed: SocketAddr, tolerated_pause: Option<u64> },
+    /// Like `member`, with foca
+    #[command(hide = true)]
+    Foca { addr: SocketAddr, seed: SocketAddr, size: u32 },
 }
 
 /// Runs the program with the arguments of the process.
@@ -102,8 +107,9 @@ pub fn run() -> ExitCode {
         }
         Command::Host { cluster, nodes } => processes::host(cluster, nodes),
         Command::Member { name, addr, seed, tolerated_pause } => {
-            exits::member(&name, addr, seed, tolerated_pause);
+            programs::run_swim(&name, addr, seed, tolerated_pause);
         }
+        Command::Foca { addr, seed, size } => programs::run_foca(addr, seed, size),
         Command::Instructions { base } => return instructions::gate(&base),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),
         Command::Report { quick, only } => return write_report(Effort::new(quick), &only),
@@ -157,8 +163,7 @@ pub(crate) enum Part {
     Flood,
     /// Like `flood`, with ten thousand streams that carry little or nothing
     Streams,
-    /// Messages between members, compared with bare TCP, the Debian package nats-server, and what bench/peers/build
-    /// builds
+    /// Messages between members, compared with bare TCP, and with what bench/peers/build builds, also through TLS
     Talk,
     /// A job queue with eight workers, compared with the broker and the library `zeromq` as for `talk`; takes three minutes
     Jobs,
@@ -172,6 +177,9 @@ pub(crate) enum Part {
     Exits,
     /// A host that falls silent: simulated beside foca, and as a stopped process beside serf; takes a quarter of an hour
     Silence,
+    /// A tag, a join and a leave until all know, beside foca, the Debian package serf, and kinship, which bench/peers/build
+    /// builds; takes ten minutes
+    Spread,
 }
 
 /// The result of a part.
@@ -205,6 +213,7 @@ impl Part {
                 | Self::Real
                 | Self::Exits
                 | Self::Silence
+                | Self::Spread
         )
     }
 
@@ -229,6 +238,7 @@ impl Part {
             Self::Real => processes::measure(effort).into(),
             Self::Exits => exits::measure(effort).into(),
             Self::Silence => silence::measure(effort),
+            Self::Spread => spread::measure(effort),
         }
     }
 }

@@ -10,8 +10,8 @@ use adapter_std::talk::{LockConfig, LockError, Locks, member};
 use swim_codec::Suite;
 
 use crate::Effort;
-use crate::exits::Process;
 use crate::figures::{Table, digits, median, succeeded};
+use crate::programs::Process;
 use crate::swim::keyring;
 
 const VOTERS: [&str; 3] = ["v0", "v1", "v2"];

@@ -11,9 +11,10 @@ use sim::{NodeId, Step};
 use swim_core::{Config, Instant, Node};
 
 use crate::cluster::{Metered, Peer, TestCluster};
-use crate::exits::{System, fail_in_turn};
+use crate::exits::fail_in_turn;
 use crate::figures::{Axis, FOCA, Line, Panel, Plot, SERF, SWIM, SWIM_TUNED, Scale, Table, digits, median};
 use crate::foca::FocaPeer;
+use crate::programs::System;
 use crate::{Effort, Outcome};
 
 const PAUSE_SECONDS: u64 = 5;

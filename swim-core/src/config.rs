@@ -77,11 +77,12 @@ pub struct Config {
     /// Maximum local health score (Lifeguard §IV-A). Each point extends probe intervals and timeouts by their usual
     /// length. 0 to 32; 0 disables local health.
     pub health_max: u8,
-    /// Interval between gossip rounds, while there are updates to send. 1 ms to 1 min.
+    /// Interval between regular gossip rounds, while there are updates to send. 1 ms to 1 min. A quiet node also sends news at
+    /// once, in early rounds, of which it gains one each interval.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub gossip_interval: Duration,
-    /// Number of members that receive gossip in a round. 1 to 16. With 2 instead of 3, updates take a quarter longer
-    /// for 3 % fewer packets. With 4, they arrive at most a round sooner, and each round costs a third more.
+    /// Number of members that receive gossip in a round. 1 to 16. With 2 instead of 3, updates take longer, for
+    /// hardly fewer packets. With 4, they arrive hardly sooner, and each round costs a third more.
     pub gossip_fanout: u8,
     /// Determines how often a node sends an update: this times ln(n + 1), and at least 8 times. 1 to 16. A larger value
     /// tolerates more loss and costs more bytes. With 2 or 3, some updates miss a member at 30 % loss. With 6, they

@@ -4,12 +4,14 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Addr, ClusterId, Epoch, Headers, Keyring, MemberId, Name, Nonce, Proof, State, Status};
+use swim_codec::{
+    Addr, ClusterId, Epoch, Headers, Incarnation, Keyring, MemberId, Name, Nonce, Proof, State, Status,
+};
 
 use crate::buggify::{Site, Switches};
 use crate::config::Config;
 use crate::event::{Events, Fact};
-use crate::gossip::{FEW, Gossip, Relay, URGENT_MAX, URGENT_ROUNDS, Update};
+use crate::gossip::{FEW, Gossip, Relay, Update};
 use crate::machine::{Instant, StreamId};
 use crate::members::channels::ChannelTable;
 use crate::members::departed::LostAddresses;
@@ -19,6 +21,7 @@ use crate::members::registers::{
 use crate::members::row::Precedence;
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
+use crate::pace::{Pace, Urgency};
 use crate::rng::Rng;
 use crate::stats::{DropReason, Stats, add};
 use crate::timers::{Timer, Timers};
@@ -52,8 +55,7 @@ pub(crate) struct Context {
     /// That time when a failed member was last forgotten.
     pub(crate) forgot_failure_at: Option<Duration>,
     pub(crate) gossip: Gossip,
-    /// Number of gossip rounds that still follow each other quickly.
-    pub(crate) urgent_rounds: u8,
+    pub(crate) pace: Pace,
     pub(crate) health: Health,
     /// Sender and time of the last valid datagram.
     pub(crate) last_datagram: Option<(MemberId, Instant)>,
@@ -114,7 +116,7 @@ impl Context {
             time_in_contact: Duration::ZERO,
             forgot_failure_at: None,
             gossip: Gossip::default(),
-            urgent_rounds: 0,
+            pace: Pace::default(),
             health: Health::new(config.health_max),
             last_datagram: None,
             stream_only_probes: 0,
@@ -144,6 +146,9 @@ impl Context {
             (Timer::Leave, config.leave_timeout),
         ] {
             self.bring_forward(timer, interval);
+        }
+        if config.gossip_interval < self.config.gossip_interval {
+            self.pace.on_new_interval();
         }
         self.config = config;
     }
@@ -292,13 +297,13 @@ impl Context {
 /// Gossip.
 impl Context {
     pub(crate) fn gossip_claim(&mut self, member: MemberIndex) {
-        self.gossip.push(Update::Claim(member));
-        self.schedule_gossip();
-        let is_dead = self.table.get(member).is_some_and(|row| row.state() == State::Dead);
-        if is_dead && self.gossip.queued_claims() < URGENT_MAX {
-            self.urgent_rounds = URGENT_ROUNDS;
-            self.bring_forward(Timer::Gossip, self.gossip_interval());
-        }
+        // Under loss, suspicions and their refutations never end, and would use up the early rounds. Nobody waits for them.
+        let is_news = self.table.get(member).is_some_and(|row| match row.state() {
+            State::Alive => row.incarnation == Incarnation::default(),
+            State::Suspect => false,
+            State::Dead | State::Left => true,
+        });
+        self.queue_gossip(Update::Claim(member), if is_news { Urgency::News } else { Urgency::Regular });
     }
 
     /// Gossips the claim about a suspect again, with another accuser.
@@ -307,38 +312,46 @@ impl Context {
             return self.gossip_claim(suspect);
         }
         let limit = self.config.repeats(self.table.live(), self.gossip.queued_claims());
-        self.gossip.push(Update::Confirmation { suspect, limit });
-        self.schedule_gossip();
+        self.queue_gossip(Update::Confirmation { suspect, limit }, Urgency::Regular);
     }
 
     pub(crate) fn gossip_register(&mut self, register: RegisterIndex) {
-        let is_own = self.registers.get(register).is_some_and(|known| known.owner == MemberIndex::LOCAL);
-        self.gossip.push(if is_own {
-            Update::OwnRegister(register)
+        if self.registers.get(register).is_some_and(|known| known.owner == MemberIndex::LOCAL) {
+            self.queue_gossip(Update::OwnRegister(register), Urgency::OwnWrite);
         } else {
-            Update::ForeignRegister(register)
-        });
-        self.schedule_gossip();
+            self.queue_gossip(Update::ForeignRegister(register), Urgency::News);
+        }
     }
 
-    /// Schedules the next gossip round, if there are updates to send and members to send them to.
+    pub(crate) fn queue_gossip(&mut self, update: Update, urgency: Urgency) {
+        let is_quiet = self.gossip.push(update);
+        self.schedule_gossip();
+        // A node that leaves has only regular rounds, of which the first is due at once.
+        let can_hurry = is_quiet && self.lifecycle == Lifecycle::Running && !self.table.others().is_empty();
+        let urgency = if can_hurry { urgency } else { Urgency::Regular };
+        if let Some(delay) = self.pace.on_update(urgency, &self.config, self.table.live())
+            && !self.timers.is_set(Timer::EarlyGossip)
+        {
+            self.timers.set(Timer::EarlyGossip, self.now + delay);
+        }
+    }
+
+    /// Records that another member has sent the claim that this node has about a member.
+    #[inline]
+    pub(crate) fn on_known_claim(&mut self, member: MemberIndex) {
+        // All early rounds fall into a few milliseconds, so their copies do not show that nearly all members have listened.
+        if self.table.live() > FEW && !self.pace.is_early(self.now, &self.config) {
+            self.gossip.on_known_claim(member);
+        }
+    }
+
+    /// Schedules the next regular round, if there are updates to send and members to send them to.
     pub(crate) fn schedule_gossip(&mut self) {
         let has_updates = !self.gossip.is_empty() || !self.gossip.proofs.is_empty();
         let is_needed =
             self.is_leaving() || !self.has_left() && has_updates && !self.table.others().is_empty();
         if is_needed && !self.timers.is_set(Timer::Gossip) {
-            self.timers.set(Timer::Gossip, self.now + self.gossip_interval());
-        }
-    }
-
-    /// Returns the time until the next round. The first rounds after a death are quick, which costs no more datagrams. Not
-    /// those of a leave, whose number decides how long it is announced.
-    fn gossip_interval(&self) -> Duration {
-        let Config { gossip_interval, probe_interval, .. } = self.config;
-        if self.urgent_rounds > 0 && !self.is_leaving() {
-            (gossip_interval / 4).min(probe_interval / 20)
-        } else {
-            gossip_interval
+            self.timers.set(Timer::Gossip, self.now + self.config.gossip_interval);
         }
     }
 

@@ -23,10 +23,8 @@ const AGREEMENTS_MIN: u8 = 3;
 /// Number of times that another accuser of a suspect is sent. The suspicion itself is known, and the first node with
 /// enough accusers declares the death for all.
 const CONFIRMATION_REPEATS: u8 = 3;
-/// While fewer claims are queued, a death is sent before the next round is due. More would fill the rounds anyway.
-pub(crate) const URGENT_MAX: usize = 16;
-/// Number of rounds that are sent early then. If each node sends three datagrams in each, they miss one node in 100 000.
-pub(crate) const URGENT_ROUNDS: u8 = 4;
+/// While fewer updates of its kind are queued, an update gets [early rounds](crate::pace). More would fill the rounds anyway.
+const QUIET_MAX: usize = 16;
 /// Average number of nodes that do work which not every node of a cluster has to do. In a smaller cluster each node
 /// sends all updates as often as the limit allows: that is cheap, and a single member may be the only path between two
 /// halves.
@@ -90,30 +88,31 @@ impl Gossip {
         self.queues[Kind::OwnRegister as usize].len() + self.queues[Kind::ForeignRegister as usize].len()
     }
 
-    pub(crate) fn push(&mut self, update: Update) {
-        match update {
+    /// Queues an update. Returns whether it is one of few.
+    pub(crate) fn push(&mut self, update: Update) -> bool {
+        let (kind, subject) = match update {
             Update::Claim(member) => {
                 self.agreements = 0;
-                self.queues[Kind::Claim as usize].push(member.subject());
+                (Kind::Claim, member.subject())
             }
             Update::Confirmation { suspect, limit } => {
                 self.queues[Kind::Claim as usize].push_again(suspect.subject(), CONFIRMATION_REPEATS, limit);
+                return false;
             }
-            Update::OwnRegister(register) => self.queues[Kind::OwnRegister as usize].push(register.get()),
-            Update::ForeignRegister(register) => {
-                self.queues[Kind::ForeignRegister as usize].push(register.get());
-            }
-            Update::Channel(record) => self.queues[Kind::Channel as usize].push(record),
-        }
+            Update::OwnRegister(register) => (Kind::OwnRegister, register.get()),
+            Update::ForeignRegister(register) => (Kind::ForeignRegister, register.get()),
+            Update::Channel(record) => (Kind::Channel, record),
+        };
+        let queue = &mut self.queues[kind as usize];
+        queue.push(subject);
+        queue.len() < QUIET_MAX
     }
 
     /// Records that another member sent the claim that this node has about a member. In a large cluster, a claim that
     /// many members send needs no more gossip.
     #[inline]
-    pub(crate) fn on_known_claim(&mut self, table: &Table, member: MemberIndex) {
-        if table.live() > FEW {
-            self.queues[Kind::Claim as usize].record_received(member.subject());
-        }
+    pub(crate) fn on_known_claim(&mut self, member: MemberIndex) {
+        self.queues[Kind::Claim as usize].record_received(member.subject());
     }
 
     /// Records whether the table of a member equals this node's.
@@ -131,8 +130,8 @@ impl Gossip {
         self.queues[Kind::Claim as usize].remove(member.subject());
     }
 
-    /// Fills the rest of a frame with updates. The claim about `included` is in the frame already. Unless `counts` is
-    /// set, the updates do not count as sent.
+    /// Fills the rest of a frame with updates. The claim about `included` is in the frame already. The updates count
+    /// as sent `weight` times. Returns whether all of them had room.
     ///
     /// The kinds take turns to come first, and each leaves a quarter of the room to those after it. The first record of
     /// each kind can take more, so large records are sent, too.
@@ -142,23 +141,24 @@ impl Gossip {
         Contents { registers, channels, now }: Contents<'_>,
         config: &Config,
         included: Option<MemberIndex>,
-        counts: bool,
+        weight: u8,
         frame: &mut FrameWriter<'_>,
-    ) {
+    ) -> bool {
         if self.is_empty() {
-            return;
+            return true;
         }
         let is_small = table.live() <= FEW;
         let all_agree = self.agreements >= AGREEMENTS_MIN && !is_small;
         let order = [1, 2, 3, 4].map(|turn| (self.first + turn) % KINDS.len());
         let has_updates = order.map(|kind| self.queues[kind].len() > 0);
         self.first = order[has_updates.iter().position(|&has_updates| has_updates).unwrap_or(0)];
+        let mut has_all = true;
         for (turn, &kind) in order.iter().enumerate().filter(|&(turn, _)| has_updates[turn]) {
             let reserved = if has_updates[turn + 1..].contains(&true) { frame.remaining() / 4 } else { 0 };
             let mut room = Room { frame, reserved, is_used: false };
             let queue = &mut self.queues[kind];
-            let limit = counts.then(|| config.repeats(table.live(), queue.len()));
-            match KINDS[kind] {
+            let limit = (weight > 0).then(|| config.repeats(table.live(), queue.len()));
+            let is_whole = match KINDS[kind] {
                 Kind::Claim => fill_claims(queue, limit, table, included, all_agree, room),
                 Kind::OwnRegister | Kind::ForeignRegister => queue.fill(limit, |subject| {
                     let register = registers.get(RegisterIndex::new(subject));
@@ -169,11 +169,18 @@ impl Gossip {
                     let Some(record) = channels.for_gossip(subject, now) else { return Offer::Known };
                     room.offer_with(|frame| frame.push_channel(&ChannelMessage::Record(record.message(now))))
                 }),
+            };
+            if is_whole {
+                for _ in 1..weight {
+                    queue.fill(limit, |_| Offer::Taken);
+                }
             }
+            has_all &= is_whole;
         }
         if self.queued_claims() <= table.len() / 32 {
             table.shrink();
         }
+        has_all
     }
 }
 
@@ -184,7 +191,7 @@ fn fill_claims(
     included: Option<MemberIndex>,
     all_agree: bool,
     mut room: Room<'_, '_>,
-) {
+) -> bool {
     claims.fill(limit, |subject| {
         if included.is_some_and(|included| included.subject() == subject) {
             return Offer::Taken;
@@ -196,7 +203,7 @@ fn fill_claims(
             return Offer::Known;
         }
         room.offer(&Message::Claim(claim_of(&row)))
-    });
+    })
 }
 
 /// Room in a frame for one kind of update.
@@ -360,12 +367,12 @@ impl Broadcasts {
     }
 
     /// Offers subjects to a datagram, the least sent first, until several in a row do not fit. No subject is offered
-    /// twice.
+    /// twice. Returns whether each one was taken or removed.
     ///
     /// With a limit, a subject that is taken counts as sent, and is removed once it has been sent that many times, or
     /// is known to nearly all members.
-    fn fill(&mut self, limit: Option<u16>, mut offer: impl FnMut(u32) -> Offer) {
-        let (mut too_large, mut removed) = (0, 0);
+    fn fill(&mut self, limit: Option<u16>, mut offer: impl FnMut(u32) -> Offer) -> bool {
+        let (mut too_large, mut removed, mut is_whole) = (0, 0, true);
         let mut next_last = self.last_of(0);
         for sent in 0..self.lists.len() {
             // Subjects that move to the next list follow its current last one, and are not offered again.
@@ -380,18 +387,19 @@ impl Broadcasts {
                             self.record_sent(at, entry, limit);
                         }
                     }
-                    Offer::TooLarge => too_large += 1,
+                    Offer::TooLarge => (too_large, is_whole) = (too_large + 1, false),
                     Offer::Known => {
                         removed += 1;
                         self.remove(at);
                     }
                 }
                 if too_large == TOO_LARGE_MAX || removed == REMOVED_MAX {
-                    return;
+                    return false;
                 }
                 at = if at == last { NONE } else { entry.next };
             }
         }
+        is_whole
     }
 
     fn last_of(&self, sent: usize) -> u32 {

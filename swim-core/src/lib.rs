@@ -154,6 +154,7 @@ mod limits;
 mod machine;
 mod members;
 mod node;
+mod pace;
 mod refutation;
 mod replay;
 mod rng;

@@ -12,8 +12,10 @@ pub(crate) enum Timer {
     Probe,
     /// Repeats a ping whose ack is late, and asks helpers.
     ProbeTimeout,
-    /// Starts a gossip round.
+    /// Starts a regular gossip round.
     Gossip,
+    /// Starts an early gossip round.
+    EarlyGossip,
     /// Starts a round of attempts to join.
     Join,
     /// Tries the next seeds, because the previous ones did not respond in time.
@@ -44,7 +46,7 @@ pub(crate) enum Timer {
 
 /// Number of timers that exist once.
 const SINGLES: usize = FIRST_RELAY as usize;
-const FIRST_RELAY: u32 = 10;
+const FIRST_RELAY: u32 = 11;
 const FIRST_STREAM: u32 = FIRST_RELAY + 256;
 const FIRST_CONFLICT: u32 = FIRST_STREAM + 256;
 const FIRST_EXIT: u32 = FIRST_CONFLICT + 256;
@@ -65,6 +67,7 @@ impl Timer {
             Self::Refute => 7,
             Self::LostAddresses => 8,
             Self::Handoff => 9,
+            Self::EarlyGossip => 10,
             Self::Relay(slot) => FIRST_RELAY + u32::from(slot),
             Self::Stream(slot) => FIRST_STREAM + u32::from(slot),
             Self::Conflict(slot) => FIRST_CONFLICT + u32::from(slot),
@@ -87,6 +90,7 @@ impl Timer {
             7 => Self::Refute,
             8 => Self::LostAddresses,
             9 => Self::Handoff,
+            10 => Self::EarlyGossip,
             FIRST_RELAY..FIRST_STREAM => Self::Relay((number - FIRST_RELAY) as u8),
             FIRST_STREAM..FIRST_CONFLICT => Self::Stream((number - FIRST_STREAM) as u8),
             FIRST_CONFLICT..FIRST_EXIT => Self::Conflict((number - FIRST_CONFLICT) as u8),
@@ -341,6 +345,7 @@ mod tests {
             Timer::Heal,
             Timer::Refute,
             Timer::LostAddresses,
+            Timer::EarlyGossip,
             Timer::Relay(0),
             Timer::Relay(255),
             Timer::Stream(0),

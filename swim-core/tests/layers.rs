@@ -6,7 +6,7 @@ mod layers;
 /// Each may use what stands before it. Those in one line do not use each other.
 const LAYERS: &[&[&str]] = &[
     &["config", "machine", "rng"],
-    &["buggify", "limits", "stats"],
+    &["buggify", "limits", "pace", "stats"],
     &["members"],
     &["event", "gossip", "timers", "transport"],
     &["context"],

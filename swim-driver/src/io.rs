@@ -141,7 +141,7 @@ impl Io {
             Binding::Lost { retry } => Some(retry),
             Binding::Bound(_) | Binding::Carried(_) => None,
         };
-        [rebind, self.accept_after, self.streams.next_deadline()].into_iter().flatten().min()
+        rebind.into_iter().chain(self.accept_after).chain(self.streams.next_deadline()).min()
     }
 
     pub(crate) fn handle_timeout<M: Machine>(&mut self, machine: &mut M, now: Instant) {

@@ -23,9 +23,15 @@ pub(crate) trait Locked {
 /// Warnings are logged then, too, because a logger may use a handle.
 #[derive(Default)]
 pub(crate) struct DeferredWakes {
-    warnings: Vec<String>,
-    /// The first waker to wake. It is stored inline, because there is rarely a second one.
+    /// The first waker to wake.
     first: Option<Waker>,
+    /// Boxed, because each guard moves this struct.
+    rare: Option<Box<RareWakes>>,
+}
+
+#[derive(Default)]
+struct RareWakes {
+    warnings: Vec<String>,
     others: Vec<Waker>,
     dropped: Vec<Waker>,
 }
@@ -44,7 +50,7 @@ pub(crate) struct Guard<'a, T: Locked> {
     holder: &'a AtomicUsize,
     // Dropped before `deferred`, so that a woken task does not wait for the lock.
     state: MutexGuard<'a, T>,
-    deferred: Option<DeferredWakes>,
+    deferred: DeferredWakes,
 }
 
 impl<T: Locked> Lock<T> {
@@ -66,27 +72,38 @@ impl<T: Locked> Lock<T> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         drop(next);
         self.holder.store(this, Ordering::Relaxed);
-        Guard { was_panicking: thread::panicking(), holder: &self.holder, state, deferred: None }
+        Guard {
+            was_panicking: thread::panicking(),
+            holder: &self.holder,
+            state,
+            deferred: DeferredWakes::default(),
+        }
     }
 }
 
 impl DeferredWakes {
+    #[inline]
     pub(crate) fn wake(&mut self, wakers: impl IntoIterator<Item = Waker>) {
-        let mut wakers = wakers.into_iter();
-        if self.first.is_none() {
-            self.first = wakers.next();
+        for waker in wakers {
+            match self.first {
+                None => self.first = Some(waker),
+                Some(_) => self.rare.get_or_insert_default().others.push(waker),
+            }
         }
-        self.others.extend(wakers);
     }
 
     /// Logs a warning.
     pub(crate) fn warn(&mut self, warning: impl IntoIterator<Item = String>) {
-        self.warnings.extend(warning);
+        for warning in warning {
+            self.rare.get_or_insert_default().warnings.push(warning);
+        }
     }
 
     /// Drops wakers without waking them.
     pub(crate) fn drop_wakers(&mut self, wakers: impl IntoIterator<Item = Waker>) {
-        self.dropped.extend(wakers);
+        for waker in wakers {
+            self.rare.get_or_insert_default().dropped.push(waker);
+        }
     }
 
     /// Stores `waker` in `slot`, unless that already wakes the same task.
@@ -99,13 +116,21 @@ impl DeferredWakes {
 
 impl Drop for DeferredWakes {
     fn drop(&mut self) {
+        let first = self.first.take();
+        match self.rare.take() {
+            Some(rare) => rare.run(first),
+            None => first.into_iter().for_each(Waker::wake),
+        }
+    }
+}
+
+impl RareWakes {
+    #[inline(never)]
+    fn run(self, first: Option<Waker>) {
         for warning in &self.warnings {
             tracing::warn!("{warning}");
         }
-        if let Some(first) = self.first.take() {
-            first.wake();
-            self.others.drain(..).for_each(Waker::wake);
-        }
+        first.into_iter().chain(self.others).for_each(Waker::wake);
     }
 }
 
@@ -114,11 +139,7 @@ impl<T: Locked> Drop for Guard<'_, T> {
         if thread::panicking() && !self.was_panicking {
             self.state.on_panic();
         }
-        let deferred = self.state.deferred();
-        // Most commands defer nothing. `others` is empty without a `first`.
-        if deferred.first.is_some() || !deferred.dropped.is_empty() || !deferred.warnings.is_empty() {
-            self.deferred = Some(mem::take(deferred));
-        }
+        mem::swap(&mut self.deferred, self.state.deferred());
         self.holder.store(0, Ordering::Relaxed);
     }
 }
@@ -176,8 +197,11 @@ impl<T> Waiters<T> {
 
     /// Removes and returns the wakers whose condition is met.
     pub(crate) fn take_if(&self, is_met: impl Fn(&T) -> bool) -> Vec<Waker> {
-        let mut taken = Vec::new();
-        lock(&self.0).waiting.retain(|_, (condition, waker)| {
+        let (mut taken, mut list) = (Vec::new(), lock(&self.0));
+        if list.waiting.is_empty() {
+            return taken;
+        }
+        list.waiting.retain(|_, (condition, waker)| {
             let stays = !is_met(condition);
             if !stays {
                 taken.push(waker.clone());

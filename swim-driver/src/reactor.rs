@@ -139,8 +139,9 @@ fn poll_turns<M: Machine, R: Reactor>(
         sockets.feed(&mut turn, cx);
         let Some(deadline) = turn.settle() else { return Poll::Ready(()) };
         sockets.update(&mut turn);
+        let began = turn.now();
         drop(turn);
-        if sockets.unfinished.is_empty() && alarm.wait(deadline, cx) {
+        if sockets.unfinished.is_empty() && alarm.wait(began, deadline, cx) {
             return Poll::Pending;
         }
         let now = driving.clock().now();
@@ -222,12 +223,14 @@ impl<W: Watched> Registered<W> {
     /// Writes once and reads once, if the source is ready. Returns whether there may be more.
     fn feed<M: Machine>(&self, turn: &mut Turn<'_, M>, source: Source) -> bool {
         let (mut cx, mut more) = (Context::from_waker(&self.waker), false);
-        if turn.interest(source).write {
+        let mut interest = turn.interest(source);
+        if interest.write {
             let progress = self.socket.write(&mut cx, || turn.write(source));
-            more = matches!(progress, Ok(Progress::More)) && turn.interest(source).write;
+            // A stream that has just connected can be read now.
+            interest = turn.interest(source);
+            more = matches!(progress, Ok(Progress::More)) && interest.write;
         }
-        // Not the same interest: a stream that has just connected can be read now.
-        if turn.interest(source).read {
+        if interest.read {
             let progress = self.socket.read(&mut cx, || turn.read_with(source, W::ENDS_SHOW));
             more |= matches!(progress, Ok(Progress::More)) && turn.interest(source).read;
         }
@@ -294,9 +297,14 @@ impl<R: Reactor> Alarm<R> {
         Self { clock, timer: Box::pin(R::current().timer(Duration::ZERO)), set_to: Instant::ZERO }
     }
 
-    /// Returns `false` if the deadline has passed. Otherwise the task is woken then.
-    pub(crate) fn wait(&mut self, deadline: Instant, cx: &mut Context<'_>) -> bool {
-        if deadline <= self.clock.now() {
+    #[cfg(feature = "server")]
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// Returns `false` if the deadline has passed. Otherwise the task is woken then. `now` may be a moment old.
+    pub(crate) fn wait(&mut self, now: Instant, deadline: Instant, cx: &mut Context<'_>) -> bool {
+        if deadline <= now {
             return false;
         }
         if self.set_to != deadline {

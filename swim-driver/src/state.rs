@@ -251,20 +251,36 @@ impl<M: Machine> State<M> {
     /// Steps 3 to 5 of a turn. Returns when the next turn is due, or `None` if the machine has ended.
     pub(crate) fn settle(&mut self, now: Instant) -> Option<Instant> {
         let next_check = self.check_clock(now);
-        let machine = &mut *self.machine;
+        match &mut self.phase {
+            Phase::Running { io, .. } => io.handle_timeout(&mut *self.machine, now),
+            Phase::Simulated => {}
+            Phase::Ended { .. } | Phase::Closed { .. } => return None,
+        }
+        self.machine.handle_timeout(now);
+        self.transmit(now, next_check)
+    }
+
+    /// Like [`settle`](Self::settle), after a command that has told the machine the time. So only a deadline that is due needs
+    /// [`Machine::handle_timeout`].
+    #[cfg(feature = "talk")]
+    pub(crate) fn settle_after_command(&mut self, now: Instant) -> Option<Instant> {
+        let next_check = self.check_clock(now);
+        let deadline = self.transmit(now, next_check)?;
+        if deadline <= now { self.settle(now) } else { Some(deadline) }
+    }
+
+    /// Steps 4 and 5 of a turn.
+    fn transmit(&mut self, now: Instant, next_check: Option<Instant>) -> Option<Instant> {
         let io_deadline = match &mut self.phase {
             Phase::Running { io, .. } => {
-                io.handle_timeout(machine, now);
-                machine.handle_timeout(now);
-                io.flush(machine, now);
+                io.flush(&mut *self.machine, now);
                 self.deferred.warn(io.warning.take());
-                self.deferred.wake(io.wakes.drain(..));
+                if !io.wakes.is_empty() {
+                    self.deferred.wake(io.wakes.drain(..));
+                }
                 io.next_deadline()
             }
-            Phase::Simulated => {
-                machine.handle_timeout(now);
-                None
-            }
+            Phase::Simulated => None,
             Phase::Ended { .. } | Phase::Closed { .. } => return None,
         };
         self.forward();
@@ -273,7 +289,7 @@ impl<M: Machine> State<M> {
             return None;
         };
         self.alarm.take_if(|at| *at <= now);
-        Some(io_deadline.into_iter().chain(self.alarm).chain(next_check).fold(deadline, Instant::min))
+        Some(earlier(earlier(earlier(deadline, io_deadline), self.alarm), next_check))
     }
 
     pub(crate) fn check_clock(&mut self, now: Instant) -> Option<Instant> {
@@ -309,9 +325,9 @@ impl<M: Machine> State<M> {
     /// Wakes a task when [`Machine::poll_ready`] returns `number`, or when the machine has ended.
     #[cfg(feature = "talk")]
     pub(crate) fn wait_until_ready(&mut self, number: u64, waker: &Waker) {
-        let is_known = self.ready_waiters.get(&number).is_some_and(|known| known.will_wake(waker));
-        if !is_known {
-            self.deferred.drop_wakers(self.ready_waiters.insert(number, waker.clone()));
+        let known = self.ready_waiters.entry(number).or_insert_with(|| waker.clone());
+        if !known.will_wake(waker) {
+            self.deferred.drop_wakers([mem::replace(known, waker.clone())]);
         }
     }
 
@@ -378,6 +394,10 @@ impl<M: Machine> State<M> {
             Phase::Ended { stats } | Phase::Closed { stats } => *stats,
         }
     }
+}
+
+fn earlier(deadline: Instant, other: Option<Instant>) -> Instant {
+    other.map_or(deadline, |other| other.min(deadline))
 }
 
 /// Lets a thread wait for the end of a machine.

@@ -143,8 +143,7 @@ impl Streams {
 
     /// Removes a stream that both sides have finished.
     fn remove_if_closed(&mut self, stream: StreamId) {
-        let is_closed = |stream: &Stream| !stream.receiving && matches!(stream.sending, SendState::Finished);
-        if self.table.get(&stream).is_some_and(is_closed) {
+        if self.table.get(&stream).is_some_and(Stream::is_closed) {
             self.remove(stream);
         }
     }
@@ -223,7 +222,9 @@ impl Streams {
     pub(crate) fn read(&mut self, stream: StreamId, buffer: &mut [u8]) -> Step {
         let Some(state) = self.table.get_mut(&stream) else { return Step::NotReady };
         let step = state.read(buffer);
-        self.remove_if_closed(stream);
+        if state.is_closed() {
+            self.remove(stream);
+        }
         step
     }
 
@@ -231,7 +232,9 @@ impl Streams {
     pub(crate) fn write(&mut self, stream: StreamId) -> Step {
         let Some(state) = self.table.get_mut(&stream) else { return Step::NotReady };
         let step = state.write(&mut self.spare);
-        self.remove_if_closed(stream);
+        if state.is_closed() {
+            self.remove(stream);
+        }
         step
     }
 }
@@ -241,6 +244,10 @@ fn is_incoming(stream: StreamId) -> bool {
 }
 
 impl Stream {
+    fn is_closed(&self) -> bool {
+        !self.receiving && matches!(self.sending, SendState::Finished)
+    }
+
     pub(crate) fn wants_to_read(&self) -> bool {
         self.receiving && !matches!(self.sending, SendState::Connecting)
     }

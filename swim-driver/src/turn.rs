@@ -324,6 +324,11 @@ impl<M: Machine> Turn<'_, M> {
         }
     }
 
+    /// Returns the time at which the turn began.
+    pub(crate) fn now(&self) -> Instant {
+        self.now
+    }
+
     /// Returns the streams whose write has blocked since the last turn.
     pub(crate) fn take_blocked(&mut self) -> Vec<StreamId> {
         mem::take(&mut self.blocked)

@@ -44,8 +44,9 @@ const LEAVES: u64 = 1 << 62;
 const SHARES_WORK: u64 = 1 << 62;
 /// Time after a leave within which a member is expected back.
 const RESTART_TIME: Duration = Duration::from_secs(30);
-/// Minimum time between two collections of the receivers of a topic, which take longer the more members there are.
-const COLLECT_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum time between two collections of the receivers of a topic, for each member that they have to look at, and its maximum.
+const COLLECT_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
+const COLLECT_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// Maximum number of topics whose receivers are cached.
 const CACHE_MAX: usize = 4_096;
 
@@ -100,6 +101,11 @@ pub(crate) struct Receiver {
     pub(crate) binds_late: bool,
     /// The parent topic whose window it shares with all topics below that.
     pub(crate) shared_window: Option<TopicKey>,
+}
+
+fn collect_interval(node: &Node) -> Duration {
+    let members = u32::try_from(node.members().len()).unwrap_or(u32::MAX);
+    COLLECT_INTERVAL_PER_MEMBER.saturating_mul(members).min(COLLECT_INTERVAL_MAX)
 }
 
 /// Returns whether a member exchanges messages.
@@ -269,10 +275,10 @@ impl Subscriptions {
 /// The topics of all members.
 impl Subscriptions {
     /// Returns the live members that receive what is sent to a topic, including this one. The result is the same
-    /// [`Arc`] until they change, and up to 100 ms old.
+    /// [`Arc`] until they change, and up to 100 ms old in a cluster of a thousand.
     pub(crate) fn receivers(&mut self, node: &Node, now: Instant, topic: &TopicId) -> &Arc<Receivers> {
         self.receivers_if(node, now, topic, |cached| {
-            now.since(cached.collected) >= COLLECT_INTERVAL || cached.receivers.members.is_empty()
+            now.since(cached.collected) >= collect_interval(node) || cached.receivers.members.is_empty()
         })
     }
 
@@ -280,7 +286,7 @@ impl Subscriptions {
     /// change of the members, and miss this one.
     pub(crate) fn callees(&mut self, node: &Node, now: Instant, topic: &TopicId) -> &Arc<Receivers> {
         self.receivers_if(node, now, topic, |cached| {
-            now.since(cached.collected) >= COLLECT_INTERVAL
+            now.since(cached.collected) >= collect_interval(node)
                 || !cached.receivers.members.iter().any(|it| it.serves)
         })
     }

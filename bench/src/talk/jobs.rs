@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sim::{Rng, Seed};
 
-use super::{nats, output_of, swim};
+use super::{output_of, swim};
 use crate::Effort;
 use crate::figures::{Table, median, succeeded};
 
@@ -16,8 +16,8 @@ type Run = fn(&[Duration]) -> io::Result<Duration>;
 
 const QUEUES: [(&str, Run); 4] = [
     ("first in, first out, computed", in_order),
-    ("NATS queue group", nats::run_jobs),
-    ("ZeroMQ, load balancing", zeromq),
+    ("NATS queue group", |jobs| run_peer("nats", jobs)),
+    ("ZeroMQ, load balancing", |jobs| run_peer("zeromq", jobs)),
     ("swim, AES-256-GCM", swim::run_jobs),
 ];
 
@@ -57,10 +57,11 @@ fn in_order(jobs: &[Duration]) -> io::Result<Duration> {
     Ok(ends.into_iter().max().unwrap_or_default())
 }
 
-fn zeromq(jobs: &[Duration]) -> io::Result<Duration> {
+/// Measures another system with its program in `bench/peers/talk`.
+fn run_peer(name: &str, jobs: &[Duration]) -> io::Result<Duration> {
     let numbers = [WORKERS.to_string()].into_iter().chain(jobs.iter().map(|job| job.as_micros().to_string()));
-    let micros = output_of("zeromq", "jobs", numbers)?.trim().parse();
+    let micros = output_of(name, "jobs", numbers)?.trim().parse();
     micros
         .map(Duration::from_micros)
-        .map_err(|_| io::Error::other("zeromq: the program did not print a number"))
+        .map_err(|_| io::Error::other(format!("{name}: the program did not print a number")))
 }

@@ -1,13 +1,12 @@
 //! Messages and calls between members, compared with a bare TCP connection, a broker and other libraries.
 
 pub(crate) mod jobs;
-mod nats;
+pub(crate) mod repeat;
 mod swim;
 
-use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant as Clock};
 
@@ -16,6 +15,7 @@ use swim_codec::Suite;
 
 use crate::Effort;
 use crate::figures::{Table, digits, median, succeeded};
+use crate::programs::PEERS;
 
 /// Lengths of small and large messages, in bytes.
 const SMALL: usize = 100;
@@ -43,9 +43,10 @@ enum Work {
 #[derive(Clone, Copy)]
 enum Carrier {
     Bare,
-    Nats,
     /// A program in `bench/peers/talk`.
     Peer(&'static str),
+    /// The same through TLS 1.3 with AES-256-GCM.
+    PeerWithTls(&'static str),
     Ours(Option<Suite>),
 }
 
@@ -57,14 +58,16 @@ const ALL: [(Work, &str); 5] = [
     (Work::Events, "events to 64 members, per second"),
 ];
 
-const CARRIERS: [(&str, Carrier); 9] = [
+const CARRIERS: [(&str, Carrier); 11] = [
     ("bare TCP", Carrier::Bare),
-    ("NATS", Carrier::Nats),
+    ("NATS", Carrier::Peer("nats")),
     ("ZeroMQ", Carrier::Peer("zeromq")),
     ("zenoh", Carrier::Peer("zenoh")),
     ("tarpc", Carrier::Peer("tarpc")),
     ("swim, plain", Carrier::Ours(None)),
-    ("AES-256-GCM", Carrier::Ours(Some(Suite::Aes256Gcm))),
+    ("NATS, TLS", Carrier::PeerWithTls("nats")),
+    ("tarpc, TLS", Carrier::PeerWithTls("tarpc")),
+    ("swim, AES", Carrier::Ours(Some(Suite::Aes256Gcm))),
     ("ChaCha20", Carrier::Ours(Some(Suite::ChaCha20Poly1305))),
     ("HMAC", Carrier::Ours(Some(Suite::HmacSha256))),
 ];
@@ -106,8 +109,8 @@ impl Carrier {
         let count = work.count(effort);
         match self {
             Self::Bare => run_bare(work, count),
-            Self::Nats => nats::run(work, count),
-            Self::Peer(name) => run_peer(name, work, count),
+            Self::Peer(name) => run_peer(name, work, count, None),
+            Self::PeerWithTls(name) => run_peer(name, work, count, Some("tls")),
             Self::Ours(suite) => swim::run(suite, work, count),
         }
     }
@@ -136,9 +139,6 @@ impl Work {
     }
 }
 
-/// Clock ticks per second in `/proc/PID/stat`.
-const TICKS: u32 = 100;
-
 /// Measures the time and CPU time of a run. On a busy machine, the CPU time is more reliable.
 struct Meter {
     start: Clock,
@@ -156,34 +156,25 @@ struct Figures {
 
 impl Meter {
     #[allow(clippy::disallowed_methods, reason = "measures time")]
-    fn start(server: Option<&Child>) -> Self {
-        Self { start: Clock::now(), used: used(server) }
+    fn start() -> Self {
+        Self { start: Clock::now(), used: used() }
     }
 
     /// Returns the figures after `count` messages, calls or events. `median` is the median time of a call in µs.
-    fn end(self, server: Option<&Child>, work: Work, count: usize, median: Option<f64>) -> Figures {
+    fn end(self, work: Work, count: usize, median: Option<f64>) -> Figures {
         let rate = work.speed(count as f64 / self.start.elapsed().as_secs_f64());
-        let cpu = (used(server) - self.used).as_secs_f64() * 1e6 / count as f64;
+        let cpu = (used() - self.used).as_secs_f64() * 1e6 / count as f64;
         Figures { speed: median.filter(|_| work == Work::Call).unwrap_or(rate), cpu }
     }
 }
 
-/// Returns the CPU time of this process and of the server.
-fn used(server: Option<&Child>) -> Duration {
-    let own = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-    let Some(server) = server else { return own };
-    let stat = fs::read_to_string(format!("/proc/{}/stat", server.id())).unwrap_or_default();
-    // The fields after the program's name, which can contain any characters.
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let ticks: u32 = fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<u32>().ok()).sum();
-    own + Duration::from_secs(1) * ticks / TICKS
+/// Returns the CPU time of this process.
+fn used() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
-/// Directory of the programs that `bench/peers/build` builds.
-const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/target/release");
-
 /// Measures another library with its program in `bench/peers/talk`.
-fn run_peer(name: &str, work: Work, count: usize) -> io::Result<Figures> {
+fn run_peer(name: &str, work: Work, count: usize, option: Option<&str>) -> io::Result<Figures> {
     let (kind, parallel) = match work {
         Work::Small | Work::Large => ("send", 1),
         Work::Events => ("send", MEMBERS),
@@ -191,7 +182,7 @@ fn run_peer(name: &str, work: Work, count: usize) -> io::Result<Figures> {
         Work::Calls => ("call", AT_ONCE),
     };
     let numbers = [work.size(), parallel, count].map(|number| number.to_string());
-    let text = output_of(name, kind, numbers)?;
+    let text = output_of(name, kind, numbers.into_iter().chain(option.map(String::from)))?;
     match text.split_whitespace().map(str::parse).collect::<Result<Vec<f64>, _>>().as_deref() {
         Ok(&[speed, cpu]) => Ok(Figures { speed: work.speed(speed), cpu }),
         _ => Err(io::Error::other(format!("{name}: the program did not print two numbers"))),
@@ -236,14 +227,14 @@ fn send_bare(work: Work, count: usize, receivers: usize) -> io::Result<Figures> 
         near.push(here);
         readers.push(thread::spawn(move || discard(there, count * work.size())));
     }
-    let meter = Meter::start(None);
+    let meter = Meter::start();
     for _ in 0..count {
         near.iter_mut().try_for_each(|connection| connection.write_all(&message))?;
     }
     for reader in readers {
         reader.join().map_err(|_| io::Error::other("the reader panicked"))??;
     }
-    Ok(meter.end(None, work, count, None))
+    Ok(meter.end(work, count, None))
 }
 
 /// Reads and discards a number of bytes.
@@ -274,21 +265,21 @@ fn one_call(count: usize) -> io::Result<Figures> {
     let (mut near, far) = connection()?;
     thread::spawn(move || echo(far));
     let mut message = [7; SMALL];
-    let (meter, mut times) = (Meter::start(None), Vec::new());
+    let (meter, mut times) = (Meter::start(), Vec::new());
     for _ in 0..count {
         let start = Clock::now();
         near.write_all(&message)?;
         near.read_exact(&mut message)?;
         times.push(start.elapsed().as_secs_f64() * 1e6);
     }
-    Ok(meter.end(None, Work::Call, count, Some(median(times))))
+    Ok(meter.end(Work::Call, count, Some(median(times))))
 }
 
 fn many_calls(count: usize) -> io::Result<Figures> {
     let (mut near, far) = connection()?;
     thread::spawn(move || echo(far));
     let mut message = [7; SMALL];
-    let meter = Meter::start(None);
+    let meter = Meter::start();
     near.write_all(&[7; SMALL * AT_ONCE])?;
     for answered in 0..count {
         near.read_exact(&mut message)?;
@@ -296,5 +287,5 @@ fn many_calls(count: usize) -> io::Result<Figures> {
             near.write_all(&message)?;
         }
     }
-    Ok(meter.end(None, Work::Calls, count, None))
+    Ok(meter.end(Work::Calls, count, None))
 }

@@ -56,7 +56,7 @@ pub(super) fn run_jobs(jobs: &[Duration]) -> io::Result<Duration> {
         std::thread::sleep(PAUSE);
     }
     // Until the choice of members has seen the last one, too.
-    std::thread::sleep(Duration::from_millis(200));
+    std::thread::sleep(PAUSE);
     let (jobs, start) = (jobs.to_vec(), Clock::now());
     submitter.runtime.block_on(submitter.runtime.spawn(async move {
         let options = CallOptions::new().timeout(TIMEOUT);
@@ -137,7 +137,7 @@ fn publish(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Res
         connections.recv_timeout(TIMEOUT).map_err(io::Error::other)?;
     }
     let (publisher, body) = (sender.members[0].clone(), Bytes::from(vec![7; work.size()]));
-    let meter = Meter::start(None);
+    let meter = Meter::start();
     let sending = sender.runtime.spawn(async move {
         for _ in 0..count {
             publisher.publish(&TOPIC, &body).await.map_err(io::Error::other)?;
@@ -151,7 +151,7 @@ fn publish(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Res
         }
         io::Result::Ok(())
     })?;
-    Ok(meter.end(None, work, count, None))
+    Ok(meter.end(work, count, None))
 }
 
 #[allow(clippy::disallowed_methods, reason = "measures time")]
@@ -162,7 +162,7 @@ fn call(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Result
     sender.await_subscribers(1)?;
     let at_once = if work == Work::Call { 1 } else { AT_ONCE };
     let body = Bytes::from(vec![7; work.size()]);
-    let meter = Meter::start(None);
+    let meter = Meter::start();
     let callers: Vec<_> = (0..at_once)
         .map(|_| {
             let (caller, body) = (sender.members[0].clone(), body.clone());
@@ -181,5 +181,5 @@ fn call(sender: &Side, receivers: &Side, work: Work, count: usize) -> io::Result
     for caller in callers {
         times.extend(sender.runtime.block_on(caller)??);
     }
-    Ok(meter.end(None, work, times.len(), Some(median(times))))
+    Ok(meter.end(work, times.len(), Some(median(times))))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use swim_core::{Event, Fact, Instant, REGISTERS_MAX, Stats};
 
 use super::step::{Attacker, Input, NodeStep};
+use super::wire::WireMessage;
 use crate::Arrival;
 
 /// B1: a member table has at most [`max_members`](swim_core::Config::max_members) rows. Remembers the highest setting, as
@@ -155,6 +156,10 @@ pub(super) fn outputs_for_one_input_are_bounded(step: &NodeStep<'_>) -> Result<(
     let bound = if step.attacker == Attacker::None { bound } else { bound + EPOCH_CHECKS_MAX };
     // A node that leaves closes its watches.
     let bound = bound + step.watches;
+    // A node responds to each removed register of its own, which a member still has, with a tombstone.
+    let is_register =
+        |it: &&Option<Vec<WireMessage>>| matches!(it.as_deref(), Some([WireMessage::Register { .. }]));
+    let bound = bound + step.datagrams.iter().filter(is_register).count().min(swim_core::REGISTERS_MAX);
     let count = step.sent.len();
     // After a pause of the process, or a datagram that suspects several members, the last attempts to reach all of them
     // are due together, with the nacks for all relayed probes.

@@ -6,6 +6,7 @@ use std::mem;
 use swim_codec::{Header, Nonce, Status};
 use swim_core::{Addr, DropReason, Name, State, Transmit};
 
+use super::pace::EARLY_BURST;
 use super::step::{Input, NodeStep};
 use super::view::{Row, Version};
 use super::wire::WireMessage;
@@ -126,7 +127,8 @@ pub(super) struct Retransmissions {
 }
 
 /// S13: a node gossips an update a bounded number of times, [`retransmit_limit`](swim_core::Config::retransmit_limit),
-/// which grows with the logarithm of the cluster's size (SWIM §4.1).
+/// which grows with the logarithm of the cluster's size (SWIM §4.1). Early rounds for later news take it along, too: at most one
+/// for each regular round, and a burst.
 ///
 /// Counts the claims on probes, acks and gossip rounds. Not counted are responses to anti-entropy, corrections, suspicions
 /// in datagrams to the suspect (Lifeguard §IV-C), the claim with which a node introduces itself, and those of a leaving node.
@@ -163,7 +165,8 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
         let receiver = step.truth.member_at(to);
         // Another member may have taken over the address of the one that the datagram is for.
         let destination = Header::claimed_destination(&sent.bytes);
-        let bound = u64::from(step.config.retransmit_limit(step.table.len() + 1));
+        let limit = u64::from(step.config.retransmit_limit(step.table.len() + 1));
+        let bound = 2 * limit + u64::from(EARLY_BURST) * u64::from(step.config.gossip_fanout);
         // Pings and acks that verify an address carry a claim about their sender.
         let introduces_sender = matches!(
             messages[..],
@@ -358,8 +361,8 @@ mod tests {
     #[test]
     fn an_update_that_is_gossiped_for_ever_is_reported() {
         let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
-        (0..8).for_each(|_| gossips(0).obeys(law));
-        gossips(0).violates(law, "gossips 9 times that y is Alive at 1.0, the bound is 8");
+        (0..52).for_each(|_| gossips(0).obeys(law));
+        gossips(0).violates(law, "gossips 53 times that y is Alive at 1.0, the bound is 52");
     }
 
     #[test]
@@ -370,62 +373,62 @@ mod tests {
             step.table.insert(name("x"), Row { addr: addr(2), ..row(1, 0, State::Dead) });
             step
         };
-        (0..20).for_each(|_| to_dead_member().obeys(law));
+        (0..60).for_each(|_| to_dead_member().obeys(law));
         let to_member_with_the_same_address = || {
             let mut step = to_dead_member();
             step.table.insert(name("z"), Row { addr: addr(2), ..row(1, 0, State::Alive) });
             step
         };
-        (0..20).for_each(|_| to_member_with_the_same_address().obeys(law));
-        (0..8).for_each(|_| gossips(0).obeys(law));
-        gossips(0).violates(law, "gossips 9 times that y is Alive at 1.0, the bound is 8");
+        (0..60).for_each(|_| to_member_with_the_same_address().obeys(law));
+        (0..52).for_each(|_| gossips(0).obeys(law));
+        gossips(0).violates(law, "gossips 53 times that y is Alive at 1.0, the bound is 52");
     }
 
     #[test]
     fn a_claim_for_its_subject_at_an_address_that_another_member_took_over_does_not_count() {
         let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
-        (0..8).for_each(|_| gossips(0).obeys(law));
+        (0..52).for_each(|_| gossips(0).obeys(law));
         sends_claim_to("y", 0, Status::Alive).obeys(law);
-        gossips(0).violates(law, "gossips 9 times that y is Alive at 1.0, the bound is 8");
+        gossips(0).violates(law, "gossips 53 times that y is Alive at 1.0, the bound is 52");
     }
 
     #[test]
     fn batched_updates_do_not_count() {
         let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
-        (0..8).for_each(|_| gossips(0).obeys(law));
-        (0..20).for_each(|_| TestStep { is_batched: true, ..gossips(0) }.obeys(law));
-        (0..8).for_each(|_| gossips(0).obeys(law));
-        gossips(0).violates(law, "gossips 9 times that y is Alive at 1.0, the bound is 8");
+        (0..52).for_each(|_| gossips(0).obeys(law));
+        (0..60).for_each(|_| TestStep { is_batched: true, ..gossips(0) }.obeys(law));
+        (0..52).for_each(|_| gossips(0).obeys(law));
+        gossips(0).violates(law, "gossips 53 times that y is Alive at 1.0, the bound is 52");
     }
 
     #[test]
     fn a_newer_update_is_counted_from_zero() {
         let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
-        (0..8).for_each(|_| gossips(0).obeys(law));
-        (0..8).for_each(|_| gossips(1).obeys(law));
+        (0..52).for_each(|_| gossips(0).obeys(law));
+        (0..52).for_each(|_| gossips(1).obeys(law));
     }
 
     #[test]
     fn a_suspicion_is_counted_from_zero_after_an_independent_one() {
         let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
         let gossips = || gossips_status(0, suspected_by("a"));
-        (0..8).for_each(|_| gossips().obeys(law));
+        (0..52).for_each(|_| gossips().obeys(law));
         receives_suspicion_by("b").obeys(law);
-        (0..8).for_each(|_| gossips().obeys(law));
+        (0..52).for_each(|_| gossips().obeys(law));
         receives_suspicion_by("a").obeys(law);
-        gossips().violates(law, "gossips 9 times that y is Suspect at 1.0, the bound is 8");
+        gossips().violates(law, "gossips 53 times that y is Suspect at 1.0, the bound is 52");
     }
 
     #[test]
     fn a_suspicion_is_counted_from_zero_if_the_suspect_may_have_refuted() {
         let law = &mut each_run(updates_are_gossiped_a_bounded_number_of_times);
         let gossips = || gossips_status(0, suspected_by("a"));
-        (0..8).for_each(|_| gossips().obeys(law));
+        (0..52).for_each(|_| gossips().obeys(law));
         let mut refuted = receives_suspicion_by("a");
         refuted.received.as_mut().unwrap().insert(0, WireMessage::Ack(Nonce::from_u64(1)));
         refuted.obeys(law);
-        (0..8).for_each(|_| gossips().obeys(law));
+        (0..52).for_each(|_| gossips().obeys(law));
         receives_suspicion_by("a").obeys(law);
-        gossips().violates(law, "gossips 9 times that y is Suspect at 1.0, the bound is 8");
+        gossips().violates(law, "gossips 53 times that y is Suspect at 1.0, the bound is 52");
     }
 }

@@ -29,6 +29,7 @@
 //! | S19 | no node reports a name conflict with a member of another name, or counts its own pings as those of a duplicate |
 //! | S20 | a frame for another member does not count as one of another cluster or key |
 //! | S21 | a node reports that a process has ended only if it has |
+//! | S22 | a node gossips at most twice as often as its interval says, plus a burst, whatever its peers or its program do |
 //! | S-BYZ | an attacker with the cluster key cannot make a member that responds appear left or moved |
 //! | B1, B2 | members in a table; registers of a member |
 //! | B3, B7 | work under way; none is left in a quiet cluster |
@@ -60,6 +61,7 @@ mod exits;
 mod marks;
 #[cfg(feature = "scenarios")]
 pub(crate) mod messages;
+mod pace;
 mod probes;
 pub(crate) mod registers;
 mod step;
@@ -213,6 +215,7 @@ fn laws() -> Vec<Law> {
         law("L8", ALWAYS, all_nodes(registers::own_registers_are_sent_soon)),
         law("S-BYZ", ATTACKER_ALONE, each_change(claims::addresses_are_real)),
         law("L11", WITHOUT_ATTACKER, all_nodes(events::flapping_slows_down)),
+        law("S22", ALWAYS, each_run(pace::gossip_rounds_are_bounded)),
         law("B12", ALWAYS, each_run(probes::all_members_are_probed)),
     ]
 }

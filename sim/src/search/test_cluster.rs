@@ -80,6 +80,11 @@ impl TestCluster {
         }
     }
 
+    /// Starts one more node now.
+    pub(super) fn start_one(&mut self) -> NodeId {
+        self.nodes.add()
+    }
+
     /// Starts a member in a new epoch, on the node of an earlier one or on a new node.
     pub(super) fn restart(&mut self, name: Name, at: Option<NodeId>, snapshot: Option<&[u8]>) -> NodeId {
         let Nodes { cluster, population } = &mut self.nodes;
@@ -291,11 +296,22 @@ impl Samples {
 
     /// Formats as `p50 1.20 p99 2.30 max 4.50 s`, without the 99th percentile of few samples, which is the maximum.
     pub(super) fn summary(&self) -> String {
+        self.summary_with(figure, "s")
+    }
+
+    pub(super) fn summary_in_ms(&self) -> String {
+        self.summary_with(
+            |time| time.map_or(NEVER.into(), |time| format!("{:.1}", time.as_secs_f64() * 1e3)),
+            "ms",
+        )
+    }
+
+    fn summary_with(&self, figure: fn(Option<Duration>) -> String, unit: &str) -> String {
         let (half, most, all) = (figure(self.p50()), figure(self.p99()), figure(self.max()));
         if self.len() < MANY {
-            format!("p50 {half} max {all} s")
+            format!("p50 {half} max {all} {unit}")
         } else {
-            format!("p50 {half} p99 {most} max {all} s")
+            format!("p50 {half} p99 {most} max {all} {unit}")
         }
     }
 }

@@ -116,20 +116,27 @@ pub(crate) struct Agreement {
     matters: fn(&Mistake) -> bool,
     /// Number of that pair: the index of the observer times the number of nodes, plus the index of the subject.
     pair: usize,
+    /// Index of the node that knew another number of members at the last check.
+    behind: usize,
 }
 
 impl Agreement {
     pub(crate) fn new(nodes: impl Iterator<Item = NodeId>, matters: fn(&Mistake) -> bool) -> Self {
-        Self { nodes: nodes.collect(), matters, pair: 0 }
+        Self { nodes: nodes.collect(), matters, pair: 0, behind: 0 }
     }
 
     /// Whether all nodes run and agree.
     pub(crate) fn is_reached<M: HasNode>(&mut self, cluster: &Cluster<M>) -> bool {
         let (count, node) = (self.nodes.len(), |index: usize| cluster.machines().get(self.nodes[index]));
+        // This comes first, because a pass over all pairs takes seconds in a cluster of thousands.
+        let knows_all = |index: usize| node(index).is_some_and(|it| it.node().members().len() == count);
+        if let Some(behind) = (0..count).map(|step| (self.behind + step) % count).find(|&it| !knows_all(it)) {
+            self.behind = behind;
+            return false;
+        }
         let agree = |pair: usize| match (node(pair / count), node(pair % count)) {
             (Some(observer), Some(subject)) => {
-                let (observer, subject) = (observer.node(), subject.node());
-                observer.members().len() == count && Mistake::of(observer, subject, self.matters).is_none()
+                Mistake::of(observer.node(), subject.node(), self.matters).is_none()
             }
             _ => false,
         };

@@ -57,6 +57,19 @@ fn watches_stay_in_the_zone() {
 }
 
 #[test]
+fn gossip_about_an_exit_causes_no_suspicion() {
+    for seed in 0..crate::times(8) {
+        let mut nodes = Nodes::new(seed).sealed(Suite::Aes256Gcm).watching().start(24);
+        nodes.run_for(SECOND * 30);
+        nodes.crash(NodeId(5));
+        nodes.run_for(SOON);
+        for observer in (0..24).filter(|&node| node != 5) {
+            assert_eq!(kinds(&nodes, observer, "n5"), ["joined", "exited", "failed"], "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
     let mut nodes = watching(8);
     let has_exited =

@@ -17,6 +17,7 @@ mod recovery;
 mod releases;
 mod replays;
 mod scenarios;
+mod spreading;
 mod streams;
 mod swarm;
 mod threats;

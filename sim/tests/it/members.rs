@@ -166,14 +166,14 @@ fn a_crash_causes_little_traffic() {
     let (datagrams, bytes) = sent(&mut cluster, |cluster| {
         cluster.until_agreed(SECOND * 60).unwrap();
     });
-    assert!(datagrams < 8.0 && bytes < 750.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
+    assert!(datagrams < 8.5 && bytes < 750.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
 }
 
 #[test]
 fn a_new_cluster_is_quiet_soon_after_all_nodes_agree() {
     let mut cluster = agreed(256);
     let (datagrams, bytes) = sent(&mut cluster, |cluster| cluster.run_for(SECOND * 3));
-    assert!(datagrams < 6.0 && bytes < 5_000.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
+    assert!(datagrams < 6.5 && bytes < 5_500.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
     let (datagrams, bytes) = sent(&mut cluster, |cluster| cluster.run_for(SECOND * 3));
     assert!(datagrams < 2.1 && bytes < 200.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
 }

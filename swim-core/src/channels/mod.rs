@@ -36,6 +36,7 @@ use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::channels::{Age, Merge, Record, RecordIndex};
 use crate::members::registers::{RegisterError, channel_of};
+use crate::pace::Urgency;
 use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
@@ -165,7 +166,7 @@ impl Channels {
             self.dial(cx, to.addr);
             // Streams may be blocked, and gossip about a write from before the join has ended.
             for index in self.unconfirmed_records(cx) {
-                gossip(cx, index);
+                gossip(cx, index, Urgency::Regular);
             }
         }
         let doubled = cx.config.probe_timeout.saturating_mul(1 << self.handoffs.min(16));
@@ -280,6 +281,7 @@ impl Channels {
 
     fn adopt(&mut self, cx: &mut Context, record: Record, relay: Relay) -> Merge {
         let stamp = record.stamp;
+        let urgency = if record.writer == cx.table.local().name { Urgency::OwnWrite } else { Urgency::News };
         let merged = cx.channels.merge(record);
         match merged {
             Merge::Adopted(index) => {
@@ -287,7 +289,7 @@ impl Channels {
                 cx.stamp = cx.stamp.max(stamp);
                 self.changed_at = Some(cx.now);
                 if relay == Relay::Forward {
-                    gossip(cx, index);
+                    gossip(cx, index, urgency);
                 }
             }
             Merge::Full => cx.stats.drop(DropReason::TooManyChannels),
@@ -319,8 +321,7 @@ fn gossip_time(cx: &Context) -> Duration {
     cx.config.settle_time(cx.table.live()).saturating_mul(2)
 }
 
-fn gossip(cx: &mut Context, index: RecordIndex) {
+fn gossip(cx: &mut Context, index: RecordIndex, urgency: Urgency) {
     cx.channels.set_gossip_until(index, cx.now + gossip_time(cx));
-    cx.gossip.push(Update::Channel(index));
-    cx.schedule_gossip();
+    cx.queue_gossip(Update::Channel(index), urgency);
 }

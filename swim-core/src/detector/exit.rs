@@ -257,6 +257,14 @@ impl Detector {
         cx.table.set_refusal(index, Refusal::Exit);
     }
 
+    /// Returns whether only the pings of a check are missing for the verdict that a member has exited.
+    pub(super) fn is_confirming_exit(&self, member: MemberId) -> bool {
+        let is_pinging = |check: &Check| matches!(check.stage, Stage::Pinging { .. });
+        self.exits
+            .find(|check| check.member == member && check.sign != Sign::Others && is_pinging(check))
+            .is_some()
+    }
+
     /// Returns the connections of checks.
     pub(crate) fn exit_streams(&self) -> impl Iterator<Item = StreamId> {
         self.exits.0.iter().flatten().filter_map(Check::stream)

@@ -235,7 +235,7 @@ impl Detector {
             return violated!("a suspect has a suspicion");
         };
         if !suspicion.confirm(accuser, wanted) {
-            return cx.gossip.on_known_claim(&cx.table, member);
+            return cx.on_known_claim(member);
         }
         let (has_final_probe, first) = (suspicion.final_probe.is_some(), suspicion.accusers[0]);
         cx.table.set_status(member, Status::Suspect { by: accuser });
@@ -244,7 +244,7 @@ impl Detector {
         if accuser == cx.id()
             && let Some(to) = cx.table.find_id(first).filter(|_| cx.is_live(first))
         {
-            cx.send(Outgoing::Gossip { to });
+            cx.send(Outgoing::Gossip { to, weight: 1 });
         }
         // A confirmation never delays the final probe.
         if !has_final_probe && let Some(start) = self.next_ping_time(cx, member) {
@@ -263,6 +263,8 @@ impl Detector {
     ) {
         let Some(row) = cx.table.row(index) else { return };
         let by = match belief.status {
+            // Gossip about an exit is faster than this node's own check, which decides within a few round trips.
+            Status::Dead { .. } if row.state() == State::Alive && self.is_confirming_exit(row.id) => return,
             Status::Dead { by } if row.is_live() && !self.had_time_to_refute(cx, index) => by,
             _ => return self.update_member(cx, index, belief, relay),
         };
@@ -419,7 +421,7 @@ impl Detector {
         for (&member, suspicion) in in_turn.take(SEARCHED_MAX) {
             *last_notified = Some(member);
             if suspicion.accusers.contains(&local) {
-                cx.send(Outgoing::Gossip { to: member });
+                cx.send(Outgoing::Gossip { to: member, weight: 1 });
                 let is_overdue =
                     cx.now.since(suspicion.since) > cx.config.suspicion_time(cx.table.live(), u8::MAX);
                 if is_overdue && suspicion.accusers.len() == 1 && cx.receives_datagrams() {

@@ -107,7 +107,7 @@ impl Node {
             // A leave is always gossiped as often as the limit allows, because a member that misses it detects a
             // failure instead.
             (Ordering::Equal, Status::Left) => {}
-            (Ordering::Equal, _) => self.cx.gossip.on_known_claim(&self.cx.table, index),
+            (Ordering::Equal, _) => self.cx.on_known_claim(index),
             (Ordering::Less, _) => {}
             (Ordering::Greater, _)
                 if claim.epoch > row.epoch

@@ -121,13 +121,13 @@ impl Node {
                 let (piggyback, nack) = (self.cx.piggyback_for(&to), Message::Nack(Nack { nonce }));
                 self.write_datagram(SealKey::Pair, to, piggyback, buf, |_, frame| frame.push(&nack))
             }
-            Outgoing::Gossip { to } => {
+            Outgoing::Gossip { to, weight } => {
                 if let Lifecycle::Leaving { announced, .. } = &mut self.cx.lifecycle {
                     *announced = true;
                 }
                 let to = self.cx.recipient(to)?;
                 let transmit = if self.replay.is_accepted_by(&self.cx, to.id) {
-                    self.write_datagram(SealKey::Pair, to, Piggyback::Allowed, buf, |_, _| true)?
+                    self.write_weighted(SealKey::Pair, to, Piggyback::Allowed, weight, buf, |_, _| true)?
                 } else {
                     self.write_hello(to.addr, None, buf)?
                 };
@@ -310,6 +310,19 @@ impl Node {
         buf: &mut Vec<u8>,
         write: impl FnOnce(&Table, &mut FrameWriter<'_>) -> bool,
     ) -> Option<Transmit> {
+        self.write_weighted(key, to, piggyback, 1, buf, write)
+    }
+
+    /// Like [`write_datagram`](Self::write_datagram), for gossip that counts as sent `weight` times.
+    fn write_weighted(
+        &mut self,
+        key: SealKey,
+        to: Recipient,
+        piggyback: Piggyback,
+        weight: u8,
+        buf: &mut Vec<u8>,
+        write: impl FnOnce(&Table, &mut FrameWriter<'_>) -> bool,
+    ) -> Option<Transmit> {
         let header = self.cx.headers.next(to.id.destination())?;
         let is_paired = key == SealKey::Pair && self.cx.keyring.is_mutual(to.id);
         let certificate = if !is_paired && self.cx.keyring.identity().is_some() {
@@ -351,15 +364,18 @@ impl Node {
                 .map(|(member, _)| member);
             // Gossip to dead members does not count as sent. Gossip to suspects does: if only suspects are left, an
             // update would otherwise stay at the head of the queue forever.
-            let counts = suspect.is_none_or(|(_, row)| row.is_live());
-            self.cx.gossip.fill(
+            let weight = if suspect.is_none_or(|(_, row)| row.is_live()) { weight } else { 0 };
+            let has_all = self.cx.gossip.fill(
                 &mut self.cx.table,
                 Contents { registers: &self.cx.registers, channels: &self.cx.channels, now: self.cx.now },
                 &self.cx.config,
                 included,
-                counts,
+                weight,
                 &mut frame,
             );
+            if !has_all {
+                self.cx.pace.on_overflow();
+            }
         }
         if frame.is_empty() {
             return None;

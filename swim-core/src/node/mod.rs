@@ -296,6 +296,7 @@ impl Node {
             }
             Timer::ProbeTimeout => self.detector.on_probe_timeout(&mut self.cx),
             Timer::Gossip => self.on_gossip_round(),
+            Timer::EarlyGossip => self.on_early_round(),
             Timer::Join => self.sync.start_join_round(&mut self.cx),
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),
             Timer::Leave => self.on_leave_timeout(),
@@ -336,14 +337,14 @@ impl Node {
         if cx.has_left() {
             return;
         }
-        cx.urgent_rounds = cx.urgent_rounds.saturating_sub(1);
-        let fanout = usize::from(cx.config.gossip_fanout);
-        let mut picked = [MemberIndex::LOCAL; FANOUT_MAX];
-        let count = cx.draw_members(&mut picked[..fanout], Zones::random_for_gossip, |_| true);
-        for &to in &picked[..count] {
-            cx.send(Outgoing::Gossip { to });
+        let (picked, count) = draw_for_gossip(cx);
+        let (datagrams, weight) =
+            if cx.pace.take_thin_round(count) { (count.min(1), count) } else { (count, 1) };
+        let picked = &picked[..datagrams.into()];
+        for &to in picked {
+            cx.send(Outgoing::Gossip { to, weight });
         }
-        if let Some(&member) = picked[..count].first() {
+        if let Some(&member) = picked.first() {
             self.sync.on_gossip_round(cx, member);
         }
         cx.gossip.proofs.on_round();
@@ -357,12 +358,33 @@ impl Node {
                 && !row.is_live()
                 && cx.now.since(row.since) < cx.config.gossip_to_dead
             {
-                cx.send(Outgoing::Gossip { to });
+                cx.send(Outgoing::Gossip { to, weight: 1 });
             }
         }
         self.detector.gossip_to_suspect(cx);
         cx.schedule_gossip();
     }
+
+    fn on_early_round(&mut self) {
+        let cx = &mut self.cx;
+        if !cx.pace.take_early_round(cx.now, &cx.config) {
+            return;
+        }
+        let (picked, count) = draw_for_gossip(cx);
+        for &to in &picked[..count.into()] {
+            cx.send(Outgoing::Gossip { to, weight: 0 });
+        }
+        if let Some(delay) = cx.pace.on_early_round(count, &cx.config) {
+            cx.timers.set(Timer::EarlyGossip, cx.now + delay);
+        }
+    }
+}
+
+/// Draws the receivers of a gossip round. Returns them, and their number.
+fn draw_for_gossip(cx: &mut Context) -> ([MemberIndex; FANOUT_MAX], u8) {
+    let (mut picked, fanout) = ([MemberIndex::LOCAL; FANOUT_MAX], cx.config.gossip_fanout);
+    let count = cx.draw_members(&mut picked[..fanout.into()], Zones::random_for_gossip, |_| true);
+    (picked, u8::try_from(count).unwrap_or(fanout))
 }
 
 /// Queries.

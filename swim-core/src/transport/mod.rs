@@ -75,6 +75,8 @@ pub(crate) enum Outgoing {
     },
     Gossip {
         to: MemberIndex,
+        /// Number of times that its updates count as sent; see [`pace`](crate::pace).
+        weight: u8,
     },
     /// A claim about a member, to a recipient that may not know this node yet.
     Introduction {
@@ -387,7 +389,7 @@ impl Outgoing {
             | Self::PingWithClusterKey { to, .. }
             | Self::PaddedPing { to, .. }
             | Self::PingReq { to, .. }
-            | Self::Gossip { to }
+            | Self::Gossip { to, .. }
             | Self::ClaimAboutRecipient { to, .. }
             | Self::Digest { to }
             | Self::ChannelDigest { to }

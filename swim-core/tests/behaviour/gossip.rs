@@ -46,8 +46,9 @@ fn each_update_is_sent_exactly_as_often_as_the_retransmit_limit() {
     let (mut lab, all) = Lab::in_group(5);
     lab.pass_with(SECOND * 60, &all);
     lab.clear();
+    // It has refuted a suspicion, which is no news for early rounds.
     let new_member = Puppet::new("new_member", 2);
-    lab.receive(all[0], &[new_member.alive(0)]);
+    lab.receive(all[0], &[new_member.alive(1)]);
     lab.pass_with(SECOND * 60, &[&all[..], &[new_member]].concat());
     // ⌈4 · ln(7 + 1)⌉: the node, five puppets and the new member.
     assert_eq!(claims_sent(&lab), BTreeMap::from([("new_member", 9)]));
@@ -81,7 +82,8 @@ fn a_known_update_is_not_gossiped_again() {
 
 #[test]
 fn a_gossip_round_goes_to_as_many_different_members_as_the_fanout() {
-    let (mut lab, _) = Lab::in_group(10);
+    let (mut lab, all) = Lab::settled(10);
+    lab.receive(all[0], &[all[1].alive(1)]);
     lab.pass(MS * 200);
     let mut rounds = BTreeMap::<_, Vec<_>>::new();
     for (to, at, _, messages) in lab.datagrams() {
@@ -103,9 +105,12 @@ fn updates_are_piggybacked_on_pings_and_acks() {
     let all = group(2);
     let config = Config::lan().with(|config| config.gossip_interval = SECOND * 60);
     let mut lab = Lab::with_members(config, &all);
+    lab.pass(MS * 10);
+    let early_rounds = lab.node.stats().gossip_sent;
+    lab.clear();
     lab.until_pinged(all[0], &[all[1]]);
     assert!(lab.messages_to(all[0]).iter().any(|message| matches!(message, Message::Claim(_))));
-    assert_eq!(lab.node.stats().gossip_sent, 0);
+    assert_eq!(lab.node.stats().gossip_sent, early_rounds);
     lab.clear();
     lab.receive(all[1], &[ping(1)]);
     assert!(matches!(

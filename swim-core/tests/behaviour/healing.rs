@@ -98,7 +98,8 @@ fn gossip_to_dead_members_does_not_count_as_sent() {
     lab.set("key", b"value");
     lab.pass_with(SECOND * 60, &[carol]);
     assert!(lab.pings(bob).len() > 200 && lab.registers(bob).len() > 8);
-    assert_eq!(lab.registers(carol).len(), usize::from(lab.node.config().retransmit_limit(2)));
+    // Two early rounds come first.
+    assert_eq!(lab.registers(carol).len(), 2 + usize::from(lab.node.config().retransmit_limit(2)));
 }
 
 /// A node that has joined through one seed, while another one did not respond.

@@ -362,7 +362,7 @@ fn each_datagram_with_many_leave_claims_starts_two_checks_and_all_are_made_event
 
 #[test]
 fn a_call_that_is_not_due_does_nothing() {
-    let (mut lab, puppets) = Lab::in_group(8);
+    let (mut lab, puppets) = Lab::settled(8);
     lab.receive(puppets[0], &all_left(&puppets[1..7]));
     lab.clear();
     assert!(lab.node.poll_timeout().expect("it runs") > lab.now);

@@ -273,12 +273,14 @@ fn a_node_gossips_its_own_suspicions_to_the_suspects() {
     let (suspected, others): (Vec<_>, Vec<_>) =
         all[8..39].iter().copied().partition(|bob| lab.facts.iter().any(|fact| suspects(fact, *bob)));
     lab.clear();
-    lab.set("key", b"value");
-    lab.pass(SECOND * 3 / 2);
+    for value in [b"a", b"b", b"c"] {
+        lab.set("key", value);
+        lab.pass(SECOND / 2);
+    }
     let receives = |bob: &Puppet| {
         statuses_sent(&lab, &[*bob], *bob).iter().any(|status| status.state() == State::Suspect)
     };
-    // There are five rounds, until no update is queued any more.
+    // Each round notifies one of them.
     let notified = suspected.iter().filter(|bob| receives(bob)).count();
     assert!(suspected.len() > 4 && notified > 4, "{notified} of {} suspects", suspected.len());
     assert!(!others.iter().all(receives) && !all[..8].iter().all(receives));

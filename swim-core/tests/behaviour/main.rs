@@ -31,6 +31,7 @@ mod reconfiguring;
 mod registers;
 mod settings;
 mod snapshot;
+mod spreading;
 mod stream_probing;
 mod streams;
 mod suspicion;

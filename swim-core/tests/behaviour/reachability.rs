@@ -149,7 +149,7 @@ fn many_updates_at_once_cross_a_tunnel_within_10_seconds() {
 fn updates_in_datagrams_that_are_too_long_for_a_path_arrive_over_a_stream() {
     for longest in [700, 1_000, 1_200] {
         let seconds = seconds_to_send_much(longest);
-        assert!(seconds <= 30, "{seconds} s where {longest} bytes pass");
+        assert!(seconds <= 35, "{seconds} s where {longest} bytes pass");
     }
 }
 

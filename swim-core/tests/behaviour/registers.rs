@@ -58,7 +58,8 @@ fn only_the_last_of_a_thousand_values_of_a_key_is_sent() {
     }
     lab.pass_with(SECOND * 30, &[bob]);
     let sent = lab.registers(bob);
-    assert!(sent.len() <= 8 && sent.iter().all(|it| it.value == Some(b"999")), "{sent:?}");
+    // Two early rounds, and the retransmit limit.
+    assert!(sent.len() <= 2 + 8 && sent.iter().all(|it| it.value == Some(b"999")), "{sent:?}");
 }
 
 #[test]

@@ -384,7 +384,7 @@ impl<R: Reactor, S: Fn(Peer) + Unpin> Future for ServerDriver<R, S> {
             start_handler(peer);
         }
         let Some(deadline) = serving.settle(cx.waker()) else { return Poll::Ready(()) };
-        if progress == Progress::More || !alarm.wait(deadline, cx) {
+        if progress == Progress::More || !alarm.wait(alarm.now(), deadline, cx) {
             R::give_way(cx);
         }
         Poll::Pending

@@ -293,7 +293,7 @@ impl Handle<Talk> {
     }
 
     /// Returns the members that currently serve requests on a topic, including this one, sorted by id.
-    /// [`peer`](Self::peer) returns their names. A new service is known to other members after about a second.
+    /// [`peer`](Self::peer) returns their names. A new service is known to other members within some round trips.
     #[must_use]
     pub fn serving<Q, A, F: FormatName>(&self, topic: &Topic<Q, A, F>) -> Vec<MemberId> {
         self.with(|talk, now| talk.serving(now, topic.id()))
@@ -428,7 +428,7 @@ impl Shared<Talk> {
         let is_blocked = matches!(&state.phase, Phase::Running { io, .. } if !io.streams.blocked.is_empty());
         if state.batching.should_delay(is_blocked) {
             state.wake_driver_by(Instant::ZERO);
-        } else if let Some(deadline) = state.settle(now) {
+        } else if let Some(deadline) = state.settle_after_command(now) {
             state.wake_driver_by(deadline);
         }
         let mismatch = state.machine.next_schema_mismatch().map(|(reader, _, reason)| {

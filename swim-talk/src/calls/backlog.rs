@@ -82,7 +82,7 @@ impl Backlog {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.services.values().map(|waiting| waiting.next).min()
+        if self.services.is_empty() { None } else { self.services.values().map(|waiting| waiting.next).min() }
     }
 
     /// Returns the requests to send after a response of a member.

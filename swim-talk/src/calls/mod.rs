@@ -478,8 +478,10 @@ impl Calls {
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
         self.table.unbound.handle_timeout(cx.now);
-        let due = self.backlog.take_due(cx.now);
-        self.send_waiting(cx, due);
+        if self.backlog.next_deadline().is_some_and(|at| at <= cx.now) {
+            let due = self.backlog.take_due(cx.now);
+            self.send_waiting(cx, due);
+        }
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
             if self.table.get(id).is_some_and(|call| call.caller.is_some()) {
                 // The caller has the same deadline, and needs no reply.

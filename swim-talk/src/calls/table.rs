@@ -1,6 +1,7 @@
 //! Open calls, and the requests that belong to them.
 
 use alloc::boxed::Box;
+use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
@@ -465,17 +466,18 @@ impl CallTable {
 
     /// Removes a member from a request. Returns the request, or `None` if no response of the member was expected.
     pub(crate) fn end_request(&mut self, number: u32, peer: MemberId, from: MemberId) -> Option<SentRequest> {
-        let sent = self.requests.get_mut(&number).filter(|sent| sent.peer == peer)?;
-        let at = sent.to.iter().position(|&member| member == from)?;
+        let Entry::Occupied(mut entry) = self.requests.entry(number) else { return None };
+        let sent = entry.get_mut();
+        let at = sent.to.iter().position(|&member| member == from).filter(|_| sent.peer == peer)?;
         sent.to.swap_remove(at);
-        let ended = sent.clone();
-        if ended.to.is_empty() {
-            self.requests.remove(&number);
-            if let Some(call) = self.all.get_mut(&ended.call)
-                && let Some(at) = call.open.iter().position(|&open| open == number)
-            {
-                call.open.swap_remove(at);
-            }
+        if !sent.to.is_empty() {
+            return Some(sent.clone());
+        }
+        let ended = entry.remove();
+        if let Some(call) = self.all.get_mut(&ended.call)
+            && let Some(at) = call.open.iter().position(|&open| open == number)
+        {
+            call.open.swap_remove(at);
         }
         Some(ended)
     }

@@ -96,7 +96,11 @@ impl Schemas {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.requested.values().map(|request| request.due).min()
+        if self.requested.is_empty() {
+            None
+        } else {
+            self.requested.values().map(|request| request.due).min()
+        }
     }
 }
 

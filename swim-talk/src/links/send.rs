@@ -214,6 +214,7 @@ impl<T: Transport> Links<T> {
     }
 
     /// Writes as many messages as fit into one frame. Returns `false` if there was nothing to write.
+    #[inline(never)] // Most calls of `next_transmit` find nothing, and would set up this stack frame.
     fn write_frame(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, buf: &mut Vec<u8>) -> bool {
         let Some(link) = self.links.get_mut(&stream) else { return false };
         if link.write != WriteState::Queued {

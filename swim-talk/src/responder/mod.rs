@@ -200,6 +200,9 @@ impl Responder {
 
     /// Queues the responses that have waited for room, the oldest request of each lane and topic first.
     pub(crate) fn send_unsent(&mut self, cx: &mut Context) {
+        if self.unsent.is_empty() {
+            return;
+        }
         let mut after = Bound::Unbounded;
         while let Some((&(peer, lane, topic, id), payload)) =
             self.unsent.range((after, Bound::Unbounded)).next()

@@ -410,23 +410,24 @@ impl Machine for Talk {
         if self.cx.links.has_output() || self.publisher.has_output() {
             return Some(self.cx.now);
         }
-        let messages = [
-            self.cx.links.next_deadline(),
-            self.cx.next_late_read(),
-            self.cx.schemas.next_deadline(),
-            self.publisher.next_deadline(),
-            self.calls.next_deadline(),
-            self.responder.next_deadline(),
-            self.broadcasts.next_deadline(),
-            self.store.as_ref().and_then(|store| store.next_deadline(&self.cx)),
-            self.next_lock_deadline(),
-            self.next_join_deadline(),
-            self.flushes.next_deadline(),
-            self.next_leave_deadline(),
-            self.held.next_deadline(),
-            self.next_keepalive,
-        ];
-        Some(messages.into_iter().flatten().fold(node, Instant::min))
+        // Drivers ask after each command, and an array of the deadlines would cost as much as finding them.
+        let mut first = node;
+        let mut consider = |deadline: Option<Instant>| first = deadline.map_or(first, |at| at.min(first));
+        consider(self.cx.links.next_deadline());
+        consider(self.cx.next_late_read());
+        consider(self.cx.schemas.next_deadline());
+        consider(self.publisher.next_deadline());
+        consider(self.calls.next_deadline());
+        consider(self.responder.next_deadline());
+        consider(self.broadcasts.next_deadline());
+        consider(self.store.as_ref().and_then(|store| store.next_deadline(&self.cx)));
+        consider(self.next_lock_deadline());
+        consider(self.next_join_deadline());
+        consider(self.flushes.next_deadline());
+        consider(self.next_leave_deadline());
+        consider(self.held.next_deadline());
+        consider(self.next_keepalive);
+        Some(first)
     }
 }
 

@@ -243,7 +243,7 @@ impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
     /// most once, and in order. A member that only serves the topic [runs its handler](SubscribeOptions::tells_as_requests).
     ///
-    /// Members learn of a new subscription after about a second. While this member [is joining](Self::is_joining), the
+    /// Members learn of a new subscription within some round trips. While this member [is joining](Self::is_joining), the
     /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet. A
     /// borrowed condition cannot wait, and selects among the members that are known; see [`Dest::matching`].
     ///
@@ -407,7 +407,7 @@ impl Talk {
 /// Services.
 impl Talk {
     /// Returns the live members that serve requests on a topic, sorted by id, including this one. Members learn of a
-    /// new service after about a second.
+    /// new service within some round trips.
     pub fn serving(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
         self.begin(now);
         let Context { subscriptions, node, now, .. } = &mut self.cx;

@@ -2,7 +2,10 @@
 //!
 //! `PROGRAM send BYTES RECEIVERS COUNT` sends messages, and `PROGRAM call BYTES AT_ONCE COUNT` calls. Each prints the
 //! messages or calls per second, or the median time in µs of calls that were made one at a time, and the µs of CPU for
-//! each.
+//! each. With `tls` as a further argument, `nats` and `tarpc` encrypt.
+
+#[cfg(feature = "tls")]
+pub mod tls;
 
 use std::time::Instant;
 
@@ -13,6 +16,7 @@ pub struct Task {
     /// Number of receivers, or of calls at once.
     pub parallel: usize,
     pub count: usize,
+    pub uses_tls: bool,
 }
 
 impl Task {
@@ -26,9 +30,9 @@ impl Task {
         let is_call = arguments.first().is_some_and(|work| work == "call");
         let numbers = (number(1), number(2), number(3));
         let (Some(bytes), Some(parallel), Some(count)) = numbers else {
-            panic!("send|call BYTES PARALLEL COUNT")
+            panic!("send|call BYTES PARALLEL COUNT [tls]")
         };
-        Self { is_call, bytes, parallel, count }
+        Self { is_call, bytes, parallel, count, uses_tls: arguments.get(4).is_some_and(|word| word == "tls") }
     }
 }
 
@@ -36,12 +40,24 @@ impl Task {
 pub struct Meter {
     start: Instant,
     used: f64,
+    /// The processes whose CPU time counts, by their names in `/proc`.
+    processes: Vec<String>,
 }
 
 impl Meter {
     #[must_use]
     pub fn start() -> Self {
-        Self { start: Instant::now(), used: micros_of_cpu() }
+        Self::of(vec!["self".into()])
+    }
+
+    /// Also counts the CPU time of a server.
+    #[must_use]
+    pub fn start_with(server: &std::process::Child) -> Self {
+        Self::of(vec!["self".into(), server.id().to_string()])
+    }
+
+    fn of(processes: Vec<String>) -> Self {
+        Self { used: micros_of_cpu(&processes), start: Instant::now(), processes }
     }
 
     /// Prints the figures. `times` are those of each call in µs.
@@ -52,14 +68,15 @@ impl Meter {
         } else {
             task.count as f64 / self.start.elapsed().as_secs_f64()
         };
-        println!("{speed} {}", (micros_of_cpu() - self.used) / task.count as f64);
+        println!("{speed} {}", (micros_of_cpu(&self.processes) - self.used) / task.count as f64);
     }
 }
 
-/// Returns the CPU time of this process's threads in µs. That of the process as a whole is in hundredths of a second,
+/// Returns the CPU time of the threads of processes in µs. That of a process as a whole is in hundredths of a second,
 /// which is more than many calls take.
-fn micros_of_cpu() -> f64 {
-    let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+fn micros_of_cpu(processes: &[String]) -> f64 {
+    let threads =
+        processes.iter().flat_map(|it| std::fs::read_dir(format!("/proc/{it}/task"))).flatten().flatten();
     let ran = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("schedstat")).ok());
     ran.filter_map(|ran| ran.split_whitespace().next()?.parse::<f64>().ok()).sum::<f64>() / 1e3
 }

@@ -19,6 +19,8 @@ struct Series {
     expected: VecDeque<Expected>,
     /// Reported as missed since the last message that was read.
     missed: u64,
+    /// Sent while the laws did not judge, before the first of the expected ones.
+    unjudged: u64,
     last_read: Option<Position>,
     /// Last message that an earlier run of the reader has read.
     read_before: Option<Position>,
@@ -89,6 +91,15 @@ impl Ledger {
         }
     }
 
+    /// Records a note that the laws do not judge. A message may be reported as missed when they judge again.
+    pub(super) fn record_unjudged(&mut self, by: MemberRun, note: &Note) {
+        if let Note::Sent { topic, .. } = *note {
+            for &member in &self.members {
+                self.series.entry((member, by.member, topic)).or_default().unjudged += 1;
+            }
+        }
+    }
+
     /// Records a note, and returns the gaps that it completes.
     pub(super) fn record(
         &mut self,
@@ -141,7 +152,7 @@ impl Ledger {
             topic,
             messages: series.expected.iter().copied().collect(),
             next: None,
-            missed: series.missed,
+            missed: series.missed_among(series.expected.len()),
             read_before: series.read_before_in([series.last_read, None]),
             rules: series.rules.or(usual_rules),
             between: [series.last_read, None],
@@ -154,13 +165,23 @@ impl Series {
     /// Records that a message was read, and returns the gap before it.
     fn read(&mut self, (from, topic): (u32, Topic), position: Position) -> Gap {
         let before = self.expected.partition_point(|message| message.position < position);
+        let missed = self.missed_among(before);
         let messages = self.expected.drain(..before).collect();
         let is_expected = self.expected.front().is_some_and(|message| message.position == position);
         let next = if is_expected { self.expected.pop_front() } else { None };
         let between = [self.last_read, Some(position)];
         self.last_read = self.last_read.max(Some(position));
-        let (missed, read_before) = (std::mem::take(&mut self.missed), self.read_before_in(between));
+        self.missed = 0;
+        if next.is_some() {
+            self.unjudged = 0;
+        }
+        let read_before = self.read_before_in(between);
         Gap { from, topic, messages, next, missed, read_before, rules: self.rules, between }
+    }
+
+    /// Returns the number of reported messages, without those that can only be unjudged ones, if so many are missing.
+    fn missed_among(&self, missing: usize) -> u64 {
+        self.missed - self.missed.saturating_sub(missing as u64).min(self.unjudged)
     }
 
     /// Returns how many messages of a gap an earlier run of the reader may have read.

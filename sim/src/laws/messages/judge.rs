@@ -244,6 +244,7 @@ impl MessageJudge {
         self.record(now, by, note);
         // Forged messages would corrupt what the laws remember, so they see only who takes part.
         if self.faults.has_thief() && !matches!(note, Note::Began | Note::Joined) {
+            self.ledger.record_unjudged(by, note);
             return Ok(());
         }
         let gaps = self.ledger.record(now, by, note, &self.running, self.max_direct);

@@ -547,11 +547,14 @@ const CALM: &[Gate] = &[
     Gate { rule: "equal", bound: healing, matters: has_same_channels },
 ];
 
+/// A register may take the room of dozens of mirrors, and of their tombstones, which gossip then does not carry. A member that
+/// still has such a mirror loses it only by anti-entropy with its owner. It repeats a write that all members have.
+const MIRRORS: Gate = Gate { rule: "L7", bound: healing, matters: has_same_registers };
+
 /// A node has set a register.
 const UPDATE: &[Gate] = &[
     Gate { rule: "L7", bound: dissemination, matters: has_same_tags },
-    // The register may take the room of dozens of mirrors. Gossip does not carry all their tombstones to all.
-    Gate { rule: "L8", bound: storm, matters: has_same_registers },
+    MIRRORS,
     Gate { rule: "L7", bound: dissemination, matters: knows_all },
 ];
 
@@ -559,7 +562,7 @@ const UPDATE: &[Gate] = &[
 const SPREAD: &[Gate] = &[Gate { rule: "L2", bound: lossy_dissemination, matters: has_same_registers }];
 
 /// Some nodes have set many registers at once.
-const STORM: &[Gate] = &[Gate { rule: "L8", bound: storm, matters: has_same_registers }];
+const STORM: &[Gate] = &[Gate { rule: "L8", bound: storm, matters: has_same_tags }, MIRRORS];
 
 /// A node reaches the others only through one of them.
 const PARTLY_REACHABLE: &[Gate] = &[Gate { rule: "L10", bound: dissemination, matters: has_met_all }];

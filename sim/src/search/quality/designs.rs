@@ -56,7 +56,7 @@ fn compare(
 /// Speed and traffic of gossip.
 fn dissemination(name: &str, loss: f64, config: &Config, effort: Effort) -> Row {
     let (times, packets) = set_registers(64, loss, effort.pick(10, 200), config.clone());
-    let ours = format!("{}, {packets:.0} packets", times.summary());
+    let ours = format!("{}, {packets:.0} packets", times.summary_in_ms());
     Row::new(format!("{name}: a register, n = 64, {:.0} % loss", loss * 100.0), times.len(), ours)
 }
 

@@ -13,25 +13,66 @@ use crate::world::population::addr;
 /// Time between two changes, in which all gossip about the first one ends.
 const INTERVAL: Duration = Duration::from_secs(6);
 
+const MS: Duration = Duration::from_millis(1);
+
 pub(super) fn registers(effort: Effort) -> Vec<Row> {
-    // Nodes, loss, changes, and the targets for the median and the 99th percentile in milliseconds.
-    let quick = [(64, 0.0, 50, 1_200, 1_400), (64, 0.1, 50, 1_200, 1_400)];
-    let full = [
-        (8, 0.0, 500, 600, 800),
-        (8, 0.1, 500, 600, 1_000),
-        (64, 0.0, 200, 1_200, 1_400),
-        (64, 0.1, 200, 1_200, 1_400),
-        (1_000, 0.0, 30, 1_800, 2_000),
-        (1_000, 0.1, 30, 1_800, 2_000),
-    ];
-    let row = |&(nodes, loss, changes, p50, p99): &(usize, f64, usize, u64, u64)| {
-        let (times, _) = set_registers(nodes, loss, changes, Config::lan());
-        let bound = Duration::from_millis;
-        let is_met = at_most(times.p50(), bound(p50)) && at_most(times.p99(), bound(p99));
-        let target = format!("p50 {:.1} p99 {:.1} s", p50 as f64 / 1e3, p99 as f64 / 1e3);
-        Row::times(format!("n = {nodes}, {:.0} % loss", loss * 100.0), &times).demand(target, is_met)
+    // Nodes, loss and changes.
+    let quick = [(64, 0.0, 50), (64, 0.1, 50)];
+    let full =
+        [(12, 0.0, 500), (12, 0.1, 500), (64, 0.0, 200), (64, 0.1, 200), (1_000, 0.0, 30), (1_000, 0.1, 100)];
+    let row = |&(nodes, loss, changes): &(usize, f64, usize)| {
+        let (times, packets) = set_registers(nodes, loss, changes, Config::lan());
+        let is_met = at_most(times.p50(), MS * 25) && at_most(times.p99(), MS * 500);
+        let ours = format!("{}, {:.1} packets", times.summary_in_ms(), packets / nodes as f64);
+        Row::new(format!("n = {nodes}, {:.0} % loss", loss * 100.0), times.len(), ours)
+            .demand("p50 25 p99 500 ms", is_met)
     };
     effort.pick(&quick[..], &full[..]).iter().map(row).collect()
+}
+
+pub(super) fn channels(effort: Effort) -> Vec<Row> {
+    let row = |&(nodes, writes): &(usize, usize)| {
+        let mut cluster = TestCluster::quiet(13, nodes, Config::lan());
+        let times: Samples =
+            (0..writes).map(|number| write_channel(&mut cluster, &number.to_le_bytes())).collect();
+        Row::new(format!("n = {nodes}"), times.len(), times.summary_in_ms())
+            .demand("p50 25 ms", at_most(times.p50(), MS * 25))
+    };
+    effort.pick(&[(64, 10)][..], &[(12, 100), (64, 100), (1_000, 10)][..]).iter().map(row).collect()
+}
+
+/// Writes to a channel at a random node. Returns the time until all nodes have the value, in whole milliseconds, because a
+/// channel has no event.
+fn write_channel(cluster: &mut TestCluster, value: &[u8]) -> Option<Duration> {
+    cluster.run_for(INTERVAL);
+    let (writer, start) = (cluster.any(), cluster.now());
+    cluster.with(writer, |node, now| node.set_state(now, "mode", value))?.ok()?;
+    let has_value = |node: &Node| node.channel("mode").is_some_and(|channel| channel.value == value);
+    while !cluster.machines().iter().all(|(_, node)| has_value(node)) {
+        if cluster.now().since(start) > INTERVAL {
+            return None;
+        }
+        cluster.run_for(MS);
+    }
+    Some(cluster.now().since(start))
+}
+
+/// A node joins a quiet cluster. The time counts from its start.
+pub(super) fn joins(effort: Effort) -> Vec<Row> {
+    let row = |&nodes: &usize| {
+        let mut cluster = TestCluster::quiet(12, nodes, Config::lan());
+        let one_joins = |_| {
+            let (start, new) = (cluster.now(), cluster.start_one());
+            let name = cluster.name(new);
+            cluster.run_for(INTERVAL);
+            let joins = |fact: &Fact| matches!(fact, Fact::Joined { member } if member.name == name);
+            last_of(cluster.running().count(), cluster.times_of(start, joins))
+        };
+        let times: Samples = (0..10).map(one_joins).collect();
+        Row::new(format!("n = {nodes}"), times.len(), times.summary_in_ms())
+            .demand("p50 50 ms", at_most(times.p50(), MS * 50))
+    };
+    effort.pick(&[64][..], &[12, 64, 1_000][..]).iter().map(row).collect()
 }
 
 /// Sets a register repeatedly. Returns the times until all nodes knew the values, and the packets for each change.
@@ -155,8 +196,10 @@ pub(super) fn leaves(effort: Effort) -> Vec<Row> {
     cluster.run_for(SECOND * 15);
     let half: Samples = names.iter().map(|name| time_until_all_knew(&cluster, start, name)).collect();
     vec![
-        Row::times(format!("one of {nodes} leaves"), &single)
-            .demand("p99 <= 2 s", at_most(single.p99(), SECOND * 2)),
+        Row::new(format!("one of {nodes} leaves"), single.len(), single.summary_in_ms()).demand(
+            "p50 50 p99 2000 ms",
+            at_most(single.p50(), MS * 50) && at_most(single.p99(), SECOND * 2),
+        ),
         Row::times(format!("half of {nodes} leave at once"), &half)
             .demand("<= 5 s", at_most(half.max(), SECOND * 5)),
     ]

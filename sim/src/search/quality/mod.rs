@@ -145,6 +145,11 @@ pub const MEASURES: &[Measure] = &[
         run: |trial| heal::among_dead_members(trial.effort),
     },
     Measure {
+        name: "join",
+        about: "a member joins: known everywhere",
+        run: |trial| gossip::joins(trial.effort),
+    },
+    Measure {
         name: "leave",
         about: "members leave: Left everywhere",
         run: |trial| gossip::leaves(trial.effort),
@@ -152,8 +157,14 @@ pub const MEASURES: &[Measure] = &[
     Measure { name: "pause", about: "one process stands still", run: detection::pauses },
     Measure {
         name: "registers",
-        about: "a register is set: known everywhere",
+        about: "a register is set: known everywhere\n\
+                The packets are those of one node in the 6.5 s from one change to the next, of which 13 are probes without loss.",
         run: |trial| gossip::registers(trial.effort),
+    },
+    Measure {
+        name: "channels",
+        about: "a state channel is written: known everywhere",
+        run: |trial| gossip::channels(trial.effort),
     },
     Measure {
         name: "misses",

@@ -27,7 +27,7 @@ const LOSS: f64 = 0.01;
 const SECOND: Duration = Duration::from_secs(1);
 
 const LEAVES_MAX: f64 = 12.0;
-const KNOWN_MAX: Duration = Duration::from_millis(1_400);
+const KNOWN_MAX: Duration = Duration::from_millis(150);
 const SUSPECTED_MAX: Duration = Duration::from_millis(2_300);
 const DEAD_MAX: Duration = Duration::from_secs(12);
 const CUT_MAX: Duration = Duration::from_secs(5);
@@ -121,7 +121,7 @@ impl Setting {
         let mut cluster = self.cluster(LATENCY, 0.0, Config::lan());
         let times = set_registers_in(&mut cluster, effort.pick(20, 200), MEMBERS);
         let is_met = at_most(times.p50(), KNOWN_MAX);
-        self.row("a change is known everywhere", times.len(), times.summary(), "p50 1.4 s", is_met)
+        self.row("a change is known everywhere", times.len(), times.summary_in_ms(), "p50 150 ms", is_met)
     }
 
     fn crashes(self, effort: Effort) -> Vec<Row> {

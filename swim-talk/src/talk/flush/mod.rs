@@ -70,7 +70,7 @@ impl Flush {
 
 impl Flushes {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.open.values().map(|flush| flush.until).min()
+        if self.is_idle() { None } else { self.open.values().map(|flush| flush.until).min() }
     }
 
     pub(super) fn is_idle(&self) -> bool {

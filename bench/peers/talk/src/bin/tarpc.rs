@@ -1,14 +1,18 @@
-//! Calls over TCP with tarpc.
+//! Calls with tarpc, over TCP or TLS.
 
 use std::error::Error;
 use std::time::Instant;
 
 use futures::StreamExt as _;
+use talk::tls::Tls;
 use talk::{Meter, Task};
 use tarpc::server::{BaseChannel, Channel as _};
 use tarpc::tokio_serde::formats::Bincode;
-use tarpc::{client, context, serde_transport::tcp};
+use tarpc::{client, context, serde_transport::Transport};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 #[tarpc::service]
 trait Echo {
@@ -24,6 +28,16 @@ impl Echo for Server {
     }
 }
 
+async fn serve(stream: impl AsyncRead + AsyncWrite + Send + 'static) {
+    let requests =
+        BaseChannel::with_defaults(Transport::from((stream, Bincode::default()))).execute(Server.serve());
+    requests.for_each(|answer| async move { drop(tokio::spawn(answer)) }).await;
+}
+
+fn client_on(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> EchoClient {
+    EchoClient::new(client::Config::default(), Transport::from((stream, Bincode::default()))).spawn()
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     let task = Task::from_args();
     if !task.is_call {
@@ -34,19 +48,28 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [server, caller] = runtimes;
     let (server, caller) = (server?, caller?);
 
-    let mut listener = server.block_on(tcp::listen("127.0.0.1:0", Bincode::default))?;
-    let addr = listener.local_addr();
+    let (listener, tls) = (server.block_on(TcpListener::bind("127.0.0.1:0"))?, Tls::new()?);
+    let addr = listener.local_addr()?;
     server.spawn(async move {
-        while let Some(Ok(transport)) = listener.next().await {
-            let requests = BaseChannel::with_defaults(transport).execute(Server.serve());
-            tokio::spawn(requests.for_each(|answer| async move { drop(tokio::spawn(answer)) }));
+        let (stream, _) = listener.accept().await?;
+        stream.set_nodelay(true)?;
+        if task.uses_tls {
+            serve(TlsAcceptor::from(tls.server).accept(stream).await?).await;
+        } else {
+            serve(stream).await;
         }
+        std::io::Result::Ok(())
     });
 
-    let transport = caller.block_on(tcp::connect(addr, Bincode::default))?;
-    let within = caller.enter();
-    let client = EchoClient::new(client::Config::default(), transport).spawn();
-    drop(within);
+    let client = caller.block_on(async {
+        let stream = TcpStream::connect(addr).await?;
+        stream.set_nodelay(true)?;
+        if task.uses_tls {
+            TlsConnector::from(tls.client).connect(tls.server_name, stream).await.map(client_on)
+        } else {
+            Ok(client_on(stream))
+        }
+    })?;
     let meter = Meter::start();
     let callers: Vec<_> = (0..task.parallel)
         .map(|_| {

@@ -1,0 +1,152 @@
+//! The time until all members know of a tag, a join and a leave, against the size of the cluster.
+
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use plotters::prelude::RGBColor;
+use sim::{NodeId, Rng, Seed};
+use swim_core::Node;
+
+use crate::cluster::{Metered, TestCluster, time_until_all};
+use crate::figures::{Axis, FOCA, KINSHIP, Line, Panel, Plot, SERF, SWIM, Scale, Table, digits, median};
+use crate::programs::{Cluster, System};
+use crate::{Effort, Outcome};
+
+const SYSTEMS: [(&str, RGBColor, System); 4] = [
+    ("swim", SWIM, System::Swim),
+    ("kinship", KINSHIP, System::Kinship),
+    ("foca", FOCA, System::Foca),
+    ("Serf", SERF, System::Serf),
+];
+const SIMULATED: (&str, RGBColor) = ("swim, simulated", RGBColor(0x8c, 0x95, 0x9f));
+/// Minimum time between two changes of one cluster, in which the gossip about the first one ends.
+const SETTLE: Duration = Duration::from_secs(3);
+const BOOT_MAX: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Copy, PartialEq)]
+enum News {
+    Join,
+    Tag,
+    Leave,
+}
+
+/// In the order in which a new member makes them.
+const NEWS: [(&str, News); 3] = [("a join", News::Join), ("a tag", News::Tag), ("a leave", News::Leave)];
+
+/// For each kind of news, the times of one system in milliseconds.
+type Times = [Vec<f64>; NEWS.len()];
+
+pub(crate) fn measure(effort: Effort) -> Outcome {
+    let head = ["ms until all know: median, maximum"].into_iter().chain(NEWS.map(|(name, _)| name));
+    let mut table = Table::new(&head.collect::<Vec<_>>());
+    let mut panels = NEWS.map(|(title, _)| {
+        let styles = SYSTEMS.iter().map(|&(name, color, _)| (name, color)).chain([SIMULATED]);
+        let lines = styles.map(|(name, color)| Line { name, color, points: Vec::new() }).collect();
+        Panel { title: title.into(), lines }
+    });
+    let mut show = |line: usize, size: u32, times: io::Result<Times>| {
+        let what = format!("{size} members: {}", panels[0].lines[line].name);
+        let times = match times {
+            Ok(times) => times,
+            Err(error) => return table.push_missing(&what, &error.to_string()),
+        };
+        let cells = panels.iter_mut().zip(times).map(|(panel, times)| {
+            let Some(longest) = times.iter().copied().reduce(f64::max) else { return "–".into() };
+            let median = median(times);
+            panel.lines[line].points.push((f64::from(size), median));
+            format!("{}, {}", digits(median), digits(longest))
+        });
+        table.push([what].into_iter().chain(cells));
+    };
+    for &size in effort.pick(&[12][..], &[4, 12, 48]) {
+        for (line, times) in in_turns(size, effort.pick(2, 9)).into_iter().enumerate() {
+            show(line, size.into(), times);
+        }
+    }
+    for &size in effort.pick(&[12][..], &[4, 12, 48, 250, 1_000]) {
+        show(SYSTEMS.len(), size, Ok(simulate(size, effort.pick(2, 9))));
+    }
+
+    let marks = |values: &[f64]| values.iter().map(|&value| (value, value.to_string())).collect();
+    let plot = Plot {
+        title: "Milliseconds until all members know",
+        x: Axis { title: "members", scale: Scale::Log, marks: marks(&[4.0, 12.0, 48.0, 250.0, 1_000.0]) },
+        y: Axis { title: "", scale: Scale::Log, marks: marks(&[0.1, 1.0, 10.0, 100.0, 1_000.0, 10_000.0]) },
+        panels: panels.into(),
+    };
+    Outcome { table, plots: vec![("spread.svg", plot.svg())] }
+}
+
+/// Runs a cluster of processes for each system. They take turns, so that all meet the same load of the machine.
+#[allow(clippy::disallowed_methods, reason = "the clusters run in real time")]
+fn in_turns(size: u8, trials: u8) -> Vec<io::Result<Times>> {
+    let start = |system| {
+        let mut cluster = Cluster::new(system, size)?;
+        (0..size).try_for_each(|member| cluster.start(member).map(drop))?;
+        Ok((cluster, Times::default()))
+    };
+    let mut runs: Vec<io::Result<_>> = thread::scope(|scope| {
+        let starting = SYSTEMS.map(|(.., system)| scope.spawn(move || start(system)));
+        starting.into_iter().map(|thread| thread.join().expect("no panic")).collect()
+    });
+    let mut rng = Rng::new(Seed::from(1));
+    for member in size..size + trials {
+        for (kind, (_, news)) in NEWS.into_iter().enumerate() {
+            thread::sleep(SETTLE);
+            for (run, (.., system)) in runs.iter_mut().zip(SYSTEMS) {
+                let Ok((cluster, times)) = run else { continue };
+                // So that a change does not keep its place between the rounds of gossip.
+                thread::sleep(rng.duration(&(Duration::ZERO..=Duration::from_millis(200))));
+                let begin = Instant::now();
+                let known = match news {
+                    News::Join => cluster.start(member),
+                    News::Tag if system == System::Foca => continue,
+                    News::Tag => cluster.tag(member % size, member),
+                    News::Leave => cluster.leave(member),
+                };
+                match known {
+                    Ok(known) => times[kind].push(known.duration_since(begin).as_secs_f64() * 1e3),
+                    Err(error) => *run = Err(error),
+                }
+            }
+        }
+    }
+    runs.into_iter().map(|run| run.map(|(_, times)| times)).collect()
+}
+
+/// Measures the same on the virtual network.
+fn simulate(size: u32, trials: u8) -> Times {
+    let (mut cluster, mut times) = (TestCluster::<Node>::start(size, 1), Times::default());
+    cluster.boot(BOOT_MAX);
+    for trial in 0..trials {
+        let (new, value) = (NodeId(size + u32::from(trial)), [trial]);
+        for (kind, (_, news)) in NEWS.into_iter().enumerate() {
+            cluster.run_for(SETTLE * 2);
+            let members = |metered: &Metered<Node>| metered.peer.members().len();
+            let time = match news {
+                News::Join => {
+                    cluster.add(new.0);
+                    time_until_all(&mut cluster.sim, |it| members(it) > size as usize)
+                }
+                News::Tag => {
+                    let owner = cluster.sim.with(new, |it, now| {
+                        it.peer.set(now, "tag", &value).expect("a short tag");
+                        it.peer.local().name().clone()
+                    });
+                    let owner = owner.expect("it runs");
+                    time_until_all(&mut cluster.sim, |it| {
+                        it.peer.member(owner.as_str()).is_some_and(|owner| owner.register("tag").is_some())
+                    })
+                }
+                News::Leave => {
+                    cluster.sim.with(new, |it, now| it.peer.leave(now));
+                    time_until_all(&mut cluster.sim, |it| members(it) <= size as usize)
+                }
+            };
+            times[kind].push(time.map_or(f64::INFINITY, |time| time.as_secs_f64() * 1e3));
+        }
+        cluster.run_for(SETTLE);
+        cluster.sim.crash(new);
+    }
+    times
+}

@@ -1,0 +1,133 @@
+//! How soon news reaches all members, in drawn clusters. The law S22 bounds what that may cost.
+
+use std::time::Duration;
+
+use sim::{Link, NodeId, Nodes, Rng, Seed};
+use swim_core::{Fact, Instant, Node, Suite, ZONE};
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+/// One-way latency between zones.
+const FAR: Duration = Duration::from_millis(10);
+/// Time in which gossip ends, and the budget of early rounds fills.
+const PAUSE: Duration = Duration::from_secs(4);
+
+/// A quiet cluster under drawn conditions.
+struct Drawn {
+    nodes: Nodes,
+    /// Members that send when their timers are due. The others do so a gossip interval later, like those before 0.7.
+    prompt: Vec<NodeId>,
+    /// Time within which news usually reaches the prompt members.
+    soon: Duration,
+    rng: Rng,
+}
+
+impl Drawn {
+    fn new(seed: u64) -> Self {
+        println!("seed {seed}");
+        let mut rng = Rng::new(Seed::from(seed));
+        let count = u32::try_from(rng.number(12..=24)).unwrap();
+        let (has_zones, has_late_members) = (seed & 1 > 0, seed & 2 > 0);
+        let loss = if seed & 4 > 0 { 0.05 } else { 0.0 };
+        let mut nodes = Nodes::new(seed).sealed(Suite::Aes256Gcm).watching().judged().start(count);
+        nodes.run_for(SECOND * 5);
+        nodes.network.set_links(Link { loss, ..Link::default() });
+        for node in (0..count).filter(|_| has_zones) {
+            nodes.with(NodeId(node), |it, now| it.set(now, ZONE, [b"a", b"b"][node as usize % 2]).unwrap());
+            for other in (0..count).filter(|other| other % 2 != node % 2) {
+                nodes.network.set_link(NodeId(node), NodeId(other), Link { latency: FAR..=FAR + MS, loss });
+            }
+        }
+        let (late, prompt): (Vec<_>, _) =
+            (0..count).map(NodeId).partition(|it| has_late_members && it.0 % 5 == 4);
+        late.into_iter().for_each(|node| nodes.set_lateness(node, MS * 200..=MS * 200));
+        // With a key, a member takes gossip only from those that it has heard from.
+        nodes.run_for(SECOND * count);
+        Self { nodes, prompt, soon: if has_zones { MS * 25 + FAR * 4 } else { MS * 25 }, rng }
+    }
+
+    /// Lets a prompt member make news. Returns the time until all prompt members know it, and demands that the others follow.
+    fn spread(
+        &mut self,
+        make: impl FnOnce(&mut Node, Instant),
+        is_known: impl Fn(&Nodes, NodeId) -> bool,
+    ) -> Duration {
+        let (author, start) = (self.prompt[self.rng.index(self.prompt.len())], self.nodes.now());
+        self.nodes.with(author, make);
+        while !self.prompt.iter().all(|&node| is_known(&self.nodes, node)) && self.nodes.now() < start + PAUSE
+        {
+            self.nodes.run_for(MS);
+        }
+        let time = self.nodes.now().since(start);
+        self.nodes.run_for(PAUSE);
+        assert!(self.nodes.machines().iter().all(|(node, _)| is_known(&self.nodes, node)));
+        assert_eq!(self.nodes.explain(), None);
+        time
+    }
+
+    fn spread_tag(&mut self, number: u8) -> Duration {
+        let is_known = |nodes: &Nodes, node| {
+            let mut members = nodes.machines().get(node).unwrap().members();
+            members.any(|member| member.register("tag").is_some_and(|value| *value == [number]))
+        };
+        self.spread(|node, now| node.set(now, "tag", &[number]).unwrap(), is_known)
+    }
+
+    /// Gossip is random, so a single update may need a regular round.
+    fn assert_usually_soon(&mut self, spread: impl Fn(&mut Self, u8) -> Duration) {
+        let mut times: Vec<_> = (0..7).map(|number| spread(self, number)).collect();
+        times.sort();
+        assert!(times[3] <= self.soon, "{times:?}");
+    }
+}
+
+#[test]
+fn a_tag_reaches_all_members_within_some_round_trips() {
+    (0..crate::times(8)).for_each(|seed| Drawn::new(seed).assert_usually_soon(Drawn::spread_tag));
+}
+
+#[test]
+fn a_channel_reaches_all_members_within_some_round_trips() {
+    for seed in 0..crate::times(8) {
+        Drawn::new(seed).assert_usually_soon(|drawn, number| {
+            let is_known = |nodes: &Nodes, node| {
+                nodes.machines().get(node).unwrap().channel("mode").is_some_and(|it| *it.value == [number])
+            };
+            drawn.spread(|node, now| node.set_state(now, "mode", &[number]).unwrap(), is_known)
+        });
+    }
+}
+
+#[test]
+fn a_join_reaches_all_members_within_some_round_trips() {
+    for seed in 0..crate::times(8) {
+        Drawn::new(seed).assert_usually_soon(|Drawn { nodes, prompt, .. }, _| {
+            let (start, earlier) = (nodes.now(), nodes.events().len());
+            let new = nodes.add();
+            let name = nodes.machines().get(new).unwrap().local().name().clone();
+            nodes.run_for(PAUSE);
+            let is_join = |fact: &Fact| matches!(fact, Fact::Joined { member } if member.name == name);
+            let time_at = |&node: &NodeId| {
+                let join =
+                    nodes.events()[earlier..].iter().find(|it| it.node == node && is_join(&it.event.fact));
+                join.expect("each member learns of a join").at.since(start)
+            };
+            prompt.iter().map(time_at).max().unwrap()
+        });
+    }
+}
+
+#[test]
+fn news_is_fast_again_soon_after_a_storm_of_writes() {
+    for seed in 0..crate::times(8) {
+        Drawn::new(seed).assert_usually_soon(|drawn, number| {
+            for write in 0..100_u8 {
+                let author = drawn.prompt[drawn.rng.index(drawn.prompt.len())];
+                drawn.nodes.with(author, |node, now| node.set(now, "load", &[number, write]).unwrap());
+                drawn.nodes.run_for(drawn.rng.duration(&(Duration::ZERO..=MS * 20)));
+            }
+            drawn.nodes.run_for(PAUSE);
+            drawn.spread_tag(number)
+        });
+    }
+}
