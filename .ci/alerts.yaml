@@ -293,3 +293,21 @@ tests:
               summary: "db-1 of shop has lost events: delivery"
               description: "Handlers and clients have not seen them: the log says how many, and why"
       - { eval_time: 35m, alertname: SwimEventsLost, exp_alerts: [] }
+  - name: a lock voter leaves, and later a second one
+    interval: 1m
+    input_series:
+      - { series: 'swim_trouble{instance="a",cluster="shop",kind="voter-missing",member="db-2",what=""}', values: "1x20" }
+      - { series: 'swim_trouble{instance="a",cluster="shop",kind="lock-voters",member="db-1",what=""}', values: "_x10 1x10" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: SwimVoterMissing, exp_alerts: [] }
+      - eval_time: 7m
+        alertname: SwimVoterMissing
+        exp_alerts:
+          - exp_labels: { cluster: shop, member: db-2, severity: warning }
+            exp_annotations: { summary: The lock voter db-2 of shop is missing }
+      - { eval_time: 7m, alertname: SwimNoLocks, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: SwimNoLocks
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: critical }
+            exp_annotations: { summary: "Nodes of shop reach no majority of the lock voters, and get no lock" }

@@ -38,8 +38,8 @@ impl Handle<Talk> {
 
 /// The locks of a cluster, from [`Handle::locks`]. It can be cloned, and keeps the member running.
 ///
-/// A holder can be paused between a check of its lease and a write. So the resource must refuse a
-/// [token](Lease::token) below the largest that it has seen.
+/// A holder can be paused between a check of its lease and a write. So a new holder stores its [token](Lease::token) in the
+/// resource *before it reads*, and the resource accepts a write only with the largest token that it has.
 #[derive(Clone, Debug)]
 pub struct Locks {
     inner: swim_driver::talk::Locks,
@@ -119,8 +119,8 @@ impl Lease {
         self.inner.name()
     }
 
-    /// Returns the fencing token, which exceeds those of all earlier holders of this lock, and is below 2^53. Send it
-    /// with each write.
+    /// Returns the fencing token, which exceeds those of all earlier holders of this lock, and is below 2^53. Store it in the
+    /// resource before the first read, and send it with each write.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.inner.token()

@@ -42,6 +42,14 @@ pub(crate) fn copy_to_feed(feed: &Feed) {
     FEED.get_or_init(|| feed.clone());
 }
 
+/// Words of a line that is not printed.
+static EXPECTED: OnceLock<&str> = OnceLock::new();
+
+/// Hides the lines with these words, for a warning that the program causes on purpose.
+pub(crate) fn expect(words: &'static str) {
+    EXPECTED.get_or_init(|| words);
+}
+
 /// Prints lines with the columns of the standard output.
 struct ToStderr(Clock);
 
@@ -55,6 +63,9 @@ impl<S: Subscriber> Layer<S> for ToStderr {
             tracing::Level::TRACE => (Label::plain("trace"), Priority::Debug),
         };
         let text = one_line(&Text::of(event).whole());
+        if EXPECTED.get().is_some_and(|words| text.contains(words)) {
+            return;
+        }
         print(priority, kind.word(), &text, || {
             let line = Line::new(kind, event.metadata().target(), &*text);
             if is_journal(io::stderr()) { line.in_columns() } else { line.with_time(today(), self.0.now()) }

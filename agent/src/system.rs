@@ -7,14 +7,16 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
-use rustix::process::{Resource, Uid, geteuid, getrlimit, setrlimit};
+use rustix::process::{Resource, Uid, geteuid, getpid, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1};
 use signal_hook::iterator::Signals;
 use smol::{Async, Timer};
 
@@ -151,6 +153,28 @@ impl SignalSource {
             }
         }
     }
+}
+
+/// Signals that ask a process to end.
+pub(crate) const ENDING_SIGNALS: [i32; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
+
+static EXITS_AT_SIGNALS: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
+
+/// Lets [`ENDING_SIGNALS`] end the first process of a container, too. The kernel drops those for which it has no handler.
+pub(crate) fn exit_at_signals() -> io::Result<()> {
+    for signal in ENDING_SIGNALS.into_iter().filter(|&signal| getpid().is_init() && !is_ignored(signal)) {
+        signal_hook::flag::register_conditional_shutdown(
+            signal,
+            128 + signal,
+            Arc::clone(&EXITS_AT_SIGNALS),
+        )?;
+    }
+    Ok(())
+}
+
+/// Ends the effect of [`exit_at_signals`], once other handlers are installed.
+pub(crate) fn stop_exiting_at_signals() {
+    EXITS_AT_SIGNALS.store(false, Ordering::SeqCst);
 }
 
 /// Whether this process ignores a signal. Only Linux shows that.

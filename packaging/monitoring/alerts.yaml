@@ -103,11 +103,24 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The service {{ $labels.what }} on {{ $labels.member }} of {{ $labels.cluster }} fails"
+      - alert: SwimNoLocks
+        expr: count by (cluster) (swim_trouble{kind="lock-voters"})
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "Nodes of {{ $labels.cluster }} reach no majority of the lock voters, and get no lock"
+      # A voter that has failed has an alert above. This is for one that has left, or runs without locks.
+      - alert: SwimVoterMissing
+        expr: max by (cluster, member) (swim_trouble{kind="voter-missing",symptom=""})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The lock voter {{ $labels.member }} of {{ $labels.cluster }} is missing"
       # `swim check` says more about each.
       - alert: SwimMisconfigured
         expr: >-
           max by (cluster, kind, member, what) (
-          swim_trouble{kind=~"slow|cluster|identity|clock|key-file|state|port|busy|foreign|lock-voters|handler"})
+          swim_trouble{kind=~"slow|cluster|identity|clock|key-file|state|port|busy|foreign|lock-settings|handler"})
         for: 15s
         labels: { severity: warning }
         annotations:

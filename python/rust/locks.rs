@@ -1,8 +1,6 @@
 //! Locks with a fencing token.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use adapter_std::talk::{LockConfig, LockError, Talk};
 use pyo3::exceptions::{PyOSError, PyValueError};
@@ -26,14 +24,8 @@ impl Locks {
         py: Python<'_>,
         handle: &Handle<Talk>,
         event_loop: &Arc<EventLoop>,
-        voters: Vec<String>,
-        lease: Duration,
-        file: Option<PathBuf>,
+        config: LockConfig,
     ) -> PyResult<Self> {
-        let mut config = LockConfig::new(voters).lease(lease);
-        if let Some(file) = file {
-            config = config.file(file);
-        }
         // It flushes the file.
         let locks = py.detach(|| handle.locks(config)).map_err(|error| lock_error(&error))?;
         Ok(Self { locks: ForkGuard::new(locks), event_loop: Arc::clone(event_loop) })
@@ -53,6 +45,15 @@ impl Locks {
             };
             let lease = lease.map_err(|error| lock_error(&error))?;
             Ok(Lease { token: lease.token(), lease: ForkGuard::new(Mutex::new(Some(lease))), event_loop })
+        })
+    }
+
+    /// Returns the name of each lock, its holder with the token, and its waiters.
+    fn list(&self, py: Python<'_>) -> PyResult<Awaitable> {
+        let locks = self.locks.get()?.clone();
+        self.event_loop.wait(py, async move {
+            let listed = locks.list().await.map_err(|error| lock_error(&error))?;
+            Ok(listed.into_iter().map(|lock| (lock.name, lock.holder, lock.waiters)).collect::<Vec<_>>())
         })
     }
 }

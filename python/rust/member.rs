@@ -224,8 +224,16 @@ impl Member {
         voters: Vec<String>,
         lease: f64,
         file: Option<PathBuf>,
+        keep_waiting: bool,
     ) -> PyResult<Locks> {
-        Locks::open(py, self.handle.get()?, &self.event_loop, voters, duration(lease)?, file)
+        let mut config = adapter_std::talk::LockConfig::new(voters).lease(duration(lease)?);
+        if let Some(file) = file {
+            config = config.file(file);
+        }
+        if keep_waiting {
+            config = config.keep_waiting();
+        }
+        Locks::open(py, self.handle.get()?, &self.event_loop, config)
     }
 
     /// Sends nothing to these addresses until the next call.

@@ -1,11 +1,17 @@
 """Locks with a fencing token."""
 
 import asyncio
+import re
+import sqlite3
+from contextlib import closing
+from itertools import combinations
+from pathlib import Path
 
 import pytest
 
 import swim
 import swim.blocking
+import swim.testing
 
 LOCKS = {"lock_voters": ["alice"], "lock_lease": 2}
 
@@ -20,6 +26,106 @@ async def test_a_second_member_gets_the_lock_after_the_block_with_a_larger_token
         async with bob.lock("job", timeout=60) as second:
             assert second.token > first.token
             assert (second.is_held, first.is_held) == (True, False)
+
+
+async def test_the_fencing_of_the_manual_loses_no_update_wherever_a_holder_is_paused(member):
+    manual = (Path(__file__).parents[2] / "docs/locks.md").read_text()
+    statements = re.search(r"```sql\n(.*?)```", manual, re.DOTALL)[1].splitlines()
+    tokens = []
+    async with member("alice", **LOCKS) as alice:
+        for _ in range(2):
+            async with alice.lock("job") as lease:
+                tokens.append(lease.token)
+
+    def add_one(database, token, accepted):
+        values = {"id": 1, "token": token}
+        for statement in statements:
+            cursor = database.execute(statement, values)
+            if statement.startswith("SELECT"):
+                values["state"] = cursor.fetchone()[0] + 1
+            elif cursor.rowcount == 0:
+                return
+            elif ":state" in statement:
+                accepted.append(token)
+            yield
+
+    steps = range(2 * len(statements))
+    for steps_of_first in combinations(steps, len(statements)):
+        with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
+            database.execute("CREATE TABLE jobs AS SELECT 1 AS id, 0 AS state, 0 AS token")
+            accepted = []
+            first, second = (add_one(database, token, accepted) for token in tokens)
+            for step in steps:
+                next(first if step in steps_of_first else second, None)
+            assert tokens[1] in accepted, steps_of_first
+            assert database.execute("SELECT state FROM jobs").fetchone() == (len(accepted),), steps_of_first
+
+
+async def test_each_round_of_tries_in_the_same_instant_has_one_winner():
+    names = ["alice", "bob", "carol"]
+
+    async def try_lock(cluster, name, all_have_tried):
+        try:
+            async with cluster.lock(name, timeout=0):
+                await all_have_tried.wait()
+                return cluster.name
+        except swim.TimedOut as error:
+            await all_have_tried.wait()
+            return error.context["held_by"]
+
+    async with swim.testing.Network(lock_voters=names, lock_lease=3, preset="lan") as network:
+        members = await network.start(*names)
+        for member in members:
+            async with member.lock("first"):
+                pass
+        for number in range(20):
+            barrier = asyncio.Barrier(3)
+            winners = await asyncio.gather(*(try_lock(member, str(number), barrier) for member in members))
+            assert len(set(winners)) == 1
+
+
+async def test_the_majority_of_a_split_gets_a_new_leader_that_the_list_shows():
+    names = ["alice", "bob", "carol"]
+    terms = asyncio.Queue()
+
+    async def lead(cluster):
+        async with cluster.lock("leader") as lease:
+            terms.put_nowait(lease.token)
+            await asyncio.Event().wait()
+
+    async with swim.testing.Network(lock_voters=names, lock_lease=2) as network:
+        alice, bob, carol = await network.start(*names)
+        first = asyncio.create_task(lead(alice))
+        token = await terms.get()
+        second = asyncio.create_task(lead(bob))
+        while await carol.list_locks() != [swim.LockInfo("leader", "alice", token, ["bob"])]:
+            pass
+        network.split("alice")
+        with pytest.raises(swim.LockLost):
+            await first
+        later = await terms.get()
+        assert later > token
+        while await carol.list_locks() != [swim.LockInfo("leader", "bob", later, [])]:
+            pass
+        second.cancel()
+        await asyncio.wait([second])
+
+
+async def test_a_member_that_keeps_waiting_gets_the_lock_once_the_settings_are_equal(caplog):
+    async def take():
+        async with bob.lock("job") as lease:
+            return lease.token
+
+    async with swim.testing.Network(**LOCKS) as network:
+        [alice] = await network.start("alice", lock_lease=1)
+        [bob] = await network.start("bob", lock_keep_waiting=True)
+        waiting = asyncio.create_task(take())
+        with pytest.raises(ValueError, match="make them equal"):
+            await bob.list_locks()
+        assert "make them equal" in caplog.text
+        await alice.leave()
+        await network.start("alice")
+        assert await waiting > 0
 
 
 async def test_a_loss_cancels_the_block_and_raises(member):

@@ -380,6 +380,10 @@ pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     opened.write_all(content)?;
     opened.sync_all()?;
     fs::rename(&new, file)?;
+    // Windows has no flush for a folder. That of the file includes its name.
+    if cfg!(windows) {
+        opened.sync_all()?;
+    }
     sync_folder(folder_of(file))
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use serf_rpc::{Member, Status};
+use swim_talk::VoterState;
 
 use super::maintenance::in_maintenance;
 use crate::clock::skew;
@@ -98,7 +99,9 @@ impl ClusterView {
         findings.extend(self.clocks());
         findings.extend(self.unready_voters());
         findings.extend(self.absent_voters());
+        findings.extend(self.other_lock_settings());
         findings.extend(self.troubles());
+        self.excuse_first_voters(&mut findings);
         self.remove_symptoms(&mut findings);
         self.attribute_to_connected_node(&mut findings);
         for (member, maintenance) in in_maintenance(&self.members().collect::<Vec<_>>()) {
@@ -297,6 +300,49 @@ impl ClusterView {
         absent.into_iter().map(|name| Finding::new(name, VOTER, text.into())).collect()
     }
 
+    /// Finds members whose voters or lease differ from those of most members that use locks.
+    fn other_lock_settings(&self) -> Vec<Finding> {
+        let with_locks = || self.known_views().filter(|(_, view)| !view.voters.is_empty());
+        let usual_voters = most_frequent(with_locks().map(|(_, view)| &view.voters));
+        let usual_lease = most_frequent(with_locks().filter_map(|(_, view)| view.lease));
+        let finding = |(name, view): (&str, &View)| {
+            let time = |millis| humantime::format_duration(Duration::from_millis(millis));
+            let cause = match (usual_voters?, view.lease.zip(usual_lease)) {
+                (usual, _) if view.voters != *usual => {
+                    format!("{} in place of {}", view.voters.join(","), usual.join(","))
+                }
+                (_, Some((lease, usual))) if lease != usual => {
+                    format!("{} in place of {}", time(lease), time(usual))
+                }
+                _ => return None,
+            };
+            let trouble = Trouble::new(TroubleKind::LockSettings, name).because(cause);
+            Some(Finding::new(name, trouble.kind.as_str(), printable(&trouble.text())))
+        };
+        with_locks().filter_map(finding).collect()
+    }
+
+    /// While a cluster gets its first voters host by host, no lock exists that the next restart could end.
+    fn excuse_first_voters(&self, findings: &mut Vec<Finding>) {
+        let voters: BTreeSet<&String> = self.known_views().flat_map(|(_, view)| &view.voters).collect();
+        let mut pending = Vec::new();
+        for name in voters {
+            match self.views.get(name).and_then(Option::as_ref) {
+                Some(view) if view.voters.is_empty() => pending.push(name),
+                Some(view) if view.voter == Some(VoterState::Recovering.to_string()) => {}
+                Some(_) | None => return,
+            }
+        }
+        if pending.is_empty() {
+            return;
+        }
+        let expected = [VOTER, TroubleKind::LockVoters.as_str(), TroubleKind::VoterMissing.as_str()];
+        findings.retain(|finding| !expected.contains(&&*finding.kind));
+        let text = "no lock is granted until this voter is restarted with lock_voters";
+        let note = |name: &String| Finding { is_fault: false, ..Finding::new(name, VOTER, text.into()) };
+        findings.extend(pending.into_iter().map(note));
+    }
+
     /// Returns the troubles that members report, each once.
     fn troubles(&self) -> Vec<Finding> {
         let mut reported = BTreeMap::<_, (&RemoteTrouble, Vec<_>)>::new();
@@ -306,9 +352,13 @@ impl ClusterView {
                 reported.entry(id).or_insert((trouble, Vec::new())).1.push(by);
             }
         }
-        // `clocks` has compared all clocks, and `presence` has found the failed members.
-        reported.retain(|(kind, member, _), _| {
-            *kind != TroubleKind::Clock.as_str() && (*kind != FAILED || !self.members.contains_key(*member))
+        // Other functions have found these in all views, which is more than a member knows.
+        reported.retain(|(kind, member, _), _| match TroubleKind::find(kind) {
+            Some(TroubleKind::Clock) => false,
+            Some(TroubleKind::Failed) => !self.members.contains_key(*member),
+            Some(TroubleKind::LockSettings) => !matches!(self.views.get(*member), Some(Some(_))),
+            Some(TroubleKind::VoterMissing) => self.alive().any(|alive| alive.name == **member),
+            _ => true,
         });
         // The members that respond are on one side of a split, and each of them reports itself.
         let mut cut_off = reported.keys().filter(|(kind, ..)| *kind == TroubleKind::CutOff.as_str()).copied();
@@ -554,7 +604,9 @@ pub(super) mod tests {
         fn a_cluster_is_healthy_only_while_all_its_voters_are_ready(states in [0..6_u8, 0..6_u8, 0..6_u8]) {
             let voters = ["db-1", "db-2", "db-3"];
             let mut cluster = healthy(&["db-1", "db-2", "db-3", "web"]);
-            cluster.view("web").voters = voters.map(String::from).into();
+            for name in voters.into_iter().chain(["web"]) {
+                cluster.view(name).voters = voters.map(String::from).into();
+            }
             for (name, state) in voters.into_iter().zip(states) {
                 match state {
                     0 => {}
@@ -571,6 +623,20 @@ pub(super) mod tests {
             let findings = cluster.findings();
             prop_assert_eq!(findings.iter().any(Finding::is_fault), states != [0; 3], "{:?}", findings);
         }
+    }
+
+    #[test]
+    fn a_member_with_other_voters_or_another_lease_is_found() {
+        let mut cluster = healthy(&["db-1", "db-2", "db-3", "old", "web"]);
+        for name in ["db-1", "db-2", "db-3", "old"] {
+            cluster.view(name).voters = vec!["db-1".into()];
+            cluster.view(name).lease = (name != "old").then_some(10_000);
+        }
+        assert_eq!(cluster.kinds(), []);
+        cluster.view("db-2").lease = Some(1_500);
+        cluster.view("db-3").voters = vec!["db-3".into()];
+        assert_eq!(cluster.kinds(), [kind("db-2", "lock-settings"), kind("db-3", "lock-settings")]);
+        assert!(cluster.texts()[0].contains("1s 500ms in place of 10s"), "{:?}", cluster.texts());
     }
 
     #[test]

@@ -104,6 +104,9 @@ pub(crate) enum AgentCommand {
 }
 
 pub(crate) fn run(command: &AgentCommand) -> Result<(), Problem> {
+    #[cfg(unix)]
+    system::exit_at_signals()
+        .map_err(|error| Problem::failed(format!("cannot install signal handlers: {error}")))?;
     match command {
         AgentCommand::Members(args) => members::run(args),
         AgentCommand::Info(client) => members::info(client),

@@ -7,20 +7,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serf_rpc::{Query, Record, to_msgpack};
-use smol::Timer;
 use smol::channel::{self, Receiver, Sender};
 use smol::stream::{self, Boxed, StreamExt};
-use swim_core::Instant;
-use swim_driver::internal::with_suffix;
-use swim_driver::talk::{Lease, LockConfig, Locks};
-use swim_talk::{LockError, VoterState};
+use swim_driver::talk::{Lease, Locks};
+use swim_talk::LockError;
 
-use crate::adapter::{Handle, own_name};
-use crate::config::Settings;
-use crate::problem::Problem;
 use crate::sync::Mutex;
 use crate::tasks;
-use crate::trouble::{TroubleKind, Troubles};
 
 /// Query that waits for the lock whose name is its payload, for its timeout if it has one. The response is a [`Grant`].
 pub(crate) const ACQUIRE: &str = "_serf_lock_acquire";
@@ -37,62 +30,6 @@ pub(crate) const LIST: &str = "_serf_lock_list";
 pub(crate) type Grant = Result<(u64, u64), (bool, String)>;
 /// The name of a lock, its holder with the token, and its waiters.
 pub(crate) type Listed = (String, Option<(String, u64)>, Vec<String>);
-
-/// Suffix of a voter's file, which is beside its state.
-const FILE_SUFFIX: &str = ".voter";
-/// Interval for checking the voters.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time in which holders renew their leases with a voter that has become ready.
-const RENEWAL: Duration = Duration::from_secs(2);
-
-/// The locks of a node that has voters.
-pub(super) struct NodeLocks {
-    pub(super) locks: Locks,
-    /// Until then, holders may not have a grant from this node's voter.
-    renewed_at: Instant,
-}
-
-impl NodeLocks {
-    pub(super) fn voters(&self) -> Vec<String> {
-        self.locks.status().voters.iter().map(|(name, _)| name.to_string()).collect()
-    }
-
-    /// Returns the state of this node's voter, if it has one and holders cannot count on it.
-    pub(super) fn unready_voter(&self, handle: &Handle) -> Option<VoterState> {
-        let own = own_name(handle);
-        let (_, state) = self.locks.status().voters.into_iter().find(|(name, _)| *name == own)?;
-        match state {
-            VoterState::Ready | VoterState::Unasked if handle.now() >= self.renewed_at => None,
-            VoterState::Ready | VoterState::Unasked => Some(VoterState::Starting),
-            state => Some(state),
-        }
-    }
-}
-
-/// Opens locks if the node has voters, and reports a trouble while no majority of them responds.
-pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<NodeLocks>, Problem> {
-    if settings.lock_voters.is_empty() {
-        return Ok(None);
-    }
-    let mut config = LockConfig::new(&settings.lock_voters).lease(settings.lock_lease);
-    if let Some(state) = &settings.state {
-        config = config.file(with_suffix(state, FILE_SUFFIX));
-    }
-    let locks = troubles.handle().locks(config).map_err(|error| Problem::failed(error.to_string()))?;
-    let renewed_at = troubles.handle().now() + settings.lock_lease + RENEWAL;
-    let (watched, troubles) = (locks.clone(), troubles.clone());
-    tasks::spawn(async move {
-        loop {
-            Timer::after(CHECK_INTERVAL).await;
-            let status = watched.status();
-            let silent = status.voters.iter().filter(|(_, state)| *state != VoterState::Ready);
-            let causes: Vec<String> = silent.map(|(name, state)| format!("{name} {state}")).collect();
-            troubles.report(TroubleKind::LockVoters, "", status.lacks_majority.then(|| causes.join(", ")));
-        }
-    })
-    .detach();
-    Ok(Some(NodeLocks { locks, renewed_at }))
-}
 
 /// The lock of one connection.
 #[derive(Clone, Default)]
@@ -181,6 +118,8 @@ impl ClientLock {
         let own = self.clone();
         let record = async move {
             let acquired = match timeout {
+                // A query cannot have a timeout of zero, so this stands for a try.
+                Some(1) => locks.lock_within(&name, Duration::ZERO).await,
                 Some(nanos) => locks.lock_within(&name, Duration::from_nanos(nanos)).await,
                 None => locks.lock(&name).await,
             };

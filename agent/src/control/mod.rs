@@ -11,6 +11,7 @@ pub(crate) mod members;
 mod requests;
 pub(crate) mod stores;
 mod view;
+mod voters;
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -46,6 +47,7 @@ pub(crate) use keys::NO_KEY;
 pub(crate) use members::SUSPECT;
 pub(crate) use requests::{KEEPS_STATE, SEALING_KEY, TEXTS};
 pub(crate) use view::{NAMES, RemoteTrouble, VIEW, View, read_names};
+pub(crate) use voters::NodeLocks;
 
 /// Time for the replies to clients that have requested the leave.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -71,7 +73,7 @@ struct Agent {
     keeps_state: bool,
     store: swim_talk::StoreConfig,
     /// Set if the node has lock voters.
-    locks: Option<locks::NodeLocks>,
+    locks: Option<NodeLocks>,
     tokens: Tokens,
 }
 
@@ -112,7 +114,7 @@ impl Control {
             pending_replies: Mutex::new(Some(pending_replies)),
             keeps_state: settings.state.is_some(),
             store: settings.store,
-            locks: locks::open(settings, troubles)?,
+            locks: NodeLocks::open(settings, troubles)?,
             tokens: Tokens::default(),
         });
         tasks::spawn(keys::handle_internal_messages(Arc::clone(&agent))).detach();
@@ -123,6 +125,10 @@ impl Control {
         let port = CommandPort::new(Arc::clone(&agent));
         port.set(&settings.rpc, tokens)?;
         Ok(Self { agent, replies_sent, port })
+    }
+
+    pub(crate) fn locks(&self) -> Option<NodeLocks> {
+        self.agent.locks.clone()
     }
 
     pub(crate) fn port(&self) -> CommandPort {

@@ -14,7 +14,7 @@ use swim_core::{Member, Name, Node};
 
 use super::Agent;
 use super::keys::response_text;
-use super::locks::NodeLocks;
+use super::voters::{NodeLocks, strays};
 use crate::adapter::own_name;
 use crate::clock::{self, Skew, skew};
 use crate::registers::VERSION;
@@ -59,6 +59,8 @@ pub(crate) struct View {
     pub(crate) voter: Option<String>,
     /// Names of all lock voters in its settings.
     pub(crate) voters: Vec<String>,
+    /// The lease in its settings, in milliseconds, if it has voters. Release 0.6 does not send it.
+    pub(crate) lease: Option<u64>,
 }
 
 /// A trouble that another member reports.
@@ -99,6 +101,7 @@ impl View {
             troubles: view["troubles"].as_array()?.iter().filter_map(trouble).collect(),
             voter: text(&view["voter"]),
             voters: view["voters"].as_array().into_iter().flatten().filter_map(text).collect(),
+            lease: view["lease"].as_u64(),
         })
     }
 
@@ -112,7 +115,7 @@ impl View {
                 troubles.push(fields);
             }
         }
-        let Self { key, operator, alive, time, voter, voters, .. } = self;
+        let Self { key, operator, alive, time, voter, voters, lease, .. } = self;
         let view = json!({
             "key": key,
             "operator": operator,
@@ -121,6 +124,7 @@ impl View {
             "troubles": troubles,
             "voter": voter,
             "voters": voters,
+            "lease": lease,
         });
         view.to_string()
     }
@@ -150,7 +154,7 @@ impl Agent {
             let key = node.keyring().identity()?.operator().to_string();
             Some(key.chars().take(OPERATOR_DIGITS).collect())
         };
-        let voter = self.locks.as_ref().and_then(|locks| locks.unready_voter(&self.handle));
+        let voter = self.locks.as_ref().and_then(NodeLocks::unready_voter);
         let view = View {
             key: self.fingerprints().into_iter().next(),
             operator: self.handle.with_node(operator),
@@ -159,9 +163,41 @@ impl Agent {
             troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
             voter: voter.map(|state| state.to_string()),
             voters: self.locks.as_ref().map(NodeLocks::voters).unwrap_or_default(),
+            lease: self.locks.as_ref().map(lease_in_millis),
         };
         view.to_json()
     }
+
+    /// Returns the members among these whose settings of locks differ from this node's, or this node if most of them do.
+    async fn lock_strays(&self, mut views: BTreeMap<Name, View>) -> Vec<Trouble> {
+        let Some(locks) = &self.locks else { return Vec::new() };
+        let (own, voters) = (own_name(&self.handle), locks.voters());
+        views.retain(|_, view| !view.voters.is_empty());
+        // One other member does not tell who strays. The voters are not always asked, because all nodes would load them.
+        let mut others = locks.locks.settings().voters().to_vec();
+        others.retain(|voter| views.len() < 2 && *voter != own && !views.contains_key(voter));
+        if !others.is_empty()
+            && let Ok(answers) = self.messages.ask(VIEW, b"", COMPARE_TIMEOUT, is_one_of(&others))
+        {
+            while let Some((from, reply)) = answers.next().await {
+                let QueryReply::Answer(response) = reply else { continue };
+                views.extend(
+                    View::read(&response).filter(|view| !view.voters.is_empty()).map(|view| (from, view)),
+                );
+            }
+        }
+        let differs = |view: &View| {
+            view.voters != voters || view.lease.is_some_and(|lease| lease != lease_in_millis(locks))
+        };
+        let differing: Vec<_> =
+            views.iter().filter(|(_, view)| differs(view)).map(|(name, _)| name.to_string()).collect();
+        let agreeing = 1 + views.len() - differing.len();
+        strays(own.as_str(), differing, agreeing)
+    }
+}
+
+fn lease_in_millis(node: &NodeLocks) -> u64 {
+    u64::try_from(node.locks.settings().lease().as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the value for [`View::alive`].
@@ -198,7 +234,7 @@ pub(super) async fn inherit_failures(agent: Arc<Agent>) {
 }
 
 /// Finds out whether TCP reaches a few other members, whether they consider this node alive, and whether their clocks
-/// agree, until the process ends.
+/// and their settings of locks agree, until the process ends.
 pub(super) async fn compare_with_others(agent: Arc<Agent>) {
     let mut silent_members = SilentMembers::default();
     let mut hashes = BTreeMap::<Name, u64>::new();
@@ -212,7 +248,7 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
             agent.troubles.set_comparison(Vec::new());
             continue;
         };
-        let mut clocks = Vec::new();
+        let (mut clocks, mut views) = (Vec::new(), BTreeMap::new());
         let mut is_beside_unreachable = false;
         let earlier_hashes = std::mem::take(&mut hashes);
         let mut silent: BTreeSet<_> = queried.iter().cloned().collect();
@@ -227,11 +263,13 @@ pub(super) async fn compare_with_others(agent: Arc<Agent>) {
                 is_beside_unreachable |= view.troubles.iter().any(|trouble| {
                     trouble.kind == TroubleKind::Unreachable.as_str() && trouble.member == from.as_str()
                 });
-                clocks.extend(view.time.map(|time| (from, time)));
+                clocks.extend(view.time.map(|time| (from.clone(), time)));
+                views.insert(from, view);
             }
         }
         let own = own_name(&agent.handle).to_string();
         let mut found = wrong_clocks(&clocks, &own);
+        found.extend(agent.lock_strays(views).await);
         let silent = test_connections(&agent, silent).await;
         found.extend(silent_members.update(&own, queried.len(), quickest, silent));
         // A list that still changes is being gossiped, and lists of large clusters are expensive to fetch.
@@ -348,7 +386,7 @@ mod tests {
         let troubles = |count: usize| (0..count).map(trouble).collect();
         let mut view =
             View { key: Some("b9eb".into()), alive: u64::MAX, troubles: troubles(3), ..View::default() };
-        view.voters = vec!["db-1".into()];
+        (view.voters, view.lease) = (vec!["db-1".into()], Some(10_000));
         let read = |view: &View| View::read(&[&[1], view.to_json().as_bytes()].concat());
         assert_eq!(read(&view).as_ref(), Some(&view));
         view.troubles = troubles(1_000);

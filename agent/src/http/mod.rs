@@ -21,6 +21,7 @@ use swim_core::{MetricKind, Node};
 use crate::adapter::{Handle, is_stalled, own_name};
 use crate::clock::Clock;
 use crate::config::Settings;
+use crate::control::NodeLocks;
 use crate::control::members::{self, Filter};
 use crate::discovery::ExpectedPeers;
 use crate::handlers::Handlers;
@@ -89,7 +90,13 @@ pub(crate) struct Site {
     host_names: HostNames,
     /// Clients that wait for a change of the members.
     waiting: ClientLimit,
-    expected_peers: ExpectedPeers,
+    awaited: Awaited,
+}
+
+/// What a node waits for until it is ready.
+pub(crate) struct Awaited {
+    pub(crate) peers: ExpectedPeers,
+    pub(crate) locks: Option<NodeLocks>,
 }
 
 impl Site {
@@ -99,14 +106,14 @@ impl Site {
         feed: &Feed,
         handlers: Handlers,
         troubles: Troubles,
-        expected_peers: ExpectedPeers,
+        awaited: Awaited,
         clock: Clock,
     ) -> Self {
         let journal = Journal::start(feed.subscribe(), clock);
         let cluster = settings.cluster.clone();
         let host_names = HostNames::new(settings.http.as_ref().map_or("localhost", |host| &host.name));
         let waiting = ClientLimit::new(WAITING_MAX);
-        Self { handle, journal, handlers, troubles, clock, cluster, host_names, waiting, expected_peers }
+        Self { handle, journal, handlers, troubles, clock, cluster, host_names, waiting, awaited }
     }
 
     fn respond(&self, request: &Request) -> Response {
@@ -134,25 +141,31 @@ impl Site {
         }
     }
 
-    /// The node is ready once it has joined its cluster, or if there is no other member to join.
+    /// The node is ready once it has joined its cluster, or if there is no other member to join. A rollout then stops the next
+    /// node, so a lock voter must also have caught up.
     fn readiness(&self) -> Response {
         let (members, has_left) = self.handle.with_node(|node| (node.members().len(), node.has_left()));
         let has_joined = self.journal.read().has_joined;
-        let must_join = self.expected_peers.exist() && !self.expected_peers.was_last_member;
+        let Awaited { peers, locks } = &self.awaited;
+        let must_join = peers.exist() && !peers.was_last_member;
         let own = own_name(&self.handle).to_string();
         let is_obstacle = |trouble: &Trouble| match trouble.kind {
             TroubleKind::Unreachable => trouble.member == own,
             TroubleKind::Alone => must_join && !has_joined,
             _ => false,
         };
-        match self.troubles.now().iter().find(|trouble| is_obstacle(trouble)) {
-            _ if has_left => Response::text(StatusCode::Unavailable, "left"),
-            Some(trouble) => Response::text(StatusCode::Unavailable, &printable(&trouble.text())),
-            None if has_joined => Response::text(StatusCode::Ok, "joined"),
-            None if members > 1 => Response::text(StatusCode::Ok, "others joined"),
-            None if !self.expected_peers.exist() => Response::text(StatusCode::Ok, "the first member"),
-            None if !must_join => Response::text(StatusCode::Ok, "the only member left"),
-            None => Response::text(StatusCode::Unavailable, "joining"),
+        let why_ready = match self.troubles.now().iter().find(|trouble| is_obstacle(trouble)) {
+            _ if has_left => return Response::text(StatusCode::Unavailable, "left"),
+            Some(trouble) => return Response::text(StatusCode::Unavailable, &printable(&trouble.text())),
+            None if has_joined => "joined",
+            None if members > 1 => "others joined",
+            None if !peers.exist() => "the first member",
+            None if !must_join => "the only member left",
+            None => return Response::text(StatusCode::Unavailable, "joining"),
+        };
+        match locks.as_ref().and_then(NodeLocks::voter_that_holders_await) {
+            Some(state) => Response::text(StatusCode::Unavailable, &format!("its lock voter {state}")),
+            None => Response::text(StatusCode::Ok, why_ready),
         }
     }
 

@@ -28,7 +28,7 @@ use crate::credentials::read_bans;
 use crate::discovery::{ExpectedPeers, discover, seeds};
 use crate::dns::{self, MemberIndex};
 use crate::handlers::Handlers;
-use crate::http::{self, Site};
+use crate::http::{self, Awaited, Site};
 use crate::log;
 use crate::losses::warn_of_losses;
 use crate::overrides::Overrides;
@@ -123,7 +123,7 @@ pub(crate) fn run_with<B>(
     let first_line = output.hold();
     let handlers = parts.start_handlers(&overrides)?;
     let expected_peers = ExpectedPeers::new(settings, was_last_member);
-    parts.serve(dns, http, &handlers, &expected_peers);
+    parts.serve(dns, http, &handlers, Awaited { peers: expected_peers.clone(), locks: control.locks() });
     services.set(&settings.services, settings.check_interval)?;
     apply_bans(handle, &bans);
     system::notify_ready();
@@ -246,7 +246,7 @@ impl Parts {
         dns: Option<Port<dns::DnsSockets>>,
         http: Option<Port<Vec<TcpListener>>>,
         handlers: &Handlers,
-        peers: &ExpectedPeers,
+        awaited: Awaited,
     ) {
         let Self { settings, output, handle, clock, feed, troubles, .. } = self;
         if let Some(port) = dns {
@@ -255,8 +255,8 @@ impl Parts {
             port.serve(troubles, move |sockets| dns::serve(sockets, index, &output));
         }
         if let Some(port) = http {
-            let (handle, handlers, peers) = (handle.clone(), handlers.clone(), peers.clone());
-            let site = Site::new(settings, handle, feed, handlers, troubles.clone(), peers, *clock);
+            let (handle, handlers) = (handle.clone(), handlers.clone());
+            let site = Site::new(settings, handle, feed, handlers, troubles.clone(), awaited, *clock);
             let output = output.clone();
             port.serve(troubles, move |listeners| http::serve(listeners, site, &output));
         }

@@ -92,7 +92,7 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     if others > 0 || node.departed().next().is_some() {
         add_drops(&mut troubles, evidence, seen);
     }
-    troubles.extend(evidence.comparison.iter().cloned());
+    troubles.extend(evidence.comparison.iter().chain(&evidence.of_voters).cloned());
     add_failures(&mut troubles, evidence, seen);
     add_crash_loops(&mut troubles, evidence, seen);
     add_paths(&mut troubles, evidence, seen);

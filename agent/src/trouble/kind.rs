@@ -27,6 +27,8 @@ pub(crate) enum TroubleKind {
     Busy,
     Foreign,
     LockVoters,
+    LockSettings,
+    VoterMissing,
     Service,
     Handler,
 }
@@ -63,7 +65,7 @@ const fn with_drops(drops: &'static [DropReason], info: TroubleInfo) -> TroubleI
 }
 
 /// All kinds, in the order of the enum.
-pub(crate) const ALL: [TroubleInfo; 23] = [
+pub(crate) const ALL: [TroubleInfo; 25] = [
     info(
         TroubleKind::Zone,
         "zone",
@@ -221,6 +223,18 @@ pub(crate) const ALL: [TroubleInfo; 23] = [
         "reaches no majority of the lock voters",
         "start the missing voters, and compare lock_voters and lock_lease",
     )),
+    printed(info(
+        TroubleKind::LockSettings,
+        "lock-settings",
+        "has other lock voters or another lease than other members",
+        "make lock_voters and lock_lease equal, and restart it",
+    )),
+    printed(info(
+        TroubleKind::VoterMissing,
+        "voter-missing",
+        "this lock voter is missing",
+        "start it with lock_voters, and do not stop another voter yet",
+    )),
     info(TroubleKind::Service, "service", "a service is unhealthy", "check it on that host"),
     printed(info(
         TroubleKind::Handler,
@@ -254,6 +268,7 @@ impl TroubleKind {
         match self {
             Self::Failed | Self::CutOff | Self::Blocked => &[Self::Unreachable],
             Self::TcpBlocked | Self::Slow => &[Self::Unreachable, Self::Apart, Self::CrashLoop, Self::Busy],
+            Self::VoterMissing => &[Self::Failed, Self::CrashLoop, Self::Unreachable],
             _ => &[],
         }
     }

@@ -167,6 +167,11 @@ impl Troubles {
         self.evidence.lock().set_comparison(found);
     }
 
+    /// Replaces the result of the last check of the lock voters.
+    pub(crate) fn set_of_voters(&self, found: Vec<Trouble>) {
+        self.evidence.lock().of_voters = found;
+    }
+
     /// Whether the failure or return of a member is part of an outage of its zone.
     pub(crate) fn is_in_zone_outage(&self, member: &Name) -> bool {
         let now = self.handle.now();

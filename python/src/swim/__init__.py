@@ -16,7 +16,7 @@ Values are encoded as JSON, which programs in other languages can read. `bytes` 
 from swim._swim import __version__
 from swim.cluster import Cluster, member
 from swim.faults import CallError, Expired, Fault, LockLost, Refused, TimedOut, Unanswered
-from swim.locks import Lease
+from swim.locks import Lease, LockInfo
 from swim.serving import Caller, caller
 from swim.stores import Store, StoreChange
 from swim.streams import Answer, Event, Member, Message, Missed, Stream
@@ -31,6 +31,7 @@ __all__ = [
     "Expired",
     "Fault",
     "Lease",
+    "LockInfo",
     "LockLost",
     "Member",
     "Message",

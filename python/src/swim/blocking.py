@@ -113,6 +113,7 @@ class Cluster(Running):
     watch_store = _reads(swim.Cluster.watch_store)
     watch_state = _reads(swim.Cluster.watch_state)
     watch_states = _reads(swim.Cluster.watch_states)
+    list_locks = _waits(swim.Cluster.list_locks)
     stores_ready = _waits(swim.Cluster.stores_ready)
     events = _reads(swim.Cluster.events)
 

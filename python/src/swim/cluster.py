@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary, ref
 from swim import _swim, signals, streams, unwinding
 from swim.earlier import Earlier, as_request, is_reference, reference_in
 from swim.faults import CallError, Expired, Refused, Unanswered
-from swim.locks import Lease, acquire, hold
+from swim.locks import Lease, LockInfo, acquire, hold, list_locks
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, methods_of, serve, spread
 from swim.stores import StoreChange
@@ -73,6 +73,7 @@ def member(
     lock_voters: Names = (),
     lock_lease: float = 10,
     lock_file: str | os.PathLike[str] | None = None,
+    lock_keep_waiting: bool = False,
 ) -> "Start":
     """Start a member of `cluster`. Its `name` must be unique.
 
@@ -103,7 +104,8 @@ def member(
 
     `lock_voters`: the names of the 1, 3 or 5 members that grant locks; see `Cluster.lock`. `lock_lease`: the seconds
     after which the lock of a crashed holder is free, from 1 to 60. Both must be equal in all members. `lock_file`: the
-    file in which a voter keeps its counter, so that tokens rise whatever the clocks do.
+    file in which a voter keeps its counter, so that tokens rise whatever the clocks do. `lock_keep_waiting`: while a
+    voter has other settings, a lock without a timeout logs that and goes on waiting, in place of raising `ValueError`.
 
     `identity`: the file with the identity of this member, so that no other member can use its name. Create it with
     `swim keygen --member NAME --signed-by OPERATOR-KEY FILE`. Once all members have one, set `require_identities` to
@@ -158,7 +160,9 @@ def member(
                     ) from error
             raise
         try:
-            locks = None if lock_voters == () else started.locks(names_of(lock_voters), lock_lease, lock_file)
+            locks = None
+            if lock_voters != ():
+                locks = started.locks(names_of(lock_voters), lock_lease, lock_file, lock_keep_waiting)
         except Exception:
             started.crash()  # a traceback would keep it running
             raise
@@ -275,10 +279,17 @@ class Cluster(Running):
         Raises `swim.TimedOut` after `timeout`, with the holder or the missing voters; 0 takes only a free lock. If the
         lease ends first, the block is cancelled at an `await`, and `swim.LockLost` is raised.
 
-        A holder can be paused before any write. So send `lease.token` along, and let the resource refuse a token below
-        the largest that it has seen.
+        A holder can be paused before any write. So store `lease.token` in the resource before the first read, and let
+        the resource accept a write only with the largest token that it has.
         """
         return hold(lambda: acquire(self._locks, name, timeout))
+
+    async def list_locks(self) -> list[LockInfo]:
+        """Return the locks that are held or awaited, sorted by name. The result may be outdated when it arrives.
+
+        Raises `swim.TimedOut` if most voters do not respond within two seconds.
+        """
+        return await list_locks(self._locks)
 
     async def stores_ready(self, *, timeout: float | None = None) -> None:
         """Wait for the join, and until the copies of key-values have all that the live members had announced by then.

@@ -3,9 +3,21 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import NamedTuple
 
 from swim import _swim
 from swim.faults import LockLost
+
+
+class LockInfo(NamedTuple):
+    """A lock that is held or awaited, as most voters see it."""
+
+    name: str
+    holder: str | None
+    """The member that holds it. One that has crashed stays until its lease ends."""
+    token: int | None
+    waiters: list[str]
+    """The members that wait, the next one first."""
 
 
 class Lease:
@@ -39,9 +51,22 @@ class Lease:
 
 async def acquire(locks: _swim.Locks | None, name: str, timeout: float | None) -> Lease:
     """Wait for a lock."""
+    return Lease(name, await _opened(locks).lock(name, timeout))
+
+
+async def list_locks(locks: _swim.Locks | None) -> list[LockInfo]:
+    """Ask the voters for all locks."""
+    listed = []
+    for name, holder, waiters in await _opened(locks).list():
+        member, token = holder or (None, None)
+        listed.append(LockInfo(name, member, token, list(waiters)))
+    return listed
+
+
+def _opened(locks: _swim.Locks | None) -> _swim.Locks:
     if locks is None:
         raise ValueError("this member has no lock voters: pass the same lock_voters=[...] to all members")
-    return Lease(name, await locks.lock(name, timeout))
+    return locks
 
 
 @asynccontextmanager

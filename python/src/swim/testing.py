@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from contextlib import AsyncExitStack
-from typing import Self
+from typing import Any, Self
 
 import swim
 
@@ -22,8 +22,9 @@ class Network:
     3
     """
 
-    def __init__(self) -> None:
-        """Create a cluster without members."""
+    def __init__(self, **options: Any) -> None:
+        """Create a cluster without members. Each one will get these options of `swim.member`, such as `lock_voters`."""
+        self._options: dict[str, Any] = {"preset": "local"} | options
         self._members = dict[str, swim.Cluster]()
         self._separated = set[str]()
         self._key = secrets.token_bytes(32)
@@ -39,16 +40,17 @@ class Network:
         await asyncio.gather(*(member.leave() for member in self._members.values()))
         await self._running.aclose()
 
-    async def start(self, *names: str) -> list[swim.Cluster]:
+    async def start(self, *names: str, **options: Any) -> list[swim.Cluster]:
         """Start members, and wait until all have joined. One that has left or crashed can start again.
 
+        `options` are for `swim.member`, and replace those of the network. It sets `key` and `bind` itself.
         During a partition, a member joins only its side: the separated one if `split` has named it.
         """
         for name in names:
             if name in self._live():
                 raise ValueError(f"{name!r} already runs: use another name")
             seeds = self._side_of(name)
-            start = swim.member("test", name, key=self._key, bind="127.0.0.1:0", preset="local")
+            start = swim.member("test", name, key=self._key, bind="127.0.0.1:0", **(self._options | options))
             self._members[name] = await self._running.enter_async_context(start)
             self._cut_off()  # before the join, from which it learns the addresses of the other side
             self._members[name].join(seeds)

@@ -27,6 +27,7 @@ pub struct LockConfig {
     voters: Vec<String>,
     lease: Duration,
     file: Option<PathBuf>,
+    keeps_waiting: bool,
 }
 
 impl LockConfig {
@@ -34,7 +35,7 @@ impl LockConfig {
     #[must_use]
     pub fn new(voters: impl IntoIterator<Item: AsRef<str>>) -> Self {
         let voters = voters.into_iter().map(|voter| voter.as_ref().into()).collect();
-        Self { voters, lease: LockSettings::DEFAULT_LEASE, file: None }
+        Self { voters, lease: LockSettings::DEFAULT_LEASE, file: None, keeps_waiting: false }
     }
 
     /// Sets the time after which the lock of a crashed holder is free, from 1 s to 60 s. A holder keeps its lock through
@@ -49,6 +50,13 @@ impl LockConfig {
     #[must_use]
     pub fn file(self, file: impl Into<PathBuf>) -> Self {
         Self { file: Some(file.into()), ..self }
+    }
+
+    /// Lets [`Locks::lock`] and [`Locks::run`] go on waiting while a voter has other settings, as it has while those are changed.
+    /// The member then logs a warning in place of [`LockError::Mismatch`]. Candidates for a leader want this.
+    #[must_use]
+    pub fn keep_waiting(self) -> Self {
+        Self { keeps_waiting: true, ..self }
     }
 }
 
@@ -88,6 +96,9 @@ impl Handle<Talk> {
         }
         let mut state = shared.lock();
         state.next_warning = Some(next_warning);
+        if config.keeps_waiting {
+            state.machine.keep_waiting_for_locks();
+        }
         if is_real {
             let mut detector = SuspendDetector::new();
             state.check_clock = Some(Box::new(move |talk: &mut Talk, now| {
@@ -107,8 +118,8 @@ impl Handle<Talk> {
 
 /// The locks of a cluster, from [`Handle::locks`]. It can be cloned, and keeps the member running.
 ///
-/// A holder can be paused between a check of its lease and a write. So the resource must refuse a
-/// [token](Lease::token) below the largest that it has seen.
+/// A holder can be paused between a check of its lease and a write. So a new holder stores its [token](Lease::token) in the
+/// resource *before it reads*, and the resource accepts a write only with the largest token that it has.
 #[derive(Clone)]
 pub struct Locks {
     cluster: Handle<Talk>,
@@ -121,13 +132,15 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`LockError::Mismatch`], and those of [`Talk::claim_lock`].
+    /// [`LockError::Mismatch`] without [`LockConfig::keep_waiting`], and those of [`Talk::claim_lock`].
     pub async fn lock(&self, name: &str) -> Result<Lease, LockError> {
         self.acquire(name, None).await
     }
 
-    /// Waits for a lock for at most `timeout`. The voters get at least 1 s to respond, so a timeout of zero takes a lock
-    /// only if it is free.
+    /// Waits for a lock for at most `timeout`. The voters get at least 1 s to respond.
+    ///
+    /// A timeout of zero is a *try*, which takes a lock only if it is free. One of several tries wins: while most voters
+    /// respond, a try waits for their decision, for at most two leases.
     ///
     /// # Errors
     ///
@@ -226,8 +239,8 @@ impl Lease {
         &self.name
     }
 
-    /// Returns the fencing token, which exceeds those of all earlier holders of this lock, and is below 2^53. Send it
-    /// with each write.
+    /// Returns the fencing token, which exceeds those of all earlier holders of this lock, and is below 2^53. Store it in the
+    /// resource before the first read, and send it with each write.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.token

@@ -5,7 +5,8 @@
 //!   Waiting ──────────────────────► Held ───── was suspended, the member leaves ─────► Lost
 //!   │ │   ▲
 //!   │ └───┘ a new ticket, no majority for a lease, a suspend: the grants are forgotten
-//!   └─────► Failed: a timeout, other settings, a full voter, the member leaves
+//!   ├─────► Failed: a timeout, other settings, a full voter, the member leaves
+//!   └─────► Paused: other settings, if the claim keeps waiting; then Waiting again
 //! ```
 //!
 //! [`Holder::step`] is the only transition. Each branch that keeps one of these rules names it:
@@ -18,6 +19,8 @@
 //! 4. **Release comes last.** A lost claim is sent until the program releases it, or a fifth of a lease after its end.
 //! 5. **No majority, no claim.** A member that only reaches a minority withdraws its waiting claims, which would block
 //!    those voters.
+//! 6. **Most voters name the holder.** One voter may have missed a release, so its word alone fails no claim.
+//! 7. **A try waits for the decision** while most voters respond. If tries gave up on each other, none would win.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -33,8 +36,11 @@ use crate::locks::wire::{Claim, Claims, RequestTag, Verdict, Verdicts};
 const UNANSWERED_MAX: u8 = 8;
 /// Maximum time until a request without a response is repeated.
 const RETRY: Duration = Duration::from_millis(500);
-/// Time that the voters get to respond to a claim with a shorter timeout.
-const RESPONSE_TIME: Duration = Duration::from_secs(1);
+/// Interval of requests while a claim with a timeout knows no holder. Voters do not announce one, which would cost a message to
+/// each waiter for each grant.
+const POLL: Duration = Duration::from_millis(50);
+/// Time after which a claim that has met other settings is made again.
+const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Holder {
@@ -64,14 +70,19 @@ struct OwnClaim {
     first_seq: u64,
     /// End of each voter's grant.
     grants: [Option<Instant>; VOTERS_MAX],
+    /// The holder that each voter has named last.
+    holders: [Option<MemberId>; VOTERS_MAX],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum State {
     Waiting {
-        timeout: Option<Timeout>,
-        /// Member that had a voter's grant in the last response.
+        patience: Patience,
+        /// The last member that most voters have named as the holder.
         behind: Option<MemberId>,
+    },
+    Paused {
+        until: Instant,
     },
     Held {
         until: Instant,
@@ -85,11 +96,34 @@ pub(super) enum State {
     Failed(Failure),
 }
 
+/// How long a claim waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Patience {
+    Endless,
+    /// Without an end, unless a voter has other settings.
+    UntilMismatch,
+    Timeout(Timeout),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timeout {
     /// From then on, the claim fails if another one has the lock.
     earliest: Instant,
+    /// Then it fails in any case.
     latest: Instant,
+    /// Time that the voters get to respond.
+    response_time: Duration,
+    /// Responses postpone `latest` at most until then.
+    limit: Instant,
+}
+
+impl Timeout {
+    pub(super) fn new(now: Instant, time: Duration, response_time: Duration, lease: Duration) -> Self {
+        let latest = now + time.max(response_time);
+        // Rule 7. A member that has crashed just before its grant delays the decision by a lease.
+        let limit = if time.is_zero() { latest + 2 * lease } else { latest };
+        Self { earliest: now + time, latest, response_time, limit }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -125,7 +159,7 @@ pub(super) enum Input {
     Claim {
         id: u64,
         name: String,
-        timeout: Option<Duration>,
+        patience: Patience,
     },
     /// The program has ended its work under this claim.
     Release(u64),
@@ -176,20 +210,21 @@ impl Holder {
         }
     }
 
+    /// Returns a holder without claims that knows as much of the voters' failures as this one.
+    pub(super) fn for_run(&self, now: Instant, run: u64) -> Self {
+        let mut new = Self::new(now, run, self.voters.len(), self.lease, false);
+        for (voter, known) in new.voters.iter_mut().zip(&self.voters) {
+            voter.is_unreachable = known.is_unreachable;
+        }
+        new
+    }
+
     pub(super) fn step(&mut self, now: Instant, input: Input) -> Step {
         let mut step = Step::default();
         // Rule 3: the input may be a response that would prolong a lease which has already ended.
         self.expire(now, &mut step);
         match input {
-            Input::Claim { id, name, timeout } => {
-                let timeout = timeout
-                    .map(|time| Timeout { earliest: now + time, latest: now + time.max(RESPONSE_TIME) });
-                let state = State::Waiting { timeout, behind: None };
-                let claim =
-                    OwnClaim { name, state, ticket: 0, first_seq: self.seq + 1, grants: [None; VOTERS_MAX] };
-                self.claims.insert(id, claim);
-                self.on_change(now);
-            }
+            Input::Claim { id, name, patience } => self.add(now, id, name, patience),
             Input::Release(id) => self.release(now, id),
             Input::Abandon(id) => {
                 self.lose(id, &mut step);
@@ -205,7 +240,10 @@ impl Holder {
                     voter.unanswered = 0;
                 }
                 for id in self.ids() {
-                    self.fail(now, id, Failure::Mismatch(member, settings.clone()), &mut step);
+                    self.pause(now, id);
+                    if self.claims[&id].state.is_waiting() {
+                        self.fail(now, id, Failure::Mismatch(member, settings.clone()), &mut step);
+                    }
                 }
             }
             Input::Reachable(index, is_reachable) => {
@@ -230,7 +268,8 @@ impl Holder {
                     self.lose(id, &mut step);
                 }
             }
-            Input::Review => {}
+            // Only then, because the caller looks for other settings after a review.
+            Input::Review => self.resume(now),
         }
         self.time_out(now, &mut step);
         self.send(now, &mut step);
@@ -304,8 +343,14 @@ impl Holder {
                     claim.ticket = ticket;
                     self.on_change(now);
                 }
-                (State::Waiting { behind, .. }, Verdict::Wait(Some(member)), _) => {
-                    *behind = Some(MemberId::from_bytes(member));
+                (State::Waiting { behind, .. }, Verdict::Wait(holder), _) => {
+                    let holder = holder.map(MemberId::from_bytes);
+                    claim.holders[index] = holder;
+                    // Rule 6: then the release had not reached most voters when this claim was made.
+                    let witnesses = claim.holders.iter().filter(|&&named| named == holder).count();
+                    if holder.is_some() && witnesses >= majority {
+                        *behind = holder;
+                    }
                 }
                 (State::Waiting { .. }, Verdict::Full, _) => self.fail(now, id, Failure::Full(index), step),
                 // A holder keeps its ticket, which is its token.
@@ -315,8 +360,17 @@ impl Holder {
     }
 
     fn time_out(&mut self, now: Instant, step: &mut Step) {
+        let most_responded_at = self.latest_of_most(Peer::ready_at);
         for id in self.ids() {
-            let State::Waiting { timeout: Some(timeout), behind } = self.claims[&id].state else { continue };
+            let state = self.claims.get_mut(&id).map(|claim| &mut claim.state);
+            let Some(State::Waiting { patience: Patience::Timeout(timeout), behind }) = state else {
+                continue;
+            };
+            // Rule 7: the lock is about to have a holder, which may be this claim.
+            if let Some(at) = most_responded_at {
+                timeout.latest = timeout.latest.max(at + timeout.response_time).min(timeout.limit);
+            }
+            let (timeout, behind) = (*timeout, *behind);
             if now < timeout.earliest {
                 continue;
             }
@@ -363,7 +417,7 @@ impl Holder {
             id,
             name: claim.name.clone(),
             ticket: claim.ticket,
-            is_held: !matches!(claim.state, State::Waiting { .. }),
+            is_held: !claim.state.is_waiting(),
         });
         let request = RequestTag { run: self.run, seq: self.seq, sent: now.as_nanos() };
         step.request = Some((Claims { request, claims: claims.collect() }, due));
@@ -393,7 +447,7 @@ impl Holder {
     /// Ends a claim if it waits.
     fn fail(&mut self, now: Instant, id: u64, failure: Failure, step: &mut Step) {
         if let Some(claim) = self.claims.get_mut(&id)
-            && let State::Waiting { .. } = claim.state
+            && let State::Waiting { .. } | State::Paused { .. } = claim.state
         {
             claim.state = State::Failed(failure);
             step.changed.push(id);
@@ -401,9 +455,43 @@ impl Holder {
         }
     }
 
+    /// Takes a claim out of the queues if it waits without an end.
+    fn pause(&mut self, now: Instant, id: u64) {
+        if let Some(claim) = self.claims.get_mut(&id)
+            && let State::Waiting { patience: Patience::Endless, .. } = claim.state
+        {
+            claim.state = State::Paused { until: now + PAUSE };
+            self.on_change(now);
+        }
+    }
+
+    /// Makes the paused claims again that are due.
+    fn resume(&mut self, now: Instant) {
+        for id in self.ids() {
+            if let OwnClaim { name, state: State::Paused { until }, .. } = &self.claims[&id]
+                && *until <= now
+            {
+                self.add(now, id, name.clone(), Patience::Endless);
+            }
+        }
+    }
+
+    fn add(&mut self, now: Instant, id: u64, name: String, patience: Patience) {
+        let claim = OwnClaim {
+            name,
+            state: State::Waiting { patience, behind: None },
+            ticket: 0,
+            first_seq: self.seq + 1,
+            grants: [None; VOTERS_MAX],
+            holders: [None; VOTERS_MAX],
+        };
+        self.claims.insert(id, claim);
+        self.on_change(now);
+    }
+
     fn forget_waiting_grants(&mut self, now: Instant) {
         let mut is_changed = false;
-        for claim in self.claims.values_mut().filter(|claim| matches!(claim.state, State::Waiting { .. })) {
+        for claim in self.claims.values_mut().filter(|claim| claim.state.is_waiting()) {
             claim.forget_grants(self.seq);
             is_changed = true;
         }
@@ -441,6 +529,10 @@ impl Holder {
         self.voters.iter().map(state).collect()
     }
 
+    pub(super) fn is_asking(&self) -> bool {
+        self.asks_since.is_some()
+    }
+
     pub(super) fn lacks_majority(&self) -> bool {
         self.is_withdrawn
     }
@@ -457,12 +549,12 @@ impl Holder {
     /// Returns the latest time for the next [`Input::Review`], after a step at `now`.
     pub(super) fn review_at(&self, now: Instant) -> Option<Instant> {
         let claims = self.claims.values().filter_map(|claim| match claim.state {
-            State::Waiting { timeout, .. } => {
-                timeout.map(|timeout| if now < timeout.earliest { timeout.earliest } else { timeout.latest })
+            State::Waiting { patience: Patience::Timeout(timeout), .. } => {
+                Some(if now < timeout.earliest { timeout.earliest } else { timeout.latest })
             }
-            State::Held { until } => Some(until),
+            State::Held { until } | State::Paused { until } => Some(until),
             State::Lost { sent_until, .. } => sent_until,
-            State::Failed(_) => None,
+            State::Waiting { .. } | State::Failed(_) => None,
         });
         let requests = self.voters.iter().filter_map(|voter| self.next_request(voter));
         claims.chain(requests).chain(self.withdraws_at().filter(|_| !self.is_withdrawn)).min()
@@ -477,18 +569,31 @@ impl Holder {
             None => Instant::ZERO,
             Some(_) if voter.is_outdated && voter.unanswered < UNANSWERED_MAX => Instant::ZERO,
             Some((_, at)) if voter.unanswered > 0 => at + renewal.min(RETRY),
+            Some((_, at)) if voter.ready_at().is_some() && self.seeks_a_holder() => at + POLL,
             Some((_, at)) => at + renewal,
         })
     }
 
+    /// Returns whether a claim could not name a holder at its timeout.
+    fn seeks_a_holder(&self) -> bool {
+        let seeks =
+            |state: &State| matches!(state, State::Waiting { patience: Patience::Timeout(_), behind: None });
+        !self.is_withdrawn && self.states().any(seeks)
+    }
+
     /// Returns the end of a lease in which no majority was available.
     fn withdraws_at(&self) -> Option<Instant> {
-        let mut responses = [None; VOTERS_MAX];
-        for (response, voter) in responses.iter_mut().zip(&self.voters) {
-            *response = voter.available_at;
-        }
         let since = self.asks_since?;
-        Some(nth_latest(responses, self.majority()).map_or(since, |at| at.max(since)) + self.lease)
+        Some(self.latest_of_most(|voter| voter.available_at).map_or(since, |at| at.max(since)) + self.lease)
+    }
+
+    /// Returns the latest time that those of most voters reach.
+    fn latest_of_most(&self, time_of: fn(&Peer) -> Option<Instant>) -> Option<Instant> {
+        let mut times = [None; VOTERS_MAX];
+        for (time, voter) in times.iter_mut().zip(&self.voters) {
+            *time = time_of(voter);
+        }
+        nth_latest(times, self.majority())
     }
 
     fn majority(&self) -> usize {
@@ -512,12 +617,23 @@ impl OwnClaim {
             State::Waiting { .. } => !is_withdrawn,
             State::Held { .. } => true,
             State::Lost { sent_until, .. } => sent_until.is_some(),
-            State::Failed(_) => false,
+            State::Paused { .. } | State::Failed(_) => false,
         }
     }
 }
 
+impl State {
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self, Self::Waiting { .. })
+    }
+}
+
 impl Peer {
+    /// Returns the time of its last response, if it was ready then.
+    fn ready_at(&self) -> Option<Instant> {
+        self.response.filter(|&(state, _)| state == VoterState::Ready).map(|(_, at)| at)
+    }
+
     /// Returns whether it has responded to the present claims.
     fn is_current(&self) -> bool {
         !self.is_outdated && self.unanswered == 0

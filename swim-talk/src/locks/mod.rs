@@ -31,6 +31,7 @@ use crate::stats::count;
 use crate::subscriptions::{Usage, has_topic};
 
 mod holder;
+mod holders;
 mod listing;
 #[cfg(test)]
 mod model;
@@ -39,7 +40,8 @@ mod types;
 mod voter;
 mod wire;
 
-use self::holder::{Failure, Holder, State};
+use self::holder::{Failure, Patience, State, Timeout};
+use self::holders::Holders;
 use self::listing::Listing;
 pub use self::record::VoterRecord;
 pub use self::types::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, VoterState};
@@ -48,6 +50,12 @@ use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX};
 
 /// Maximum number of warnings that the program has not taken.
 const WARNINGS_MAX: usize = 64;
+/// Minimum time between two warnings about other settings.
+const MISMATCH_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum time that the voters get to respond to a claim, whatever its timeout.
+const RESPONSE_TIME: Duration = Duration::from_secs(1);
+/// Round trips in that time for distant voters: the first request may have to wait for a connection and its handshake.
+const RESPONSE_ROUND_TRIPS: u32 = 5;
 
 pub(crate) struct Locks {
     pub(crate) settings: LockSettings,
@@ -55,8 +63,9 @@ pub(crate) struct Locks {
     /// Id of each voter, and whether it is live.
     voters: Vec<(MemberId, bool)>,
     run: u64,
-    holder: Holder,
-    holder_review: Option<Instant>,
+    holders: Holders,
+    /// Whether claims without a timeout outlast other settings.
+    pub(crate) keeps_waiting: bool,
     /// Set if this member is in the list.
     voter: Option<Voter>,
     /// Set if that voter has a file.
@@ -67,8 +76,8 @@ pub(crate) struct Locks {
     listings: BTreeMap<u64, Listing>,
     /// No listing times out earlier.
     listing_review: Option<Instant>,
-    /// Set once other settings were logged.
-    has_warned_of_mismatch: bool,
+    /// Other settings are not logged again before this time.
+    next_mismatch_warning: Instant,
     pub(crate) warnings: VecDeque<String>,
 }
 
@@ -98,15 +107,15 @@ impl Locks {
             digest: settings.digest(),
             settings,
             run,
-            holder: Holder::new(cx.now, run, voters.len(), lease, voter.is_some()),
-            holder_review: Some(cx.now),
+            holders: Holders::new(cx.now, run, voters.len(), lease, voter.is_some()),
+            keeps_waiting: false,
             voters,
             voter,
             record,
             record_number: cx.next_id(),
             listings: BTreeMap::new(),
             listing_review: None,
-            has_warned_of_mismatch: false,
+            next_mismatch_warning: cx.now,
             warnings: VecDeque::new(),
         };
         locks.on_members_changed(cx);
@@ -120,20 +129,33 @@ impl Locks {
         timeout: Option<Duration>,
     ) -> Result<ClaimId, LockError> {
         LockSettings::check_name(name)?;
-        // All claims travel in one message.
+        // A listing has them in one message.
         let max = CLAIMS_MAX.min(cx.config.max_message / CLAIM_BYTES - 1);
-        if self.holder.states().len() >= max {
+        if self.holders.len() >= max {
             return Err(LockError::TooManyClaims { member: name_of(cx, cx.id), max });
         }
         let id = cx.next_id();
-        self.step_holder(cx, holder::Input::Claim { id, name: name.into(), timeout });
+        let patience = match timeout {
+            Some(time) => {
+                Patience::Timeout(Timeout::new(cx.now, time, self.response_time(cx), self.settings.lease()))
+            }
+            None if self.keeps_waiting => Patience::Endless,
+            None => Patience::UntilMismatch,
+        };
+        self.step_holder(cx, holder::Input::Claim { id, name: name.into(), patience });
         self.check_other_voters(cx);
         Ok(ClaimId(id))
     }
 
+    fn response_time(&self, cx: &Context) -> Duration {
+        let farthest = self.voters.iter().filter_map(|&(voter, _)| cx.round_trip(voter)).max();
+        let distant = farthest.unwrap_or_default().saturating_mul(RESPONSE_ROUND_TRIPS);
+        distant.clamp(RESPONSE_TIME, RESPONSE_TIME.max(self.settings.lease()))
+    }
+
     pub(crate) fn state(&self, cx: &Context, claim: ClaimId) -> ClaimState {
-        let failure = match self.holder.claim(claim.0) {
-            Some((_, State::Waiting { .. }, _)) => return ClaimState::Waiting,
+        let failure = match self.holders.claim(claim.0) {
+            Some((_, State::Waiting { .. } | State::Paused { .. }, _)) => return ClaimState::Waiting,
             Some((_, &State::Held { until }, token)) => return ClaimState::Held { token, until },
             Some((_, State::Lost { .. }, _)) | None => return ClaimState::Ended(LockError::Lost),
             Some((_, State::Failed(failure), _)) => failure,
@@ -170,21 +192,27 @@ impl Locks {
     }
 
     pub(crate) fn has_claims(&self) -> bool {
-        self.holder.states().len() > 0
+        self.holders.len() > 0
     }
 
     pub(crate) fn is_released(&self, now: Instant) -> bool {
-        self.holder.is_released(now)
+        self.holders.is_released(now)
     }
 
     pub(crate) fn status(&self, cx: &Context) -> LockStatus {
-        let count = |matches: fn(&State) -> bool| self.holder.states().filter(|state| matches(state)).count();
+        let count =
+            |matches: fn(&State) -> bool| self.holders.states().filter(|state| matches(state)).count();
+        let unlisted = cx
+            .node
+            .members()
+            .filter(|member| has_topic(member, &TOPIC) && !self.is_listed(member.name().id()));
         LockStatus {
-            voters: self.named(cx, &self.holder.voter_states(cx.now)),
-            lacks_majority: self.holder.lacks_majority(),
+            voters: self.named(cx, &self.holders.voter_states(cx.now)),
+            lacks_majority: self.holders.lacks_majority(),
             held: count(|state| matches!(state, State::Held { .. })),
-            waiting: count(|state| matches!(state, State::Waiting { .. })),
-            lost: self.holder.lost,
+            waiting: count(|state| matches!(state, State::Waiting { .. } | State::Paused { .. })),
+            lost: self.holders.lost(),
+            unlisted_voters: unlisted.map(|member| member.name().to_string()).collect(),
         }
     }
 
@@ -219,7 +247,7 @@ impl Locks {
         if let Some((member, settings)) = &listing.mismatch {
             return Some(Err(self.mismatch(cx, *member, settings)));
         }
-        let mut states = self.holder.voter_states(cx.now);
+        let mut states = self.holders.voter_states(cx.now);
         for (index, state) in states.iter_mut().enumerate() {
             if listing.voters.contains(&index) {
                 *state = VoterState::Ready;
@@ -265,7 +293,7 @@ impl Locks {
         };
         let index = self.voters.iter().position(|&(voter, _)| voter == from);
         match (message, index) {
-            (Message::Mismatch { run, settings }, _) if run == self.run => {
+            (Message::Mismatch { run, settings }, _) if self.holders.has_run(run) => {
                 self.on_mismatch(cx, from, settings);
             }
             (
@@ -325,7 +353,7 @@ impl Locks {
     /// Takes the steps that are due.
     pub(crate) fn review(&mut self, cx: &mut Context) {
         let now = cx.now;
-        if self.holder_review.is_some_and(|at| at <= now) {
+        if self.holders.review_at().is_some_and(|at| at <= now) {
             self.step_holder(cx, holder::Input::Review);
             self.check_other_voters(cx);
         }
@@ -341,23 +369,29 @@ impl Locks {
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let voter = self.voter.as_ref().and_then(Voter::review_at);
-        [self.holder_review, voter, self.listing_review].into_iter().flatten().min()
+        [self.holders.review_at(), voter, self.listing_review].into_iter().flatten().min()
     }
 
     /// Fails the waiting claims if a member votes that is not in the list. No request would reach it, and two lists
     /// without a common voter would both grant.
     fn check_other_voters(&mut self, cx: &mut Context) {
-        if !self.holder.states().any(|state| matches!(state, State::Waiting { .. })) {
+        if !self.holders.states().any(State::is_waiting) {
             return;
         }
-        let mut voting = cx.receivers_where(&TOPIC, &|_| true).into_iter();
-        if let Some(member) = voting.find(|&member| self.voters.iter().all(|&(voter, _)| voter != member)) {
+        if let Some(member) =
+            cx.receivers_where(&TOPIC, &|_| true).into_iter().find(|&member| !self.is_listed(member))
+        {
             self.on_mismatch(cx, member, "a list of voters that includes itself".into());
         }
     }
 
+    fn is_listed(&self, member: MemberId) -> bool {
+        self.voters.iter().any(|&(voter, _)| voter == member)
+    }
+
     fn on_mismatch(&mut self, cx: &mut Context, member: MemberId, settings: String) {
-        if !core::mem::replace(&mut self.has_warned_of_mismatch, true) {
+        if self.next_mismatch_warning <= cx.now {
+            self.next_mismatch_warning = cx.now + MISMATCH_INTERVAL;
             self.warn(self.mismatch(cx, member, &settings).to_string());
         }
         for listing in self.listings.values_mut() {
@@ -368,11 +402,10 @@ impl Locks {
     }
 
     fn step_holder(&mut self, cx: &mut Context, input: holder::Input) {
-        let lacked_majority = self.holder.lacks_majority();
-        let step = self.holder.step(cx.now, input);
-        self.holder_review = self.holder.review_at(cx.now);
-        cx.ready.extend(step.changed);
-        if let Some((claims, voters)) = step.request {
+        let lacked_majority = self.holders.lacks_majority();
+        for step in self.holders.step(cx.now, input) {
+            cx.ready.extend(step.changed);
+            let Some((claims, voters)) = step.request else { continue };
             let body = self.encode(&Message::Claims(claims));
             for index in voters {
                 // A relay would outlast a partition by up to a minute, and the lease would end if it failed meanwhile.
@@ -380,8 +413,8 @@ impl Locks {
                 send_encoded(cx, self.voters[index].0, body.clone());
             }
         }
-        if self.holder.lacks_majority() && !lacked_majority {
-            self.warn(self.no_majority(cx, &self.holder.voter_states(cx.now)).to_string());
+        if self.holders.lacks_majority() && !lacked_majority {
+            self.warn(self.no_majority(cx, &self.holders.voter_states(cx.now)).to_string());
         }
     }
 
@@ -398,11 +431,16 @@ impl Locks {
         if step.asks_for_counters {
             self.send_to_live_voters(cx, &Message::CounterRequest { run: self.run });
         }
-        // With a file, that is the first start.
-        if step.has_taken_date && self.record.is_none() {
-            let warning = "too few lock voters have a counter, so tokens continue from the date, and fall if the clock \
-                           was set back; give each voter a file";
-            self.warn(warning.into());
+        if step.has_taken_date {
+            let advice = if self.record.is_some() {
+                "that is expected only at the first start"
+            } else {
+                "give each voter a file"
+            };
+            self.warn(format!(
+                "too few lock voters have a counter, so tokens continue from the date, and fall if a clock has been \
+                 ahead of it; {advice}"
+            ));
         }
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Every step runs the real [`Holder`] and [`Voter`]. The latest request to each voter, and the latest verdicts to each
 //! claimant, arrive at any time or never, so loss and pauses need no steps of their own. The search checks that tokens
-//! rise, that there is one holder, and that a loss is final. From some states it also lets the cluster come to rest, and
-//! expects a grant for each claim.
+//! rise, that there is one holder, that a loss is final, that one of two tries wins, and that an error names a true holder. From
+//! some states it also lets the cluster come to rest, and expects a grant for each claim that still waits.
 //!
 //! Limits of the model: time passes in ticks of 0.4 leases for claimants and 0.5 for voters, which is a worse drift than
 //! the laws allow; only a fault delays a response or lets a request be overtaken; each claimant claims once; an order has
@@ -25,7 +25,7 @@ use std::{env, println};
 
 use swim_core::{Instant, MemberId};
 
-use super::holder::{self, Holder, State};
+use super::holder::{self, Failure, Holder, Patience, State, Timeout};
 use super::record::Saved;
 use super::voter::{self, Setup, Voter};
 use super::wire::{Claims, Verdicts};
@@ -46,6 +46,8 @@ struct Bounds {
     has_files: bool,
     /// Whether the clocks of claimants may stand still. Then only tokens are checked.
     has_wrong_clocks: bool,
+    /// Whether claims have a timeout of zero.
+    are_tries: bool,
     budget: Budget,
 }
 
@@ -105,6 +107,8 @@ struct World {
 struct Claimant {
     holder: Shared<Holder>,
     phase: Phase,
+    /// Whether the other claimant has held the lock since this one's claim. It does until most voters have its release.
+    has_met_holder: bool,
     requests: [Option<Shared<Claims>>; 3],
     verdicts: [Option<Shared<Verdicts>>; 3],
 }
@@ -116,6 +120,7 @@ enum Phase {
     Waiting(u64),
     Held(Instant),
     Lost,
+    Refused,
     Done,
 }
 
@@ -150,7 +155,15 @@ impl World {
         match step {
             Step::Claim(at) => {
                 self.claimants[at].phase = Phase::Waiting(self.tokens.iter().copied().max().unwrap_or(0));
-                self.step_holder(at, holder::Input::Claim { id: CLAIM, name: "job".into(), timeout: None });
+                let knows_holder =
+                    |voter: &&Shared<Voter>| voter.rows().iter().any(|row| row.claim.ticket > 0);
+                self.claimants[at].has_met_holder = bounds.are_tries
+                    && !self.tokens.is_empty()
+                    && self.voters.iter().filter(knows_holder).count() > 1;
+                let timeout = Timeout::new(self.claimant_time, Duration::ZERO, Duration::from_secs(1), LEASE);
+                let patience =
+                    if bounds.are_tries { Patience::Timeout(timeout) } else { Patience::UntilMismatch };
+                self.step_holder(at, holder::Input::Claim { id: CLAIM, name: "job".into(), patience });
             }
             Step::Exchange(at, voter) | Step::Request(at, voter) => {
                 let Some(claims) = self.claimants[at].requests[voter].take() else { return Ok(false) };
@@ -232,7 +245,8 @@ impl World {
             add(claimant.phase == Phase::Idle, Step::Claim(at));
             add(ends > 0 && !matches!(claimant.phase, Phase::Idle | Phase::Done), Step::Release(at));
             add(ends > 0, Step::Abandon(at));
-            add(ends > 0, Step::Crash(at));
+            // A try after a crash names its own member.
+            add(ends > 0 && !bounds.are_tries, Step::Crash(at));
             for voter in 0..3 {
                 let has_request = claimant.requests[voter].is_some();
                 add(has_request, Step::Exchange(at, voter));
@@ -302,7 +316,31 @@ impl World {
             };
             holders += usize::from(held.is_some());
         }
-        if holders > 1 && !bounds.has_wrong_clocks { Err("one holder".into()) } else { Ok(()) }
+        if holders > 1 && !bounds.has_wrong_clocks {
+            return Err("one holder".into());
+        }
+        if bounds.are_tries { self.check_tries() } else { Ok(()) }
+    }
+
+    fn check_tries(&mut self) -> Result<(), String> {
+        for (at, other) in [(0, 1), (1, 0)] {
+            let other_holds = matches!(self.claimants[other].phase, Phase::Held(_));
+            let claimant = &mut self.claimants[at];
+            let (Phase::Waiting(_), Some((_, state, _))) = (claimant.phase, claimant.holder.claim(CLAIM))
+            else {
+                continue;
+            };
+            claimant.has_met_holder |= other_holds;
+            match *state {
+                State::Failed(Failure::Held(by)) if by != member(other) || !claimant.has_met_holder => {
+                    return Err("a named holder is true".into());
+                }
+                State::Failed(_) if !claimant.has_met_holder => return Err("a try has a winner".into()),
+                State::Failed(_) => claimant.phase = Phase::Refused,
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Delivers and saves until nothing is left. Each holder releases its lock.
@@ -345,7 +383,8 @@ impl World {
 impl Claimant {
     fn new(now: Instant, run: u64) -> Self {
         let holder = Shared::new(Holder::new(now, run, 3, LEASE, false));
-        Self { holder, phase: Phase::Idle, requests: [None, None, None], verdicts: [None, None, None] }
+        let (requests, verdicts) = ([None, None, None], [None, None, None]);
+        Self { holder, phase: Phase::Idle, has_met_holder: false, requests, verdicts }
     }
 }
 
@@ -453,12 +492,33 @@ const FIRST_HOLDS: &[Step] = &[
     Step::Exchange(0, 0),
     Step::Exchange(0, 1),
 ];
+const ALL_KNOW_THE_HOLDER: &[Step] = &[
+    Step::Claim(0),
+    Step::Exchange(0, 0),
+    Step::Exchange(0, 0),
+    Step::Exchange(0, 1),
+    Step::Exchange(0, 0),
+    Step::Exchange(0, 1),
+    Step::Exchange(0, 2),
+];
 
 #[test]
 fn the_laws_hold_while_two_claims_race() {
     // No time passes, so a later claim equals one whose requests arrive later. A handover takes eight more steps.
     let budget = Budget { ends: 1, ..Budget::default() };
     check(&Bounds { start: &[Step::Claim(0), Step::Claim(1)], steps: 8, budget, ..Bounds::default() });
+}
+
+#[test]
+fn the_laws_hold_while_two_tries_race() {
+    let budget = Budget { ends: 1, ..Budget::default() };
+    check(&Bounds { start: BOTH_HAVE_TICKETS, steps: 7, are_tries: true, budget, ..Bounds::default() });
+}
+
+#[test]
+fn the_laws_hold_while_a_try_overtakes_a_release() {
+    let budget = Budget { ends: 1, ..Budget::default() };
+    check(&Bounds { start: ALL_KNOW_THE_HOLDER, steps: 8, are_tries: true, budget, ..Bounds::default() });
 }
 
 #[test]
@@ -489,5 +549,12 @@ fn the_laws_hold_while_voters_without_files_restart() {
 fn tokens_rise_with_files_while_the_clocks_of_claimants_stand_still() {
     let budget = Budget { ticks: 2, restarts: 1, ..Budget::default() };
     let (has_files, has_wrong_clocks) = (true, true);
-    check(&Bounds { start: BOTH_HAVE_TICKETS, steps: 6, has_files, has_wrong_clocks, budget });
+    check(&Bounds {
+        start: BOTH_HAVE_TICKETS,
+        steps: 6,
+        has_files,
+        has_wrong_clocks,
+        budget,
+        ..Bounds::default()
+    });
 }

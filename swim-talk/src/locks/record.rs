@@ -11,6 +11,7 @@ use swim_core::Name;
 use crate::locks::types::{LockSettings, TICKET_MAX};
 use crate::sha256::first_bits;
 
+/// Its last character is the version of the format.
 const MAGIC: &[u8] = b"SWIMLOCK1";
 
 /// The part of a voter's state that outlasts a restart.
@@ -46,6 +47,9 @@ impl VoterRecord {
             saved: Saved { ceiling: 0, is_certain: false, lease: settings.lease() },
         };
         let Some(file) = file else { return Ok(record) };
+        if is_of_a_later_format(file) {
+            return Err("a later release has written it; run that release, or delete the file, and this voter asks the others".into());
+        }
         let Some(before) = Self::decode(file) else {
             return Err("it is damaged or not a lock file; delete it, and this voter asks the others".into());
         };
@@ -92,6 +96,14 @@ impl VoterRecord {
     }
 }
 
+/// Later formats keep the checksum at the end, which tells them from damage.
+fn is_of_a_later_format(bytes: &[u8]) -> bool {
+    bytes.split_last_chunk().is_some_and(|(content, sum)| {
+        let name = &MAGIC[..MAGIC.len() - 1];
+        *sum == checksum(content) && content.starts_with(name) && !content.starts_with(MAGIC)
+    })
+}
+
 fn checksum(bytes: &[u8]) -> [u8; 8] {
     first_bits(bytes, bytes.len(), &[]).to_be_bytes()
 }
@@ -123,6 +135,13 @@ mod tests {
             assert!(start("a", "abc", 10, Some(&damaged)).unwrap_err().contains("damaged"));
             assert!(start("a", "abc", 10, Some(&file[..bit / 8])).unwrap_err().contains("damaged"));
         }
+    }
+
+    #[test]
+    fn a_file_of_a_later_format_is_not_called_damaged() {
+        let mut file = b"SWIMLOCK2 and other fields".to_vec();
+        file.extend(checksum(&file));
+        assert!(start("a", "abc", 10, Some(&file)).unwrap_err().contains("a later release"));
     }
 
     #[test]

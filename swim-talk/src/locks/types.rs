@@ -203,6 +203,8 @@ pub struct LockStatus {
     pub waiting: usize,
     /// Number of leases that it has lost, since its start.
     pub lost: u64,
+    /// Names of the members that vote by their own list, and are not in that of this member.
+    pub unlisted_voters: Vec<String>,
 }
 
 /// A lock that is held or awaited, as most voters see it.
@@ -245,12 +247,12 @@ pub enum LockError {
         /// Its maximum.
         max: usize,
     },
-    /// Another claim had the lock when the time was over.
+    /// The time is over, and another claim has held the lock during it.
     Held {
         /// Name of that claim's member.
         by: String,
     },
-    /// Most voters were not ready when the time was over.
+    /// Most voters were not ready when the time was over, or had not decided who gets the lock.
     NoMajority {
         /// The voters that were not ready.
         silent: Vec<(Name, VoterState)>,

@@ -98,6 +98,8 @@ struct Lock {
     /// At least each ticket that was granted for this lock.
     last_ticket: u64,
     grant: Option<ClaimKey>,
+    /// The member whose claim says that it is held.
+    holder: Option<MemberId>,
     queue: BTreeMap<ClaimKey, Entry>,
 }
 
@@ -255,7 +257,7 @@ impl Voter {
             None if self.queued >= QUEUED_MAX => return,
             None => {
                 // Rule 3: the lock may have been granted before, and removed from the table since.
-                let new = Lock { last_ticket: self.floor, grant: None, queue: BTreeMap::new() };
+                let new = Lock { last_ticket: self.floor, grant: None, holder: None, queue: BTreeMap::new() };
                 self.locks.entry(claim.name.clone()).or_insert(new).queue.insert(key, entry);
                 self.queued += 1;
                 self.counter = self.counter.max(claim.ticket);
@@ -293,7 +295,7 @@ impl Voter {
         // Rule 3: a ticket that was granted before, or a smaller one, would be a token that does not rise.
         let eligible = lock.queue.iter().filter(|(_, entry)| entry.ticket > lock.last_ticket);
         let first = holder.or_else(|| eligible.min_by_key(|(_, entry)| entry.ticket));
-        let has_holder = holder.is_some();
+        lock.holder = holder.map(|(&((member, _), _), _)| member);
         // Rule 1: no second grant. Rule 2: none while one of an earlier run may last. Rule 4: none with a ticket that
         // the next run could grant again.
         if let Some((&key, entry)) = first
@@ -319,7 +321,7 @@ impl Voter {
                 false
             } else if lock.grant == Some(key) {
                 // Rule 5: with its ticket, the claim gives up this grant.
-                has_holder
+                lock.holder.is_some()
             } else {
                 // This also ends a split vote: the smaller ticket meets the grant to the larger one.
                 entry.ticket <= lock.last_ticket
@@ -343,7 +345,8 @@ impl Voter {
                 None => Verdict::Full,
                 Some(Entry { next_ticket: Some(ticket), .. }) => Verdict::Take(*ticket),
                 Some(_) if lock.grant == Some(key) => Verdict::Granted,
-                Some(_) => Verdict::Wait(lock.grant.map(|((member, _), _)| *member.as_bytes())),
+                // Not the member with the grant, which may never get a majority.
+                Some(_) => Verdict::Wait(lock.holder.map(|member| *member.as_bytes())),
             }
         };
         let verdicts = claims.iter().map(|claim| (claim.id, verdict(claim))).collect();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::header::Id;
 use crate::locks::types::{NAME_MAX, TICKET_MAX, VoterState};
 
-/// Maximum number of claims of a member. Each change sends all of them.
+/// Maximum number of claims of a member.
 pub(super) const CLAIMS_MAX: usize = 4_096;
 /// Maximum number of claims that a voter keeps, of all members.
 pub(super) const QUEUED_MAX: usize = 65_536;
@@ -47,7 +47,7 @@ pub(super) enum Message {
     },
 }
 
-/// All claims of a member. A claim that is missing is released.
+/// All claims of a run. A claim that is missing is released.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Claims {
     pub(super) request: RequestTag,
@@ -58,7 +58,7 @@ pub(super) struct Claims {
 /// Identifies [`Claims`]. The response repeats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct RequestTag {
-    /// A random number for each start of the member. Unlike an epoch, it depends on no clock.
+    /// A random number for each start of the member, and each group of its claims. Unlike an epoch, it depends on no clock.
     pub(super) run: u64,
     pub(super) seq: u64,
     /// Time of sending, in nanoseconds. Only the sender reads it.
@@ -87,7 +87,7 @@ pub(super) struct Verdicts {
 pub(super) enum Verdict {
     /// No other claim gets this voter's grant for a lease from the arrival of the request, unless this one is released.
     Granted,
-    /// The claim is queued, behind the grant to this member if there is one.
+    /// The claim is queued, behind this holder if the voter knows one. A voter of 0.6 names the member that has its grant.
     Wait(Option<Id>),
     /// The claim needs this new ticket.
     Take(u64),

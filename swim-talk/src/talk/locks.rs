@@ -50,9 +50,19 @@ impl Talk {
         self.locks.as_ref().map(|locks| &locks.settings)
     }
 
+    /// Lets later claims without a timeout go on waiting while a voter has other settings, as it has while those are changed.
+    /// They then cause a [warning](Self::next_lock_warning) in place of [`LockError::Mismatch`]. Call it after
+    /// [`open_locks`](Self::open_locks).
+    pub fn keep_waiting_for_locks(&mut self) {
+        if let Some(locks) = &mut self.locks {
+            locks.keeps_waiting = true;
+        }
+    }
+
     /// Queues a claim for a lock. Each claim must be [released](Self::release_claim), whatever its state.
     ///
-    /// With a timeout, the claim fails when that has passed. The voters get at least 1 s to respond.
+    /// With a timeout, the claim fails when that has passed. The voters get at least 1 s to respond. A timeout of zero is a
+    /// *try*: while most voters respond, it waits until it has the lock or knows its holder, for at most two leases more.
     ///
     /// # Errors
     ///

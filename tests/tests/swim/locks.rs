@@ -9,18 +9,18 @@ use crate::process::{Ended, NO_ROOM, PATIENT, Swim, eventually};
 use crate::scratch::Scratch;
 
 /// A voter grants nothing for one lease, and a command is ended if its node gets no processor for a third of one.
-const ALONE: &str = "--plain --lock-voters alice --lock-lease 3s";
+pub(crate) const ALONE: &str = "--plain --lock-voters alice --lock-lease 3s";
 /// Prints its group and its token, and waits with a child. Both ignore SIGTERM.
 const STUBBORN: &str = "trap '' TERM; sleep 600 & trap 'echo terminated' TERM; echo started $$ $SWIM_LOCK_TOKEN; while :; do wait; done";
 
-fn alice(more: &str) -> Swim {
+pub(crate) fn alice(more: &str) -> Swim {
     let mut alice = Swim::node("alice", &format!("{ALONE} {more}"));
     alice.addr();
     alice
 }
 
 /// Starts `swim lock job` with these options and this script.
-fn lock(node: &Swim, options: &str, script: &str) -> Swim {
+pub(crate) fn lock(node: &Swim, options: &str, script: &str) -> Swim {
     let socket = node.socket();
     let start = ["lock", "job", "--rpc", &socket].into_iter().chain(options.split_whitespace());
     Swim::start(start.chain(["--", "sh", "-c", script]))

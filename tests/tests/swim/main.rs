@@ -24,6 +24,8 @@ mod http;
 mod identities;
 mod interface;
 mod keys;
+mod lock_jobs;
+mod lock_voters;
 mod locks;
 mod maintenance;
 mod membership;
@@ -47,7 +49,7 @@ mod zones;
 
 fn main() -> std::process::ExitCode {
     // These have tests that wait up to half a minute for a trouble. The others run meanwhile.
-    const FIRST: [&str; 4] = ["trouble::", "zones::", "keys::", "services::"];
+    const FIRST: [&str; 5] = ["lock_voters::", "trouble::", "zones::", "keys::", "services::"];
     let mut trials = tests::registered();
     trials.sort_by_key(|trial| {
         FIRST.iter().position(|module| trial.name().starts_with(module)).unwrap_or(FIRST.len())

@@ -5,15 +5,16 @@
 //! or killed.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, IsTerminal as _, PipeReader, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, PipeReader, PipeWriter, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, test_kill_process_group, wait};
 use serf_rpc::{Query, Record};
 use signal_hook::consts::{
     SIGALRM, SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2, SIGWINCH,
@@ -22,7 +23,8 @@ use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
 use super::guard::Guard;
-use super::{ACTION, ask, malformed, responses};
+use super::orphans::Orphans;
+use super::{ACTION, Options, ask, malformed, responses};
 use crate::clock::since_boot;
 use crate::commands::internal::refusal_of_query;
 use crate::commands::{ClientArgs, Connection, GREETING_TIMEOUT};
@@ -44,6 +46,10 @@ const SUSPEND_CHECK: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for killed processes to end, and for the node to confirm a release.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between two attempts with `--keep-waiting`.
+const RETRY: Duration = Duration::from_secs(1);
+/// Time for which a try can wait for the voters' decision: two of the longest leases.
+const DECISION_MAX: Duration = Duration::from_secs(120);
 const NOT_RENEWED: &str = "its lease was not renewed in time";
 const FORWARDED: [i32; 8] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
 
@@ -70,47 +76,38 @@ enum Phase {
     Killed(String),
 }
 
+/// A lock that a thread holds and reports on.
+struct Held {
+    token: u64,
+    lease: Duration,
+    until: Duration,
+    sender: Sender<Event>,
+    events: Receiver<Event>,
+    /// A byte releases the lock.
+    release: PipeWriter,
+}
+
 pub(super) fn run(
     client: &ClientArgs,
     name: &str,
-    wait: Option<Duration>,
+    options: Options,
     program: &OsStr,
     arguments: &[OsString],
 ) -> Result<(), Problem> {
-    let node = client.connect_or(|why| not_acquired(&why))?;
-    let (sender, events) = mpsc::channel();
-    let (released, mut release) =
-        io::pipe().map_err(|error| Problem::failed(format!("cannot create a pipe: {error}")))?;
-    let (lock, node_events) = (name.to_owned(), sender.clone());
-    spawn_thread("swim-lock", move || {
-        let last =
-            hold(node, &lock, wait, &node_events, released).map_or_else(Event::Failed, |()| Event::Released);
-        let _ = node_events.send(last);
-    })?;
+    let Held { token, lease, until, sender, events, mut release } = wait_for_lock(client, name, options)?;
     let name = printable(name);
-    let mut first = events.recv_timeout(QUIET_WAIT);
-    if let Err(RecvTimeoutError::Timeout) = first {
-        if io::stderr().is_terminal() && wait.is_none_or(|wait| wait > QUIET_WAIT) {
-            inform(&format!("waiting for the lock {name}; `swim lock --list` shows its holder"));
-        }
-        first = events.recv_timeout(wait.map_or(Duration::MAX, |wait| wait.saturating_add(GREETING_TIMEOUT)));
-    }
-    let (token, lease, until) = match first {
-        Ok(Event::Acquired { token, lease, until }) => (token, lease, until),
-        Ok(Event::Failed(problem)) => return Err(problem),
-        _ => return Err(not_acquired("the node does not respond")),
-    };
     let outcome = forward_signals(sender).and_then(|()| {
         // This process may have been paused since the response.
         if until < since_boot() + notice(lease) {
             return Err(has_ended_early());
         }
         let mut group = Group::start(program, arguments, token, until)?;
+        group.awaits_orphans = options.wait_for_daemons;
         Ok((supervise(&mut group, &events, lease, until), group))
     });
     // A process that cannot be killed may go on working. Without a release, it at least keeps the rest of the lease.
     if let Ok((_, Group { is_gone: false, id, .. })) = &outcome {
-        let text = format!("the lock {name} was lost, and the process group {id} cannot be killed");
+        let text = format!("the lock {name} was lost, and a process of the command {id} cannot be killed");
         return Err(Problem::Status(NOT_HELD, Some(text)));
     }
     if release.write_all(&[0]).is_ok() {
@@ -122,7 +119,8 @@ pub(super) fn run(
         (Phase::Running, Group { status: Some(0), .. }) => Ok(()),
         (Phase::Running, group) => {
             // A shell ends its script after Ctrl-C only if the program has died of that signal.
-            if group.is_interrupted && group.fatal_signal == Some(SIGINT) {
+            // The first process of a container cannot.
+            if group.is_interrupted && group.fatal_signal == Some(SIGINT) && !getpid().is_init() {
                 let _ = emulate_default_handler(SIGINT);
             }
             Err(Problem::Status(group.status.unwrap_or(1), None))
@@ -134,16 +132,64 @@ pub(super) fn run(
     }
 }
 
+fn wait_for_lock(client: &ClientArgs, name: &str, options: Options) -> Result<Held, Problem> {
+    let mut reported = None;
+    loop {
+        match claim(client, name, options) {
+            Err(Problem::Status(NOT_HELD, Some(why))) if options.keep_waiting => {
+                if reported.as_ref() != Some(&why) {
+                    warn(&format!("{why}; still waiting"));
+                }
+                reported = Some(why);
+                thread::park_timeout(RETRY);
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Connects to the node, and claims the lock once.
+fn claim(client: &ClientArgs, name: &str, options: Options) -> Result<Held, Problem> {
+    let node = client.connect_or(|why| not_acquired(&why))?;
+    let (sender, events) = mpsc::channel();
+    let (released, release) =
+        io::pipe().map_err(|error| Problem::failed(format!("cannot create a pipe: {error}")))?;
+    let (lock, node_events) = (name.to_owned(), sender.clone());
+    spawn_thread("swim-lock", move || {
+        let last = hold(node, &lock, options, &node_events, released)
+            .map_or_else(Event::Failed, |()| Event::Released);
+        let _ = node_events.send(last);
+    })?;
+    let mut first = events.recv_timeout(QUIET_WAIT);
+    if let Err(RecvTimeoutError::Timeout) = first {
+        if io::stderr().is_terminal() && options.wait.is_none_or(|wait| wait > QUIET_WAIT) {
+            inform(&format!("waiting for the lock {}; `swim lock --list` shows its holder", printable(name)));
+        }
+        first = events.recv_timeout(match options.wait {
+            None => Duration::MAX,
+            Some(Duration::ZERO) => DECISION_MAX + GREETING_TIMEOUT,
+            Some(wait) => wait.saturating_add(GREETING_TIMEOUT),
+        });
+    }
+    match first {
+        Ok(Event::Acquired { token, lease, until }) => {
+            Ok(Held { token, lease, until, sender, events, release })
+        }
+        Ok(Event::Failed(problem)) => Err(problem),
+        _ => Err(not_acquired("the node does not respond")),
+    }
+}
+
 /// Acquires the lock and reports its lease, until the main thread writes a byte to release it.
 fn hold(
     mut node: Connection,
     name: &str,
-    wait: Option<Duration>,
+    options: Options,
     events: &Sender<Event>,
     mut released: PipeReader,
 ) -> Result<(), Problem> {
     let is_gone = |error: Problem| format!("the node is gone: {error}");
-    let (token, lease) = acquire(&mut node, name, wait)?;
+    let (token, lease) = acquire(&mut node, name, options)?;
     let mut until = lease_end(&mut node).map_err(|error| not_acquired(&is_gone(error)))?;
     let _ = events.send(Event::Acquired { token, lease, until: until.unwrap_or_default() });
     node.query(query(LOST)).map_err(|error| Problem::failed(is_gone(crate::commands::failed(error))))?;
@@ -165,9 +211,9 @@ fn query(name: &str) -> Query {
 }
 
 /// Waits for the lock, and returns the token and the lease.
-fn acquire(node: &mut Connection, name: &str, wait: Option<Duration>) -> Result<(u64, Duration), Problem> {
+fn acquire(node: &mut Connection, name: &str, options: Options) -> Result<(u64, Duration), Problem> {
     // A timeout of zero would mean none.
-    let timeout = wait.map_or(Duration::ZERO, |wait| wait.max(Duration::from_nanos(1)));
+    let timeout = options.wait.map_or(Duration::ZERO, |wait| wait.max(Duration::from_nanos(1)));
     let request = Query { payload: name.into(), ..query(ACQUIRE) }.with_timeout(timeout);
     let seq = node.query(request).map_err(|error| match error {
         serf_rpc::Error::Refused(_) => refusal_of_query(error, ACTION),
@@ -179,8 +225,10 @@ fn acquire(node: &mut Connection, name: &str, wait: Option<Duration>) -> Result<
         Ok((token, millis)) => Ok((token, Duration::from_millis(millis))),
         // That is no error: the caller has asked to skip the command then.
         Err((true, why)) => {
-            inform(&format!("the command was skipped: {}", printable(&why)));
-            Err(Problem::Status(NOT_HELD, None))
+            if !options.quiet {
+                inform(&format!("the command was skipped: {}", printable(&why)));
+            }
+            Err(Problem::Status(options.skip_code.unwrap_or(NOT_HELD), None))
         }
         Err((false, why)) => Err(not_acquired(&printable(&why))),
     }
@@ -237,7 +285,11 @@ fn supervise(group: &mut Group, events: &Receiver<Event>, lease: Duration, mut u
         if group.is_gone {
             // This process was paused, and the command may have worked without the lock.
             let is_late = until <= now && is_running;
-            return if is_late { Phase::Killed(NOT_RENEWED.into()) } else { phase };
+            if is_late {
+                group.kill();
+                return Phase::Killed(NOT_RENEWED.into());
+            }
+            return phase;
         }
         let why = || failure.clone().unwrap_or_else(|| NOT_RENEWED.into());
         // The next check could be too late.
@@ -245,7 +297,7 @@ fn supervise(group: &mut Group, events: &Receiver<Event>, lease: Duration, mut u
         phase = match phase {
             // This process was paused, so no time is left for a notice.
             Phase::Running if is_over => {
-                group.signal(Signal::KILL);
+                group.kill();
                 until = now;
                 Phase::Killed(why())
             }
@@ -254,7 +306,7 @@ fn supervise(group: &mut Group, events: &Receiver<Event>, lease: Duration, mut u
                 Phase::Terminating(why())
             }
             Phase::Terminating(why) if is_over => {
-                group.signal(Signal::KILL);
+                group.kill();
                 until = now;
                 Phase::Killed(why)
             }
@@ -276,6 +328,7 @@ fn forward_signals(events: Sender<Event>) -> Result<(), Problem> {
     let signals = Signals::new(caught.chain([SIGCHLD]));
     let mut signals =
         signals.map_err(|error| Problem::failed(format!("cannot install signal handlers: {error}")))?;
+    system::stop_exiting_at_signals();
     spawn_thread("swim-signals", move || {
         for signal in signals.forever() {
             let _ = events.send(Event::Signal(signal));
@@ -283,7 +336,16 @@ fn forward_signals(events: Sender<Event>) -> Result<(), Problem> {
     })
 }
 
-/// The process group of the command.
+/// What the processes outside of the command's group get, once that has ended.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Ending {
+    Nothing,
+    Terminate,
+    Kill,
+}
+
+/// The process group of the command, and its orphans.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Group {
     id: Pid,
     /// Exit code of the command itself, as a shell reports it.
@@ -293,16 +355,21 @@ struct Group {
     /// Whether SIGINT was forwarded.
     is_interrupted: bool,
     has_used_terminal: bool,
+    /// Whether the group itself has no process any more. Another group may get its id then.
+    is_empty: bool,
+    /// Whether no process is left for which the lock must last.
     is_gone: bool,
+    /// Whether it lasts for the orphans of a command that ends by itself. Those may be daemons that it was to start.
+    awaits_orphans: bool,
+    ending: Ending,
+    orphans: Orphans,
     guard: Guard,
 }
 
 impl Group {
     fn start(program: &OsStr, arguments: &[OsString], token: u64, until: Duration) -> Result<Self, Problem> {
-        // The first process of a container may never reap orphans, which would stay in the group.
-        #[cfg(target_os = "linux")]
-        let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         let mut guard = Guard::start();
+        let orphans = Orphans::adopt();
         let mut command = guard.command(program, until);
         command.args(arguments).env("SWIM_LOCK_TOKEN", token.to_string()).process_group(0);
         // A group in the background would be stopped at its first read.
@@ -318,19 +385,35 @@ impl Group {
             fatal_signal: None,
             is_interrupted: false,
             has_used_terminal: false,
+            is_empty: false,
             is_gone: false,
+            awaits_orphans: false,
+            ending: Ending::Nothing,
+            orphans,
             guard,
         })
     }
 
     fn signal(&self, signal: Signal) {
-        // A process that is left shows in `reap`.
-        let _ = kill_process_group(self.id, signal);
+        if !self.is_empty {
+            // A process that is left shows in `reap`.
+            let _ = kill_process_group(self.id, signal);
+        }
+    }
+
+    fn kill(&mut self) {
+        self.ending = Ending::Kill;
+        self.signal(Signal::KILL);
+        self.orphans.kill();
     }
 
     fn forward(&mut self, number: i32) {
         let Some(signal) = Signal::from_named_raw(number) else { return };
         self.is_interrupted |= number == SIGINT;
+        // Many programs take SIGHUP for a reload, and go on.
+        if number != SIGHUP && system::ENDING_SIGNALS.contains(&number) {
+            self.ending = self.ending.max(Ending::Terminate);
+        }
         self.signal(signal);
         // A stopped process handles no signal.
         if number != SIGWINCH {
@@ -339,8 +422,8 @@ impl Group {
     }
 
     fn reap(&mut self) {
-        while let Ok(Some((process, status))) = waitpgid(self.id, WaitOptions::NOHANG | WaitOptions::UNTRACED)
-        {
+        // All children, because the command may wait for the end of a daemon, which a zombie has not reached.
+        while let Ok(Some((process, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
             if let Some(signal) = status.stopping_signal() {
                 if [SIGTTIN, SIGTTOU].contains(&signal)
                     && !std::mem::replace(&mut self.has_used_terminal, true)
@@ -355,11 +438,18 @@ impl Group {
                 self.status = code.and_then(|code| u8::try_from(code).ok());
             }
         }
-        if test_kill_process_group(self.id) == Err(Errno::SRCH) {
-            self.is_gone = true;
-            // Another group may get the id now.
+        if !self.is_empty && test_kill_process_group(self.id) == Err(Errno::SRCH) {
+            self.is_empty = true;
             self.guard.dismiss();
         }
+        match self.ending {
+            // Not earlier, because a program such as `su` passes the signal on by itself.
+            Ending::Terminate if self.is_empty => self.orphans.terminate(),
+            Ending::Kill => self.orphans.kill(),
+            Ending::Terminate | Ending::Nothing => {}
+        }
+        let awaits_orphans = self.awaits_orphans || self.ending != Ending::Nothing;
+        self.is_gone = self.is_empty && !(awaits_orphans && self.orphans.exist());
     }
 }
 

@@ -67,6 +67,7 @@ impl Guard {
 
     pub(super) fn dismiss(&mut self) {
         self.send("ended\n");
+        self.0 = None;
     }
 
     fn send(&mut self, line: &str) {

@@ -4,6 +4,8 @@
 mod command;
 #[cfg(unix)]
 pub(crate) mod guard;
+#[cfg(unix)]
+mod orphans;
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -28,6 +30,8 @@ Examples:
   swim lock backup -- sh -c 'echo token $SWIM_LOCK_TOKEN'
   # Skip the command if another host has the lock
   swim lock backup --wait 0s -- date
+  # The same from cron: a skip is silent, and no failure
+  swim lock backup --wait 0s --skip-code 0 --quiet -- date
   # Show holders and waiters
   swim lock --list
 
@@ -35,24 +39,43 @@ All nodes need the same setting lock_voters. The command gets its own process gr
 and the signals of swim lock; it cannot read a terminal, and gets /dev/null in place of one. The lock is released when the whole group has ended. If the lease \
 is not renewed, the group gets SIGTERM 2 s before its end, or a fifth of a shorter lease, and SIGKILL at its end.
 
-The exit code is that of the command, or 75 if the lock was not acquired or was lost.";
+The exit code is that of the command, or 75 if the lock was not acquired or was lost. --skip-code tells a skip from those failures.";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Name of the lock
     #[arg(required_unless_present = "list", requires = "command")]
     name: Option<String>,
-    /// Give up after this time, such as 5s; with 0s, take the lock only if it is free. Without it, wait forever
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
-    wait: Option<Duration>,
+    #[command(flatten)]
+    options: Options,
     /// List the locks that are held or awaited
-    #[arg(long, conflicts_with_all = ["name", "wait", "command"])]
+    #[arg(long, conflicts_with_all = ["name", "Options", "command"])]
     list: bool,
     /// The program and its arguments
     #[arg(last = true)]
     command: Vec<OsString>,
     #[command(flatten)]
     client: ClientArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[cfg_attr(windows, allow(dead_code, reason = "Windows runs no commands"))]
+struct Options {
+    /// Give up after this time, such as 5s; with 0s, take the lock only if it is free. Without it, wait forever
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    wait: Option<Duration>,
+    /// With --wait: exit with this code in place of 75 if the command is skipped, because another one has the lock
+    #[arg(long, value_name = "CODE", requires = "wait")]
+    skip_code: Option<u8>,
+    /// With --wait: print nothing if the command is skipped
+    #[arg(long, requires = "wait")]
+    quiet: bool,
+    /// Without --wait: go on waiting while the node restarts or the settings of the voters differ, and say why
+    #[arg(long, conflicts_with = "wait")]
+    keep_waiting: bool,
+    /// Keep the lock until the processes that have left the command's group have ended, too; Linux only
+    #[arg(long)]
+    wait_for_daemons: bool,
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Problem> {
@@ -63,7 +86,7 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
                 print_json(Clock::start());
             }
             LockSettings::check_name(name).map_err(|error| Problem::usage(error.to_string()))?;
-            command::run(&args.client, name, args.wait, program, arguments)
+            command::run(&args.client, name, args.options, program, arguments)
         }
         _ => list(&args.client),
     }

@@ -9,10 +9,12 @@ use adapter_std::{Error, Key};
 
 use super::{NAMES, SECOND, member_host, power_cycle, search};
 
-/// The writer of each token.
 #[derive(Default)]
 struct Resource {
+    /// The writer of each token.
     writers: BTreeMap<u64, &'static str>,
+    /// Each holder reads it, and writes it back one larger.
+    counter: u64,
 }
 
 impl Resource {
@@ -32,7 +34,14 @@ fn write_in_a_loop(name: &'static str, resource: &Mutex<Resource>) -> Result<(),
         assert!(lease.token() > before, "the token {} follows {before}", lease.token());
         let earlier = resource.lock().unwrap().writers.insert(lease.token(), name);
         assert_eq!(earlier, None, "the token {} was given twice", lease.token());
+        // Only now, so that no earlier holder can write after this read.
+        let read = resource.lock().unwrap().counter;
         sleep(SECOND / 2);
+        let mut resource = resource.lock().unwrap();
+        if lease.token() == resource.largest() {
+            assert_eq!(resource.counter, read, "this write would lose an update");
+            resource.counter = read + 1;
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sim::Link;
 use swim_talk::{
     Bytes, CallOptions, ClaimId, ClaimState, Delivery, Dest, LockError, LockSettings, RawResponse, RequestId,
     SubscribeOptions, Talk, VoterState,
@@ -63,6 +64,111 @@ fn a_claim_without_time_gets_a_free_lock_or_names_the_holder() {
     world.token(3, first);
     let second = world.claim(4, "job", Some(Duration::ZERO));
     assert_eq!(world.state(4, second), ClaimState::Ended(LockError::Held { by: "m3".into() }));
+}
+
+#[test]
+fn each_round_of_tries_in_the_same_instant_has_one_winner_at_any_distance() {
+    for (latency, rounds) in [(1, 500), (20, 500), (300, 10)] {
+        let settings = settings(0..3, 5 * LEASE);
+        let mut world = World::new(latency, (0..5).map(|number| host(number, &settings)));
+        world.cluster.network.set_links(Link { latency: ms(latency)..=ms(latency + 1), loss: 0.0 });
+        world.run(15 * LEASE);
+        for round in 0..rounds {
+            // The first hosts vote, and are nearest to their own voters.
+            world.try_at_once(if round % 2 == 0 { &[2, 3, 4] } else { &[0, 1, 2] }, "job");
+            world.run(ms(2 * latency + 10));
+        }
+    }
+}
+
+#[test]
+fn tries_have_a_winner_while_a_voter_is_missing() {
+    let mut world = world();
+    world.cluster.vanish(world.nodes[0]);
+    for _ in 0..50 {
+        world.try_at_once(&[1, 2, 3, 4], "job");
+        world.run(ms(10));
+    }
+}
+
+#[test]
+fn a_waiter_that_has_crashed_is_not_named_as_the_holder() {
+    let mut world = world();
+    let first = world.claim(3, "job", None);
+    world.claim(4, "job", None);
+    world.cluster.vanish(world.nodes[4]);
+    world.with(3, |talk, now| talk.release_claim(now, first));
+    let (timed, tried) = (world.claim(3, "job", Some(ms(100))), world.claim(2, "job", Some(Duration::ZERO)));
+    world.run(ms(950));
+    assert_eq!(world.state(3, timed), ClaimState::Ended(LockError::NoMajority { silent: Vec::new() }));
+    world.run(LEASE);
+    world.token(2, tried);
+}
+
+#[test]
+fn a_claim_that_keeps_waiting_outlasts_a_change_of_the_lease_and_says_why() {
+    let (before, after) = (settings(0..3, LEASE), settings(0..3, 2 * LEASE));
+    let mut world =
+        World::new(1, (0..4).map(|number| super::Host { keeps_waiting: true, ..host(number, &before) }));
+    world.run(2 * LEASE);
+    let first = world.claim(0, "job", None);
+    let token = world.token(0, first);
+    world.host(3).settings = after.clone();
+    world.restart(3);
+    world.run(LEASE);
+    assert!(world.error(3).ends_with("make them equal"), "a timeout ends a claim as before");
+    let second = world.claim(3, "job", None);
+    for voter in [2, 1, 0] {
+        world.run(3 * LEASE);
+        assert_eq!(world.state(3, second), ClaimState::Waiting);
+        world.host(voter).settings = after.clone();
+        world.restart(voter);
+    }
+    world.run(ms(1_100));
+    assert!(world.token(3, second) > token);
+    assert!(world.with(3, |talk, _| talk.next_lock_warning()).unwrap().ends_with("make them equal"));
+}
+
+#[test]
+fn a_claim_that_keeps_waiting_gets_no_grant_beside_a_voter_of_another_list() {
+    let hosts =
+        [0, 1].map(|number| super::Host { keeps_waiting: true, ..host(number, &settings([number], LEASE)) });
+    let mut world = World::new(1, hosts);
+    world.run(2 * LEASE);
+    let claim = world.claim(0, "job", None);
+    world.run(10 * LEASE);
+    assert_eq!(world.state(0, claim), ClaimState::Waiting);
+    assert_eq!(world.with(0, |talk, _| talk.lock_status().unwrap().unlisted_voters), ["m1"]);
+    world.with(0, Talk::leave);
+    assert_eq!(world.state(0, claim), ClaimState::Ended(LockError::Leaving));
+}
+
+#[test]
+fn the_bytes_for_a_claim_do_not_grow_with_the_number_of_claims() {
+    let bytes_for_each = |count: usize| {
+        let mut world = world();
+        for lock in 0..count {
+            let claim = world.with(3, |talk, now| talk.claim_lock(now, &format!("{lock:04}"), None)).unwrap();
+            world.run(ms(9));
+            assert!(lock == 0 || matches!(world.state(3, claim), ClaimState::Held { .. }));
+        }
+        world.cluster.machines().get(world.nodes[3]).unwrap().bytes_sent / count
+    };
+    let (few, many) = (bytes_for_each(128), bytes_for_each(1_024));
+    assert!(many < 2 * few, "{few} and {many} bytes");
+}
+
+#[test]
+fn a_voter_warns_when_tokens_continue_from_the_date() {
+    let mut world = world_of(&[&settings([0], LEASE)]);
+    let warning = |world: &mut World| world.with(0, |talk, _| talk.next_lock_warning());
+    assert!(warning(&mut world).unwrap().contains("continue from the date"));
+    for has_lost_file in [false, true] {
+        world.host(0).file.take_if(|_| has_lost_file);
+        world.restart(0);
+        world.run(2 * LEASE);
+        assert_eq!(warning(&mut world).is_some(), has_lost_file);
+    }
 }
 
 #[test]

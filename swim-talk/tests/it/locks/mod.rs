@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use sim::{Cluster, Kernel, Link, NodeId};
 use swim_core::{Instant, Machine as _};
-use swim_talk::{LockSettings, Talk};
+use swim_talk::{ClaimState, LockError, LockSettings, Talk};
 
 use self::program::{Host, Journal, Program};
 use crate::app::{addr, ms};
@@ -39,6 +39,7 @@ fn host(number: usize, settings: &LockSettings) -> Host {
         is_disk_failing: false,
         loses_date: false,
         opens_locks: true,
+        keeps_waiting: false,
         is_leaving: false,
         starts: 0,
         workers: Vec::new(),
@@ -97,6 +98,34 @@ impl World {
     /// Calls the member of a running host.
     fn with<T>(&mut self, number: usize, command: impl FnOnce(&mut Talk, Instant) -> T) -> T {
         self.cluster.with(self.nodes[number], |program, now| command(&mut program.talk, now)).unwrap()
+    }
+
+    /// Lets these hosts try a free lock in the same instant. Expects one winner, whom all others name.
+    fn try_at_once(&mut self, numbers: &[usize], name: &str) {
+        let claim = |&number| {
+            (number, self.with(number, |talk, now| talk.claim_lock(now, name, Some(ms(0))).unwrap()))
+        };
+        let claims: Vec<_> = numbers.iter().map(claim).collect();
+        let mut states = Vec::new();
+        for _ in 0..1_000 {
+            self.run(ms(20));
+            let state = |&(number, claim)| self.with(number, |talk, now| talk.claim_state(now, claim));
+            states = claims.iter().map(state).collect();
+            if !states.contains(&ClaimState::Waiting) {
+                break;
+            }
+        }
+        let winner = states.iter().position(|state| matches!(state, ClaimState::Held { .. }));
+        let winner = winner.unwrap_or_else(|| panic!("broken law: a try has a winner: {states:?}"));
+        states.remove(winner);
+        let refusal = ClaimState::Ended(LockError::Held { by: format!("m{}", numbers[winner]) });
+        assert!(
+            states.iter().all(|state| *state == refusal),
+            "broken law: a named holder is true: {states:?} in place of {refusal:?}"
+        );
+        for (number, claim) in claims {
+            self.with(number, |talk, now| talk.release_claim(now, claim));
+        }
     }
 
     fn run(&mut self, time: Duration) {

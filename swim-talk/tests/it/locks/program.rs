@@ -27,6 +27,7 @@ pub(super) struct Host {
     /// Whether the wall clock shows 1970 after the first start.
     pub(super) loses_date: bool,
     pub(super) opens_locks: bool,
+    pub(super) keeps_waiting: bool,
     pub(super) is_leaving: bool,
     pub(super) starts: u64,
     /// The lock of each worker.
@@ -54,6 +55,8 @@ pub(super) struct History {
     /// The last grant, and the end of its lease. It stays after a crash: children and writes outlive a process.
     pub(super) holder: Option<(Key, Instant)>,
     granted_at: Vec<Instant>,
+    /// For each host that has held the lock, the end of its last lease.
+    held_until: BTreeMap<usize, Instant>,
     released_at: Option<Instant>,
     /// Time of each waiting claim, and the number of tokens then.
     waiters: BTreeMap<Key, (Instant, usize)>,
@@ -107,6 +110,19 @@ impl Journal {
         lock.tokens.push(token);
         lock.granted_at.push(now);
         lock.holder = Some((key, until));
+        lock.held_until.insert(key.0, until);
+    }
+
+    fn on_refusal(&self, name: &'static str, key: Key, by: &str) {
+        let lock = &self.locks[name];
+        let held_until = by.strip_prefix('m').and_then(|number| lock.held_until.get(&number.parse().ok()?));
+        // A fault can delay a release for any time.
+        let claimed_at = lock.waiters[&key].0;
+        let is_calm = self.calm_since.is_some_and(|since| since <= claimed_at);
+        assert!(
+            held_until.is_some_and(|&until| !is_calm || claimed_at <= until + ROUND_TRIP),
+            "broken law: a named holder is true: {key:?} names {by}, which held {name} until {held_until:?}"
+        );
     }
 }
 
@@ -138,6 +154,7 @@ pub(super) struct Program {
     writing: Option<(VoterRecord, Instant)>,
     /// Numbers that `poll_ready` has returned.
     ready: BTreeSet<u64>,
+    pub(super) bytes_sent: usize,
 }
 
 impl Program {
@@ -163,6 +180,9 @@ impl Program {
         if host.opens_locks {
             talk.open_locks(now, host.settings.clone(), record, date).unwrap();
         }
+        if host.keeps_waiting {
+            talk.keep_waiting_for_locks();
+        }
         Self {
             talk,
             host: Rc::clone(shared),
@@ -172,6 +192,7 @@ impl Program {
             workers: host.workers.iter().map(|&name| (name, Worker::Resting { until: now })).collect(),
             writing: None,
             ready: BTreeSet::new(),
+            bytes_sent: 0,
         }
     }
 
@@ -229,8 +250,11 @@ impl Program {
             if !matches!(*worker, Worker::Resting { until } if until <= now) {
                 return None;
             }
-            let timeout =
-                (journal.is_erratic && self.rng.chance(0.2)).then(|| self.rng.duration(&(ms(0)..=ms(3_000))));
+            let timeout = match self.rng.below(10) {
+                0 if journal.is_erratic || journal.calm_since.is_some() => Some(Duration::ZERO),
+                1 | 2 if journal.is_erratic => Some(self.rng.duration(&(ms(0)..=ms(3_000)))),
+                _ => None,
+            };
             let claim = match self.talk.claim_lock(now, name, timeout) {
                 Err(LockError::Leaving) => return Some(Worker::Done),
                 claim => claim.unwrap(),
@@ -260,6 +284,9 @@ impl Program {
                 // One call can grant the lock to a member that was paused, and end the lease for its leave.
                 let is_ended_by_leave = host.is_leaving && matches!(error, LockError::Lost);
                 assert!(is_expected || is_ended_by_leave, "{error}");
+                if let LockError::Held { by } = error {
+                    journal.on_refusal(name, key(claim), by);
+                }
                 journal.locks.entry(name).or_default().waiters.remove(&key(claim));
                 self.talk.release_claim(now, claim);
                 Some(Worker::Resting { until: now + ms(10) })
@@ -269,7 +296,10 @@ impl Program {
                 let has_wrong_clocks = journal.has_wrong_clocks;
                 let lock = journal.locks.entry(name).or_default();
                 match &mut lock.holder {
-                    Some((holder, end)) if *holder == key(claim) => *end = host.true_time(until),
+                    Some((holder, end)) if *holder == key(claim) => {
+                        *end = host.true_time(until);
+                        lock.held_until.insert(host.number, *end);
+                    }
                     other => {
                         assert!(has_wrong_clocks, "broken law: one holder: {:?} and {other:?}", key(claim));
                     }
@@ -310,6 +340,7 @@ impl History {
     fn on_release(&mut self, now: Instant, key: Key) {
         if self.holder.take_if(|(holder, _)| *holder == key).is_some() {
             self.released_at = Some(now);
+            self.held_until.insert(key.0, now);
         }
     }
 }
@@ -360,7 +391,7 @@ impl Machine for Program {
     }
 
     fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
-        self.talk.poll_transmit(buf)
+        self.talk.poll_transmit(buf).inspect(|_| self.bytes_sent += buf.len())
     }
 
     fn poll_event(&mut self) -> Option<Event> {

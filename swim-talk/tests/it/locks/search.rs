@@ -1,4 +1,4 @@
-//! The seven laws of locks under drawn faults.
+//! The nine laws of locks under drawn faults.
 //!
 //! 1. **Tokens rise.** No token of a lock is given twice, and each exceeds all that were returned before its claim. With
 //!    files, that holds whatever the clocks do.
@@ -9,6 +9,8 @@
 //!    one lease of the slowest clock and 1 s.
 //! 6. **No needless loss.** A holder that reaches most voters keeps its lock, also while they restart in turn.
 //! 7. **Fairness.** Without faults, a waiter among n gets the lock within 2n grants.
+//! 8. **A try has a winner.** Of any number of tries at a free lock, while most voters respond, one wins.
+//! 9. **A named holder is true.** It has held the lock during the claim, or most voters did not have its release yet.
 //!
 //! `LOCK_SEEDS=100..10100` replaces the seeds.
 
@@ -61,6 +63,7 @@ fn the_laws_of_locks_hold_under_drawn_faults() {
             search.recover();
             search.run_calmly();
             search.restart_voters_in_turn();
+            search.try_at_once();
             search.end_the_holder();
         }
         runs += 1;
@@ -245,7 +248,7 @@ impl Search {
         }
     }
 
-    /// Laws 5 to 7.
+    /// Laws 5 to 7, and 9.
     fn run_calmly(&mut self) {
         self.world.journal().forbids_losses = true;
         self.world.journal().work = ms(0)..=ms(40);
@@ -270,6 +273,20 @@ impl Search {
             self.world.restart(voter);
             self.world.run(self.slowest_lease() + 800 * ms(1));
         }
+        self.world.run(self.lease);
+    }
+
+    /// Laws 8 and 9, at any distance at which a lease can be renewed.
+    fn try_at_once(&mut self) {
+        for name in ["first", "second", "third"] {
+            let farthest = self.rng.duration(&(ms(1)..=(self.lease / 10).min(ms(200))));
+            let nearest = *self.rng.pick(&[ms(1), farthest]).unwrap();
+            self.world.cluster.network.set_links(Link { latency: nearest..=farthest, loss: 0.0 });
+            let count = 2 + self.rng.index(8);
+            let numbers: Vec<_> = (0..count).map(|_| self.rng.index(self.world.nodes.len())).collect();
+            self.world.try_at_once(&numbers, name);
+        }
+        self.world.cluster.network.set_links(usual_link());
         self.world.run(self.lease);
     }
 

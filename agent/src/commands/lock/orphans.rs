@@ -1,0 +1,63 @@
+//! Processes of a command that have left its process group, as under `su` or `setsid`.
+//!
+//! On Linux, `swim lock` adopts them when their parents end. Other systems give them to their first process.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, getpgrp, kill_process_group, waitid};
+
+pub(super) struct Orphans {
+    /// Children that are older than the command, such as the guard.
+    foreign: Vec<Pid>,
+    /// Groups that have got SIGTERM.
+    terminated: Vec<Pid>,
+}
+
+impl Orphans {
+    /// Call it before the command starts.
+    pub(super) fn adopt() -> Self {
+        // The first process of a container may never reap orphans, which would also stay in the command's group.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+        Self { foreign: children(), terminated: Vec::new() }
+    }
+
+    pub(super) fn exist(&self) -> bool {
+        !self.groups().is_empty()
+    }
+
+    /// Sends SIGTERM once to each group.
+    pub(super) fn terminate(&mut self) {
+        for group in self.groups() {
+            if !self.terminated.contains(&group) {
+                self.terminated.push(group);
+                // A stopped process handles no signal. One that is left shows in `exist`.
+                let _ = kill_process_group(group, Signal::TERM).and(kill_process_group(group, Signal::CONT));
+            }
+        }
+    }
+
+    /// Their own orphans are adopted afterwards, so repeat it while some exist.
+    pub(super) fn kill(&self) {
+        for group in self.groups() {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+
+    fn groups(&self) -> Vec<Pid> {
+        let adopted = children().into_iter().filter(|child| !self.foreign.contains(child));
+        let groups = adopted.filter_map(|child| getpgid(Some(child)).ok());
+        // The group 1 would mean all processes.
+        groups.filter(|&group| group != getpgrp() && !group.is_init()).collect()
+    }
+}
+
+fn children() -> Vec<Pid> {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let lists: String =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
+    let listed = lists.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?));
+    // `/proc` can belong to another namespace, whose numbers mean other processes here.
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    listed.filter(|&child| waitid(WaitId::Pid(child), options).is_ok()).collect()
+}

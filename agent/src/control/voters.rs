@@ -1,0 +1,226 @@
+//! The lock voters as a node sees them: whether its own one has caught up after the start, and the troubles of the others.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use smol::Timer;
+use swim_core::{Instant, Name};
+use swim_driver::internal::with_suffix;
+use swim_driver::talk::{LockConfig, Locks};
+use swim_talk::{LockStatus, VoterState};
+
+use crate::adapter::{Handle, own_name};
+use crate::config::Settings;
+use crate::problem::Problem;
+use crate::sync::Mutex;
+use crate::tasks;
+use crate::trouble::{Trouble, TroubleKind, Troubles};
+
+/// Suffix of a voter's file, which is beside its state.
+const FILE_SUFFIX: &str = ".voter";
+/// Interval for checking the voters.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// That interval until this node's voter has caught up.
+const START_INTERVAL: Duration = Duration::from_millis(100);
+/// Time in which holders renew their leases with a voter that has become ready.
+const RENEWAL: Duration = Duration::from_secs(2);
+/// Time for which a voter can be missing without a trouble, as for a restart.
+const ABSENCE: Duration = Duration::from_secs(10);
+
+/// The locks of a node that has voters.
+#[derive(Clone)]
+pub(crate) struct NodeLocks {
+    pub(super) locks: Locks,
+    handle: Handle,
+    /// Before then, holders cannot have renewed their leases with this node's voter.
+    renewed_at: Instant,
+    start: Arc<Mutex<Start>>,
+}
+
+/// The start of this node's voter. Until holders have its grants, they lose their locks if another voter stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Start {
+    /// It grants nothing yet, or does not reach most voters.
+    Behind,
+    /// Too many voters are missing for any lease. They may only be out of reach.
+    WithoutMajority,
+    Renewing {
+        until: Instant,
+    },
+    /// Holders have its grants, or there are none. Also the state of a node that does not vote.
+    Over,
+}
+
+/// Another voter, and whether it is a live member or can still turn out to be one.
+type Other = (VoterState, bool);
+
+impl Start {
+    fn next(self, now: Instant, own: VoterState, others: &[Other]) -> Self {
+        let majority = others.len() / 2 + 1;
+        let count = |matches: fn(&Other) -> bool| others.iter().filter(|other| matches(other)).count();
+        let ready = count(|&(state, _)| state == VoterState::Ready);
+        let silent = count(|&(state, _)| state == VoterState::Silent);
+        let awaited = count(|&(state, may_be_live)| state == VoterState::Silent && may_be_live);
+        match self {
+            Self::Renewing { until } if now < until => self,
+            Self::Renewing { .. } | Self::Over => Self::Over,
+            // No lease outlasts this voter's silence without a majority of the others, as when all start together.
+            _ if ready + silent < majority => Self::Over,
+            _ if own == VoterState::Ready && ready + 1 >= majority => Self::Renewing { until: now + RENEWAL },
+            _ if ready + awaited < majority => Self::WithoutMajority,
+            _ => Self::Behind,
+        }
+    }
+
+    fn endangers_leases(self) -> bool {
+        matches!(self, Self::Behind | Self::Renewing { .. })
+    }
+}
+
+impl NodeLocks {
+    /// Opens locks if the node has voters, and watches those until the process ends.
+    pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<Self>, Problem> {
+        if settings.lock_voters.is_empty() {
+            return Ok(None);
+        }
+        let mut config = LockConfig::new(&settings.lock_voters).lease(settings.lock_lease);
+        if let Some(state) = &settings.state {
+            config = config.file(with_suffix(state, FILE_SUFFIX));
+        }
+        let handle = troubles.handle().clone();
+        let locks = handle.locks(config).map_err(|error| Problem::failed(error.to_string()))?;
+        let renewed_at = handle.now() + settings.lock_lease + RENEWAL;
+        let node = Self { locks, handle, renewed_at, start: Arc::new(Mutex::new(Start::Behind)) };
+        node.advance_start(&node.locks.status());
+        tasks::spawn(node.clone().watch(troubles.clone())).detach();
+        Ok(Some(node))
+    }
+
+    pub(super) fn voters(&self) -> Vec<String> {
+        self.locks.settings().voters().iter().map(Name::to_string).collect()
+    }
+
+    /// Returns the state of this node's voter, if it has one and holders cannot count on it.
+    pub(super) fn unready_voter(&self) -> Option<VoterState> {
+        let has_caught_up = self.handle.now() >= self.renewed_at && !self.start.lock().endangers_leases();
+        match self.own_state(&self.locks.status())? {
+            VoterState::Ready | VoterState::Unasked if has_caught_up => None,
+            VoterState::Ready | VoterState::Unasked => Some(VoterState::Starting),
+            state => Some(state),
+        }
+    }
+
+    /// Returns that state only while the stop of another voter would end leases.
+    pub(crate) fn voter_that_holders_await(&self) -> Option<VoterState> {
+        let is_awaited = self.start.lock().endangers_leases();
+        self.unready_voter().filter(|_| is_awaited)
+    }
+
+    async fn watch(self, troubles: Troubles) {
+        let mut missing_since = BTreeMap::new();
+        loop {
+            let is_starting = *self.start.lock() != Start::Over;
+            Timer::after(if is_starting { START_INTERVAL } else { CHECK_INTERVAL }).await;
+            let status = self.locks.status();
+            self.advance_start(&status);
+            let silent = status.voters.iter().filter(|(_, state)| *state != VoterState::Ready);
+            let causes: Vec<String> = silent.map(|(name, state)| format!("{name} {state}")).collect();
+            troubles.report(TroubleKind::LockVoters, "", status.lacks_majority.then(|| causes.join(", ")));
+            let mut found = self.missing_voters(&status, &mut missing_since);
+            found.extend(self.voters_with_other_settings(&status));
+            troubles.set_of_voters(found);
+        }
+    }
+
+    fn advance_start(&self, status: &LockStatus) {
+        let (now, own) = (self.handle.now(), own_name(&self.handle));
+        let others = status.voters.iter().filter(|(name, _)| *name != own).map(|(name, state)| {
+            let state = if *state == VoterState::Unasked { VoterState::Silent } else { *state };
+            // This node may not have joined yet.
+            (state, now < self.renewed_at || self.is_live(name))
+        });
+        let (others, own): (Vec<_>, _) = (others.collect(), self.own_state(status));
+        let mut start = self.start.lock();
+        *start = own.map_or(Start::Over, |own| start.next(now, own, &others));
+    }
+
+    /// Returns the voters that have been no live members for a while, or run without locks.
+    fn missing_voters(&self, status: &LockStatus, since: &mut BTreeMap<Name, Instant>) -> Vec<Trouble> {
+        let (now, mut troubles) = (self.handle.now(), Vec::new());
+        // A node that is alone has a trouble of its own.
+        let is_alone = self.handle.with_node(|node| node.members().len() <= 1);
+        for (name, state) in &status.voters {
+            let lacks_locks = *state == VoterState::WithoutLocks;
+            if is_alone || self.is_live(name) && !lacks_locks {
+                since.remove(name);
+            } else if *since.entry(name.clone()).or_insert(now) + ABSENCE <= now {
+                let cause = if lacks_locks { format!("it {state}") } else { String::new() };
+                troubles.push(Trouble::new(TroubleKind::VoterMissing, name.as_str()).because(cause));
+            }
+        }
+        troubles
+    }
+
+    fn voters_with_other_settings(&self, status: &LockStatus) -> Vec<Trouble> {
+        let listed = status.voters.iter().filter(|(_, state)| *state == VoterState::Mismatch);
+        let mut differing: Vec<_> = listed.map(|(name, _)| name.to_string()).collect();
+        let agreeing = status.voters.len() - differing.len();
+        differing.extend(status.unlisted_voters.iter().cloned());
+        strays(own_name(&self.handle).as_str(), differing, agreeing)
+    }
+
+    fn own_state(&self, status: &LockStatus) -> Option<VoterState> {
+        let own = own_name(&self.handle);
+        status.voters.iter().find(|(name, _)| *name == own).map(|&(_, state)| state)
+    }
+
+    fn is_live(&self, name: &Name) -> bool {
+        let state = self.handle.with_node(|node| node.member(name.as_str()).map(|member| member.state()));
+        state.is_some_and(|state| state <= swim_core::State::Suspect)
+    }
+}
+
+/// Returns a trouble for each member whose settings of locks differ from this node's, or for this node if those are most.
+pub(super) fn strays(own: &str, differing: Vec<String>, agreeing: usize) -> Vec<Trouble> {
+    let strays = if differing.len() > agreeing { vec![own.into()] } else { differing };
+    strays.into_iter().map(|name| Trouble::new(TroubleKind::LockSettings, name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    use super::*;
+    use VoterState::{Mismatch, Ready, Recovering, Silent, Starting, WithoutLocks};
+
+    const NOW: Instant = Instant::ZERO;
+
+    fn others() -> impl Strategy<Value = Vec<Other>> {
+        let other = (
+            select(&[Ready, Ready, Starting, Recovering, Mismatch, WithoutLocks, Silent][..]),
+            any::<bool>(),
+        );
+        select(&[0, 2, 4][..]).prop_flat_map(move |count| prop::collection::vec(other.clone(), count))
+    }
+
+    proptest! {
+        #[test]
+        fn a_voter_that_starts_is_awaited_exactly_while_the_others_can_keep_a_lease(others in others()) {
+            let granting = others.iter().filter(|&&(state, may_be_live)| state == Ready || state == Silent && may_be_live);
+            let can_keep = 2 * granting.count() > others.len() + 1;
+            prop_assert_eq!(Start::Behind.next(NOW, Starting, &others).endangers_leases(), can_keep);
+        }
+    }
+
+    #[test]
+    fn a_voter_that_reaches_the_others_late_is_awaited_from_then_on() {
+        let alone = Start::Behind.next(NOW, Ready, &[(Silent, false); 2]);
+        assert!(!alone.endangers_leases());
+        let ready = [(Ready, true); 2];
+        let joined = alone.next(NOW, Ready, &ready);
+        assert!(joined.next(NOW + RENEWAL / 2, Ready, &ready).endangers_leases());
+        assert_eq!(joined.next(NOW + RENEWAL, Ready, &ready), Start::Over);
+    }
+}
