@@ -114,12 +114,17 @@ impl Messages {
         timeout: f64,
         idempotent: bool,
         keep_trying: bool,
+        wait_for_handler: Option<f64>,
     ) -> PyResult<Awaitable> {
         let (topic, body) = (called(name, is_json), shared(body));
         // The next owner is known only after a while.
         let ask = match keep_trying || idempotent && owner.is_some() {
             true => CallOptions::keep_trying(duration(timeout)?),
             false => options(timeout, idempotent)?,
+        };
+        let ask = match wait_for_handler {
+            Some(wait) => ask.wait_for_handler(duration(wait)?),
+            None => ask,
         };
         let handle = self.handle.get()?;
         let call = match (owner, to.as_deref()) {
@@ -273,10 +278,11 @@ impl Messages {
         let handle = self.handle.get()?.clone();
         let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
         let rules = if published { rules.messages_as_requests() } else { rules };
-        let ask = |is_json| handle.requests(&named(name, is_json), rules).map_err(|why| register(&why));
-        let both = BothFormats([(true, ask(true)?), (false, ask(false)?)]);
-        let event_loop = Arc::clone(&self.event_loop);
-        Ok(Source::new(&self.event_loop, both, move |(is_json, incoming)| {
+        let (json, raw) = (named(name, true), named(name, false));
+        let both = handle.requests_on(&[&json, &raw], rules).map_err(|why| register(&why))?;
+        let (event_loop, json) = (Arc::clone(&self.event_loop), json.id());
+        Ok(Source::new(&self.event_loop, Serving(both), move |incoming| {
+            let is_json = incoming.topic().is_under(json);
             let (caller, body) = (name_of(&handle, incoming.from()), Octets(incoming.value().clone()));
             let is_proven = incoming.request().is_proven();
             let accepts_any_format = incoming.request().accepts_any_format();
@@ -476,22 +482,13 @@ impl Stream for Receiving {
     }
 }
 
-/// Requests as JSON, with the flag `true`, and as bytes.
-struct BothFormats([(bool, Requests<Bytes, Bytes, Raw>); 2]);
+struct Serving(Requests<Bytes, Bytes, Raw>);
 
-impl Stream for BothFormats {
-    type Item = (bool, Incoming<Bytes, Bytes, Raw>);
+impl Stream for Serving {
+    type Item = Incoming<Bytes, Bytes, Raw>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        for index in 0..2 {
-            let (is_json, requests) = &mut self.0[index];
-            let next = pin!(requests.next()).poll(cx).map(|next| next.map(|next| (*is_json, next)));
-            if next.is_ready() {
-                self.0.swap(0, 1); // so that neither starves
-                return next;
-            }
-        }
-        Poll::Pending
+        pin!(self.0.next()).poll(cx)
     }
 }
 

@@ -42,7 +42,7 @@ async def test_a_service_that_gets_no_thread_lets_others_answer_and_recovers(mem
             limited.setattr(threading.Thread, "start", fail)
             for _ in range(5):
                 with pytest.raises(ConnectionError, match="cannot start a thread") as busy:
-                    await bob._messages.ask("abs", True, b"-1", None, None, 0.5, False, False)
+                    await bob._messages.ask("abs", True, b"-1", None, None, 0.5, False, False, None)
                 assert not busy.value.may_have_run
 
             async def answer(_):

@@ -54,6 +54,7 @@ mod inbox;
 mod links;
 mod locks;
 mod message;
+mod overload;
 mod owners;
 mod parts;
 mod publish;
@@ -88,7 +89,7 @@ pub use message::{
 pub use owners::ShardKey;
 pub use responder::{RawResponse, ResponseError};
 pub use schema::{Schema, SenderSchema};
-pub use stats::TalkStats;
+pub use stats::{Load, TalkStats};
 pub use store::{
     StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };

@@ -1,4 +1,4 @@
-//! Counters for monitoring.
+//! Counters and gauges for monitoring.
 
 macro_rules! counters {
     ($($(#[$doc:meta])+ $name:ident),+ $(,)?) => {
@@ -63,6 +63,18 @@ counters! {
     store_updates_received,
     /// Updates and requests of other members' stores that were malformed or exceeded a limit.
     store_updates_rejected,
+}
+
+/// The calls and requests that a member has at the moment, on all topics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Load {
+    /// Calls of this member that no member has accepted yet.
+    pub calls_waiting: usize,
+    /// Requests and told messages that this member has accepted, and that wait for a handler.
+    pub requests_waiting: usize,
+    /// Handlers that run, including blocking ones whose calls have ended.
+    pub handlers_running: usize,
 }
 
 pub(crate) fn count(counter: &mut u64) {

@@ -8,11 +8,11 @@ use smol::Timer;
 use swim_core::{Instant, Name};
 use swim_driver::internal::with_suffix;
 use swim_driver::talk::{LockConfig, Locks};
-use swim_talk::{LockStatus, VoterState};
+use swim_talk::{LockSettings, LockStatus, VoterState};
 
 use crate::adapter::{Handle, own_name};
 use crate::config::Settings;
-use crate::problem::Problem;
+use crate::problem::{Problem, warn};
 use crate::sync::Mutex;
 use crate::tasks;
 use crate::trouble::{Trouble, TroubleKind, Troubles};
@@ -21,7 +21,7 @@ use crate::trouble::{Trouble, TroubleKind, Troubles};
 const FILE_SUFFIX: &str = ".voter";
 /// Interval for checking the voters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// That interval until this node's voter has caught up.
+/// That interval while this node's voter catches up.
 const START_INTERVAL: Duration = Duration::from_millis(100);
 /// Time in which holders renew their leases with a voter that has become ready.
 const RENEWAL: Duration = Duration::from_secs(2);
@@ -82,6 +82,9 @@ impl NodeLocks {
     /// Opens locks if the node has voters, and watches those until the process ends.
     pub(super) fn open(settings: &Settings, troubles: &Troubles) -> Result<Option<Self>, Problem> {
         if settings.lock_voters.is_empty() {
+            if settings.lock_lease != LockSettings::DEFAULT_LEASE {
+                warn("lock_lease has no effect, because this node has no locks; set lock_voters, too");
+            }
             return Ok(None);
         }
         let mut config = LockConfig::new(&settings.lock_voters).lease(settings.lock_lease);
@@ -120,7 +123,7 @@ impl NodeLocks {
     async fn watch(self, troubles: Troubles) {
         let mut missing_since = BTreeMap::new();
         loop {
-            let is_starting = *self.start.lock() != Start::Over;
+            let is_starting = self.start.lock().endangers_leases();
             Timer::after(if is_starting { START_INTERVAL } else { CHECK_INTERVAL }).await;
             let status = self.locks.status();
             self.advance_start(&status);

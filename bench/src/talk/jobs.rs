@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sim::{Rng, Seed};
 
-use super::{output_of, swim};
+use super::{load, output_of, swim};
 use crate::Effort;
 use crate::figures::{Table, median, succeeded};
 
@@ -43,6 +43,7 @@ pub(crate) fn measure(effort: Effort) -> Table {
             Err(why) => table.push_missing(name, &why),
         }
     }
+    load::add_rows(&mut table, effort);
     table
 }
 

@@ -1,6 +1,7 @@
 //! Messages and calls between members, compared with a bare TCP connection, a broker and other libraries.
 
 pub(crate) mod jobs;
+mod load;
 pub(crate) mod repeat;
 mod swim;
 

@@ -5,13 +5,15 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant as Clock};
 
 use adapter_tokio::talk::{
-    Bytes, CallError, CallOptions, Dest, Raw, SubscribeOptions, Talk, Topic, TypedDelivery, WhenFull, member,
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, Raw, SubscribeOptions, Talk, Topic, TypedDelivery,
+    WhenFull, member,
 };
 use adapter_tokio::{Config, Handle, Keyring};
 use swim_codec::Suite;
 use tokio::runtime::{Builder, Runtime};
 
 use super::jobs::WORKERS;
+use super::load::{self, JobEnd, Load};
 use super::{AT_ONCE, MEMBERS, Work};
 use super::{Figures, Meter};
 use crate::figures::median;
@@ -38,25 +40,54 @@ pub(super) fn run(suite: Option<Suite>, work: Work, count: usize) -> io::Result<
     }
 }
 
-/// Runs jobs on members with one handler each.
+const JOB: Topic<Duration> = Topic::new("bench/job");
+
+/// Starts a submitter, and workers with one handler each. The first `broken` ones refuse each job.
 #[allow(clippy::disallowed_methods, reason = "measures time, and a job is a sleep")]
-pub(super) fn run_jobs(jobs: &[Duration]) -> io::Result<Duration> {
-    const JOB: Topic<Duration> = Topic::new("bench/job");
+fn start_queue(broken: usize) -> io::Result<(Side, Side)> {
     let submitter = Side::start("s", 1, Some(Suite::Aes256Gcm), None)?;
     let workers = Side::start("w", WORKERS, Some(Suite::Aes256Gcm), Some(&submitter))?;
-    for worker in &workers.members {
+    for (number, worker) in workers.members.iter().enumerate() {
         // In a thread, like the peers: the timers of tokio round up to milliseconds.
-        let serving = worker.serve(&JOB, 1, |time, _| async move {
+        let serving = worker.serve(&JOB, 1, move |time, _| async move {
+            if number < broken {
+                return Err(CallError::refused("broken"));
+            }
             tokio::task::spawn_blocking(move || std::thread::sleep(time)).await.map_err(CallError::because)
         });
         drop(serving.map_err(io::Error::other)?);
     }
-    let (caller, start) = (submitter.members[0].clone(), Clock::now());
-    while caller.serving(&JOB).len() < WORKERS && start.elapsed() < TIMEOUT {
+    let start = Clock::now();
+    while submitter.members[0].serving(&JOB).len() < WORKERS && start.elapsed() < TIMEOUT {
         std::thread::sleep(PAUSE);
     }
     // Until the choice of members has seen the last one, too.
     std::thread::sleep(PAUSE);
+    Ok((submitter, workers))
+}
+
+/// Submits each job at the time of its arrival, and returns how each has ended.
+#[allow(clippy::disallowed_methods, reason = "jobs arrive in real time")]
+pub(super) fn run_load(load: &Load) -> io::Result<Vec<JobEnd>> {
+    let (submitter, _workers) = start_queue(load.broken)?;
+    let (options, start, mut calls) = (CallOptions::new().timeout(load::TIMEOUT), Clock::now(), Vec::new());
+    for (number, job) in load.jobs.iter().enumerate() {
+        std::thread::sleep(load.arrival(number).saturating_sub(start.elapsed()));
+        calls.push(submitter.members[0].ask_with(Dest::Any, &JOB, job, options));
+    }
+    let end = |call| match submitter.runtime.block_on(call) {
+        Ok(()) => JobEnd::InTime,
+        Err(error) if CallError::kind(&error) == CallErrorKind::Refused => JobEnd::Refused,
+        Err(_) => JobEnd::Late,
+    };
+    Ok(calls.into_iter().map(end).collect())
+}
+
+/// Submits all jobs at once, and returns the time until they are done.
+#[allow(clippy::disallowed_methods, reason = "measures time")]
+pub(super) fn run_jobs(jobs: &[Duration]) -> io::Result<Duration> {
+    let (submitter, _workers) = start_queue(0)?;
+    let caller = submitter.members[0].clone();
     let (jobs, start) = (jobs.to_vec(), Clock::now());
     submitter.runtime.block_on(submitter.runtime.spawn(async move {
         let options = CallOptions::new().timeout(TIMEOUT);

@@ -447,6 +447,7 @@ class Cluster(Running):
         timeout: float = 5,
         idempotent: bool = False,
         keep_trying: bool = False,
+        wait_for_handler: float | None = None,
         may_repeat: bool = False,
     ) -> A: ...
 
@@ -461,6 +462,7 @@ class Cluster(Running):
         timeout: float = 5,
         idempotent: bool = False,
         keep_trying: bool = False,
+        wait_for_handler: float | None = None,
         may_repeat: bool = False,
     ) -> Any: ...
 
@@ -474,6 +476,7 @@ class Cluster(Running):
         timeout: float = 5,
         idempotent: bool = False,
         keep_trying: bool = False,
+        wait_for_handler: float | None = None,
         may_repeat: bool = False,
     ) -> Any:
         """Call one member and return its response: the one expected to respond first, of those in `to` if given.
@@ -483,7 +486,10 @@ class Cluster(Running):
         Cancelling the task also cancels the handler. With `idempotent`, the request is sent again if the member fails,
         or to the next owner of the key. Use it only for requests that may be executed twice. `keep_trying` does
         the same, and also waits for the whole `timeout` while no member serves the topic. `may_repeat` is the earlier
-        name of `idempotent`.
+        name of `idempotent`. Repetitions end once three members have failed with the request, which may be their cause.
+
+        `wait_for_handler` is the number of seconds to wait for a member that serves the topic, within `timeout`. It
+        does not allow a second execution. By default it is 1, or the whole `timeout` while a member restarts.
 
         Raises `swim.TimedOut` (a `TimeoutError`), `swim.Unanswered` (a `ConnectionError`), or `swim.Refused` with the
         error of the handler. All are a `swim.CallError`, whose `may_have_run` tells whether the request may have been
@@ -507,8 +513,9 @@ class Cluster(Running):
             raise self._gone()
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
-            call = self._messages.ask(topic.name, is_json, body, names, key, timeout, idempotent, keep_trying)
-            is_json, answer = await call
+            is_json, answer = await self._messages.ask(
+                topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler
+            )
         except Refused as refused:
             if (reference := reference_in(refused)) is None:
                 raise

@@ -130,7 +130,8 @@ class Earlier:
 
     async def _ask(self, owner: str, request: str, ends: float | None) -> bytes:
         left = 30 if ends is None else max(ends - time.monotonic(), 0)
-        return (await self._cluster._messages.ask(TOPIC, False, request.encode(), [owner], None, left, True, False))[1]
+        call = self._cluster._messages.ask(TOPIC, False, request.encode(), [owner], None, left, True, False, None)
+        return (await call)[1]
 
     def remember(self, topic: str) -> None:
         """Store the name of a topic, for `name_of` of its receivers."""

@@ -132,7 +132,7 @@ _Result = tuple[Any, BaseException | None]
 
 
 def _in_event_loop(handler: Handler, at_once: int) -> _Call:
-    free = asyncio.Semaphore(at_once)  # the member admits as many requests for each of the two formats
+    free = asyncio.Semaphore(at_once)  # a cancelled handler may take a while to end
 
     async def call(value: Any, send: _Send, _: Request) -> Any:
         async with free:

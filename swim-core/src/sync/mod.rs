@@ -195,8 +195,13 @@ impl Sync {
         if self.has_differed_for_long(cx, sender) || is_lasting {
             // Only the member whose answer was lost can tell that from the repetition, and answer the other way.
             let unanswered = self.comparison.awaited.filter(|&member| needs_repeat && cx.is_live(member));
+            let patience = self.comparison.patience;
             self.compare_with(cx, unanswered.unwrap_or(sender));
             self.comparison.is_repeated = needs_repeat;
+            // A repetition is part of the same comparison. It also follows each answer over a stream, which has no want.
+            if needs_repeat {
+                self.comparison.patience = patience;
+            }
         }
     }
 

@@ -95,7 +95,15 @@ impl OpenCall {
         };
         let reply = shared.poll_next(call.number(), cx, |talk, now| talk.next_reply(now, *call));
         reply.map(|reply| match reply {
-            Some(CallEvent::Fault(member, fault)) => Some(CallEvent::Fault(member, fault.on(self.topic))),
+            Some(CallEvent::Fault(member, fault)) => {
+                let warning = shared.lock().machine.take_call_warning(*call);
+                match (warning, self.topic) {
+                    (Some(warning), "") => tracing::warn!("{warning}"),
+                    (Some(warning), topic) => tracing::warn!("topic {topic:?}: {warning}"),
+                    (None, _) => {}
+                }
+                Some(CallEvent::Fault(member, fault.on(self.topic)))
+            }
             reply => reply,
         })
     }

@@ -371,11 +371,23 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        Ok(Requests::new(
-            self,
-            self.open(&[request_topic(topic)], rules.tells_as_requests())?,
-            topic.as_str(),
-        ))
+        self.requests_on(&[topic], rules)
+    }
+
+    /// Like [`requests`](Self::requests), for topics that share their handlers: [`max_active`](SubscribeOptions::max_active)
+    /// counts the requests on all of them. [`Incoming::topic`] tells them apart.
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    pub fn requests_on<Q, A, F: Format<Q> + Format<A>>(
+        &self,
+        topics: &[&Topic<Q, A, F>],
+        rules: SubscribeOptions,
+    ) -> Result<Requests<Q, A, F>, RegisterError> {
+        let ids: Vec<TopicId> = topics.iter().map(|topic| request_topic(topic)).collect();
+        let name = topics.first().map_or("", |topic| topic.as_str());
+        Ok(Requests::new(self, self.open(&ids, rules.tells_as_requests())?, name))
     }
 
     /// Reads an inbox or a call that was opened on the machine itself, using [`with`](Self::with). Calls `next` until

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use swim_core::{MemberId, Name, RegisterError};
 use swim_talk::{
     CallError, CallErrorKind, CodecError, Delivery, Format, InboxId, Postcard, RawResponse, Request,
-    ResponseError, SenderSchema, SubscribeOptions, Talk, Topic,
+    ResponseError, SenderSchema, SubscribeOptions, Talk, Topic, TopicId,
 };
 
 use super::schemas::{decode_message, encode_response};
@@ -164,6 +164,7 @@ pub struct Requests<Q, A, F = Postcard> {
 /// A request that waits for a response. Dropping it refuses the request.
 pub struct Incoming<Q, A, F = Postcard> {
     from: MemberId,
+    topic: TopicId,
     value: Q,
     pending: PendingRequest<A, F>,
 }
@@ -226,7 +227,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                 }
                 _ => continue,
             };
-            let from = message.from();
+            let (from, topic) = (message.from(), message.topic());
             let Some(request) = message.request() else {
                 if message.stamp().is_none() {
                     self.note_published(from);
@@ -240,7 +241,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                     let shared = Arc::clone(shared);
                     let pending =
                         PendingRequest { shared, request, caller, is_answered: false, types: PhantomData };
-                    return Some(Incoming { from, value, pending });
+                    return Some(Incoming { from, topic, value, pending });
                 }
                 Err(error) => shared.answer(request, RawResponse::Fault(error.into())),
             }
@@ -253,6 +254,12 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     #[must_use]
     pub fn from(&self) -> MemberId {
         self.from
+    }
+
+    /// Returns the topic of the request, which may be below the one that is served.
+    #[must_use]
+    pub fn topic(&self) -> TopicId {
+        self.topic
     }
 
     /// Returns the request.

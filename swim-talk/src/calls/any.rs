@@ -12,13 +12,14 @@
 //! ```
 //!
 //! `slots` has the room at each member, `unbound` the calls that wait, and `responder::callers` the member's side.
+//! `history` changes the order of calls under overload, and spares members that keep failing.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId};
+use swim_core::MemberId;
 
 use super::balance::{Candidate, Choice};
 use super::table::{Binding, Call, Callee};
@@ -67,12 +68,16 @@ impl Calls {
             return true;
         };
         // Waiting brings no other member after a rejection.
-        let may_wait = call.tried.is_empty();
+        let may_wait = call.tried.is_empty() || call.has_waited_for_room;
         let choice = if self.table.has_unbound_before(id) { Choice::AllBusy } else { self.choose(cx, call) };
         match choice {
             Choice::Member(member, binding) => self.request(cx, id, member, binding),
             Choice::AllBusy => self.table.unbind(cx.now, id),
-            Choice::None if may_wait && self.wait(cx, id) => {}
+            Choice::None if may_wait && self.wait(cx, id) => {
+                if let Some(call) = self.table.get_mut(id) {
+                    call.tried.clear();
+                }
+            }
             Choice::None => self.fail(cx, id, None, explain(cx, CallErrorKind::NoHandler)),
         }
         choice != Choice::AllBusy
@@ -82,6 +87,9 @@ impl Calls {
         let (topic, random) = (call.topic.raw(), cx.node.random());
         let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
         let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
+        if candidates.len() > 1 {
+            self.spare_failing(cx, call, &mut candidates);
+        }
         // A member with a backlog is chosen only if there is no other.
         let is_open = |candidate: &Candidate| !self.backlog.contains((candidate.id, topic));
         if candidates.len() > 1 && candidates.iter().any(is_open) {
@@ -112,9 +120,12 @@ impl Calls {
     fn bind_changed(&mut self, cx: &mut Context) {
         let mut groups = self.table.unbound.take_changed();
         loop {
-            let firsts = groups.iter().map(|group| self.table.unbound.first_of(group)).zip(0..);
-            let Some((id, at)) = firsts.filter_map(|(id, at)| Some((id?, at))).min() else { break };
-            if self.table.get(id).is_some_and(|call| is_too_late(cx.now, call)) {
+            let firsts = groups.iter().map(|group| {
+                self.table.unbound.next_of(cx.now, group, self.history.time_needed(group.topic))
+            });
+            let firsts = firsts.zip(0..).filter_map(|(first, at)| Some((first?, at)));
+            let Some(((_, id), at)) = firsts.min() else { break };
+            if self.table.get(id).is_some_and(|call| self.is_too_late(cx, call)) {
                 self.time_out(cx, id, CallErrorKind::TimedOut);
                 continue;
             }
@@ -127,6 +138,17 @@ impl Calls {
             // If it is lost, the offer expires.
             let _sent = cx.send(member, Lane::Quick, Payload::new(Header::Decline { topic }, Bytes::new()));
         }
+    }
+
+    /// Returns whether a call has waited for so long that it would probably time out if it were sent. It then ends as `Busy`,
+    /// which is safe to repeat.
+    fn is_too_late(&self, cx: &mut Context, call: &Call) -> bool {
+        let left = call.deadline.since(cx.now);
+        let is_over = left < TIME_LEFT_MIN.min(call.options.timeout / 10);
+        // It keeps its deadline until it would take a slot.
+        let is_hopeless = left < self.history.least_time(call.topic.raw())
+            && matches!(self.choose(cx, call), Choice::Member(..));
+        call.caller.is_none() && (is_over || is_hopeless)
     }
 
     /// Tries all calls again after the members have changed, also at those that had rejected them.
@@ -167,13 +189,6 @@ impl Calls {
         self.offers.push((from, topic));
         self.table.unbound.mark_changed(topic);
     }
-}
-
-/// Returns whether a call has waited for almost all of its time. It then ends as `Busy`, which is safe to repeat. If it were
-/// sent, it would probably time out, and its caller could not know whether it has run.
-fn is_too_late(now: Instant, call: &Call) -> bool {
-    let left = call.deadline.since(now);
-    call.caller.is_none() && left < TIME_LEFT_MIN.min(call.options.timeout / 10)
 }
 
 /// Returns the error of a call that has waited for room until its deadline.

@@ -13,6 +13,8 @@
 //!   responded.
 //! * If the first choice has no [room](super::slots), the call goes to the best member with room. It waits a moment before
 //!   it takes one that is farther away than the first choice is slow.
+//!
+//! A message has no response that would show any of this. The near members get those in turn.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -23,6 +25,7 @@ use swim_core::{Instant, MemberId};
 use super::slots::{Slots, patience};
 use super::table::Binding;
 use crate::header::LateBinding;
+use crate::owners::mix;
 use crate::topic::TopicKey;
 
 /// Maximum number of pairs of topic and member with statistics.
@@ -31,6 +34,8 @@ const HANDLERS_MAX: usize = 16_384;
 const HALF_LIFE: Duration = Duration::from_secs(5);
 /// Assumed round trip to an unknown member, in nanoseconds: that to another continent.
 const FAR: u64 = 100_000_000;
+/// Members count as near for messages up to twice the shortest round trip and this time, which is more than pings vary.
+const NEAR: Duration = Duration::from_millis(25);
 /// Assumed handling time before the first response, in nanoseconds. Large compared to round trips, so that near and far
 /// members share a burst.
 const UNKNOWN: u64 = 10_000_000;
@@ -46,6 +51,8 @@ const LOAD_TIME: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Balance {
     handlers: BTreeMap<(TopicKey, MemberId), Handler>,
+    /// Number of messages to any member so far.
+    messages: u64,
 }
 
 /// Statistics of one member and topic.
@@ -65,6 +72,8 @@ struct Handler {
     /// Time of the last rejection because the member only receives messages on the topic.
     no_handler: Option<Instant>,
     slots: Slots,
+    /// Number of the last message that the member has got; 0 for none.
+    last_message: u64,
 }
 
 /// A member that receives a topic.
@@ -118,14 +127,7 @@ impl Balance {
         binding: Binding,
         round_trip: Option<Duration>,
     ) -> Option<LateBinding> {
-        if self.handlers.len() >= HANDLERS_MAX {
-            self.handlers.retain(|_, handler| handler.open > 0);
-            // Otherwise each request would search again.
-            if self.handlers.len() > HANDLERS_MAX / 2 {
-                self.handlers.clear();
-            }
-        }
-        let handler = self.handlers.entry((topic, member)).or_default();
+        let handler = self.handler_mut(topic, member);
         if handler.open == 0 {
             handler.owes_since = now;
         }
@@ -134,6 +136,22 @@ impl Balance {
             Binding::Early => None,
             Binding::Late => Some(handler.slots.on_request(now, patience(handler.round_trip(round_trip)))),
         }
+    }
+
+    fn handler_mut(&mut self, topic: TopicKey, member: MemberId) -> &mut Handler {
+        if self.handlers.len() >= HANDLERS_MAX {
+            self.handlers.retain(|_, handler| handler.open > 0);
+            // Otherwise each request would search again.
+            if self.handlers.len() > HANDLERS_MAX / 2 {
+                self.handlers.clear();
+            }
+        }
+        self.handlers.entry((topic, member)).or_default()
+    }
+
+    /// Returns whether a member has no open request from this one.
+    pub(super) fn is_idle(&self, topic: TopicKey, member: MemberId) -> bool {
+        self.handlers.get(&(topic, member)).is_none_or(|handler| handler.open == 0)
     }
 
     /// Records the end of a request; `response` is `None` if it was cancelled or has failed.
@@ -183,6 +201,30 @@ impl Balance {
         for (_, handler) in self.handlers.iter_mut().filter(|((_, other), _)| *other == member) {
             handler.slots.reopen();
         }
+    }
+
+    /// Chooses the receiver of a message: the near candidate that has waited longest for one.
+    pub(super) fn take_turn(
+        &mut self,
+        topic: TopicKey,
+        candidates: &[Candidate],
+        random: u64,
+    ) -> Option<MemberId> {
+        let stays_in_zone = candidates.iter().any(|it| !it.in_other_zone);
+        let eligible = candidates.iter().filter(|it| it.in_other_zone != stays_in_zone);
+        let shortest = eligible.clone().filter_map(|it| it.round_trip).min().unwrap_or_default();
+        // A member that was never pinged counts as near. In a large cluster, most are like that.
+        let near =
+            eligible.filter(|it| it.round_trip.is_none_or(|time| time <= shortest.saturating_mul(2) + NEAR));
+        let last_message =
+            |member| self.handlers.get(&(topic, member)).map_or(0, |handler| handler.last_message);
+        // Ties are broken at random, so that senders do not all begin with the same member.
+        let rank =
+            |member: &MemberId| (last_message(*member), mix(u64::from_be_bytes(*member.as_bytes()) ^ random));
+        let member = near.map(|it| it.id).min_by_key(rank)?;
+        self.messages += 1;
+        self.handler_mut(topic, member).last_message = self.messages;
+        Some(member)
     }
 
     /// Chooses the candidate that is expected to respond first, whether or not it has room.

@@ -18,9 +18,9 @@
 //!
 //! A broken link and a timeout are no such evidence, so they end the call. Only an idempotent call
 //! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not
-//! run.
+//! run. `repeats` bounds the number of members that such a call can crash.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -31,6 +31,7 @@ use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
+use crate::calls::history::History;
 use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
 use crate::context::Context;
 use crate::dest::{Dest, OwnedDest, SendError};
@@ -45,7 +46,10 @@ use crate::topic::{TopicId, TopicKey};
 mod any;
 mod backlog;
 mod balance;
+mod failures;
+mod history;
 mod options;
+mod repeats;
 mod responses;
 mod slots;
 mod table;
@@ -57,6 +61,9 @@ pub(crate) struct Calls {
     table: CallTable,
     balance: Balance,
     backlog: Backlog,
+    history: History,
+    /// Numbers of the requests that wait after their last loss, with the time at which they look at their losses again.
+    paused: VecDeque<(Instant, u32)>,
     /// Set while requests from the backlog are sent, which do not wait behind the others again.
     is_draining: bool,
     /// Members that have just offered slots, and have not got a request since.
@@ -70,6 +77,8 @@ impl Calls {
             table: CallTable::new(epoch),
             balance: Balance::default(),
             backlog: Backlog::default(),
+            history: History::default(),
+            paused: VecDeque::new(),
             is_draining: false,
             offers: Vec::new(),
         }
@@ -106,6 +115,9 @@ impl Calls {
         let id = cx.next_id();
         let mut call = Call::new(cx.now, callee, topic, body, options);
         call.selection = selection;
+        if callee == Callee::Any {
+            call.number = self.history.on_call(topic.raw());
+        }
         // A borrowed condition selects the members now, and a selection does at each attempt.
         if let Dest::Where(matches) | Dest::AnyWhere(matches) = to {
             let mut among = cx.receivers_where(&topic, matches);
@@ -137,6 +149,10 @@ impl Calls {
 
     pub(crate) fn count_before_join(&self) -> usize {
         self.table.count_before_join()
+    }
+
+    pub(crate) fn count_waiting(&self) -> usize {
+        self.table.count_waiting()
     }
 
     pub(crate) fn next_reply(&mut self, cx: &mut Context, call: CallId) -> Option<CallEvent> {
@@ -179,7 +195,7 @@ impl Calls {
 
     /// Chooses the receiver of a message to [`Dest::Any`] or [`Dest::AnyWhere`].
     pub(crate) fn choose_receiver(
-        &self,
+        &mut self,
         cx: &mut Context,
         to: Dest<'_>,
         topic: &TopicId,
@@ -187,7 +203,7 @@ impl Calls {
         let among = cx.receivers_among(to, topic);
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
         let candidates = any::candidates(cx, &receivers, among.as_deref(), &[]);
-        self.balance.choose(cx.now, topic.raw(), &candidates, cx.node.random())
+        self.balance.take_turn(topic.raw(), &candidates, cx.node.random())
     }
 }
 
@@ -214,7 +230,8 @@ impl Calls {
     /// Lets a call wait for a member to ask. Returns `false` if it may not wait any longer.
     ///
     /// One rule for all destinations: while a member that the call could ask is leaving, or has just left or exited, it
-    /// waits until its deadline, as it does after a crash that is not detected yet.
+    /// waits until its deadline, as it does after a crash that is not detected yet. So does a call that has waited for a busy
+    /// member.
     fn wait(&mut self, cx: &Context, id: u64) -> bool {
         let Some(call) = self.table.get(id) else { return false };
         let is_candidate = |member: &Member<'_>| match (call.to, &call.selection) {
@@ -224,8 +241,9 @@ impl Calls {
             _ => call.among.as_ref().is_none_or(|among| among.contains(&member.name().id())),
         };
         let mut all = cx.node.members().skip(1).chain(cx.node.departed());
-        if call.options.waits_for_restart
-            && all.any(|member| may_restart(cx.now, &member, &call.topic) && is_candidate(&member))
+        if call.has_waited_for_room
+            || call.options.waits_for_restart
+                && all.any(|member| may_restart(cx.now, &member, &call.topic) && is_candidate(&member))
         {
             self.table.wait_until_deadline(id);
         } else if call.among.is_some() && !call.waits_until_deadline() {
@@ -336,9 +354,12 @@ impl Calls {
         let Some(sent) = self.table.request(number) else {
             return violated!("a request is open until it is sent");
         };
-        let Some(call) = self.table.get(sent.call) else {
+        let Some(call) = self.table.get_mut(sent.call) else {
             return violated!("an open request belongs to an open call");
         };
+        if call.options.is_idempotent {
+            call.epochs.extend(sent.to.iter().filter_map(|&member| Some((member, cx.epoch_of(member)?))));
+        }
         let is_direct = sent.to == [sent.peer];
         let topic = call.topic.raw();
         let mut terms = None;
@@ -467,12 +488,15 @@ impl Calls {
             has_backlog: self.table.unbound.has_topic(sent.topic),
         });
         self.balance.on_end(sent.topic, member, sent.binding, response);
+        if response.is_some() {
+            self.history.on_response(cx, sent, member);
+        }
         self.table.unbound.mark_changed(sent.topic);
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let deadline = self.table.next_deadline();
-        let retry = self.table.unbound.next_deadline();
+        let retry = earlier(self.table.unbound.next_deadline(), self.next_resumption());
         earlier(deadline, earlier(retry, self.backlog.next_deadline()))
     }
 
@@ -482,6 +506,7 @@ impl Calls {
             let due = self.backlog.take_due(cx.now);
             self.send_waiting(cx, due);
         }
+        self.resume(cx);
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
             if self.table.get(id).is_some_and(|call| call.caller.is_some()) {
                 // The caller has the same deadline, and needs no reply.
@@ -500,6 +525,7 @@ impl Calls {
         } else {
             explain(cx, kind)
         };
+        self.record_timeout(cx, id);
         let mut open = self.table.end(id);
         for (number, sent) in &mut open {
             if cx.links.lanes.has_request(sent.peer, *number) {

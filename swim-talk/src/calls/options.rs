@@ -70,7 +70,7 @@ impl CallOptions {
     }
 
     /// Sets the time to wait for a member that serves the topic. By default it is 1 s, and the whole timeout while a
-    /// member is leaving or has left within the last 30 s.
+    /// member is leaving or has left within the last 30 s. A call that has waited for a busy member keeps its whole timeout.
     #[must_use]
     pub fn wait_for_handler(self, wait: Duration) -> Self {
         Self { wait_for_handler: wait, waits_for_restart: false, ..self }
@@ -83,7 +83,8 @@ impl CallOptions {
     }
 
     /// Declares the request idempotent: it is sent again if a connection breaks before the response, so it may run more
-    /// than once.
+    /// than once. Once three processes have failed with it, the call ends with [`Lost`](crate::CallErrorKind::Lost),
+    /// because the request may be the cause.
     #[must_use]
     pub fn idempotent(self) -> Self {
         Self { is_idempotent: true, ..self }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{MemberId, State};
+use swim_core::MemberId;
 
 use super::Calls;
 use super::balance::Choice;
@@ -134,6 +134,7 @@ impl Calls {
             return self.on_rejected(cx, number, peer, from, error);
         }
         if let Some(sent) = self.end_request(cx, number, peer, from, None) {
+            self.record_failure(cx, &sent, from, &error);
             self.fail(cx, sent.call, Some(from), error);
         }
     }
@@ -271,31 +272,6 @@ impl Calls {
         if let Some(lane) = lanes.into_iter().find(|&lane| cx.links.has_link(sent.peer, lane)) {
             let cancel = Payload::new(Header::Cancel { call: number }, Bytes::new());
             let _sent = cx.push(sent.peer, lane, cancel.on_topic(sent.topic));
-        }
-    }
-
-    /// Repeats a request that may have run, if the call allows that.
-    fn on_lost(&mut self, cx: &mut Context, id: u64, member: MemberId) {
-        let is_known = cx.node.member_by_id(member).is_some_and(|member| member.state() < State::Dead);
-        let Some(call) = self.table.get_mut(id) else {
-            return violated!("an open request belongs to an open call");
-        };
-        // Not after the first part of the response: the caller would read that part again.
-        let may_repeat = call.options.is_idempotent && !call.parts.contains_key(&member);
-        if may_repeat {
-            if !call.lost.contains(&member) {
-                call.lost.push(member);
-            }
-            // The others may accept it by now.
-            call.tried.clear();
-        }
-        match call.to {
-            Callee::Any if may_repeat => _ = self.request_any(cx, id),
-            Callee::Owner(key) if may_repeat => self.request_owner(cx, id, key),
-            Callee::One(_) | Callee::Many if may_repeat && is_known => {
-                self.request(cx, id, member, Binding::Early);
-            }
-            _ => self.fail(cx, id, Some(member), CallErrorKind::Lost.into()),
         }
     }
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
 use super::options::{CallEvent, CallOptions};
+use super::repeats::Loss;
 use super::unbound::{Group, Unbound};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::dest::OwnedDest;
@@ -39,6 +40,14 @@ pub(crate) struct Call {
     pub(crate) selection: Option<OwnedDest>,
     /// Members to which a connection broke after they had the request. It may have run there, whatever others respond.
     pub(crate) lost: Vec<MemberId>,
+    /// Those breaks, as far as they count towards the bound on repetitions.
+    pub(super) losses: Vec<Loss>,
+    /// The epoch of each member at its last request, if the call is idempotent.
+    pub(super) epochs: BTreeMap<MemberId, Epoch>,
+    /// Of a call to any member, among those on its topic.
+    pub(crate) number: u64,
+    /// Set once the call has waited for a busy member. It then waits until its deadline, whatever happens to that member.
+    pub(crate) has_waited_for_room: bool,
     /// The last rejection by the owner of the key.
     pub(crate) rejection: Option<Rejection>,
     /// The member for which this one calls; `None` for a call of the program.
@@ -103,6 +112,10 @@ impl Call {
             among: None,
             selection: None,
             lost: Vec::new(),
+            losses: Vec::new(),
+            epochs: BTreeMap::new(),
+            number: 0,
+            has_waited_for_room: false,
             rejection: None,
             caller: None,
             open: Vec::new(),
@@ -170,7 +183,8 @@ impl Call {
         let mut lost = self.lost.iter().filter(|&&lost| self.to != Callee::Many || *member == Some(lost));
         match lost.next() {
             Some(&lost) if !error.kind().may_have_run() => {
-                CallEvent::error(Some(lost), CallErrorKind::Lost.into())
+                let (member, error) = self.exhaustion(*member).unwrap_or((lost, CallErrorKind::Lost.into()));
+                CallEvent::error(Some(member), error)
             }
             _ => reply,
         }
@@ -293,14 +307,15 @@ impl CallTable {
     pub(crate) fn unbind(&mut self, now: Instant, id: u64) {
         let Some(call) = self.all.get_mut(&id) else { return violated!("only an open call waits") };
         call.is_unbound = true;
-        self.unbound.insert(now, call.group(), id);
+        call.has_waited_for_room = true;
+        self.unbound.insert(now, call.group(), id, call.deadline);
     }
 
     /// Ends the wait of a call for room, if it waits.
     pub(crate) fn take_unbound(&mut self, id: u64) {
         if let Some(call) = self.all.get_mut(&id).filter(|call| call.is_unbound) {
             call.is_unbound = false;
-            self.unbound.remove(&call.group(), id);
+            self.unbound.remove(&call.group(), id, call.deadline);
         }
     }
 
@@ -315,6 +330,13 @@ impl CallTable {
         }
         let call = self.get(id).filter(|call| !call.options.runs_to_end);
         call.and_then(|call| self.unbound.first_of(&call.group())).is_some_and(|first| first < id)
+    }
+
+    /// Returns the number of the program's calls that have no request at a member, or on its way there.
+    pub(crate) fn count_waiting(&self) -> usize {
+        let is_sent = |number: &u32| self.requests.get(number).is_some_and(|sent| sent.waits_for.is_none());
+        let open = self.all.values().filter(|call| !call.has_ended && call.caller.is_none());
+        open.filter(|call| !call.open.iter().any(is_sent)).count()
     }
 
     pub(crate) fn take_waiting(&mut self) -> BTreeSet<u64> {
@@ -361,7 +383,7 @@ impl CallTable {
     pub(crate) fn end(&mut self, id: u64) -> Vec<(u32, SentRequest)> {
         let Some(call) = self.all.get_mut(&id) else { return Vec::new() };
         if core::mem::take(&mut call.is_unbound) {
-            self.unbound.remove(&call.group(), id);
+            self.unbound.remove(&call.group(), id, call.deadline);
         }
         call.has_ended = true;
         call.body = Bytes::new();
@@ -444,6 +466,12 @@ impl CallTable {
     pub(crate) fn add_waiting(&mut self, now: Instant, id: u64, member: MemberId, error: CallError) -> u32 {
         let number = self.add_request(now, id, member, alloc::vec![member], 0, Binding::Early);
         if let Some(request) = self.requests.get_mut(&number) {
+            // A program that has set `wait_for_handler` expects that limit once a member has left, which is busy before.
+            if error.kind() == CallErrorKind::Busy
+                && let Some(call) = self.all.get_mut(&id).filter(|call| call.options.waits_for_restart)
+            {
+                call.has_waited_for_room = true;
+            }
             request.waits_for = Some(error);
         }
         number

@@ -1,7 +1,11 @@
-//! Calls to any member that wait at the caller, oldest first, until a member has room for them.
+//! Calls to any member that wait at the caller until a member has room for them.
+//!
+//! The oldest call is sent first. Under [overload](crate::overload), one with too little time left loses its place, and is sent
+//! only if no other one waits. Of those, the one with the most time is first.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::mem;
 use core::time::Duration;
 
@@ -20,10 +24,26 @@ pub(super) struct Group {
     pub(super) except: Vec<MemberId>,
 }
 
+/// The calls of one group.
+#[derive(Default)]
+struct Line {
+    /// Their deadlines by their ids.
+    in_order: BTreeMap<u64, Instant>,
+    passed_over: BTreeSet<(Reverse<Instant>, u64)>,
+}
+
+/// The rank of a call. The lowest is sent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    InOrder,
+    /// With its deadline.
+    PassedOver(Reverse<Instant>),
+}
+
 #[derive(Default)]
 pub(super) struct Unbound {
-    /// Ids of calls. No set is empty.
-    groups: BTreeMap<Group, BTreeSet<u64>>,
+    /// No line is empty.
+    groups: BTreeMap<Group, Line>,
     /// Topics for which a member may have got room.
     changed: BTreeSet<TopicKey>,
     next_retry: Instant,
@@ -34,17 +54,20 @@ impl Unbound {
         self.groups.is_empty()
     }
 
-    pub(super) fn insert(&mut self, now: Instant, group: Group, id: u64) {
+    pub(super) fn insert(&mut self, now: Instant, group: Group, id: u64, deadline: Instant) {
         if self.is_empty() {
             self.next_retry = now + RETRY;
         }
-        self.groups.entry(group).or_default().insert(id);
+        self.groups.entry(group).or_default().in_order.insert(id, deadline);
     }
 
-    pub(super) fn remove(&mut self, group: &Group, id: u64) {
-        let Some(ids) = self.groups.get_mut(group) else { return violated!("a call that waits has a group") };
-        ids.remove(&id);
-        if ids.is_empty() {
+    pub(super) fn remove(&mut self, group: &Group, id: u64, deadline: Instant) {
+        let Some(line) = self.groups.get_mut(group) else {
+            return violated!("a call that waits has a group");
+        };
+        line.in_order.remove(&id);
+        line.passed_over.remove(&(Reverse(deadline), id));
+        if line.in_order.is_empty() && line.passed_over.is_empty() {
             self.groups.remove(group);
         }
     }
@@ -54,14 +77,32 @@ impl Unbound {
         !self.is_empty() && self.groups.range(first..).next().is_some_and(|(group, _)| group.topic == topic)
     }
 
+    /// Returns the oldest call of a group that has kept its place.
     pub(super) fn first_of(&self, group: &Group) -> Option<u64> {
-        self.groups.get(group)?.first().copied()
+        self.groups.get(group)?.in_order.keys().next().copied()
+    }
+
+    /// Returns the call of a group that is sent next, after passing over those with less time than `needed`.
+    pub(super) fn next_of(&mut self, now: Instant, group: &Group, needed: Duration) -> Option<(Rank, u64)> {
+        let line = self.groups.get_mut(group)?;
+        while let Some(first) = line.in_order.first_entry() {
+            if first.get().since(now) >= needed {
+                return Some((Rank::InOrder, *first.key()));
+            }
+            let (id, deadline) = first.remove_entry();
+            line.passed_over.insert((Reverse(deadline), id));
+        }
+        line.passed_over.first().map(|&(deadline, id)| (Rank::PassedOver(deadline), id))
     }
 
     /// Returns the calls that avoid a member.
     pub(super) fn with_exceptions(&self) -> Vec<u64> {
         let groups = self.groups.iter().filter(|(group, _)| !group.except.is_empty());
-        groups.flat_map(|(_, ids)| ids).copied().collect()
+        let lines = groups.map(|(_, line)| line);
+        lines
+            .flat_map(|line| line.in_order.keys().chain(line.passed_over.iter().map(|(_, id)| id)))
+            .copied()
+            .collect()
     }
 
     pub(super) fn mark_changed(&mut self, topic: TopicKey) {

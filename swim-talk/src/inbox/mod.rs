@@ -300,6 +300,10 @@ impl Inboxes {
         self.all.values().map(InboxQueue::count_jobs).sum()
     }
 
+    pub(crate) fn count_active(&self) -> usize {
+        self.all.values().map(InboxQueue::count_active).sum()
+    }
+
     pub(crate) fn ids(&self) -> Vec<u64> {
         self.all.keys().copied().collect()
     }

@@ -11,6 +11,7 @@ use super::{Audience, Incoming, Jobs, Series, SubscribeOptions, WhenFull};
 use crate::earlier::names;
 use crate::header::{SeqNo, decode_topics};
 use crate::message::{Delivery, Message, Run};
+use crate::overload::RecentJobs;
 use crate::requests::{PER_MEMBER_MAX, Requests};
 use crate::stats::{TalkStats, count};
 use crate::topic::{TopicId, TopicKey};
@@ -46,6 +47,8 @@ pub(crate) struct InboxQueue {
     kept: usize,
     /// Time at which the last request became active.
     last_start: Instant,
+    /// Of the requests that can be returned.
+    pub(crate) recent_jobs: RecentJobs,
     /// Number of items received. Orders messages and requests.
     last_order: u64,
     pub(super) progress: BTreeMap<Series, Progress>,
@@ -93,6 +96,7 @@ impl InboxQueue {
             active: Vec::new(),
             kept: 0,
             last_start: Instant::ZERO,
+            recent_jobs: RecentJobs::default(),
             last_order: 0,
             progress: BTreeMap::new(),
             with_trailing_gap: BTreeSet::new(),
@@ -308,6 +312,15 @@ impl InboxQueue {
     /// Returns the number of messages that wait for a slot.
     pub(crate) fn count_jobs(&self) -> usize {
         self.jobs
+    }
+
+    pub(super) fn count_active(&self) -> usize {
+        self.active.len()
+    }
+
+    /// Returns whether the inbox is overloaded, and a request that is still open would have too little time.
+    pub(crate) fn lacks_time(&self, now: Instant, deadline: Instant) -> bool {
+        self.recent_jobs.is_overloaded() && now < deadline && deadline.since(now) < self.recent_jobs.longest()
     }
 
     pub(crate) fn is_blocking(&self) -> bool {

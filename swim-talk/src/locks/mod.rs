@@ -381,7 +381,7 @@ impl Locks {
         if let Some(member) =
             cx.receivers_where(&TOPIC, &|_| true).into_iter().find(|&member| !self.is_listed(member))
         {
-            self.on_mismatch(cx, member, "a list of voters that includes itself".into());
+            self.on_mismatch(cx, member, "a list of voters with its own name in it".into());
         }
     }
 

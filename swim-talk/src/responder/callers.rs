@@ -5,6 +5,9 @@
 //! * Each slot that becomes free is offered to the first caller in the line. After a slow handler it is kept for that caller
 //!   until it responds, so that a nearer one cannot take all slots.
 //! * While others wait, a caller gives up the slot of a slow request, and goes to the end of the line.
+//! * The line and the requests that cannot be returned take turns, so that neither starves the other.
+//! * Under [overload](crate::overload), a request with too little time is returned if another caller may have a better one. Its
+//!   caller is passed over until that request has expired, unless all are like that.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -50,6 +53,8 @@ struct Waiting {
     patience: Duration,
     /// Requests with a larger id have arrived after the caller began to wait.
     since: u64,
+    /// Of the request that was returned to it last; in the past if it has none.
+    deadline: Instant,
 }
 
 #[derive(Clone, Copy)]
@@ -57,6 +62,16 @@ struct Offer {
     caller: Caller,
     until: Instant,
     keeps_slot: bool,
+}
+
+impl Line {
+    /// Returns the position of the caller that gets the next slot.
+    fn next(&self, now: Instant, queue: &InboxQueue) -> Option<usize> {
+        let mut ready = self.waiting.iter().enumerate().filter(|(_, it)| queue.may_start(it.caller.0));
+        let latest = ready.clone();
+        let first = ready.find(|(_, it)| !queue.lacks_time(now, it.deadline));
+        first.or_else(|| latest.max_by_key(|(_, it)| it.deadline)).map(|(at, _)| at)
+    }
 }
 
 impl Callers {
@@ -69,10 +84,29 @@ impl Callers {
     }
 
     /// Adds a caller to the line of an inbox, unless it has a place there.
-    fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration) {
+    fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration, deadline: Instant) {
         let line = self.lines.entry(inbox).or_default();
-        if line.waiting.len() < LINE_MAX && line.waiting.iter().all(|waiting| waiting.caller != caller) {
-            line.waiting.push_back(Waiting { caller, patience, since: cx.next_id() });
+        if let Some(waiting) = line.waiting.iter_mut().find(|waiting| waiting.caller == caller) {
+            waiting.deadline = deadline;
+        } else if line.waiting.len() < LINE_MAX {
+            line.waiting.push_back(Waiting { caller, patience, since: cx.next_id(), deadline });
+        }
+    }
+
+    /// Records the time of a request whose slot has become free.
+    pub(super) fn record_job(&self, now: Instant, queue: &mut InboxQueue, request: &OpenRequest) {
+        let Some(Late { received, patience }) = request.late else { return };
+        // The caller cancels it at about that time.
+        let has_expired = request.deadline <= now + patience / 2;
+        // A job that has had as much time as any other is too long, which is no overload.
+        if has_expired
+            && request.deadline.since(received) < queue.recent_jobs.longest()
+            && self.lines.contains_key(&request.inbox)
+        {
+            queue.recent_jobs.on_missed();
+        }
+        if !has_expired || queue.is_blocking() {
+            queue.recent_jobs.on_finished(now.since(received));
         }
     }
 
@@ -111,8 +145,30 @@ impl Responder {
         terms: LateBinding,
     ) {
         if cx.inboxes.get_mut(inbox).is_some_and(|queue| terms.exhausts < queue.slots_per_member()) {
-            self.callers.add(cx, inbox, caller, terms.patience);
+            self.callers.add(cx, inbox, caller, terms.patience, Instant::ZERO);
         }
+    }
+
+    /// Returns whether a new request goes back to its caller without waiting here.
+    pub(super) fn returns_at_once(
+        &self,
+        cx: &mut Context,
+        inbox: u64,
+        caller: Caller,
+        patience: Duration,
+        deadline: Instant,
+    ) -> bool {
+        let now = cx.now;
+        let Some(queue) = cx.inboxes.get_mut(inbox) else { return false };
+        let may_be_better = |other: &Waiting| {
+            other.caller != caller
+                && queue.may_start(other.caller.0)
+                && !queue.lacks_time(now, other.deadline)
+        };
+        // No handler has ended for as long as the request would wait.
+        queue.is_full_since(now - patience)
+            || queue.lacks_time(now, deadline)
+                && self.callers.lines.get(&inbox).is_some_and(|line| line.waiting.iter().any(may_be_better))
     }
 
     /// Tells a caller that its request will not start. Returns `false` if that cannot be sent, so the request must stay.
@@ -123,12 +179,13 @@ impl Responder {
         caller: Caller,
         call: u32,
         patience: Duration,
+        deadline: Instant,
     ) -> bool {
         let returned = Payload::new(Header::Returned { call }, Bytes::new());
         let is_sent = cx.send(caller.0, Lane::Quick, returned).is_ok();
         if is_sent {
             count(&mut cx.stats.requests_returned);
-            self.callers.add(cx, inbox, caller, patience);
+            self.callers.add(cx, inbox, caller, patience, deadline);
         }
         is_sent
     }
@@ -148,14 +205,15 @@ impl Responder {
             if received + patience > now {
                 self.callers.check_by((received + patience).max(now + CHECK_INTERVAL));
             } else if cx.inboxes.get_mut(request.inbox).is_some_and(is_busy) {
-                overdue.push((id, request.inbox, (request.peer, request.topic.raw()), call, patience));
+                let caller = (request.peer, request.topic.raw());
+                overdue.push((id, request.inbox, caller, call, patience, request.deadline));
             } else {
                 // A slot is free, and the program is only late.
                 self.callers.check_by(now + patience);
             }
         }
-        for (id, inbox, caller, call, patience) in overdue {
-            if self.send_back(cx, inbox, caller, call, patience) {
+        for (id, inbox, caller, call, patience, deadline) in overdue {
+            if self.send_back(cx, inbox, caller, call, patience, deadline) {
                 self.end_request(cx, id);
             }
         }
@@ -181,7 +239,7 @@ impl Responder {
         while let Some(line) = self.callers.lines.get(&inbox)
             && let Some(queue) = cx.inboxes.get_mut(inbox)
             && queue.free_slots() > line.offers.len()
-            && let Some(first) = line.waiting.iter().position(|it| queue.may_start(it.caller.0))
+            && let Some(first) = line.next(cx.now, queue)
         {
             self.offer(cx, inbox, first, false);
         }
@@ -201,13 +259,13 @@ impl Responder {
         let (Some(line), Some(queue)) = (self.callers.lines.get(&inbox), cx.inboxes.get_mut(inbox)) else {
             return;
         };
-        let Some(at) = line.waiting.iter().position(|it| queue.may_start(it.caller.0)) else { return };
+        let Some(at) = line.next(cx.now, queue) else { return };
         let first = line.waiting[at];
         let next = queue.first_request(&self.requests).and_then(|id| Some((id, self.requests.get(id)?)));
-        // Requests that cannot be returned keep their place, and so does the one that this caller has sent ahead.
+        // The request that this caller has sent ahead keeps its place, and so does one that cannot be returned in its turn.
         let is_behind = next.is_some_and(|(id, next)| match next.late {
             Some(_) => next.peer == first.caller.0,
-            None => id < first.since,
+            None => id < first.since && ended.late.is_some(),
         });
         if is_behind {
             return;
@@ -219,7 +277,7 @@ impl Responder {
             && caller != first.caller
         {
             send_slots(cx, caller, 0, total);
-            self.callers.add(cx, inbox, caller, patience);
+            self.callers.add(cx, inbox, caller, patience, Instant::ZERO);
         }
         self.offer(cx, inbox, at, keeps_slot);
     }

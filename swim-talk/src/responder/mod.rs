@@ -290,6 +290,11 @@ impl Responder {
         self.requests.is_empty()
     }
 
+    /// Returns the number of requests that wait for a handler.
+    pub(crate) fn count_queued(&self) -> usize {
+        self.requests.queued().count()
+    }
+
     /// Returns the caller of each response that waits for room in a queue.
     pub(crate) fn unsent(&self) -> impl Iterator<Item = MemberId> {
         self.unsent.iter().filter(|(_, payload)| payload.cargo != Cargo::Control).map(|(&(peer, ..), _)| peer)
@@ -331,12 +336,12 @@ impl Responder {
         let caller = (peer, topic);
         let was_offered = terms.is_some() && self.callers.end_offers(cx, inbox, |to, _| to == caller);
         let (now, id) = (cx.now, cx.next_id());
-        // No handler has ended for as long as the request would wait.
+        let deadline = now + timeout.min(TIMEOUT_MAX);
         if let Some(terms) = terms
-            && cx.inboxes.get_mut(inbox).is_some_and(|queue| queue.is_full_since(now - terms.patience))
-            && self.send_back(cx, inbox, caller, call, terms.patience)
+            && self.returns_at_once(cx, inbox, caller, terms.patience, deadline)
+            && self.send_back(cx, inbox, caller, call, terms.patience, deadline)
         {
-            return;
+            return self.offer_free_slots(cx, inbox);
         }
         let Some(queue) = cx.inboxes.get_mut(inbox) else { return violated!("a serving inbox is open") };
         let has_slot = queue.has_slot();
@@ -360,7 +365,7 @@ impl Responder {
             topic: TopicId::received(topic, received.parents()),
             schema,
             body: received.body.clone(),
-            deadline: cx.now + timeout.min(TIMEOUT_MAX),
+            deadline,
             trace,
             inbox,
             is_active: false,
@@ -456,6 +461,7 @@ impl Responder {
         if !request.is_active {
             inbox.on_cancelled(request.body.len(), &self.requests);
         } else {
+            self.callers.record_job(cx.now, inbox, request);
             if inbox.on_answered(request.from) {
                 cx.ready.push_back(request.inbox);
             }

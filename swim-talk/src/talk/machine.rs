@@ -478,6 +478,18 @@ impl Membership for Talk {
             "event",
             self.stats().iter(),
         );
+        let load = self.load();
+        for (name, help, value) in [
+            (
+                "swim_calls_waiting",
+                "Calls of this member that no member has accepted yet",
+                load.calls_waiting,
+            ),
+            ("swim_requests_waiting", "Accepted requests that wait for a handler", load.requests_waiting),
+            ("swim_handlers_running", "Handlers of requests that run", load.handlers_running),
+        ] {
+            metrics.one(name, MetricKind::Gauge, help, value);
+        }
         self.add_lock_metrics(metrics);
         if let Some(usage) = self.store_usage() {
             let bytes =

@@ -23,7 +23,7 @@ use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stam
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
 use crate::responder::{RawResponse, Responder, ResponseError};
-use crate::stats::TalkStats;
+use crate::stats::{Load, TalkStats};
 use crate::store::{
     Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
@@ -143,6 +143,21 @@ impl Talk {
     #[must_use]
     pub fn stats(&self) -> &TalkStats {
         &self.cx.stats
+    }
+
+    /// Returns the numbers of calls that wait and of handlers that run.
+    #[must_use]
+    pub fn load(&self) -> Load {
+        Load {
+            calls_waiting: self.calls.count_waiting(),
+            requests_waiting: self.responder.count_queued() + self.cx.inboxes.count_jobs(),
+            handlers_running: self.cx.inboxes.count_active(),
+        }
+    }
+
+    /// Returns a line for the log if the failure of this call has shown that its member keeps failing.
+    pub fn take_call_warning(&mut self, call: CallId) -> Option<String> {
+        self.calls.take_warning(call.0)
     }
 
     /// Returns whether a stream is used for messages, and not by the node.

@@ -34,6 +34,10 @@ pub(crate) struct App {
     pub(crate) response: Option<Bytes>,
     /// Why the handler rejects all requests.
     pub(crate) busy: Option<&'static str>,
+    /// The error with which the handler fails at once.
+    pub(crate) failure: Option<CallErrorKind>,
+    /// Returns whether the handler refuses a request after its usual time.
+    pub(crate) is_refused: Option<fn(&Bytes) -> bool>,
     /// Whether it reads its inboxes.
     pub(crate) reads: bool,
     pub(crate) served: u32,
@@ -63,6 +67,8 @@ impl App {
             handling_of: None,
             response: None,
             busy: None,
+            failure: None,
+            is_refused: None,
             reads: true,
             served: 0,
             bytes_sent: 0,
@@ -142,11 +148,13 @@ impl App {
             return false;
         };
         let echo = self.running.remove(&(at, request)).unwrap();
+        let is_refused = self.is_refused.is_some_and(|is_refused| is_refused(&echo));
+        let failure = self.failure.or(is_refused.then_some(CallErrorKind::Refused));
         let body = self.response.clone().unwrap_or(echo);
         let is_open = self.talk.is_open(request);
         let answer = match self.busy {
             Some(why) => RawResponse::Fault(CallError::new(CallErrorKind::Busy, why)),
-            None => RawResponse::Last(body),
+            None => failure.map_or(RawResponse::Last(body), |kind| RawResponse::Fault(kind.into())),
         };
         let sent = self.talk.answer(now, request, answer);
         assert_eq!(sent != Err(ResponseError::Closed), is_open);
@@ -176,6 +184,7 @@ impl App {
             let local = self.talk.node().local().name().id();
             *self.runs.borrow_mut().entry((body.clone(), local)).or_default() += 1;
             let handling = self.handling_of.map_or(self.handling, |handling_of| handling_of(&body));
+            let handling = if self.failure.is_some() { Duration::ZERO } else { handling };
             self.running.insert((now + handling, request), body);
         }
         progress

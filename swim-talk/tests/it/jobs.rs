@@ -10,16 +10,21 @@ use crate::app::{App, Apps as _, ECHO, Runs, cluster, for_each_seed, id, ms, run
 
 const JOBS: TopicId = TopicId::new("test/jobs", "raw");
 
-struct Queue {
-    cluster: Cluster<App>,
-    nodes: Vec<NodeId>,
-    runs: Runs,
-    calls: Vec<(usize, CallId, Bytes)>,
+/// Returns the time that a job takes.
+pub(crate) fn length_of(body: &Bytes) -> Duration {
+    Duration::from_micros(u64::from_be_bytes(*body.first_chunk().unwrap()))
+}
+
+pub(crate) struct Queue {
+    pub(crate) cluster: Cluster<App>,
+    pub(crate) nodes: Vec<NodeId>,
+    pub(crate) runs: Runs,
+    pub(crate) calls: Vec<(usize, CallId, Bytes)>,
 }
 
 impl Queue {
     /// Starts members, of which the last ones are workers with so many slots.
-    fn new(seed: u64, callers: usize, workers: usize, slots: usize) -> Self {
+    pub(crate) fn new(seed: u64, callers: usize, workers: usize, slots: usize) -> Self {
         let (cluster, nodes, runs) = cluster(seed, callers + workers);
         let mut queue = Self { cluster, nodes, runs, calls: Vec::new() };
         for worker in callers..callers + workers {
@@ -29,9 +34,8 @@ impl Queue {
         queue
     }
 
-    fn serve(&mut self, worker: usize, options: SubscribeOptions) {
-        let micros = |body: &Bytes| Duration::from_micros(u64::from_be_bytes(*body.first_chunk().unwrap()));
-        self.cluster.with(self.nodes[worker], |app, _| app.handling_of = Some(micros));
+    pub(crate) fn serve(&mut self, worker: usize, options: SubscribeOptions) {
+        self.cluster.with(self.nodes[worker], |app, _| app.handling_of = Some(length_of));
         self.cluster.open(self.nodes[worker], &[JOBS], options);
     }
 
@@ -39,26 +43,29 @@ impl Queue {
         self.submit_within(caller, to, time, ms(120_000));
     }
 
-    fn submit_within(&mut self, caller: usize, to: Dest<'_>, time: Duration, timeout: Duration) {
+    pub(crate) fn submit_within(&mut self, caller: usize, to: Dest<'_>, time: Duration, timeout: Duration) {
+        self.submit_with(caller, to, time, CallOptions::new().timeout(timeout));
+    }
+
+    pub(crate) fn submit_with(&mut self, caller: usize, to: Dest<'_>, time: Duration, options: CallOptions) {
         let words = [u64::try_from(time.as_micros()).unwrap(), self.calls.len() as u64];
         let body = Bytes::from(words.map(u64::to_be_bytes).concat());
-        let options = CallOptions::new().timeout(timeout);
         let call = self.cluster.ask(self.nodes[caller], to, JOBS, body.clone(), options);
         self.calls.push((caller, call, body));
     }
 
-    fn submit(&mut self, caller: usize, count: usize, time: Duration) {
+    pub(crate) fn submit(&mut self, caller: usize, count: usize, time: Duration) {
         for _ in 0..count {
             self.submit_to(caller, Dest::Any, time);
         }
     }
 
-    fn run(&mut self, millis: u64) {
+    pub(crate) fn run(&mut self, millis: u64) {
         run(&mut self.cluster, ms(millis));
     }
 
     /// Returns the time of each response, in the order of the calls; `None` for a call without one.
-    fn answered(&self) -> Vec<Option<Instant>> {
+    pub(crate) fn answered(&self) -> Vec<Option<Instant>> {
         let answered =
             |&(caller, call, _): &(usize, CallId, Bytes)| match self.cluster.app(self.nodes[caller]).replies
                 [&call]
@@ -172,6 +179,61 @@ fn calls_to_one_worker_do_not_starve_those_to_any() {
         queue.run(80);
     }
     assert!(queue.answered()[11].is_some());
+}
+
+#[test]
+fn calls_to_one_worker_and_those_to_any_take_turns() {
+    for_each_seed(6, |seed, rng| {
+        let (mut queue, job) = (Queue::new(seed, 2, 1, 1 + rng.index(3)), ms(rng.scaled(20..=300)));
+        let other = rng.index(2);
+        for _ in 0..100 {
+            queue.submit_to(0, Dest::One(id(2)), job);
+        }
+        queue.submit(other, 100, job);
+        while queue.answered().iter().flatten().count() < 100 {
+            queue.run(20);
+        }
+        let named = queue.answered()[..100].iter().flatten().count();
+        assert!((25..=75).contains(&named), "{named} of the first 100");
+    });
+}
+
+#[test]
+fn messages_to_any_member_are_spread_evenly() {
+    for_each_seed(6, |seed, rng| {
+        let workers = 2 + rng.index(6);
+        let mut queue = Queue::new(seed, 1 + workers, 0, 0);
+        for worker in 1..=workers {
+            let latency = Duration::from_micros(rng.scaled(50..=5_000));
+            let link = Link { latency: latency..=latency, loss: 0.0 };
+            queue.cluster.network.set_link(queue.nodes[0], queue.nodes[worker], link);
+            queue.serve(worker, SubscribeOptions::new().tells_as_requests());
+        }
+        queue.run(20_000);
+        for _ in 0..20 * workers {
+            assert_eq!(queue.cluster.tell(queue.nodes[0], Dest::Any, JOBS, vec![0; 8].into()), Ok(1));
+            queue.run(rng.below(2) * 50);
+        }
+        queue.run(1_000);
+        let shares: Vec<u32> = queue.nodes[1..].iter().map(|&node| queue.cluster.app(node).served).collect();
+        assert_eq!(shares, vec![20; workers]);
+    });
+}
+
+#[test]
+fn the_load_counts_the_calls_that_wait_and_the_handlers_that_run() {
+    let mut queue = Queue::new(13, 1, 1, 2);
+    queue.submit(0, 7, ms(1_000));
+    queue.run(100);
+    queue.submit_to(0, Dest::One(id(1)), ms(1_000));
+    let loads = |queue: &Queue| {
+        let [caller, worker] = [0, 1].map(|member| queue.cluster.app(queue.nodes[member]).talk.load());
+        (caller.calls_waiting, worker.requests_waiting, worker.handlers_running)
+    };
+    queue.run(100);
+    assert_eq!(loads(&queue), (5, 1, 2));
+    queue.run(5_000);
+    assert_eq!(loads(&queue), (0, 0, 0));
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod cut_off;
 mod departed;
 mod flow;
 mod idle;
+mod job_laws;
 mod jobs;
 mod lifetime;
 mod links;

@@ -144,7 +144,18 @@ fn members_with_and_without_messages_form_one_cluster() {
             .collect();
         cluster.run_for(ms(10_000));
         // While all start, a register can overtake the news of its owner.
-        let is_harmless = |reason| reason == swim_core::DropReason::UnknownOwner;
+        let drops_of = |cluster: &sim::Cluster<Either>| -> Vec<_> {
+            let plain = cluster.machines().iter().filter_map(|(_, either)| match either {
+                Either::Plain(node) => Some(node),
+                Either::WithMessages(_) => None,
+            });
+            plain.flat_map(|node| node.stats().drops().filter(|&(_, count)| count > 0)).collect()
+        };
+        let at_start = drops_of(&cluster);
+        assert!(
+            at_start.iter().all(|&(reason, _)| reason == swim_core::DropReason::UnknownOwner),
+            "seed {seed}"
+        );
         let told = cluster.with(nodes[1], |either, now| match either {
             Either::WithMessages(app) => app.talk.tell(now, Dest::All, NEWS, "hello".into()),
             Either::Plain(_) => unreachable!(),
@@ -152,14 +163,10 @@ fn members_with_and_without_messages_form_one_cluster() {
         assert_eq!(told, Some(Ok(3)), "seed {seed}");
         cluster.run_for(ms(100));
         assert_eq!(cluster.violation(), None);
+        assert_eq!(drops_of(&cluster), at_start, "seed {seed}");
         for (_, either) in cluster.machines().iter() {
             match either {
-                Either::Plain(node) => {
-                    assert_eq!(node.members().len(), 6);
-                    let drops =
-                        node.stats().drops().filter(|&(reason, count)| count > 0 && !is_harmless(reason));
-                    assert_eq!(drops.collect::<Vec<_>>(), [], "seed {seed}");
-                }
+                Either::Plain(node) => assert_eq!(node.members().len(), 6),
                 Either::WithMessages(app) => {
                     assert_eq!(app.talk.node().members().len(), 6);
                     assert_eq!(app.bodies(), ["hello"]);

@@ -70,6 +70,17 @@ fn a_script_can_tell_a_skip_from_a_failure() {
 }
 
 #[test]
+fn a_try_ends_when_its_node_hangs_after_the_greeting() {
+    // The voter is silent for its first lease, so the try is open for that long.
+    let node = Swim::node("alice", "--plain --lock-voters alice --lock-lease 1m");
+    let command = lock(&node, "--wait 0s", "true");
+    assert!(eventually(|| command.has_ended(std::time::Duration::ZERO)
+        || node.output("debug").contains("swim_lock_claims{state=\"waiting\"} 1")));
+    node.signal(Signal::STOP);
+    assert!(command.end().refused(75).contains("not acquired"));
+}
+
+#[test]
 fn a_command_that_keeps_waiting_outlasts_other_settings_and_a_restart_of_its_node() {
     let scratch = Scratch::new();
     let socket = scratch.path("bob.sock");
@@ -78,7 +89,7 @@ fn a_command_that_keeps_waiting_outlasts_other_settings_and_a_restart_of_its_nod
     let mut stray = Swim::node("bob", &format!("--plain --lock-voters alice --lock-lease 2s {bob}"));
     stray.wait_for_member("joined", "alice");
     let command = Swim::start(["lock", "job", "--keep-waiting", "--rpc", &socket, "--", "echo", "ran"]);
-    command.wait_for_warning("make them equal; still waiting");
+    command.wait_for_warning("still waiting for the lock: the lock voter alice has");
     stray.leave();
     command.wait_for_warning("cannot connect");
     let _bob = Swim::node("bob", &format!("{ALONE} {bob}"));

@@ -50,6 +50,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(1);
 /// Time for which a try can wait for the voters' decision: two of the longest leases.
 const DECISION_MAX: Duration = Duration::from_secs(120);
+const NOT_ACQUIRED: &str = "the lock was not acquired: ";
 const NOT_RENEWED: &str = "its lease was not renewed in time";
 const FORWARDED: [i32; 8] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
 
@@ -138,7 +139,8 @@ fn wait_for_lock(client: &ClientArgs, name: &str, options: Options) -> Result<He
         match claim(client, name, options) {
             Err(Problem::Status(NOT_HELD, Some(why))) if options.keep_waiting => {
                 if reported.as_ref() != Some(&why) {
-                    warn(&format!("{why}; still waiting"));
+                    let cause = why.strip_prefix(NOT_ACQUIRED).unwrap_or(&why);
+                    warn(&format!("still waiting for the lock: {cause}"));
                 }
                 reported = Some(why);
                 thread::park_timeout(RETRY);
@@ -165,11 +167,11 @@ fn claim(client: &ClientArgs, name: &str, options: Options) -> Result<Held, Prob
         if io::stderr().is_terminal() && options.wait.is_none_or(|wait| wait > QUIET_WAIT) {
             inform(&format!("waiting for the lock {}; `swim lock --list` shows its holder", printable(name)));
         }
-        first = events.recv_timeout(match options.wait {
-            None => Duration::MAX,
-            Some(Duration::ZERO) => DECISION_MAX + GREETING_TIMEOUT,
-            Some(wait) => wait.saturating_add(GREETING_TIMEOUT),
-        });
+        first = match options.wait {
+            None => events.recv_timeout(Duration::MAX),
+            Some(Duration::ZERO) => wait_for_decision(client, &events),
+            Some(wait) => events.recv_timeout(wait.saturating_add(GREETING_TIMEOUT)),
+        };
     }
     match first {
         Ok(Event::Acquired { token, lease, until }) => {
@@ -178,6 +180,19 @@ fn claim(client: &ClientArgs, name: &str, options: Options) -> Result<Held, Prob
         Ok(Event::Failed(problem)) => Err(problem),
         _ => Err(not_acquired("the node does not respond")),
     }
+}
+
+/// Waits for the result of a try, as long as the node greets new connections. Slow voters are no reason to give up, because
+/// the other tries may yield to this one.
+fn wait_for_decision(client: &ClientArgs, events: &Receiver<Event>) -> Result<Event, RecvTimeoutError> {
+    let deadline = since_boot() + DECISION_MAX;
+    while since_boot() < deadline && client.connect().is_ok() {
+        match events.recv_timeout(QUIET_WAIT) {
+            Err(RecvTimeoutError::Timeout) => {}
+            result => return result,
+        }
+    }
+    events.recv_timeout(Duration::ZERO)
 }
 
 /// Acquires the lock and reports its lease, until the main thread writes a byte to release it.
@@ -463,7 +478,7 @@ pub(super) fn has_ended_early() -> Problem {
 }
 
 fn not_acquired(why: &str) -> Problem {
-    Problem::Status(NOT_HELD, Some(format!("the lock was not acquired: {why}")))
+    Problem::Status(NOT_HELD, Some(format!("{NOT_ACQUIRED}{why}")))
 }
 
 fn first(responses: &[Record]) -> Result<&Record, Problem> {

@@ -49,7 +49,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
     /// List the locks that are held or awaited
-    #[arg(long, conflicts_with_all = ["name", "Options", "command"])]
+    #[arg(long, conflicts_with_all = ["name", "wait", "skip_code", "quiet", "keep_waiting", "wait_for_daemons", "command"])]
     list: bool,
     /// The program and its arguments
     #[arg(last = true)]

@@ -4,6 +4,7 @@
 //! messages or calls per second, or the median time in µs of calls that were made one at a time, and the µs of CPU for
 //! each. With `tls` as a further argument, `nats` and `tarpc` encrypt.
 
+pub mod load;
 #[cfg(feature = "tls")]
 pub mod tls;
 

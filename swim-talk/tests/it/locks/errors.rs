@@ -224,7 +224,7 @@ fn another_lease_or_list_is_an_error_that_shows_both() {
     for other in [settings(0..3, 2 * LEASE), settings(0..1, LEASE), settings(0..5, LEASE)] {
         let error = world_of(&[&usual, &usual, &usual, &other]).error(3);
         assert!(error.contains(&format!("this member has {other}")), "{error}");
-        assert!(error.contains(&usual.to_string()) || error.contains("includes itself"), "{error}");
+        assert!(error.contains(&usual.to_string()) || error.contains("with its own name"), "{error}");
         let error = world_of(&[&usual, &usual, &other, &usual]).error(3);
         assert_eq!(
             error,
@@ -246,7 +246,7 @@ fn a_listing_with_other_settings_shows_both() {
 #[test]
 fn members_that_each_list_only_themselves_get_no_grant() {
     let mut world = world_of(&[&settings([0], LEASE), &settings([1], LEASE)]);
-    assert!(world.error(0).starts_with("the lock voter m1 has a list of voters that includes itself"));
+    assert!(world.error(0).starts_with("the lock voter m1 has a list of voters with its own name in it"));
     assert!(world.error(1).starts_with("the lock voter m0 has"));
 }
 

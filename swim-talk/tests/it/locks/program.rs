@@ -10,7 +10,7 @@ use sim::{Rng, Seed};
 use swim_core::{Addr, Event, Instant, Machine, StreamId, StreamInput, Transmit};
 use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, TalkConfig, VoterRecord};
 
-use crate::app::{ms, node, sealed};
+use crate::app::{id, ms, node, sealed};
 
 /// The longest one on the network of these tests.
 const ROUND_TRIP: Duration = Duration::from_millis(4);
@@ -115,7 +115,12 @@ impl Journal {
 
     fn on_refusal(&self, name: &'static str, key: Key, by: &str) {
         let lock = &self.locks[name];
-        let held_until = by.strip_prefix('m').and_then(|number| lock.held_until.get(&number.parse().ok()?));
+        // A member that has just started may know only the id of the holder.
+        let is_named = |number: usize| {
+            by == format!("m{number}") || by == format!("the unknown member {:?}", id(number))
+        };
+        let held_until =
+            lock.held_until.iter().find(|&(&number, _)| is_named(number)).map(|(_, until)| until);
         // A fault can delay a release for any time.
         let claimed_at = lock.waiters[&key].0;
         let is_calm = self.calm_since.is_some_and(|since| since <= claimed_at);

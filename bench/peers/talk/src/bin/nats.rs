@@ -1,16 +1,19 @@
 //! A NATS server, with a minimal client. All messages have known lengths, so the client does not parse them.
 //!
-//! `nats jobs WORKERS MICROS…` runs a job queue instead, and prints the µs until all jobs are done.
+//! `nats jobs WORKERS MICROS…` runs a job queue instead, and prints the µs until all jobs are done. `nats load …` runs
+//! a [`Load`].
 
 use std::error::Error;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{self, Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use rustls::{ClientConnection, StreamOwned};
+use talk::load::Load;
 use talk::tls::Tls;
 use talk::{Meter, Task};
 
@@ -36,6 +39,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     if env::args().nth(1).is_some_and(|work| work == "jobs") {
         let numbers = env::args().skip(2).map(|text| text.parse()).collect::<Result<Vec<u64>, _>>()?;
         return Ok(Server::start(false)?.run_jobs(numbers[0], &numbers[1..])?);
+    }
+    if let Some(load) = Load::from_args() {
+        return Ok(Server::start(false)?.run_load(&load)?);
     }
     let task = Task::from_args();
     let server = Server::start(task.uses_tls)?;
@@ -120,6 +126,23 @@ impl Server {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         println!("{}", start.elapsed().as_micros());
+        Ok(())
+    }
+
+    /// Submits jobs to a queue group. The body of a job is its number.
+    fn run_load(&self, load: &Arc<Load>) -> io::Result<()> {
+        for number in 0..load.workers {
+            let (worker, load) = (BufReader::new(self.client(&["q workers"])?), Arc::clone(load));
+            let jobs = worker.lines().map_while(Result::ok).filter_map(|line| line.parse().ok());
+            thread::spawn(move || jobs.for_each(|job| load.work(number, job)));
+        }
+        let mut submitter = self.client(&[])?;
+        for job in 0..load.count() {
+            thread::sleep(load.arrival(job).saturating_duration_since(Instant::now()));
+            submitter.write_all(format!("PUB q {}\r\n{job}\r\n", job.to_string().len()).as_bytes())?;
+        }
+        thread::sleep(load.end().saturating_duration_since(Instant::now()));
+        load.print();
         Ok(())
     }
 

@@ -1,11 +1,14 @@
 //! Messages and calls over TCP with ZeroMQ. The sender and the receivers have a context each, with its own thread for
 //! IO.
 //!
-//! `zeromq jobs WORKERS MICROS…` runs a job queue instead, and prints the µs until all jobs are done.
+//! `zeromq jobs WORKERS MICROS…` runs a job queue instead, and prints the µs until all jobs are done. `zeromq load …`
+//! runs a [`Load`].
 
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use talk::load::Load;
 use talk::{Meter, Task};
 use zmq::{Context, Socket, SocketType};
 
@@ -13,6 +16,9 @@ fn main() -> zmq::Result<()> {
     if std::env::args().nth(1).is_some_and(|work| work == "jobs") {
         let numbers: Vec<u64> = std::env::args().skip(2).map(|text| text.parse().expect("a number")).collect();
         return run_jobs(numbers[0], &numbers[1..]);
+    }
+    if let Some(load) = Load::from_args() {
+        return run_load(&load);
     }
     let task = Task::from_args();
     if task.is_call { call(&task) } else { send(&task) }
@@ -109,5 +115,31 @@ fn run_jobs(workers: u64, jobs: &[u64]) -> zmq::Result<()> {
     }
     println!("{}", start.elapsed().as_micros());
     // The workers wait for a job, and would keep their context open.
+    std::process::exit(0)
+}
+
+/// The same pattern, for jobs that arrive steadily. The body of a job is its number.
+fn run_load(load: &Arc<Load>) -> zmq::Result<()> {
+    let submitter = Context::new().socket(SocketType::ROUTER)?;
+    let (addr, context) = (bind(&submitter)?, Context::new());
+    for number in 0..load.workers {
+        let (worker, load) = (context.socket(SocketType::REQ)?, Arc::clone(load));
+        worker.connect(&addr)?;
+        thread::spawn(move || -> zmq::Result<()> {
+            loop {
+                worker.send("ready", 0)?;
+                load.work(number, worker.recv_bytes(0)?.try_into().map(usize::from_be_bytes).expect("a job"));
+            }
+        });
+    }
+    let next_worker = || submitter.recv_multipart(0).map(|mut parts| parts.swap_remove(0));
+    let mut ready = (0..load.workers).map(|_| next_worker()).collect::<zmq::Result<Vec<_>>>()?;
+    for job in 0..load.count() {
+        thread::sleep(load.arrival(job).saturating_duration_since(Instant::now()));
+        let worker = ready.pop().map_or_else(next_worker, Ok)?;
+        submitter.send_multipart([&worker[..], &[], &job.to_be_bytes()], 0)?;
+    }
+    thread::sleep(load.end().saturating_duration_since(Instant::now()));
+    load.print();
     std::process::exit(0)
 }

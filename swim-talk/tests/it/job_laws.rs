@@ -1,0 +1,375 @@
+//! The laws of a job queue on a bad day, on drawn queues.
+//!
+//! | law | demands |
+//! |---|---|
+//! | productive | under overload, four fifths of the workers' time goes into jobs that end in time, and the excess is `Busy` |
+//! | share | a member that keeps failing gets at most its share, and is used again soon after it recovers |
+//! | bounded | one call crashes at most three members |
+//! | deadline | a call that waits for a busy member keeps its deadline |
+//!
+//! `JOB_SEEDS=100..3100` replaces the seeds.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::time::Duration;
+
+use sim::{Kernel, Rng, Seed};
+use swim_core::Instant;
+use swim_talk::{Bytes, CallError, CallErrorKind, CallEvent, CallOptions, Dest, SubscribeOptions};
+
+use crate::app::{Apps as _, id, member, ms};
+use crate::jobs::{Queue, length_of};
+
+fn search(seeds: u64, law: impl Fn(u64, &mut Rng)) {
+    let seeds = env::var("JOB_SEEDS").map_or(0..seeds, |text| {
+        let (first, end) = text.split_once("..").expect("a range, such as 0..1000");
+        first.parse().expect("the first seed")..end.parse().expect("the end of the seeds")
+    });
+    for seed in seeds {
+        println!("seed {seed}");
+        law(seed, &mut Rng::new(Seed::from(seed)));
+    }
+}
+
+fn times(count: usize) -> u32 {
+    u32::try_from(count).unwrap()
+}
+
+impl Queue {
+    fn reply(&self, call: usize) -> Option<&(Instant, CallEvent)> {
+        let (caller, call, _) = &self.calls[call];
+        self.cluster.app(self.nodes[*caller]).replies[call].first()
+    }
+
+    fn error(&self, call: usize) -> Option<&CallError> {
+        match self.reply(call) {
+            Some((_, CallEvent::Fault(_, error))) => Some(error),
+            _ => None,
+        }
+    }
+
+    fn begun(&self) -> BTreeSet<Bytes> {
+        self.runs.borrow().keys().map(|(body, _)| body.clone()).collect()
+    }
+
+    fn begun_at(&self, member: usize) -> usize {
+        self.runs.borrow().keys().filter(|(_, at)| *at == id(member)).count()
+    }
+
+    fn warnings(&mut self) -> Vec<String> {
+        let Self { cluster, nodes, calls, .. } = self;
+        let take =
+            |&(caller, call, _): &_| cluster.with(nodes[caller], |app, _| app.talk.take_call_warning(call));
+        calls.iter().filter_map(take).flatten().collect()
+    }
+
+    fn restart_worker(&mut self, worker: usize, epoch: u64) {
+        let runs = self.runs.clone();
+        self.cluster.restart(self.nodes[worker], |seed, now| member(worker, epoch, false, &runs, seed, now));
+        self.serve(worker, SubscribeOptions::new().max_active(1));
+    }
+}
+
+#[derive(Debug)]
+struct Overload {
+    callers: usize,
+    workers: usize,
+    slots: usize,
+    longest: Duration,
+    /// Whether jobs take from a hundredth of the longest time on, each order of magnitude equally often.
+    varies: bool,
+    timeout: Duration,
+    /// The offered work, in capacities.
+    load: f64,
+    /// Whether callers repeat a call once after `Busy`.
+    repeats: bool,
+    blocks: bool,
+}
+
+impl Overload {
+    fn draw(rng: &mut Rng) -> Self {
+        let longest = ms(rng.scaled(400..=2_000));
+        Self {
+            callers: [1, 1, 3, 24][rng.index(4)],
+            workers: 1 + rng.index(3),
+            slots: 1 + rng.index(2),
+            longest,
+            varies: rng.chance(0.5),
+            timeout: longest.mul_f64(4.0 + 8.0 * rng.unit()),
+            load: [1.2, 3.0][rng.index(2)],
+            repeats: rng.chance(0.3),
+            blocks: rng.chance(0.3),
+        }
+    }
+
+    fn job(&self, rng: &mut Rng) -> Duration {
+        if self.varies { self.longest.mul_f64(0.01_f64.powf(rng.unit())) } else { self.longest }
+    }
+}
+
+#[test]
+fn under_any_overload_the_workers_stay_productive() {
+    search(10, |seed, rng| {
+        let plan = Overload::draw(rng);
+        let Overload { callers, workers, slots, timeout, .. } = plan;
+        let mut queue = Queue::new(seed, callers + workers, 0, 0);
+        let options = SubscribeOptions::new().max_active(slots);
+        for worker in callers..callers + workers {
+            queue.serve(worker, if plan.blocks { options.blocking_handlers() } else { options });
+        }
+        queue.run(2_000);
+        let capacity = times(workers * slots);
+        // Long enough to reach the deadlines at the lowest load, and then for some hundred jobs.
+        let from = queue.cluster.now() + timeout * 6;
+        let window = (timeout * 4).max(plan.longest * if plan.varies { 60 } else { 200 } / capacity);
+        let (until, step) = (from + window, plan.longest / 8 / capacity);
+        let (mut offered, mut due, mut steps, mut idle) = (Duration::ZERO, Duration::ZERO, 0, 0);
+        let mut first_tries = Vec::new();
+        while queue.cluster.now() < until {
+            due += (step * capacity).mul_f64(plan.load * 2.0 * rng.unit());
+            while offered < due {
+                let job = plan.job(rng);
+                offered += job;
+                first_tries.extend(plan.repeats.then_some(queue.calls.len()));
+                queue.submit_within(rng.index(callers), Dest::Any, job, timeout);
+            }
+            crate::app::run(&mut queue.cluster, step);
+            for call in first_tries.extract_if(.., |call| queue.reply(*call).is_some()).collect::<Vec<_>>() {
+                if queue.error(call).is_some_and(|error| error.kind() == CallErrorKind::Busy) {
+                    let (caller, _, body) = &queue.calls[call];
+                    queue.submit_within(*caller, Dest::Any, length_of(body), timeout);
+                }
+            }
+            let loads = || queue.cluster.machines().iter().map(|(_, app)| app.talk.load());
+            steps += capacity;
+            if loads().any(|load| load.calls_waiting > 0) {
+                idle += capacity - times(loads().map(|load| load.handlers_running).sum());
+            }
+        }
+        let (begun, mut useful, mut busy, mut cut_off) = (queue.begun(), Duration::ZERO, 0, 0);
+        for (call, (.., body)) in queue.calls.iter().enumerate() {
+            match queue.reply(call).filter(|(at, _)| *at >= from) {
+                Some((_, CallEvent::Answer { .. })) => useful += length_of(body),
+                Some((_, CallEvent::Fault(_, error))) if error.kind() == CallErrorKind::Busy => {
+                    assert!(!begun.contains(body), "broken law: productive, a busy call has begun");
+                    busy += 1;
+                }
+                Some(_) => cut_off += 1,
+                None => {}
+            }
+        }
+        let useful = useful.div_duration_f64(window * capacity);
+        let idle = f64::from(idle) / f64::from(steps);
+        println!("{useful:.3} useful, {idle:.3} idle, {busy} busy, {cut_off} cut off: {plan:?}");
+        assert!(
+            useful >= 0.8 && idle <= 0.1 && cut_off <= 8 + busy / 2,
+            "broken law: productive, seed {seed}"
+        );
+    });
+}
+
+#[test]
+fn without_a_missed_deadline_jobs_begin_in_their_order() {
+    search(6, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 1, 1);
+        // The others have less time than this one takes, and one is too long for any worker.
+        queue.submit(0, 1, ms(20_000));
+        queue.run(21_000);
+        queue.submit_within(0, Dest::Any, ms(20_000), ms(1_000));
+        queue.run(2_000);
+        for _ in 0..30 {
+            queue.submit_within(0, Dest::Any, ms(rng.scaled(20..=200)), ms(rng.number(7_000..=15_000)));
+        }
+        queue.run(7_000);
+        let ends = &queue.answered()[2..];
+        assert!(ends[0].is_some() && ends.is_sorted(), "broken law: order, seed {seed}");
+    });
+}
+
+#[test]
+fn a_member_that_keeps_failing_gets_at_most_its_share() {
+    search(12, |seed, rng| {
+        let (callers, workers, slots) = (1 + rng.index(3), 2 + rng.index(4), 1 + rng.index(3));
+        let failure = [Some(CallErrorKind::Refused), Some(CallErrorKind::CodecError), None][rng.index(3)];
+        let (job, load) = (ms(rng.scaled(20..=300)), [0.05, 0.5, 0.9, 3.0, f64::INFINITY][rng.index(5)]);
+        println!("{callers} callers, {workers} × {slots}, {failure:?}, {job:?}, a load of {load}");
+        let mut queue = Queue::new(seed, callers, workers, slots);
+        let (broken, count) = (callers + rng.index(workers), 40 * workers * callers);
+        queue.cluster.with(queue.nodes[broken], |app, _| {
+            app.reads = failure.is_some();
+            app.failure = failure;
+        });
+        let serial = job / times((workers - 1) * slots);
+        // A burst fits its timeout.
+        let timeout = if load.is_finite() { job * 8 } else { serial * times(count) * 2 };
+        for _ in 0..count {
+            queue.submit_within(rng.index(callers), Dest::Any, job, timeout);
+            crate::app::run(&mut queue.cluster, serial.div_f64(load));
+        }
+        crate::app::run(&mut queue.cluster, timeout + ms(10));
+        let is_lost_there = |call: &usize| {
+            queue.error(*call).is_some_and(|it| it.member() == Some(id(broken)) && it.kind().may_have_run())
+        };
+        let failed = (0..count).filter(is_lost_there).count();
+        assert!(failed <= count / workers, "broken law: share, {failed} of {count}, seed {seed}");
+
+        let warnings = queue.warnings();
+        let name = format!("\"m{broken}\" has failed");
+        assert!(warnings.len() <= callers && warnings.iter().all(|it| it.contains(&name)), "{warnings:?}");
+        assert!(failed < 12 * callers || !warnings.is_empty(), "no warning after {failed} failures");
+
+        queue.cluster.with(queue.nodes[broken], |app, _| app.failure = None);
+        queue.cluster.read(queue.nodes[broken]);
+        let before = queue.begun_at(broken);
+        queue.submit(0, 40 * workers * slots, ms(200));
+        queue.run(12_000);
+        let begun = queue.begun_at(broken) - before;
+        assert!(begun >= 30 * slots, "broken law: share, {begun} jobs after the recovery, seed {seed}");
+    });
+}
+
+#[test]
+fn requests_that_all_members_refuse_slow_nothing_down() {
+    search(6, |seed, rng| {
+        let (workers, bad) = (2 + rng.index(4), [0.1, 0.5, 0.9, 1.0][rng.index(4)]);
+        let mut queue = Queue::new(seed, 1, workers, 1);
+        for &worker in &queue.nodes[1..] {
+            queue.cluster.with(worker, |app, _| app.is_refused = Some(|body| length_of(body) == ms(201)));
+        }
+        let start = queue.cluster.now();
+        for _ in 0..60 * workers {
+            queue.submit(0, 1, ms(200 + u64::from(rng.chance(bad))));
+        }
+        queue.run(30_000);
+        let end = (0..queue.calls.len()).map(|call| queue.reply(call).expect("a reply").0).max().unwrap();
+        println!("{workers} workers, {bad} bad: {:?}", end.since(start));
+        assert!(end.since(start) <= ms(60 * 205) * 5 / 4, "broken law: share, seed {seed}");
+        assert!(bad < 1.0 || end.since(start) <= ms(61 * 207) && queue.warnings().is_empty());
+    });
+}
+
+#[test]
+fn one_call_crashes_at_most_three_members() {
+    search(16, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 8, 1);
+        queue.cluster.network.set_kernel(Kernel::Linux);
+        let to = [
+            Dest::Any,
+            Dest::any_matching(&|_| true),
+            Dest::owner("key"),
+            Dest::One(id(1)),
+            Dest::Nearest(1),
+        ];
+        let to = to[rng.index(to.len())];
+        let limit = ms(90_000);
+        let options = [CallOptions::keep_trying(limit), CallOptions::new().timeout(limit).idempotent()];
+        let restart = [None, Some(Duration::ZERO), Some(ms(100)), Some(ms(5_000))][rng.index(4)];
+        let (vanishes, mut leaves) = (restart.is_none() && rng.chance(0.5), [0, 0, 3][rng.index(3)]);
+        println!("{to:?}, restarts after {restart:?}, vanishes: {vanishes}, {leaves} leaves");
+        queue.submit_with(0, to, limit * 2, options[rng.index(2)]);
+        let (mut crashed, mut restarts, mut epoch) = (Vec::new(), Vec::new(), 1);
+        let end = queue.cluster.now() + limit + ms(100);
+        while queue.cluster.now() < end && queue.reply(0).is_none() {
+            let next = restarts.first().map_or(end, |&(at, _)| at);
+            queue.cluster.run_until(next, |cluster| {
+                !queue.runs.borrow().is_empty()
+                    || !cluster.app(queue.nodes[0]).replies[&queue.calls[0].1].is_empty()
+            });
+            let begun = queue.runs.take();
+            for worker in (1..=8).filter(|&worker| begun.keys().any(|(_, at)| *at == id(worker))) {
+                let node = queue.nodes[worker];
+                if leaves > 0 {
+                    leaves -= 1;
+                    queue.cluster.with(node, |app, now| app.talk.leave(now));
+                    continue;
+                }
+                // Later, so that the caller knows that the request has arrived.
+                queue.run(rng.below(2) * 50);
+                _ = if vanishes { queue.cluster.vanish(node) } else { queue.cluster.crash(node) };
+                crashed.push(format!("m{worker}"));
+                restarts.extend(restart.map(|time| (queue.cluster.now() + time, worker)));
+            }
+            let now = queue.cluster.now();
+            for (_, worker) in restarts.extract_if(.., |(at, _)| *at <= now) {
+                epoch += 1;
+                queue.restart_worker(worker, epoch);
+            }
+            assert!(crashed.len() <= 3, "broken law: bounded, seed {seed}: {crashed:?}");
+        }
+        let error = queue.error(0).expect("an error");
+        assert_eq!(error.kind(), CallErrorKind::Lost, "{error}");
+        // Only these destinations always have another member.
+        let has_others = !to.is_many() && !matches!(to, Dest::One(_));
+        // A relay reports a loss like an error of the handler, which ends the call.
+        let was_relayed =
+            queue.cluster.machines().iter().any(|(_, app)| app.talk.stats().messages_forwarded > 0);
+        if !was_relayed && (has_others || crashed.len() == 3) {
+            assert!(
+                crashed.len() == 3 && error.message().ends_with(&crashed.join(", ")),
+                "{error}: {crashed:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn broken_links_to_members_that_run_do_not_use_up_the_repetitions() {
+    search(4, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 1 + rng.index(5), 1);
+        let to = [Dest::Any, Dest::owner("key"), Dest::One(id(1))][rng.index(3)];
+        queue.submit_with(0, to, ms(3_000), CallOptions::keep_trying(ms(60_000)));
+        for _ in 0..10 {
+            queue.run(rng.number(1_200..=2_500));
+            queue.cluster.reset_streams(queue.nodes[0]);
+        }
+        queue.run(30_000);
+        assert!(queue.answered()[0].is_some(), "{:?}", queue.reply(0));
+    });
+}
+
+#[test]
+fn a_call_that_waits_for_a_busy_member_keeps_its_deadline() {
+    search(12, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 0, 0);
+        let worker =
+            queue.cluster.add(crate::app::addr(1), |seed, now| member(1, 1, false, &queue.runs, seed, now));
+        queue.nodes.push(worker);
+        queue.cluster.network.set_kernel(Kernel::Linux);
+        queue.serve(1, SubscribeOptions::new().max_active(1));
+        queue.run(3_000);
+        let options = CallOptions::new().timeout(ms(600_000));
+        let options = if rng.chance(0.3) { options.wait_for_handler(ms(100)) } else { options };
+        let to = [Dest::Any, Dest::AnyWhere(&|_| true), Dest::any_matching(&|_| true)][rng.index(3)];
+        for _ in 0..20 {
+            queue.submit_with(0, to, ms(500), options);
+        }
+        queue.run(rng.number(100..=3_000));
+        let (fault, absence) = (rng.index(5), rng.scaled(2_000..=100_000));
+        println!("fault {fault} for {absence} ms");
+        match fault {
+            0 => queue.cluster.pause(worker),
+            1 => _ = queue.cluster.with(worker, |app, now| app.talk.close(now, app.inboxes.pop().unwrap())),
+            2 => _ = queue.cluster.with(worker, |app, now| app.talk.leave(now)),
+            3 => _ = queue.cluster.crash(worker),
+            _ => _ = queue.cluster.vanish(worker),
+        }
+        queue.run(absence);
+        match fault {
+            0 => queue.cluster.resume(worker),
+            1 => queue.serve(1, SubscribeOptions::new().max_active(1)),
+            _ => {
+                queue.cluster.network.rejoin(worker);
+                queue.restart_worker(1, 2);
+            }
+        }
+        queue.run(90_000);
+
+        // Those that the worker has had are lost with it.
+        let errors: Vec<_> = (0..20).filter_map(|call| queue.error(call)).collect();
+        assert!(
+            errors.iter().all(|error| error.kind().may_have_run()),
+            "broken law: deadline, seed {seed}: {errors:?}"
+        );
+        assert!(queue.answered().iter().flatten().count() >= 17, "{to:?}: {errors:?}");
+    });
+}
