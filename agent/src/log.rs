@@ -42,12 +42,12 @@ pub(crate) fn copy_to_feed(feed: &Feed) {
     FEED.get_or_init(|| feed.clone());
 }
 
-/// Words of a line that is not printed.
-static EXPECTED: OnceLock<&str> = OnceLock::new();
+/// Words of the lines that are not printed.
+static EXPECTED: OnceLock<&[&str]> = OnceLock::new();
 
-/// Hides the lines with these words, for a warning that the program causes on purpose.
-pub(crate) fn expect(words: &'static str) {
-    EXPECTED.get_or_init(|| words);
+/// Hides the lines with one of these texts, for warnings that the program causes on purpose.
+pub(crate) fn expect(texts: &'static [&str]) {
+    EXPECTED.get_or_init(|| texts);
 }
 
 /// Prints lines with the columns of the standard output.
@@ -63,7 +63,7 @@ impl<S: Subscriber> Layer<S> for ToStderr {
             tracing::Level::TRACE => (Label::plain("trace"), Priority::Debug),
         };
         let text = one_line(&Text::of(event).whole());
-        if EXPECTED.get().is_some_and(|words| text.contains(words)) {
+        if EXPECTED.get().is_some_and(|texts| texts.iter().any(|words| text.contains(words))) {
             return;
         }
         print(priority, kind.word(), &text, || {

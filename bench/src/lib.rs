@@ -165,7 +165,7 @@ pub(crate) enum Part {
     Streams,
     /// Messages between members, compared with bare TCP, and with what bench/peers/build builds, also through TLS
     Talk,
-    /// A job queue with eight workers, also overloaded or with a broken one, beside NATS and ZeroMQ; takes nine minutes
+    /// A job queue with eight workers, also overloaded or with a broken one, beside the peers of `talk`; takes nine minutes
     Jobs,
     /// Locks from three voters, compared with the program etcd and the client that bench/peers/build builds; takes three minutes
     Locks,

@@ -259,7 +259,7 @@ impl Messages {
             rules = rules.replay();
         }
         let handle = self.handle.get()?.clone();
-        let (json, raw) = (topic(name, true), topic(name, false));
+        let (json, raw) = (named(name, true), named(name, false));
         let both = handle.subscribe(&[&json, &raw], rules).map_err(|why| register(&why))?;
         let (name, json, raw) = (name.to_owned(), json.id(), raw.id());
         let convert = move |received: Received<Bytes>| {

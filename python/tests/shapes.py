@@ -372,6 +372,50 @@ async def cleanup_with_timeout():
     await block()
 
 
+async def stuck_in_cleanup(work=forever):
+    try:
+        await work()
+    finally:
+        await forever()
+
+
+async def ending_after_grace(worker, wait):
+    try:
+        await forever()
+    finally:
+        with suppress(TimeoutError):
+            await wait(worker)
+        worker.cancel()
+        await asyncio.wait([worker])
+        print("ended")
+
+
+@shape("ended")
+async def task_cancels_background_after_grace():
+    spawn(ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait([worker], timeout=0.2)))
+    await block()
+
+
+@shape("ended")
+async def task_limits_cleanup_with_wait_for():
+    spawn(ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait_for(worker, 0.2)))
+    await block()
+
+
+@shape("ended")
+async def main_cancels_background_after_grace():
+    spawn(block())
+    await ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait([worker], timeout=0.2))
+
+
+@shape("worker", "main")
+async def group_cleans_up_before_it_cancels_its_slow_task():
+    spawn(block())
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(closing("worker", steps=500))
+        await closing("main", steps=20)
+
+
 @shape("143", status=0)
 async def main_chooses_status():
     try:

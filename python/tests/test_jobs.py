@@ -23,7 +23,9 @@ async def test_a_worker_that_keeps_failing_gets_less_than_its_share_and_is_named
         await caller.serving("job", 4, timeout=100)
         calls = refused = 0
         while calls < 200 or refused < 8:
-            results = await asyncio.gather(*(caller.ask("job", 1, timeout=100) for _ in range(20)), return_exceptions=True)
+            results = await asyncio.gather(
+                *(caller.ask("job", 1, timeout=100) for _ in range(20)), return_exceptions=True
+            )
             calls, refused = calls + 20, refused + sum(isinstance(result, swim.Refused) for result in results)
     # Before the others have connected, nothing shows that the requests are good.
     assert refused <= 20 + calls / 4

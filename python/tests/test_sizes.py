@@ -108,9 +108,9 @@ async def test_a_message_that_is_lost_in_a_partition_is_reported_although_none_f
         for size, (stream, losses) in streams.items():
             reading = asyncio.create_task(read(stream, 1))
             assert await anext(losses) == swim.Missed(1, "bob", f"{size}/")
-            while not stream.missed:
+            warning = f'messages of "bob" to "{size}/" were lost, 1 so far'
+            while not stream.missed or warning not in caplog.text:
                 await asyncio.sleep(0.05)
-            assert f"Messages of 'bob' to '{size}/' were lost: 1" in caplog.text
             await bob.publish(f"{size}/b", value(2, size))
             assert await reading == [(f"{size}/b", 2, size, 1)]
             assert await read(losses, 1) == [(f"{size}/b", 2, size, 0)]

@@ -16,6 +16,8 @@ DOCUMENTED = {
     *("__annotations__", "__code__", "__qualname__", "__future__", "__main__", "__members__"),
     *("__orig_bases__", "__parameters__", "__required_keys__", "__supertype__", "__value__"),  # typing
     *("__bases__", "__eq__", "__getstate__", "__post_init__", "__set__"),
+    *("__metadata__", "__module__", "__mro__", "__subclasses__", "__wrapped__", "__aexit__"),
+    *("__get_pydantic_core_schema__", "__pydantic_complete__", "__pydantic_decorators__"),  # pydantic's `BaseModel`
     "_typeshed",  # only for type checkers
 }
 OWN_OBJECTS = {"self", "cluster", "_cluster", "member", "_members", "other", "running", "_running", "stream"}

@@ -314,40 +314,22 @@ class Late(Login, Job):
     pass
 
 
-@dataclasses.dataclass
-class Doubled:
-    count: int
-
-    def __post_init__(self):
-        self.count *= 2
-
-
-@dataclasses.dataclass
-class Halved:
-    count: int
-
-    def __init__(self, count):
-        self.count = count // 2
-
-
 @pytest.mark.parametrize(
     ("kind", "value", "reason"),
     [
         (Login, Login(password="a"), "value.password .* secret"),
         (Early, Early(login={"password": "a"}), "value.login.password .* secret"),
         (list[pydantic.SecretBytes], [pydantic.SecretBytes(b"a")], r"value\[0\] .* secret"),
-        (dict[str, Any], {"a": pydantic.SecretStr("a")}, r"value\['a'\] would arrive as '\*+'"),
+        (dict[str, Any], {"a": pydantic.SecretStr("a")}, r"value\['a'\] would be masked"),
         (*model_of(pydantic.SecretStr, "a", defer_build=True), "secret"),
         (Crossed, Crossed(_id=1, id=2), "value.user would arrive as 1"),
-        (*model_of(Any, float("inf")), "value.field would arrive as None"),
+        (*model_of(Any, float("inf")), "value.field is inf"),
         (*model_of(re.Pattern, re.compile("a", re.IGNORECASE)), "value.field would arrive as"),
         (*model_of(list[bytes], [b"a"], ser_json_bytes="base64"), "would arrive as"),
         (*model_of(bytes, b"z", val_json_bytes="hex"), "the receiver would refuse it"),
         (*model_of(timedelta, timedelta(1), ser_json_temporal="milliseconds"), "would arrive as"),
         (*model_of(dict[tuple[int, int], int], {(1, 2): 3}), "the receiver would refuse it"),
-        (Doubled, Doubled(1), "value.count would arrive as 4"),
-        (list[Halved | Order | None], [Halved(4)], "count would arrive as 1"),
-        (Any, {1: "a", "1": "b"}, "would arrive as"),
+        (Any, {1: "a", "1": "b"}, "would arrive as one"),
         (float, 2**53 + 1, "would arrive as"),
         (datetime, datetime(1900, 1, 1, tzinfo=timezone(timedelta(seconds=20))), "would arrive as"),
         (int, True, "the receiver would refuse it"),
@@ -492,6 +474,7 @@ def test_a_damaged_list_of_unset_fields_is_an_error():
         topic.decode_question(is_json, body[:-41] + b"\n")
 
 
+# Without those that ask for a change, which `test_own_code.py` has.
 CONFIGS = {
     "alias_generator": [str.upper],
     "defer_build": [True],
@@ -504,23 +487,17 @@ CONFIGS = {
     "ser_json_temporal": ["seconds", "milliseconds"],
     "ser_json_timedelta": ["float"],
     "serialize_by_alias": [True],
-    "str_strip_whitespace": [True],
-    "str_to_upper": [True],
     "strict": [True],
-    "use_enum_values": [True],
     "val_json_bytes": ["base64", "hex"],
     "val_temporal_unit": ["seconds", "milliseconds"],
     "validate_default": [True],
-    "coerce_numbers_to_str": [True],
     "allow_inf_nan": [False],
     "arbitrary_types_allowed": [True],
     "cache_strings": [False],
     "from_attributes": [True],
-    "json_encoders": [{float: round, timedelta: str}],
     "polymorphic_serialization": [True],
     "str_max_length": [4],
     "str_min_length": [1],
-    "str_to_lower": [True],
     "url_preserve_empty_path": [True],
     "validate_assignment": [True],
     "validate_by_name": [True],
@@ -531,15 +508,10 @@ FIELD_OPTIONS = [
     pydantic.Field(serialization_alias="b"),
     pydantic.Field(validation_alias=pydantic.AliasPath("b", 0)),
     pydantic.Field(validation_alias=pydantic.AliasChoices("other", "b")),
-    pydantic.Field(exclude_if=lambda each: not each),
     *(pydantic.Field(**{option: True}) for option in ("frozen", "validate_default")),
     pydantic.Field(alias="other", alias_priority=1),
     pydantic.SerializeAsAny(),
     pydantic.SkipValidation(),
-    pydantic.BeforeValidator(lambda each: each[1:] if type(each) is str else each),
-    pydantic.WrapSerializer(lambda each, write: [write(each)], when_used="json-unless-none"),
-    pydantic.PlainSerializer(str),
-    pydantic.AfterValidator(lambda each: each + each if type(each) is str else each),
 ]
 STRUCT_OPTIONS = {
     **{name: [True] for name in ("array_like", "forbid_unknown_fields", "frozen", "kw_only", "omit_defaults", "tag")},
@@ -601,7 +573,7 @@ def is_restored_by_its_library(value):
         return False
 
 
-@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings", "ignore:`json_encoders` is deprecated")
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
 @pytest.mark.parametrize("pairs", [models(), structs()], ids=["pydantic", "msgspec"])
 def test_with_any_options_of_its_library_a_value_arrives_equal_or_is_refused(pairs):
     outcomes = Counter()

@@ -226,7 +226,7 @@ async def test_a_damaged_or_deeply_nested_value_ends_neither_the_service_nor_the
         await bob.reading("box", timeout=100)
         for body in damaged:
             with pytest.raises(swim.Refused):
-                await bob._messages.ask("echo", True, body, None, None, 100, False, False)
+                await bob._messages.ask("echo", True, body, None, None, 100, False, False, None)
             await bob._messages.publish("box", True, body)
         assert await bob.ask("echo", 1) == 1
         await bob.publish("box", 2)

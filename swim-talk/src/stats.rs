@@ -51,6 +51,14 @@ counters! {
     topics_hidden,
     /// Messages dropped because an inbox was full.
     inboxes_full,
+    /// Messages of other members that an inbox has reported as missed.
+    messages_missed,
+    /// Received messages and requests that are no values of the type of their topic.
+    messages_unreadable,
+    /// Told messages whose handler has failed.
+    jobs_failed,
+    /// Told messages that no handler has finished, because their service has ended, or after an hour.
+    jobs_dropped,
     /// Requests rejected: with `Busy`, or because no inbox serves the topic.
     requests_refused,
     /// Requests to any member that went back to their caller, because all handlers were busy.

@@ -428,7 +428,8 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     }
 }
 
-/// JSON, for programs in other languages, and for types that change.
+/// JSON, for programs in other languages, for types that change, and for those that need a self-describing format. A number
+/// arrives exactly, and an infinity or a NaN is refused.
 #[cfg(feature = "json")]
 #[derive(Clone, Copy, Debug)]
 pub enum Json {}
@@ -441,7 +442,17 @@ impl FormatName for Json {
 #[cfg(feature = "json")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Json {
     fn encode(value: &T) -> Result<Bytes, CodecError> {
-        serde_json::to_vec(value).map(Bytes::from).map_err(|error| CodecError::new(&error))
+        let text = serde_json::to_vec(value).map_err(|error| CodecError::new(&error))?;
+        // `serde_json` writes `null` in place of such a number.
+        if text.windows(4).any(|word| word == b"null")
+            && let Some(number) = crate::schema::find_non_finite(value)
+        {
+            return Err(CodecError::new(&format_args!(
+                "JSON has no text for the number {number} in this {}; send an Option, or use the format Postcard",
+                core::any::type_name::<T>()
+            )));
+        }
+        Ok(text.into())
     }
 
     fn decode(bytes: Bytes) -> Result<T, CodecError> {

@@ -237,7 +237,7 @@ fn lost_messages_to_a_served_topic_are_a_warning_each_time_their_number_gains_a_
     cluster.run_for(Duration::from_secs(10));
     drop(logging);
     let text = std::io::read_to_string(log).expect("text");
-    let totals = text.lines().filter_map(|line| line.split_once(" messages to a served topic were lost"));
+    let totals = text.lines().filter_map(|line| line.split_once(" so far: the inbox"));
     let totals: Vec<&str> = totals.filter_map(|(before, _)| before.rsplit(' ').next()).collect();
     assert_eq!(totals, ["1", "10", "100"], "{text}");
 }

@@ -1,5 +1,6 @@
 //! Clusters whose members run programs.
 
+mod discards;
 mod ending;
 mod fs;
 mod handles;

@@ -8,7 +8,6 @@ use smol::future::{block_on, poll_once};
 use swim_core::Name;
 
 use crate::demo::{Demo, Heading, wrap};
-use crate::log;
 use crate::problem::Problem;
 
 const ID: &str = "lock";
@@ -37,8 +36,6 @@ impl Demo {
         };
         let began = self.clock.now();
         self.report.begin(&heading, began)?;
-        // These voters start for the first time.
-        log::expect("expected only at the first start");
         self.voter_files = tempfile::tempdir().ok();
         let open = |name: &Name| -> Result<Locks, Problem> {
             let handle = self.cluster.handle(name).ok_or_else(|| failed(LockError::Leaving))?;

@@ -19,8 +19,8 @@ use crate::clock::Clock;
 use crate::demo::cluster::{Cluster, Observation};
 use crate::demo::report::{DemoReport, Times};
 use crate::problem::Problem;
-use crate::signals;
 use crate::text::readable;
+use crate::{log, signals};
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
@@ -61,6 +61,8 @@ impl DemoAdapter {
 
 pub(crate) fn run(args: &DemoArgs, clock: Clock) -> Result<(), Problem> {
     signals::end_at_once()?;
+    // Its lock voters start for the first time, and it kills nodes that have messages on their way to them.
+    log::expect(&["expected only at the first start", "may not have arrived", "were lost"]);
     let roles = Roles::new(args.nodes);
     let mut cluster = Cluster::new(clock, args.adapter)?;
     for name in roles.all() {

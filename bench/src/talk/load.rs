@@ -87,10 +87,11 @@ impl Load {
         if self.broken > 0 {
             return ends.iter().filter(|&&end| end == JobEnd::Refused).count() as f64 / ends.len() as f64;
         }
-        let early = (0..ends.len()).take_while(|&job| self.arrival(job) < WARM_UP).count();
-        let counted = self.jobs.iter().zip(ends).skip(early);
-        let useful: Duration = counted.filter(|&(_, &end)| end == JobEnd::InTime).map(|(job, _)| job).sum();
-        useful.div_duration_f64(self.arrival(ends.len() - early)) / WORKERS as f64
+        // The last jobs have no later ones to compete with.
+        let steady = WARM_UP..self.arrival(ends.len()) - TIMEOUT;
+        let counts = |job: &usize| steady.contains(&self.arrival(*job)) && ends[*job] == JobEnd::InTime;
+        let useful: Duration = (0..ends.len()).filter(counts).map(|job| self.jobs[job]).sum();
+        useful.div_duration_f64(steady.end - steady.start) / WORKERS as f64
     }
 
     /// Returns the time from the start until a job arrives.

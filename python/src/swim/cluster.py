@@ -489,7 +489,8 @@ class Cluster(Running):
         name of `idempotent`. Repetitions end once three members have failed with the request, which may be their cause.
 
         `wait_for_handler` is the number of seconds to wait for a member that serves the topic, within `timeout`. It
-        does not allow a second execution. By default it is 1, or the whole `timeout` while a member restarts.
+        does not allow a second execution. By default it is 1, or the whole `timeout` with `keep_trying` or while a
+        member restarts.
 
         Raises `swim.TimedOut` (a `TimeoutError`), `swim.Unanswered` (a `ConnectionError`), or `swim.Refused` with the
         error of the handler. All are a `swim.CallError`, whose `may_have_run` tells whether the request may have been
@@ -630,15 +631,14 @@ class Cluster(Running):
         async def complete(delivery: _Delivery) -> _Delivery:
             sender, is_proven, is_json, body, key, lost = delivery
             name = key if isinstance(key, str) else typed.name
-            if lost:
-                unfit.note_lost(sender, typed.name, lost)
+            unfit.missed += lost  # which the member logs
             if isinstance(key, int) and name.endswith("/") and body is not None:
                 name = await self._earlier.name_of(key, sender) or name
             if body is not None and is_reference(is_json, body):
                 try:
                     is_json, body = await self._earlier.fetch(body, is_last=False)
-                except Exception:  # the sender has left, has dropped the value, or has sent an invalid reference
-                    unfit.note_lost(sender, name, 1)
+                except Exception as error:  # the sender has left, has dropped the value, or has sent no reference
+                    unfit.note_unfetched(sender, name, error)
                     body, lost = None, lost + 1
             return sender, is_proven, is_json, body, name, lost
 

@@ -1,12 +1,11 @@
 """Compares a value with the one that would arrive.
 
 Besides an equal value, the conversions of the manual pass: `Any` to JSON types, a subclass or a value of another type
-to the declared type, and the omission of excluded fields.
+to the declared type, and the omission of excluded fields. So does what the program's own code changes, on request.
 """
 
 import dataclasses
 import inspect
-import typing
 from collections import abc
 from collections.abc import Iterable
 from contextlib import suppress
@@ -14,8 +13,8 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal
 
-from swim import libraries, typed
-from swim.hints import BYTES, JSON, fields_of, is_own, split, variants
+from swim import libraries, own_code, typed
+from swim.hints import BYTES, JSON, fields_of, is_own, is_typed_dict, split, variants
 
 ITERATOR = "an iterator cannot be written twice"
 
@@ -29,6 +28,10 @@ class Comparison:
 
     allows_iterators: bool
     """Whether iterators pass. They cannot be compared, and are empty when they are written again."""
+    trusts_own_code: bool = False
+    """Whether the changes of the program's validators, serializers and constructors pass."""
+    is_in_own_code: bool = False
+    """Set inside a class that has such code. Only a change to another type of a union counts there."""
 
     def difference(self, sent: Any, arrived: Any, kinds: list[Any], path: str) -> str | None:
         """Describe the first difference. `kinds` are the declared types: several inside a union."""
@@ -37,23 +40,33 @@ class Comparison:
         if isinstance(sent, abc.Iterator):
             return None if self.allows_iterators else ITERATOR
         kinds = [variant for kind in kinds for variant in variants(kind)]
-        is_any = object in kinds
-        declared = [kind for kind in kinds if kind is not object and _is_instance(sent, kind)]
-        if len(kinds) > 1 and not all(_is_instance(arrived, kind) for kind in declared):
+        # Any JSON type will do, but text stays as it is.
+        if object in kinds and not isinstance(sent, str):
+            return None
+        declared = [kind for kind in kinds if _is_instance(sent, kind)]
+        is_union = len(kinds) > 1 and not (self.is_in_own_code and (sent is None or arrived is None))
+        if is_union and not all(_is_instance(arrived, kind) for kind in declared):
             return f"{path} would be decoded as another type of its union, {arrived!r:.80}"
+        made: Any = type(arrived)
+        sent_class: Any = type(sent)
+        inner = self
+        if self.trusts_own_code and (own_code.in_class(made) or own_code.in_class(sent_class)):
+            inner = dataclasses.replace(self, is_in_own_code=True)
         if (parts := _parts(sent, arrived, kinds, path)) is not None:
-            return next(filter(None, (self.difference(*part) for part in parts)), None)
-        if not declared and type(sent) is not type(arrived) and self._is_converted(sent, arrived, is_any=is_any):
+            names = own_code.in_fields(made) | own_code.in_fields(sent_class) if self.trusts_own_code else ()
+            trusted = {f"{path}.{name}" for name in names}
+            return next(filter(None, (inner.difference(*part) for part in parts if part[3] not in trusted)), None)
+        if inner.is_in_own_code or (not declared and type(sent) is not made and self._is_converted(sent, arrived)):
             return None
         if repr(sent) == repr(arrived):
-            return f"{path} would lose what {type(sent).__name__} does not write, such as a secret"
+            return f"{path} would lose what {type(sent).__name__} does not write"
         return f"{path} would arrive as {arrived!r:.80}, not as {sent!r:.80}"
 
-    def _is_converted(self, sent: Any, arrived: Any, *, is_any: bool) -> bool:
+    def _is_converted(self, sent: Any, arrived: Any) -> bool:
         """Return whether a value arrives as another type without a loss."""
         if type(sent) is int and type(arrived) is float:
             return False
-        if not is_any and (isinstance(sent, (*JSON, abc.Collection)) or _fields(sent, []) is not None):
+        if isinstance(sent, (*JSON, abc.Collection)) or _fields(sent, []) is not None:
             return True  # the program has passed another type than it has declared, such as a dict for a dataclass
         try:
             restored = typed.read(typed.write(arrived), type(sent))
@@ -83,7 +96,7 @@ def _is_instance(value: Any, kind: Any) -> bool:
     if made is Literal:
         return value in of
     try:
-        return isinstance(value, dict if typing.is_typeddict(made) else made)
+        return isinstance(value, dict if is_typed_dict(made) else made)
     except TypeError:
         return True
 
@@ -94,8 +107,6 @@ def _parts(sent: Any, arrived: Any, kinds: list[Any], path: str) -> Iterable[_Pa
         return None
     if (fields := _fields(arrived, kinds)) is not None:
         return None if _fields(sent, []) is None else _record_parts(sent, arrived, fields, path)
-    if object in kinds and dataclasses.is_dataclass(sent) and not isinstance(sent, type):
-        sent = {field.name: getattr(sent, field.name) for field in dataclasses.fields(sent)}
     if isinstance(sent, abc.Mapping) or isinstance(arrived, abc.Mapping):
         is_both = isinstance(sent, abc.Mapping) and isinstance(arrived, abc.Mapping)
         return _mapping_parts(sent, arrived, kinds, path) if is_both else None
@@ -138,8 +149,8 @@ def _record_parts(sent: Any, arrived: Any, fields: dict[str, list[Any]], path: s
 
 def _mapping_parts(sent: Any, arrived: Any, kinds: list[Any], path: str) -> Iterable[_Part] | None:
     kinds = [kind for kind in kinds if kind is object or _is_instance(arrived, kind)]
-    records = [_hints(kind) for kind in kinds if typing.is_typeddict(split(kind)[1])]
-    others = [split(kind)[2] for kind in kinds if not typing.is_typeddict(split(kind)[1])]
+    records = [_hints(kind) for kind in kinds if is_typed_dict(split(kind)[1])]
+    others = [split(kind)[2] for kind in kinds if not is_typed_dict(split(kind)[1])]
     if len(records) == 1 and not others:  # further keys are like the fields of a subclass
         sent = {key: each for key, each in sent.items() if key in records[0] or key in arrived}
     if len(sent) != len(arrived):

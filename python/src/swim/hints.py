@@ -60,11 +60,16 @@ def is_own(made: Any) -> bool:
     return field_names(made) is not None or (isinstance(made, type) and any(issubclass(each, made) for each in JSON))
 
 
+def is_typed_dict(made: Any) -> bool:
+    """Return whether a class is a `TypedDict`, also that of `typing_extensions`, which pydantic asks for."""
+    return isinstance(made, type) and issubclass(made, dict) and hasattr(made, "__required_keys__")
+
+
 def field_names(made: Any) -> list[str] | None:
     """Return the names of the fields of a dataclass, a typed dict or a named tuple."""
     if isinstance(made, type) and dataclasses.is_dataclass(made):
         return [field.name for field in dataclasses.fields(made)]
-    if typing.is_typeddict(made):
+    if is_typed_dict(made):
         return list(made.__annotations__)
     return getattr(made, "_fields", None) if isinstance(made, type) and issubclass(made, tuple) else None
 
@@ -77,7 +82,7 @@ def _hints(made: Any) -> dict[str, Any] | None:
         return None
     hints = get_type_hints(made)
     # The annotations of a typed dict include the inherited ones.
-    own = () if typing.is_typeddict(made) else inspect.get_annotations(made)
+    own = () if is_typed_dict(made) else inspect.get_annotations(made)
     resolved = dict(hints)
     for base in reversed(vars(made).get("__orig_bases__", made.__bases__)):
         if inherited := fields_of(base):

@@ -147,6 +147,11 @@ def _pydantic(kind: Any) -> _Codec:
     return _Codec(lambda value, round_trip: adapter.dump_python(value, mode="json", round_trip=round_trip), read)
 
 
+def reads_by_name(model: Any) -> bool:
+    """Return whether a model can be read by the names of its fields, although they have aliases."""
+    return _accepts(model.model_validate, "by_name")
+
+
 def _accepts(function: Callable[..., Any], name: str) -> bool:
     parameters = inspect.signature(function).parameters.values()
     return any(each.name == name or each.kind is each.VAR_KEYWORD for each in parameters)

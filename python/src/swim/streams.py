@@ -92,7 +92,7 @@ class Stream(Generic[T]):
 
 
 class Unfit:
-    """Logs lost messages, and values that do not have the type of their topic, once for each sender."""
+    """Counts lost messages, and logs values that do not have the type of their topic, once for each sender."""
 
     MAX = 1000
     """Maximum number of senders and topics."""
@@ -102,19 +102,23 @@ class Unfit:
         self._known = set[tuple[str | None, str | None]]()
         self.missed = 0
 
-    def note_lost(self, sender: str | None, topic: str, count: int) -> None:
-        """Count lost messages, and log the first loss of each sender."""
-        self.missed += count
-        if (sender, None) not in self._known and len(self._known) < self.MAX:
-            self._known.add((sender, None))
-            _log.warning("Messages of %r to %r were lost: %d. `missed` counts further ones.", sender, topic, count)
+    def note_unfetched(self, sender: str | None, name: str, error: Exception) -> None:
+        """Log a long value that could not be fetched, unless one of the same sender was logged."""
+        if self._is_first(sender, None):
+            _log.warning("Messages of %r to %r were lost: 1, which could not be fetched: %s", sender, name, error)
 
     def note(self, sender: str | None, name: str, topic: Any, error: Exception) -> None:
         """Log a value, unless one of the same sender was logged for this topic."""
-        self.missed += 1
-        if (sender, name) not in self._known and len(self._known) < self.MAX:
-            self._known.add((sender, name))
+        if self._is_first(sender, name):
             _log.warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
+
+    def _is_first(self, sender: str | None, name: str | None) -> bool:
+        """Count a loss, and return whether to log it."""
+        self.missed += 1
+        if (sender, name) in self._known or len(self._known) >= self.MAX:
+            return False
+        self._known.add((sender, name))
+        return True
 
 
 class Events:

@@ -112,11 +112,11 @@ class Topic(Generic[Question, Answer]):
         return f"swim.Topic({self.name!r}, {question}, {answer})"
 
     def encode(self, value: Any) -> tuple[bool, bytes]:
-        """Encode a message or a request. Raises `ValueError` if it would not arrive equal."""
+        """Encode a message or a request. Raises `ValueError` if a library would lose a part of it."""
         return self._question.encode(value)
 
     def encode_answer(self, value: Any) -> tuple[bool, bytes]:
-        """Encode a response. Raises `ValueError` if it would not arrive equal."""
+        """Encode a response. Raises `ValueError` if a library would lose a part of it."""
         return self._answer.encode(value)
 
     def decode_question(self, is_json: bool, body: bytes) -> Question:

@@ -10,7 +10,6 @@ import dataclasses
 import enum
 import inspect
 import json
-import typing
 from collections import abc
 from collections.abc import Callable
 from contextlib import suppress
@@ -21,7 +20,20 @@ from typing import Any, Literal, get_origin
 from uuid import UUID
 
 from swim import libraries
-from swim.hints import CONTAINERS, JSON, NONE, SCALARS, UNIONS, field_names, fields_of, is_own, name_of, split, walk
+from swim.hints import (
+    CONTAINERS,
+    JSON,
+    NONE,
+    SCALARS,
+    UNIONS,
+    field_names,
+    fields_of,
+    is_own,
+    is_typed_dict,
+    name_of,
+    split,
+    walk,
+)
 
 Write = Callable[[Any], Any]
 Read = Callable[[Any, Any], Any]
@@ -125,7 +137,7 @@ def _read_record(value: Any, made: Any, fields: dict[str, Any]) -> Any:
     given = _expect(value, dict, made)
     derived = _derived_fields(made)
     values = {name: read(each, fields[name]) for name, each in given.items() if name in fields and name not in derived}
-    if typing.is_typeddict(made):
+    if is_typed_dict(made):
         if missing := made.__required_keys__ - values.keys():
             raise ValueError(f"{made.__name__}: missing {', '.join(sorted(missing))}")
         return values

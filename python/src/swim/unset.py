@@ -10,10 +10,10 @@ import json
 import zlib
 from collections import abc
 from functools import lru_cache
-from typing import Any
+from typing import Any, get_args, get_origin
 
 from swim import libraries
-from swim.hints import BYTES, SCALARS
+from swim.hints import BYTES, CONTAINERS, SCALARS, UNIONS
 
 _MARK = b"\r\t\r\t\n\r\r\t"
 _DIGITS = " \t\n\r"
@@ -22,19 +22,37 @@ _TO_BASE_4 = bytes.maketrans(_DIGITS.encode(), b"0123")
 _UNSET = ""
 """Key of the names of a model's unset fields. No field has that name."""
 _LEAVES = {*SCALARS, *BYTES}
+_write = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
+_CACHED_MAX = 16_384
+"""Maximum length of a message whose suffix is kept."""
 _GROWTH_MAX = 64
 """Limit for the length of the tree, as a multiple of the message. Its names are in the message, too."""
 
 
-def encode(value: Any) -> bytes:
-    """Return the suffix for the JSON of a value. It is empty if all fields are set."""
+def encode(value: Any, length: int) -> bytes:
+    """Return the suffix for the JSON of a value, which has this length. It is empty if all fields are set."""
     tree = _tree(value)
     if not tree:
         return b""
+    # Most programs send few different trees. One of a long value is not kept.
+    return _suffix(tree) if length <= _CACHED_MAX else _suffix.__wrapped__(tree)
+
+
+@lru_cache(maxsize=256)
+def _suffix(tree: Any) -> bytes:
     # The smallest window and table take a tenth of the time to set up, and the tree repeats itself closely.
     compressor = zlib.compressobj(wbits=9, memLevel=1)
-    data = compressor.compress(json.dumps(tree).encode()) + compressor.flush()
+    data = compressor.compress(_write(_as_json(tree)).encode()) + compressor.flush()
     return _MARK + data.hex().translate(_FROM_HEX).encode() + b"\n"
+
+
+def _as_json(tree: Any) -> Any:
+    if not tree:
+        return 0
+    if tree[0] is None:
+        return [_as_json(inner) for inner in tree[1:]]
+    unset, *children = tree
+    return {key: _as_json(inner) for key, inner in children} | ({_UNSET: sorted(unset)} if unset else {})
 
 
 def restore(value: Any, body: bytes) -> None:
@@ -51,33 +69,33 @@ def restore(value: Any, body: bytes) -> None:
 
 
 def _tree(value: Any) -> Any:
-    """Return the unset fields inside a value, or something false."""
-    if isinstance(value, str):
-        return 0
-    is_model, names = _layout(type(value))  # type: ignore[arg-type]
-    if names is None and isinstance(value, abc.Sequence):
-        trees = [type(each) not in _LEAVES and _tree(each) for each in value]
-        return any(trees) and trees
-    tree = {}
-    for key, child in _children(value, names):
+    """Return the unset fields inside a value in a form that can be hashed, or something false.
+
+    A sequence is `None` and the trees of its items. Any other value is its own unset fields, and pairs of key and tree.
+    """
+    fields, _, nested = _layout(type(value))  # type: ignore[arg-type]
+    unset = fields and fields.difference(value.model_fields_set)
+    if nested == ():
+        return unset and (unset,)
+    if nested is None and (type(value) is list or isinstance(value, abc.Sequence)):
+        trees = [] if isinstance(value, str) else [type(each) not in _LEAVES and _tree(each) for each in value]
+        return any(trees) and (None, *trees)
+    tree: list[Any] = [unset]
+    for key, child in _children(value, nested):
         if type(child) not in _LEAVES and (inner := _tree(child)):
-            tree[key] = inner
-    if is_model and names:
-        given = value.model_fields_set
-        if unset := [name for name in names if name not in given]:
-            tree[_UNSET] = unset
-    return tree
+            tree.append((key, inner))
+    return (unset or len(tree) > 1) and tuple(tree)
 
 
 def _apply(value: Any, tree: Any) -> None:
     """Apply a tree where it fits: the sender may have another version of a class."""
-    is_model, names = _layout(type(value))  # type: ignore[arg-type]
+    fields, names, _ = _layout(type(value))  # type: ignore[arg-type]
     if isinstance(tree, list) and isinstance(value, abc.Sequence):
         for child, inner in zip(value, tree, strict=False):
             if inner:
                 _apply(child, inner)
     elif isinstance(tree, dict):
-        if is_model:
+        if fields:
             value.model_fields_set.difference_update(tree.pop(_UNSET, ()))
         for key, child in _children(value, names) if tree else ():
             if key in tree:
@@ -96,8 +114,16 @@ def _children(value: Any, names: tuple[str, ...] | None) -> list[tuple[str, Any]
 
 
 @lru_cache(maxsize=1024)
-def _layout(made: Any) -> tuple[bool, tuple[str, ...] | None]:
-    """Return whether a class is a model, and the names of the fields of a model or a dataclass."""
+def _layout(made: Any) -> tuple[frozenset[str], tuple[str, ...] | None, tuple[str, ...] | None]:
+    """Return the fields of a class that can be unset, all fields of a record, and those that may contain a model."""
     if libraries.is_model(made):
-        return True, tuple(libraries.fields_of(made) or ())
-    return False, tuple(field.name for field in dataclasses.fields(made)) if dataclasses.is_dataclass(made) else None
+        fields = libraries.fields_of(made) or {}
+        return frozenset(fields), tuple(fields), tuple(name for name, kind in fields.items() if not _is_flat(kind))
+    names = tuple(field.name for field in dataclasses.fields(made)) if dataclasses.is_dataclass(made) else None
+    return frozenset(), names, names
+
+
+def _is_flat(kind: Any) -> bool:
+    """Return whether a type consists of scalars and containers of them."""
+    is_container = get_origin(kind) in (*CONTAINERS, *UNIONS) and bool(get_args(kind))
+    return all(map(_is_flat, get_args(kind))) if is_container else kind in SCALARS

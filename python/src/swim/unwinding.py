@@ -7,13 +7,14 @@ stops the event loop. `asyncio.run` then cancels all tasks and waits for them, w
   exception is also a `CancelledError` for as long as tasks remain.
 * A task group cancels its tasks a second time, during their cleanup. asyncio does not tell which tasks belong to a
   group, and `asyncio.run` has no hook. So the public method `cancel` of each task is wrapped, to merge both requests.
+  A program that cancels the task some time later may have given it a grace period, so that request is only postponed.
 """
 
 import asyncio
 import inspect
 import traceback
 import weakref
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any
 
 from swim import signals
@@ -22,6 +23,10 @@ Task = asyncio.Task[Any]
 
 _STOP_DELAY = 0.1
 """Seconds to wait whether the event loop stops by itself. It does so within two iterations."""
+_AT_ONCE = 0.05
+"""Seconds within which a second request to cancel a task is a part of the same exit."""
+_POSTPONED = 2
+"""Seconds that a task gets after a later request, which may also come from an owner that has cleaned up first."""
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -42,8 +47,8 @@ class Ending:
         self._blocks = set[Task]()
         """Tasks that were in the block of a member at the signal, until `_on_block_done`."""
         self._wrapped = weakref.WeakSet[Task]()
-        self._cancelled = set[Task]()
-        """Tasks that were cancelled for the exit. The next request of their owner is merged with that."""
+        self._cancelled = dict[Task, float]()
+        """Tasks that were cancelled for the exit, and when. The next request of their owner is merged with that."""
         self._owned = set[Task]()
         """Tasks whose owner has cancelled them, too."""
         self._exits = weakref.WeakKeyDictionary[signals.Exit, Task]()
@@ -98,7 +103,7 @@ class Ending:
     def _add_block(self, task: Task) -> None:
         if task not in self._blocks:
             self._blocks.add(task)
-            self._cancelled.add(task)
+            self._cancelled[task] = self._loop.time()
             task.add_done_callback(self._on_block_done)
 
     def _on_block_done(self, task: Task) -> None:
@@ -141,7 +146,7 @@ class Ending:
         self._unwinding = {task for task in remaining if task in self._blocks or _is_handling(task, self._exits)}
         if self._owes_exit and self._leaving in remaining:
             self._unwinding.add(self._leaving)
-        self._cancelled |= self._unwinding
+        self._cancelled |= dict.fromkeys(self._unwinding, self._loop.time())
         self._swept |= self._unwinding
         self._loop.call_soon(self._swept.clear)
 
@@ -167,7 +172,7 @@ class Ending:
                 self._wrapped.add(task)
                 task.cancel = lambda msg=None, task=task: self._cancel(task, msg)  # type: ignore[method-assign, misc]
                 if self._is_exiting and task.cancelling():  # by `asyncio.run`
-                    self._cancelled.add(task)
+                    self._cancelled[task] = self._loop.time()
 
     def _cancel(self, task: Task, message: Any) -> bool:
         """Handle a call of `task.cancel`."""
@@ -182,7 +187,8 @@ class Ending:
             return True
         # A timeout cancels from a callback, and must still interrupt a cleanup.
         if task in self._cancelled and asyncio.current_task() not in (None, task):
-            self._cancelled.remove(task)
+            if self._loop.time() - self._cancelled.pop(task) > _AT_ONCE:
+                self._loop.call_later(_POSTPONED, _cancel_for, asyncio.current_task(), task, message)
             self._owned.add(task)
             return True
         return type(task).cancel(task, message)
@@ -198,7 +204,7 @@ class Ending:
         if unwinding and _is_new(task):  # probably a part of their cleanup
             asyncio.gather(*unwinding, return_exceptions=True).add_done_callback(lambda _: task.cancel(message))
             return True
-        self._cancelled.add(task)
+        self._cancelled[task] = self._loop.time()
         return type(task).cancel(task, message)
 
 
@@ -219,6 +225,21 @@ def _cancel_again(task: Task) -> None:
         task.get_loop().call_soon_threadsafe(task.cancel)
 
 
+def _cancel_for(owner: Task | None, task: Task, message: Any) -> None:
+    """Carry out a request that was postponed, unless it was that of a task group, which gives no grace period."""
+    group_exit = asyncio.TaskGroup.__aexit__.__code__
+    if owner is None or all(each.cr_code is not group_exit for each in _coroutines(owner)):
+        type(task).cancel(task, message)
+
+
+def _coroutines(task: Task) -> Iterator[Any]:
+    """Yield the coroutines in which a task waits, the outermost first."""
+    coroutine: Any = task.get_coro()
+    while inspect.iscoroutine(coroutine):
+        yield coroutine
+        coroutine = coroutine.cr_await
+
+
 def _is_new(task: Task) -> bool:
     """Return whether a task has not run yet."""
     coroutine = task.get_coro()
@@ -228,9 +249,4 @@ def _is_new(task: Task) -> bool:
 def _is_handling(task: Task, errors: Iterable[BaseException]) -> bool:
     """Return whether one of these exceptions has reached a coroutine in which the task waits."""
     reached = {frame for error in errors for frame, _ in traceback.walk_tb(error.__traceback__)}
-    coroutine: Any = task.get_coro()
-    while inspect.iscoroutine(coroutine):
-        if coroutine.cr_frame in reached:
-            return True
-        coroutine = coroutine.cr_await
-    return False
+    return any(each.cr_frame in reached for each in _coroutines(task))

@@ -357,8 +357,9 @@ impl Handle<Talk> {
         topics: &[&Topic<Q, A, F>],
         rules: SubscribeOptions,
     ) -> Result<Subscription<Q, F>, RegisterError> {
-        let topics: Vec<TopicId> = topics.iter().map(|topic| message_topic(topic)).collect();
-        Ok(Subscription::new(self, self.open(&topics, rules.messages_only())?))
+        let ids: Vec<TopicId> = topics.iter().map(|topic| message_topic(topic)).collect();
+        let names = topics.iter().map(|topic| topic.as_str());
+        Ok(Subscription::new(self, self.open(&ids, names, rules.messages_only())?))
     }
 
     /// Returns the requests on a topic one by one. [`serve`](Self::serve) calls a handler for each instead.
@@ -387,7 +388,11 @@ impl Handle<Talk> {
     ) -> Result<Requests<Q, A, F>, RegisterError> {
         let ids: Vec<TopicId> = topics.iter().map(|topic| request_topic(topic)).collect();
         let name = topics.first().map_or("", |topic| topic.as_str());
-        Ok(Requests::new(self, self.open(&ids, rules.tells_as_requests())?, name))
+        Ok(Requests::new(
+            self,
+            self.open(&ids, topics.iter().map(|topic| topic.as_str()), rules.tells_as_requests())?,
+            name,
+        ))
     }
 
     /// Reads an inbox or a call that was opened on the machine itself, using [`with`](Self::with). Calls `next` until
@@ -411,10 +416,20 @@ impl Handle<Talk> {
         poll_fn(|cx| self.shared().poll_next(number, cx, &mut next)).await
     }
 
-    fn open(&self, topics: &[TopicId], rules: SubscribeOptions) -> Result<InboxId, RegisterError> {
+    fn open<'a>(
+        &self,
+        topics: &[TopicId],
+        names: impl Iterator<Item = &'a str>,
+        rules: SubscribeOptions,
+    ) -> Result<InboxId, RegisterError> {
+        self.shared().lock().next_warning = Some(next_warning);
         let opened = self.shared().while_running(|talk, now| {
             let before = talk.stats().topics_hidden;
-            (talk.open(now, topics, rules), before == 0 && talk.stats().topics_hidden > 0)
+            let opened = talk.open(now, topics, rules);
+            if let Ok(inbox) = opened {
+                names.for_each(|name| talk.name_inbox(inbox, name));
+            }
+            (opened, before == 0 && talk.stats().topics_hidden > 0)
         });
         let (opened, hides_first) = opened.ok_or(RegisterError::Leaving)?;
         if hides_first {
@@ -436,6 +451,7 @@ impl Shared<Talk> {
             return None;
         }
         let now = self.clock.now();
+        state.next_warning = Some(next_warning);
         let result = command(&mut state, now);
         let is_blocked = matches!(&state.phase, Phase::Running { io, .. } if !io.streams.blocked.is_empty());
         if state.batching.should_delay(is_blocked) {
@@ -467,6 +483,10 @@ impl Shared<Talk> {
         let now = self.clock.now();
         if let Some(next) = next(&mut state.machine, now) {
             state.batching.taken += 1;
+            // Now, because the program may end after this item.
+            while let Some(warning) = state.machine.next_discard_warning() {
+                state.deferred.warn([warning]);
+            }
             // The item may have been sent by this member, and a task may wait to send more.
             state.wake_ready();
             // Reading can make room for a remote sender that waits, which then has to be notified.
@@ -564,9 +584,9 @@ impl From<Elapsed> for CallError {
     }
 }
 
-/// Returns the next line of key-values or locks for the log.
+/// Returns the next line of discards, key-values or locks for the log.
 fn next_warning(talk: &mut Talk) -> Option<String> {
-    talk.next_store_warning().or_else(|| talk.next_lock_warning())
+    talk.next_discard_warning().or_else(|| talk.next_store_warning()).or_else(|| talk.next_lock_warning())
 }
 
 /// Logs that a message is sent. The simulator compares these logs, and reports the first message that differs between

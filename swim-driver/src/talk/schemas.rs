@@ -74,6 +74,14 @@ fn find(request: SchemaOf, response: Option<SchemaOf>) -> Option<&'static Schema
     if let Some(&known) = SCHEMAS.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
         return known;
     }
+    if SCHEMAS.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+        && !Schema::recognizes_derived_types()
+    {
+        tracing::warn!(
+            "this version of serde_derive is unknown to swim, so Postcard refuses the values of derived types; \
+             upgrade swim, keep an earlier serde, or use the format Json"
+        );
+    }
     let schema = match response.and_then(|response| find(response, None)) {
         Some(response) => find(request, None)?.with_answer(response),
         None => request(),

@@ -9,8 +9,8 @@ use std::task::{Context, Poll};
 
 use swim_core::{MemberId, Name, RegisterError};
 use swim_talk::{
-    CallError, CallErrorKind, CodecError, Delivery, Format, InboxId, Postcard, RawResponse, Request,
-    ResponseError, SenderSchema, SubscribeOptions, Talk, Topic, TopicId,
+    CallError, CallErrorKind, Delivery, Format, InboxId, Postcard, RawResponse, Request, ResponseError,
+    SenderSchema, SubscribeOptions, Talk, Topic, TopicId,
 };
 
 use super::schemas::{decode_message, encode_response};
@@ -151,11 +151,6 @@ impl Handle<Talk> {
 /// The requests on a topic. Dropping it refuses those that are queued.
 pub struct Requests<Q, A, F = Postcard> {
     open: OpenInbox,
-    /// The last reason why a request of another type was refused. It is logged only once, because callers may repeat
-    /// it.
-    mismatch: Option<CodecError>,
-    /// Number of messages that were lost so far.
-    lost: u64,
     /// Name of the topic, until a published message was logged.
     unreported_topic: Option<String>,
     types: PhantomData<fn(F, Q) -> A>,
@@ -173,8 +168,6 @@ impl<Q, A, F> Requests<Q, A, F> {
     pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId, topic: &str) -> Self {
         Self {
             open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
-            mismatch: None,
-            lost: 0,
             unreported_topic: Some(topic.into()),
             types: PhantomData,
         }
@@ -191,42 +184,16 @@ impl<Q, A, F> Requests<Q, A, F> {
             );
         }
     }
-
-    /// Logs the first loss, and each one that adds a digit to the total.
-    fn note_lost(&mut self, from: MemberId, count: u64) {
-        let before = self.lost.checked_ilog10();
-        self.lost = self.lost.saturating_add(count);
-        if self.lost.checked_ilog10() > before {
-            let lost = self.lost;
-            tracing::warn!(
-                ?from,
-                "{lost} messages to a served topic were lost so far; `ask` reports each loss"
-            );
-        }
-    }
 }
 
 impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
     /// Returns the next request, or `None` after the end of this member. A told message without a subscriber here counts
     /// as a request whose response is dropped. Ignores broadcasts, and published messages unless the options
-    /// [ask for them](SubscribeOptions::messages_as_requests). Refuses requests that cannot be decoded.
+    /// [ask for them](SubscribeOptions::messages_as_requests). Refuses and logs requests that cannot be decoded.
     pub async fn next(&mut self) -> Option<Incoming<Q, A, F>> {
         loop {
-            let message = match poll_fn(|cx| self.open.poll_next(cx)).await? {
-                Delivery::Message(message) => message,
-                Delivery::Misfit { why, .. } => {
-                    if self.mismatch.as_ref() != Some(&why) {
-                        tracing::warn!("a request is refused: {why}");
-                        self.mismatch = Some(why);
-                    }
-                    continue;
-                }
-                Delivery::Missed { from, count, .. } => {
-                    self.note_lost(from, count);
-                    continue;
-                }
-                _ => continue,
-            };
+            // The machine logs the other deliveries.
+            let Delivery::Message(message) = poll_fn(|cx| self.open.poll_next(cx)).await? else { continue };
             let (from, topic) = (message.from(), message.topic());
             let Some(request) = message.request() else {
                 if message.stamp().is_none() {

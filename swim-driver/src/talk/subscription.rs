@@ -152,11 +152,11 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
                 shared.while_running(|talk, now| talk.confirm_reading(now, *inbox));
             }
         }
-        Poll::Ready(taken.next_with(|delivery, body| convert(Self::decode(delivery, body))))
+        Poll::Ready(taken.next_with(|delivery, body| convert(Self::decode(shared, *inbox, delivery, body))))
     }
 
     #[inline]
-    fn decode(delivery: &Delivery, body: Bytes) -> Received<Q> {
+    fn decode(shared: &Shared<Talk>, inbox: InboxId, delivery: &Delivery, body: Bytes) -> Received<Q> {
         let lost = |from, topic, loss| Received {
             from,
             is_proven: false,
@@ -167,7 +167,10 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         };
         match delivery {
             Delivery::Message(message) => Received {
-                value: decode_message::<Q, F>(body, message.sender_schema()).map_err(Loss::Unreadable),
+                value: decode_message::<Q, F>(body, message.sender_schema()).map_err(|why| {
+                    shared.while_running(|talk, _| talk.report_unreadable(inbox, message.from(), &why));
+                    Loss::Unreadable(why)
+                }),
                 from: message.from(),
                 is_proven: message.is_proven(),
                 topic: message.topic(),

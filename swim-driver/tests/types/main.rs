@@ -2,6 +2,7 @@
 
 mod calls;
 mod cases;
+mod formats;
 
 use std::cell::RefCell;
 use std::rc::Rc;

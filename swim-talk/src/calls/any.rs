@@ -62,9 +62,11 @@ pub(super) fn candidates(
 impl Calls {
     /// Sends a request to a member with room, or lets the call wait for one. Returns `false` if it waits for room.
     pub(super) fn request_any(&mut self, cx: &mut Context, id: u64) -> bool {
+        // Otherwise the next change of the members would send a second request.
+        self.table.stop_waiting(id);
         self.select(cx, id);
-        let Some(call) = self.table.get(id) else {
-            violated!("only an open call sends requests");
+        let Some(call) = self.table.get(id).filter(|call| call.open.is_empty()) else {
+            violated!("only an open call without a request sends one to any member");
             return true;
         };
         // Waiting brings no other member after a rejection.

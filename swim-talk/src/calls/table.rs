@@ -273,6 +273,10 @@ impl CallTable {
         true
     }
 
+    pub(crate) fn stop_waiting(&mut self, id: u64) {
+        self.waiting.remove(&id);
+    }
+
     /// Extends the time for which a call waits for a member to its deadline.
     pub(crate) fn wait_until_deadline(&mut self, id: u64) {
         if let Some(call) = self.all.get_mut(&id).filter(|call| call.handler_deadline < call.deadline) {

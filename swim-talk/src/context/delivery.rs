@@ -7,8 +7,8 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId, RegisterError};
 
-use crate::context::Context;
-use crate::header::{Header, Payload, Received, SeqNo};
+use crate::context::{Context, Discard};
+use crate::header::{Header, Payload, Received, STORE_TOPIC, SeqNo};
 use crate::inbox::{Audience, Incoming, Series, SubscribeOptions};
 use crate::links::Lane;
 use crate::stats::count;
@@ -56,6 +56,10 @@ impl Context {
     /// next subscription.
     pub(crate) fn close_inbox(&mut self, id: u64) -> (Vec<TopicId>, Usage) {
         let unread = self.inboxes.get_mut(id).map(|inbox| inbox.unread_series()).unwrap_or_default();
+        for (from, count) in self.inboxes.get_mut(id).map(|inbox| inbox.jobs_by_sender()).unwrap_or_default()
+        {
+            self.discard(Discard::JobDropped(id), from, count, &"its service has ended before it began them");
+        }
         let (topics, usage) = self.inboxes.close(id);
         if usage.backpressure {
             self.late_reads.closing_until = self.now + CLOSING_TIME;
@@ -73,6 +77,11 @@ impl Context {
         if inboxes.is_empty() {
             for _ in 0..=received.run.len() {
                 count(&mut self.stats.topics_unknown);
+            }
+            // A publisher may not know yet that a subscription has ended, which is no fault.
+            if series.to == Audience::One && topic != STORE_TOPIC.raw() {
+                let cause = "this member neither serves it nor subscribes to it; compare its name and format";
+                self.discard(Discard::Unwanted(topic), series.from, 1 + received.run.len() as u64, &cause);
             }
         }
         if let Some(earlier) = received.earlier(topic, self.node.local().epoch()) {

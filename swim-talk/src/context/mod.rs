@@ -21,8 +21,12 @@ use crate::subscriptions::{Subscriptions, can_forward, can_talk};
 use crate::topic::TopicId;
 
 mod delivery;
+mod discards;
 mod routing;
 mod schemas;
+
+pub(crate) use self::discards::Discard;
+use self::discards::Discards;
 
 pub(crate) use self::schemas::Compatibility;
 
@@ -38,6 +42,7 @@ pub(crate) struct Context {
     pub(crate) id: MemberId,
     pub(crate) config: TalkConfig,
     pub(crate) stats: TalkStats,
+    pub(crate) discards: Discards,
     pub(crate) now: Instant,
     pub(crate) join: JoinStatus,
     pub(crate) lifecycle: Lifecycle,
@@ -84,6 +89,7 @@ impl Context {
             node,
             config,
             stats: TalkStats::default(),
+            discards: Discards::default(),
             lifecycle: Lifecycle::Running,
             served_while_leaving: None,
             subscriptions: Subscriptions::default(),

@@ -1,6 +1,8 @@
 //! The queue of one inbox, and the detection of lost messages.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -31,6 +33,8 @@ const RECENT_MAX: u64 = WINDOW / ITEM_OVERHEAD as u64;
 pub(crate) struct InboxQueue {
     pub(super) options: SubscribeOptions,
     pub(super) topics: Vec<TopicId>,
+    /// Names of those topics, for the log.
+    pub(crate) names: Vec<String>,
     messages: VecDeque<Item>,
     /// Number of messages in `messages`, with those of their runs.
     queued: usize,
@@ -87,6 +91,7 @@ impl InboxQueue {
         Self {
             options,
             topics: topics.into(),
+            names: Vec::new(),
             messages: VecDeque::new(),
             queued: 0,
             jobs: 0,
@@ -105,6 +110,19 @@ impl InboxQueue {
             last_periodic_reads: Instant::ZERO,
             is_awaited: false,
         }
+    }
+
+    pub(crate) fn is_of(&self, topic: TopicId) -> bool {
+        self.topics.contains(&topic)
+    }
+
+    /// Returns its topics in words.
+    pub(crate) fn name(&self) -> String {
+        let names: Vec<String> = match self.names.as_slice() {
+            [] => self.topics.iter().map(|topic| format!("the topic {:016x}", topic.raw())).collect(),
+            names => names.iter().map(|name| format!("{name:?}")).collect(),
+        };
+        names.join(" or ")
     }
 
     /// Queues a message, or drops one as [`WhenFull`] says. Returns whether to wake the program.
@@ -312,6 +330,15 @@ impl InboxQueue {
     /// Returns the number of messages that wait for a slot.
     pub(crate) fn count_jobs(&self) -> usize {
         self.jobs
+    }
+
+    /// Returns the number of messages that wait for a slot, for each sender.
+    pub(crate) fn jobs_by_sender(&self) -> BTreeMap<MemberId, u64> {
+        let mut counts = BTreeMap::new();
+        for Item { message, .. } in self.messages.iter().filter(|item| self.options.is_job(&item.message)) {
+            *counts.entry(message.series.from).or_default() += 1 + message.run.len() as u64;
+        }
+        counts
     }
 
     pub(super) fn count_active(&self) -> usize {

@@ -4,11 +4,11 @@ use core::time::Duration;
 
 use swim_core::{Epoch, Instant, MemberId, StreamId};
 
-use super::dial::{DialInput, DialState};
+use super::dial::{DialInput, DialState, FIRST_DIAL_TIMEOUT};
 use super::in_flight::Tally;
 use super::lanes::{Lane, LaneKey};
 use super::send::{Announce, Command, WriteState};
-use super::state::{DELIVERED_AFTER, Ending, Input, Loss};
+use super::state::{DELIVERED_AFTER, Ending, Input, LinkState, Loss};
 use super::transport::{Transport, Wire};
 use super::{Link, LinkContext, LinkDeadline, LinkEvent, Links};
 use crate::stats::count;
@@ -202,9 +202,12 @@ impl<T: Transport> Links<T> {
 
     /// Rule "no earlier epoch": drops the links to earlier epochs of a member.
     pub(crate) fn break_older_epochs(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId, epoch: Epoch) {
-        // A dial learns the epoch of its peer from the handshake.
+        // A dial learns the epoch of its peer from the handshake, so it may have reached the new process. If that has not
+        // responded for a while, it is the old one, and the lane would wait for it for many seconds.
         let is_older = |link: &Link<T::Wire>| {
-            link.wire.peer() == member && link.wire.epoch() < epoch && !link.state.is_opening()
+            let has_reached = matches!(link.state, LinkState::Connected | LinkState::Requested { .. });
+            let hangs = has_reached && link.unused(cx.now) >= FIRST_DIAL_TIMEOUT;
+            link.wire.peer() == member && link.wire.epoch() < epoch && (hangs || !link.state.is_opening())
         };
         for stream in self.streams_where(is_older) {
             self.step(cx, stream, Input::Break);

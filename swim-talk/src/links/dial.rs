@@ -13,7 +13,7 @@ use core::time::Duration;
 use swim_core::{Epoch, Instant};
 
 /// Maximum time until the first dial reaches the member, besides four round trips.
-const FIRST_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const FIRST_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of further dials: longer, because a slow member has not responded to the first one.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Delays before the next dials if the member was not reached.

@@ -16,9 +16,9 @@ use swim_core::{Instant, MemberId};
 
 use self::callers::Callers;
 use crate::call_error::{CallError, CallErrorKind};
-use crate::context::{Compatibility, Context};
+use crate::context::{Compatibility, Context, Discard};
 use crate::dest::SendError;
-use crate::header::{Cargo, Header, Payload, Received};
+use crate::header::{Cargo, Header, Payload, Received, STORE_TOPIC};
 use crate::links::{Lane, lane_for};
 use crate::message::{Delivery, InboxId, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
@@ -31,6 +31,7 @@ mod callers;
 /// Messages of `Busy` errors.
 const OVERLOADED: &str = "its queue is full";
 const LEAVING: &str = "it is leaving the cluster";
+const MISSED: &str = "the inbox or the sender's queue was full, a connection broke, or they were too long";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Maximum number of traces whose requests have not been received.
@@ -81,6 +82,12 @@ impl Responder {
                 }
             }
         };
+        // The store repairs its own losses.
+        if let Delivery::Missed { from, count, .. } = delivery
+            && cx.inboxes.get_mut(inbox.0).is_some_and(|queue| !queue.is_of(STORE_TOPIC))
+        {
+            cx.discard(Discard::Missed(inbox.0), from, count, &MISSED);
+        }
         let Delivery::Message(mut message) = delivery else { return Some(delivery) };
         match cx.check_schema(inbox.0, &mut message) {
             Compatibility::Compatible => Some(Delivery::Message(message)),
@@ -92,6 +99,8 @@ impl Responder {
                 if let Some(request) = message.request {
                     let error = CallError::new(CallErrorKind::CodecError, &why.to_string());
                     let _answered = self.answer(cx, request.id, RawResponse::Fault(error));
+                } else {
+                    cx.discard(Discard::Unreadable(inbox.0), message.from, 1, &why);
                 }
                 Some(Delivery::Misfit { from: message.from, topic: message.topic, why })
             }
@@ -138,7 +147,7 @@ impl Responder {
     ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
         let is_last = !matches!(answer, RawResponse::Part(_));
-        let Some(&OpenRequest { peer, call, inbox, ref topic, ref parts, has_response: false, .. }) =
+        let Some(&OpenRequest { from, peer, call, inbox, ref topic, ref parts, has_response: false, .. }) =
             self.requests.get(request.0)
         else {
             if is_last && let Some(abandoned) = self.abandoned.remove(&request.0) {
@@ -146,6 +155,13 @@ impl Responder {
             }
             return Err(ResponseError::Closed);
         };
+        if let RawResponse::Fault(error) = &answer {
+            if error.kind() == CallErrorKind::CodecError {
+                cx.discard(Discard::Unreadable(inbox), from, 1, &error.message());
+            } else if call.is_none() {
+                cx.discard(Discard::JobFailed(inbox), from, 1, error);
+            }
+        }
         let Some(call) = call else {
             if is_last {
                 self.end_request(cx, request.0);
@@ -419,6 +435,9 @@ impl Responder {
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
         while let Some(id) = self.requests.next_expired(cx.now) {
+            if let Some(&OpenRequest { call: None, inbox, from, .. }) = self.requests.get(id) {
+                cx.discard(Discard::JobDropped(inbox), from, 1, &"a handler is cancelled after an hour");
+            }
             self.cancel_request(cx, id);
         }
         self.check_callers(cx);

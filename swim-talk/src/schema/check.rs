@@ -186,6 +186,16 @@ impl<'a> Side<'a> {
         [address(type_name::<T>()), guide, shape].into_iter().fold(roll(0, schema), roll)
     }
 
+    /// A derived type that is not recognized has no exact schema, so each of its values passes here.
+    fn require_known_derive(&self) -> Result<(), String> {
+        if self.schema.knows_derive {
+            return Ok(());
+        }
+        Err("Postcard cannot check types of this version of serde_derive; upgrade swim, keep an earlier serde, or use \
+             the format Json"
+            .into())
+    }
+
     fn follows<T: Serialize>(&self, value: &T) -> bool {
         let key = self.key::<T>(Task::Follow, fingerprint(value));
         if cache::get(key).is_none() {
@@ -201,7 +211,11 @@ impl<'a> Side<'a> {
     where
         T: Serialize + DeserializeOwned,
     {
-        let written = Encoding::of(value).map_err(|error| error.to_string())?;
+        self.require_known_derive()?;
+        let written = Encoding::of(value).map_err(|error| match error {
+            postcard::Error::SerializeSeqLengthUnknown => unreadable::<T>(),
+            error => error.to_string(),
+        })?;
         let key = self.key::<T>(task, written.fingerprint());
         if let Some([current, former]) = cache::get(key) {
             return Ok((written.bytes, ShapeHash { current, former }));
@@ -233,12 +247,21 @@ impl<'a> Side<'a> {
         let read = || Reading::<T>::of(&written.bytes, self.guide, &written.names, self.coverage.has_aliases);
         // A type that is only sent may have no working `Deserialize`, and the program would report each panic.
         let reading = if self.coverage.has_panicked { None } else { catch_panic(read) };
-        let Some(Reading { value: decoded, has_trailing_bytes, shape, misread, has_all_names, .. }) = reading
+        let Some(Reading {
+            value: decoded,
+            has_trailing_bytes,
+            shape,
+            misread,
+            has_all_names,
+            needs_description,
+            ..
+        }) = reading
         else {
             return as_written();
         };
         let decoded = match decoded {
             Ok(decoded) if !has_trailing_bytes => decoded,
+            Err(_) if needs_description => return Err(unreadable::<T>()),
             Err(_) if misread.is_none() && written.skipped.is_none() => return as_written(),
             _ => return Err(explain::<T>(written.skipped, misread)),
         };
@@ -258,6 +281,7 @@ impl<'a> Side<'a> {
     where
         T: Serialize + DeserializeOwned,
     {
+        self.require_known_derive()?;
         let key =
             hash.map(|hash| self.key::<T>(task, u64::from(hash.current) << 32 | u64::from(hash.former)));
         if key.and_then(cache::get).is_some() {
@@ -304,6 +328,15 @@ fn catch_panic<R>(call: impl FnOnce() -> R) -> Option<R> {
     Some(call())
 }
 
+/// Returns the error for a type that needs a self-describing format.
+fn unreadable<T>() -> String {
+    format!(
+        "Postcard cannot carry this {}: a part of it needs a self-describing format, as do serde_json::Value, Decimal, \
+         #[serde(tag)], untagged and flatten; use the format Json",
+        type_name::<T>()
+    )
+}
+
 /// Returns why a type decodes its own value as another one, and the remedy.
 fn explain<T>(skipped: Option<&str>, misread: Option<(&str, Step)>) -> String {
     let reason = match (skipped, misread) {
@@ -322,4 +355,26 @@ fn explain<T>(skipped: Option<&str>, misread: Option<(&str, Step)>) -> String {
         (None, None) => "its Deserialize does not read what its Serialize writes: correct them".into(),
     };
     format!("this {} would not arrive equal: {reason}, or use the format Json", type_name::<T>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_needs_a_check_is_refused_if_derived_types_are_not_recognized() {
+        let known = Schema::of::<u8>().unwrap();
+        let unknown = Schema { knows_derive: false, ..known.clone() };
+        for (schema, is_refused) in [(&known, false), (&unknown, true)] {
+            let side = Side::new(schema, schema.request, schema.guide(schema.parts.request));
+            let errors = [
+                side.encode(&7_u8, Task::Encode).err(),
+                side.decode::<u8>(&[7], None, Task::DecodeMessage).err(),
+            ];
+            assert_eq!(
+                errors.map(|error| error.is_some_and(|it| it.contains("serde_derive"))),
+                [is_refused; 2]
+            );
+        }
+    }
 }

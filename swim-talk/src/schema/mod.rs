@@ -46,6 +46,8 @@ mod trace;
 mod write;
 
 pub(crate) use self::compare::{Difference, compare};
+#[cfg(feature = "json")]
+pub(crate) use self::observers::find_non_finite;
 use self::parse::NESTING_MAX;
 pub(crate) use self::parse::Parts;
 pub use self::sender::SenderSchema;
@@ -69,6 +71,8 @@ pub struct Schema {
     is_complete: bool,
     /// Set if a tuple in the text may be a struct in a value, or an enum may have more variants.
     hides_names: bool,
+    /// See [`recognizes_derived_types`](Self::recognizes_derived_types).
+    knows_derive: bool,
     /// Coverage of the message or the request, and of the response.
     request: Coverage,
     response: Coverage,
@@ -105,6 +109,21 @@ impl Schema {
         self.is_complete
     }
 
+    /// Returns whether the types that this build's `serde_derive` generates are recognized. That goes by their names, which
+    /// it does not promise. Otherwise an alias could not be told from a name, and a value could arrive as another one.
+    /// So `Postcard` then refuses the values of derived types.
+    #[must_use]
+    pub fn recognizes_derived_types() -> bool {
+        #[derive(Deserialize)]
+        enum Probe {
+            #[serde(alias = "Other")]
+            One,
+        }
+
+        let Findings { has_aliases, is_irregular, .. } = trace::trace::<Probe>().findings;
+        has_aliases && !is_irregular
+    }
+
     /// Returns the schema of a request with this response.
     #[must_use]
     pub fn with_answer(&self, response: &Self) -> Option<Self> {
@@ -138,7 +157,19 @@ impl Schema {
             written.unwrap_or_else(|| (unknown(), Coverage::default(), Coverage::default()));
         let Writer { text, has_gaps, hides_names, .. } = writer;
         let (parts, hash, is_complete) = (Parts::parse(&text)?, SchemaHash::of(&text), !has_gaps);
-        Some(Self { name, response_name, graph, parts, hash, is_complete, hides_names, request, response })
+        let knows_derive = Self::recognizes_derived_types();
+        Some(Self {
+            name,
+            response_name,
+            graph,
+            parts,
+            hash,
+            is_complete,
+            hides_names,
+            knows_derive,
+            request,
+            response,
+        })
     }
 
     /// Returns the name of the type, which is not compared.
@@ -340,6 +371,11 @@ impl SchemaHash {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn serde_derive_still_uses_the_names_that_a_trace_looks_for() {
+        assert!(Schema::recognizes_derived_types(), "adapt `is_derived` and `is_derived_identifier`");
+    }
 
     #[test]
     fn a_hash_is_found_only_among_the_ids_of_its_topic() {

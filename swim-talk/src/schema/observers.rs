@@ -27,6 +27,30 @@ pub(super) fn follows<T: Serialize>(value: &T, guide: Guide<'_>) -> bool {
     !follower.has_left
 }
 
+/// Returns an infinity or a NaN in a value, for which JSON has no text.
+#[cfg(feature = "json")]
+pub(crate) fn find_non_finite<T: Serialize>(value: &T) -> Option<f64> {
+    struct NonFinite(Option<f64>);
+
+    impl Observer for NonFinite {
+        type At = ();
+        const IS_TEXT: bool = true;
+
+        fn step(&mut self, (): (), _: Step) -> Result<()> {
+            Ok(())
+        }
+
+        fn on_float(&mut self, value: f64) {
+            self.0 = self.0.or((!value.is_finite()).then_some(value));
+        }
+    }
+
+    let mut found = NonFinite(None);
+    // The encoding reports an error of the value itself.
+    let _error = observe(value, &mut found, ());
+    found.0
+}
+
 /// A value in postcard, with its steps. One pass finds both, because a value behind a lock can change between two.
 pub(super) struct Encoding {
     pub(super) bytes: Vec<u8>,

@@ -32,6 +32,8 @@ pub(super) struct Reading<'a, T> {
     pub(super) has_all_names: bool,
     /// Set if a visitor was hand-written, so that it may take other steps for other bytes of the same shape.
     pub(super) is_irregular: bool,
+    /// Set if the type has asked the format what comes next, which postcard does not record.
+    pub(super) needs_description: bool,
 }
 
 impl<'a, T: DeserializeOwned> Reading<'a, T> {
@@ -46,13 +48,14 @@ impl<'a, T: DeserializeOwned> Reading<'a, T> {
             names: 0,
             misread: None,
             is_irregular: false,
+            needs_description: false,
             structs: if has_aliases { Structs::AsMaps } else { Structs::AsSequences },
         };
         let value = T::deserialize(Reader { input: &mut input, at: guide.root });
         if input.structs == Structs::NeedMaps {
             return Self::of(bytes, guide, written, true);
         }
-        let Input { postcard, shape, names, misread, is_irregular, .. } = input;
+        let Input { postcard, shape, names, misread, is_irregular, needs_description, .. } = input;
         let has_trailing_bytes = !matches!(postcard.finalize(), Ok([]));
         Self {
             value,
@@ -61,6 +64,7 @@ impl<'a, T: DeserializeOwned> Reading<'a, T> {
             misread,
             has_all_names: names == written.len(),
             is_irregular,
+            needs_description,
         }
     }
 }
@@ -75,6 +79,7 @@ struct Input<'de, 'a> {
     names: usize,
     misread: Option<(&'static str, Step)>,
     is_irregular: bool,
+    needs_description: bool,
     structs: Structs,
 }
 
@@ -434,6 +439,7 @@ macro_rules! plain {
 macro_rules! unsupported {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+            self.input.needs_description = true;
             self.input.postcard.$method(visitor)
         }
     )*};

@@ -5,7 +5,8 @@
 //! tuple: serde requests that only after the earlier ones. Those get a sample if only serde and the standard library see
 //! it. Otherwise the later elements are unknown.
 //!
-//! Serde tells such types apart by nothing but [`type_name`]. The tests of schemas fail if those names change.
+//! Serde tells such types apart by nothing but [`type_name`]. If those names change, a test fails, and such values
+//! are refused: see [`Schema::recognizes_derived_types`](super::Schema::recognizes_derived_types).
 
 #[cfg(feature = "std")]
 extern crate std;

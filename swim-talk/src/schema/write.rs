@@ -18,6 +18,8 @@ pub(super) fn observe<T: Serialize, O: Observer>(value: &T, observer: &mut O, at
 pub(super) trait Observer {
     /// A position in the value.
     type At: Copy;
+    /// Set if it observes a value as a text format sees it, which needs no lengths.
+    const IS_TEXT: bool = false;
 
     /// Takes a step, and returns the position to which it leads.
     fn step(&mut self, at: Self::At, step: Step) -> Result<Self::At>;
@@ -28,6 +30,8 @@ pub(super) trait Observer {
     }
 
     fn skip(&mut self, _field: &'static str) {}
+
+    fn on_float(&mut self, _value: f64) {}
 }
 
 /// Serializer of one value.
@@ -121,13 +125,23 @@ impl<'o, O: Observer> Serializer for Writer<'o, O> {
         serialize_i32 i32 Signed
         serialize_i64 i64 Signed
         serialize_i128 i128 Signed
-        serialize_f32 f32 F32
-        serialize_f64 f64 F64
         serialize_char char Char
     }
 
     fn is_human_readable(&self) -> bool {
-        false
+        O::IS_TEXT
+    }
+
+    #[inline]
+    fn serialize_f32(self, value: f32) -> Result<()> {
+        self.observer.on_float(value.into());
+        self.enter(Step::Plain(Plain::F32, "f32"), &value).map(drop)
+    }
+
+    #[inline]
+    fn serialize_f64(self, value: f64) -> Result<()> {
+        self.observer.on_float(value);
+        self.enter(Step::Plain(Plain::F64, "f64"), &value).map(drop)
     }
 
     #[inline]
@@ -171,7 +185,7 @@ impl<'o, O: Observer> Serializer for Writer<'o, O> {
 
     #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Children<'o, O>> {
-        let len = len.ok_or(Error::SerializeSeqLengthUnknown)?;
+        let len = len.or(O::IS_TEXT.then_some(0)).ok_or(Error::SerializeSeqLengthUnknown)?;
         self.enter(Step::List(len), &len).map(Self::children)
     }
 

@@ -202,7 +202,10 @@ impl Talk {
                 (Err(_), OwnedDest::One(member)) => self.cx.lose(*member, Cargo::Message),
                 (Err(_), _) => self.losses.on_sent_alone(&self.cx, 1),
                 // The program was told of one receiver.
-                (Ok((0, _)), _) if !to.dest().is_many() => self.losses.on_sent_alone(&self.cx, 1),
+                (Ok((0, _)), _) if !to.dest().is_many() => {
+                    self.losses.on_sent_alone(&self.cx, 1);
+                    self.cx.discard_unreceived(topic, name);
+                }
                 (Ok(_), _) => {}
             }
             self.early.bytes -= message.size();

@@ -14,7 +14,7 @@ use swim_core::{
 use crate::broadcast::Broadcasts;
 use crate::calls::{CallEvent, CallOptions, Calls};
 use crate::config::{TalkConfig, TalkConfigError};
-use crate::context::{Context, MAX_MESSAGE};
+use crate::context::{Context, Discard, MAX_MESSAGE};
 use crate::dest::{Dest, SendError};
 use crate::header::{Intent, Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
@@ -153,6 +153,28 @@ impl Talk {
             requests_waiting: self.responder.count_queued() + self.cx.inboxes.count_jobs(),
             handlers_running: self.cx.inboxes.count_active(),
         }
+    }
+
+    /// Returns the next line for the log about messages that were discarded. It names their topic, the member and the cause.
+    #[inline]
+    pub fn next_discard_warning(&mut self) -> Option<String> {
+        self.cx.discards.warnings.pop_front()
+    }
+
+    /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
+    pub fn name_inbox(&mut self, inbox: InboxId, name: &str) {
+        if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
+            && !name.is_empty()
+            && !inbox.names.iter().any(|known| known == name)
+        {
+            inbox.names.push(name.into());
+        }
+    }
+
+    /// Counts and logs a message that the program has taken from an inbox, and cannot decode. For a request, an
+    /// [answer](Self::answer) with a [`CodecError`](crate::CallErrorKind::CodecError) does that.
+    pub fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
+        self.cx.discard(Discard::Unreadable(inbox.0), from, 1, why);
     }
 
     /// Returns a line for the log if the failure of this call has shown that its member keeps failing.

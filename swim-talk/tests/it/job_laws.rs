@@ -250,66 +250,64 @@ fn requests_that_all_members_refuse_slow_nothing_down() {
 
 #[test]
 fn one_call_crashes_at_most_three_members() {
-    search(16, |seed, rng| {
-        let mut queue = Queue::new(seed, 1, 8, 1);
-        queue.cluster.network.set_kernel(Kernel::Linux);
-        let to = [
-            Dest::Any,
-            Dest::any_matching(&|_| true),
-            Dest::owner("key"),
-            Dest::One(id(1)),
-            Dest::Nearest(1),
-        ];
-        let to = to[rng.index(to.len())];
-        let limit = ms(90_000);
-        let options = [CallOptions::keep_trying(limit), CallOptions::new().timeout(limit).idempotent()];
-        let restart = [None, Some(Duration::ZERO), Some(ms(100)), Some(ms(5_000))][rng.index(4)];
-        let (vanishes, mut leaves) = (restart.is_none() && rng.chance(0.5), [0, 0, 3][rng.index(3)]);
-        println!("{to:?}, restarts after {restart:?}, vanishes: {vanishes}, {leaves} leaves");
-        queue.submit_with(0, to, limit * 2, options[rng.index(2)]);
-        let (mut crashed, mut restarts, mut epoch) = (Vec::new(), Vec::new(), 1);
-        let end = queue.cluster.now() + limit + ms(100);
-        while queue.cluster.now() < end && queue.reply(0).is_none() {
-            let next = restarts.first().map_or(end, |&(at, _)| at);
-            queue.cluster.run_until(next, |cluster| {
-                !queue.runs.borrow().is_empty()
-                    || !cluster.app(queue.nodes[0]).replies[&queue.calls[0].1].is_empty()
-            });
-            let begun = queue.runs.take();
-            for worker in (1..=8).filter(|&worker| begun.keys().any(|(_, at)| *at == id(worker))) {
-                let node = queue.nodes[worker];
-                if leaves > 0 {
-                    leaves -= 1;
-                    queue.cluster.with(node, |app, now| app.talk.leave(now));
-                    continue;
-                }
-                // Later, so that the caller knows that the request has arrived.
-                queue.run(rng.below(2) * 50);
-                _ = if vanishes { queue.cluster.vanish(node) } else { queue.cluster.crash(node) };
-                crashed.push(format!("m{worker}"));
-                restarts.extend(restart.map(|time| (queue.cluster.now() + time, worker)));
+    search(16, crash_each_worker_that_begins_the_job);
+}
+
+#[test]
+fn a_call_with_a_condition_that_has_outlasted_a_member_has_one_request_at_a_time() {
+    crash_each_worker_that_begins_the_job(3_397, &mut Rng::new(Seed::from(3_397)));
+}
+
+fn crash_each_worker_that_begins_the_job(seed: u64, rng: &mut Rng) {
+    let mut queue = Queue::new(seed, 1, 8, 1);
+    queue.cluster.network.set_kernel(Kernel::Linux);
+    let to =
+        [Dest::Any, Dest::any_matching(&|_| true), Dest::owner("key"), Dest::One(id(1)), Dest::Nearest(1)];
+    let to = to[rng.index(to.len())];
+    let limit = ms(90_000);
+    let options = [CallOptions::keep_trying(limit), CallOptions::new().timeout(limit).idempotent()];
+    let restart = [None, Some(Duration::ZERO), Some(ms(100)), Some(ms(5_000))][rng.index(4)];
+    let (vanishes, mut leaves) = (restart.is_none() && rng.chance(0.5), [0, 0, 3][rng.index(3)]);
+    println!("{to:?}, restarts after {restart:?}, vanishes: {vanishes}, {leaves} leaves");
+    queue.submit_with(0, to, limit * 2, options[rng.index(2)]);
+    let (mut crashed, mut restarts, mut epoch) = (Vec::new(), Vec::new(), 1);
+    let end = queue.cluster.now() + limit + ms(100);
+    while queue.cluster.now() < end && queue.reply(0).is_none() {
+        let next = restarts.first().map_or(end, |&(at, _)| at);
+        queue.cluster.run_until(next, |cluster| {
+            !queue.runs.borrow().is_empty()
+                || !cluster.app(queue.nodes[0]).replies[&queue.calls[0].1].is_empty()
+        });
+        let begun = queue.runs.take();
+        for worker in (1..=8).filter(|&worker| begun.keys().any(|(_, at)| *at == id(worker))) {
+            let node = queue.nodes[worker];
+            if leaves > 0 {
+                leaves -= 1;
+                queue.cluster.with(node, |app, now| app.talk.leave(now));
+                continue;
             }
-            let now = queue.cluster.now();
-            for (_, worker) in restarts.extract_if(.., |(at, _)| *at <= now) {
-                epoch += 1;
-                queue.restart_worker(worker, epoch);
-            }
-            assert!(crashed.len() <= 3, "broken law: bounded, seed {seed}: {crashed:?}");
+            // Later, so that the caller knows that the request has arrived.
+            queue.run(rng.below(2) * 50);
+            _ = if vanishes { queue.cluster.vanish(node) } else { queue.cluster.crash(node) };
+            crashed.push(format!("m{worker}"));
+            restarts.extend(restart.map(|time| (queue.cluster.now() + time, worker)));
         }
-        let error = queue.error(0).expect("an error");
-        assert_eq!(error.kind(), CallErrorKind::Lost, "{error}");
-        // Only these destinations always have another member.
-        let has_others = !to.is_many() && !matches!(to, Dest::One(_));
-        // A relay reports a loss like an error of the handler, which ends the call.
-        let was_relayed =
-            queue.cluster.machines().iter().any(|(_, app)| app.talk.stats().messages_forwarded > 0);
-        if !was_relayed && (has_others || crashed.len() == 3) {
-            assert!(
-                crashed.len() == 3 && error.message().ends_with(&crashed.join(", ")),
-                "{error}: {crashed:?}"
-            );
+        let now = queue.cluster.now();
+        for (_, worker) in restarts.extract_if(.., |(at, _)| *at <= now) {
+            epoch += 1;
+            queue.restart_worker(worker, epoch);
         }
-    });
+        assert!(crashed.len() <= 3, "broken law: bounded, seed {seed}: {crashed:?}");
+    }
+    let error = queue.error(0).expect("an error");
+    assert_eq!(error.kind(), CallErrorKind::Lost, "{error}");
+    // Only these destinations always have another member.
+    let has_others = !to.is_many() && !matches!(to, Dest::One(_));
+    // A relay reports a loss like an error of the handler, which ends the call.
+    let was_relayed = queue.cluster.machines().iter().any(|(_, app)| app.talk.stats().messages_forwarded > 0);
+    if !was_relayed && (has_others || crashed.len() == 3) {
+        assert!(crashed.len() == 3 && error.message().ends_with(&crashed.join(", ")), "{error}: {crashed:?}");
+    }
 }
 
 #[test]
@@ -371,5 +369,23 @@ fn a_call_that_waits_for_a_busy_member_keeps_its_deadline() {
             "broken law: deadline, seed {seed}: {errors:?}"
         );
         assert!(queue.answered().iter().flatten().count() >= 17, "{to:?}: {errors:?}");
+    });
+}
+
+#[test]
+fn workers_stay_productive_although_each_caller_makes_too_few_calls_to_learn() {
+    search(2, |seed, rng| {
+        const CALLERS: usize = 60;
+        let mut queue = Queue::new(seed, CALLERS, 1, 1);
+        let (job, load) = (ms(1_000), [1.2, 3.0][rng.index(2)]);
+        let (start, timeout) = (queue.cluster.now(), job * times(4 + rng.index(3)));
+        for call in 0..2 * CALLERS {
+            queue.submit_within(call % CALLERS, Dest::Any, job, timeout);
+            crate::app::run(&mut queue.cluster, job.mul_f64((0.5 + rng.unit()) / load));
+        }
+        let done = queue.answered().iter().flatten().count();
+        let useful = (job * times(done)).div_duration_f64(queue.cluster.now().since(start));
+        println!("{useful:.3} useful at a load of {load}");
+        assert!(useful >= 0.8, "broken law: productive, seed {seed}");
     });
 }

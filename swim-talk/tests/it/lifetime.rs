@@ -684,3 +684,29 @@ fn no_response_to_one_run_of_a_caller_reaches_the_next() {
     }
     assert_eq!(caller.talk.stats().answers_unexpected, 0, "the server has dropped its queued responses");
 }
+
+#[test]
+fn messages_that_cannot_reach_their_member_are_a_warning_of_their_sender() {
+    let (mut cluster, nodes, _) = cluster(31, 2);
+    cluster.vanish(nodes[1]);
+    assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "lost".into()), Ok(1));
+    run(&mut cluster, ms(60_000));
+    let warning = cluster.with(nodes[0], |app, _| app.talk.next_discard_warning()).flatten();
+    assert!(
+        warning.as_ref().is_some_and(|it| it.starts_with("messages to \"m1\" may not have arrived, 1 ")),
+        "{warning:?}"
+    );
+}
+
+#[test]
+fn a_message_from_before_the_join_that_finds_no_receiver_is_a_warning() {
+    let (mut cluster, _, runs) = cluster(32, 2);
+    let script = cluster.add(addr(2), |seed, now| member(2, 1, false, &runs, seed, now));
+    let topic = TopicId::new("nobody", "raw");
+    let told =
+        cluster.with(script, |app, now| app.talk.tell_named(now, Dest::Any, topic, "nobody", Bytes::new()));
+    assert_eq!(told, Some(Ok(1)));
+    run(&mut cluster, ms(1_000));
+    let warning = cluster.with(script, |app, _| app.talk.next_discard_warning()).flatten();
+    assert!(warning.as_ref().is_some_and(|it| it.contains("\"nobody\" from before the join")), "{warning:?}");
+}

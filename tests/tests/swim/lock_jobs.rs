@@ -72,7 +72,8 @@ fn a_script_can_tell_a_skip_from_a_failure() {
 #[test]
 fn a_try_ends_when_its_node_hangs_after_the_greeting() {
     // The voter is silent for its first lease, so the try is open for that long.
-    let node = Swim::node("alice", "--plain --lock-voters alice --lock-lease 1m");
+    let mut node = Swim::node("alice", "--plain --lock-voters alice --lock-lease 1m");
+    node.addr();
     let command = lock(&node, "--wait 0s", "true");
     assert!(eventually(|| command.has_ended(std::time::Duration::ZERO)
         || node.output("debug").contains("swim_lock_claims{state=\"waiting\"} 1")));

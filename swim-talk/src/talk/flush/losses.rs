@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use swim_core::{Epoch, JoinStatus, MemberId};
 
-use crate::context::{Context, Moment};
+use crate::context::{Context, Discard, Moment};
 use crate::subscriptions::is_leaving;
 
 /// Time for which each loss is reported. After it, only messages to a member that still runs are: callers have had their
@@ -69,6 +69,10 @@ impl Losses {
     /// Takes over the losses that the links have recorded.
     pub(in crate::talk) fn collect(&mut self, cx: &mut Context) {
         for (member, lost) in mem::take(&mut cx.links.lost) {
+            if lost.messages > 0 && !is_excused(cx, member) {
+                let cause = "it cannot be reached, its connection broke, or the queue to it was full";
+                cx.discard(Discard::Undelivered, member, lost.messages, &cause);
+            }
             let (messages, transient) = match self.by_member.get(&member) {
                 Some(loss) if cx.is_within(RECENT, loss.at) => (loss.messages, loss.transient),
                 Some(loss) => (loss.count(cx, member), 0),

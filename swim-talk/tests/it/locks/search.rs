@@ -56,21 +56,31 @@ fn the_laws_of_locks_hold_under_drawn_faults() {
     });
     let (mut runs, mut grants) = (0, 0);
     for seed in seeds {
-        let mut search = Search::new(seed);
-        println!("seed {seed}: {:?}, {} voters, a lease of {:?}", search.class, search.voters, search.lease);
-        search.run_faults();
-        if search.class != Class::WrongClocks {
-            search.recover();
-            search.run_calmly();
-            search.restart_voters_in_turn();
-            search.try_at_once();
-            search.end_the_holder();
-        }
         runs += 1;
-        grants += search.world.journal().locks.values().map(|lock| lock.tokens.len()).sum::<usize>();
+        grants += run(seed);
     }
     println!("{runs} runs with {grants} grants");
     assert!(grants > 10 * runs, "the runs have hardly used locks");
+}
+
+#[test]
+fn a_dial_that_hangs_in_its_handshake_does_not_keep_a_holder_from_a_restarted_voter() {
+    run(302_237);
+}
+
+/// Returns the number of grants.
+fn run(seed: u64) -> usize {
+    let mut search = Search::new(seed);
+    println!("seed {seed}: {:?}, {} voters, a lease of {:?}", search.class, search.voters, search.lease);
+    search.run_faults();
+    if search.class != Class::WrongClocks {
+        search.recover();
+        search.run_calmly();
+        search.restart_voters_in_turn();
+        search.try_at_once();
+        search.end_the_holder();
+    }
+    search.world.journal().locks.values().map(|lock| lock.tokens.len()).sum()
 }
 
 impl Search {

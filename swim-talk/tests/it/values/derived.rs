@@ -99,11 +99,6 @@ fn a_value_that_only_other_types_read_is_sent() {
         #[serde(skip_deserializing)]
         Stop,
     }
-    #[derive(Serialize, Deserialize)]
-    #[serde(untagged)]
-    enum Untagged {
-        Number(u32),
-    }
     #[derive(Serialize)]
     struct Borrowed(&'static str);
 
@@ -113,8 +108,6 @@ fn a_value_that_only_other_types_read_is_sent() {
         }
     }
     assert_eq!(arrives::<_, (u8, String)>(&(Sku(1), Borrowed("tea"))), Some((1, "tea".into())));
-    assert_eq!(arrives::<_, u32>(&Untagged::Number(5)), Some(5));
-    assert_eq!(arrives::<_, i32>(&Untagged::Number(5)), None);
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Known {

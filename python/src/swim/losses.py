@@ -1,0 +1,157 @@
+"""Finds what a library has lost of a value unasked: a masked secret, a number that became `null`, or one of two keys.
+
+It looks at the value itself, because a comparison would rely on the `__eq__` of the program.
+"""
+
+import dataclasses
+import math
+import re
+import sys
+from collections import abc
+from collections.abc import Callable, Iterator
+from functools import cache
+from typing import Any
+
+from swim import libraries, own_code, values
+from swim.hints import BYTES
+
+_MASK = "*" * 10
+
+_Children = list[tuple[Any, str]]
+"""The values inside a value, each with the step of its path."""
+
+
+def may_have_secret(body: bytes) -> bool:
+    """Return whether a secret may be masked in an encoded value. A subclass can have its own mask."""
+    return _MASK.encode() in body or any(map(type.__subclasses__, _secret_classes()))
+
+
+def find_secret(value: Any, body: bytes, read: Callable[[Any], Any]) -> str | None:
+    """Describe a secret whose mask would arrive. `read` converts JSON types as the receiver does."""
+    classes: Any = _secret_classes()
+    # The items of an iterator are gone once it is written.
+    suspects = [part for part in _parts(value, _all_fields) if isinstance(part[0], (*classes, abc.Iterator))]
+    if not suspects or not classes:
+        return None
+    written = values.decode(True, body)
+    try:
+        arrived = list(_parts(read(values.decode(True, body)), _arrived_fields))
+    except Exception:  # of any kind, because validators run
+        arrived = list(_parts(written, _children))
+    hidden = [_revealed(part) for part, _ in arrived if isinstance(part, classes)]
+    arrived_texts = hidden + [_text(part) for part, _ in arrived if isinstance(part, str | bytes)]
+    written_texts = [part for part, _ in _parts(written, _fields_and_items) if isinstance(part, str)]
+    places = {_place(path) for _, path in arrived}
+    for part, path in suspects:
+        if isinstance(part, abc.Iterator):
+            is_masked = _MASK in hidden
+        else:
+            mask = _MASK if _MASK in str(part) else str(part)
+            # The receiver omits the further fields of a subclass, and a validator may change a mask.
+            texts = written_texts if _place(path) in places else arrived_texts
+            # A serializer may have put the JSON of another model into a text.
+            has_mask = bool(mask) and any(text == mask or f'"{mask}"' in text for text in texts)
+            is_masked = has_mask and not _is_revealed(value, part, written_texts)
+        if is_masked:
+            return f"{path} would be masked, because it is a secret; exclude its field, or reveal it in a serializer"
+    return None
+
+
+def _place(path: str) -> str:
+    """Return a path in the same form for the fields of a record and the keys of a dict."""
+    return " ".join(re.findall(r"\w+", path))
+
+
+def _is_revealed(value: Any, secret: Any, written: list[str]) -> bool:
+    """Return whether a serializer has written a secret, so that a mask in the same value is not its own."""
+    parts = [part for part, _ in _parts(value, _fields_and_items) if isinstance(part, (str, *_secret_classes()))]
+    # Other parts may have the same text.
+    same = [part for part in parts if (part if isinstance(part, str) else _revealed(part)) == _revealed(secret)]
+    return written.count(_revealed(secret)) >= max(len(same), 1)
+
+
+def find(value: Any, body: bytes | None) -> str | None:
+    """Describe a lost number or key. `body` is `None` if the value could not be encoded."""
+    for part, path in _parts(value, _written_fields):
+        if isinstance(part, float) and not math.isfinite(part) and (body is None or b"null" in body):
+            return f"{path} is {part}, for which JSON has no number; use None or text"
+        if isinstance(part, abc.Mapping) and len(set(map(str, part))) < len(part):
+            return f"two keys of {path} would arrive as one, because JSON has only text for keys"
+    return None
+
+
+def has_own_code(value: Any) -> bool:
+    """Return whether the class of any part of a value has code of the program."""
+    classes: set[Any] = {type(part) for part, _ in _parts(value, _children)}
+    return any(own_code.in_class(each) or own_code.in_fields(each) for each in classes)
+
+
+def _parts(value: Any, children: Callable[[Any], _Children], path: str = "value") -> Iterator[tuple[Any, str]]:
+    """Yield a value and all those inside it, with their paths."""
+    yield value, path
+    for child, step in children(value):
+        yield from _parts(child, children, path + step)
+
+
+def _children(value: Any) -> _Children:
+    """Return the parts that a library writes."""
+    made: Any = type(value)
+    if isinstance(value, (str, *BYTES)):
+        return []
+    if (fields := libraries.fields_of(made)) is not None:
+        names = [*fields, *(getattr(value, "model_extra", None) or ()), *getattr(made, "model_computed_fields", ())]
+        return [(getattr(value, name, None), f".{name}") for name in names]
+    if dataclasses.is_dataclass(made):
+        return [(getattr(value, field.name, None), f".{field.name}") for field in dataclasses.fields(made)]
+    if isinstance(value, abc.Mapping):
+        return [(each, f"[{key!r:.40}]") for key, item in value.items() for each in (key, item)]
+    if isinstance(value, abc.Sequence | abc.Set):
+        return [(each, f"[{at}]") for at, each in enumerate(value)]
+    return []
+
+
+def _fields_and_items(value: Any) -> _Children:
+    """Return the parts without the keys."""
+    return _children(list(value.values()) if isinstance(value, abc.Mapping) else value)
+
+
+def _arrived_fields(value: Any) -> _Children:
+    """Return the parts that a receiver has read, which computed fields are not."""
+    computed = {f".{name}" for name in getattr(type(value), "model_computed_fields", ())}
+    children = _children(list(value) if isinstance(value, abc.Iterator) else value)
+    return [child for child in children if child[1] not in computed]
+
+
+def _has_serializer(value: Any) -> bool:
+    made: Any = type(value)
+    return libraries.is_model(made) and own_code.has_serializer(made)
+
+
+def _all_fields(value: Any) -> _Children:
+    """Also return what a serializer makes of the fields. In the mode `python`, pydantic leaves secrets as they are."""
+    return _children(value) + ([(value.model_dump(mode="python"), "")] if _has_serializer(value) else [])
+
+
+def _written_fields(value: Any) -> _Children:
+    """Return what the serializers make of the fields. Those that run only for JSON do not show that."""
+    made: Any = type(value)
+    if not _has_serializer(value):
+        return _children(value)
+    return [] if own_code.has_serializer_for_json(made) else [(value.model_dump(mode="python"), "")]
+
+
+def _revealed(secret: Any) -> str:
+    return _text(secret.get_secret_value())
+
+
+def _text(value: Any) -> str:
+    return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
+
+
+def _secret_classes() -> tuple[type, ...]:
+    return _secrets_in(sys.modules.get("pydantic.types"))
+
+
+@cache
+def _secrets_in(types: Any) -> tuple[type, ...]:
+    return tuple(getattr(types, name) for name in ("SecretStr", "SecretBytes", "Secret") if hasattr(types, name))

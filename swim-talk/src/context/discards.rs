@@ -1,0 +1,148 @@
+//! Counts and logs the messages that are discarded without an error for their sender.
+//!
+//! Requests and responses are not here, because their caller gets an error.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use core::fmt::Display;
+use core::time::Duration;
+
+use swim_core::{Instant, MemberId};
+
+use crate::context::Context;
+use crate::stats::count;
+use crate::topic::{TopicId, TopicKey};
+
+/// Maximum number of warnings in an [`INTERVAL`], and of those that the program has not taken.
+const WARNINGS_MAX: usize = 64;
+/// Time after which a total is logged again, also if it has gained no digit.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of totals. Beyond it, all start again.
+const TOTALS_MAX: usize = 1_024;
+
+/// What has happened to a message.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Discard {
+    /// An inbox has found a gap.
+    Missed(u64),
+    /// It is no value of the type of this inbox.
+    Unreadable(u64),
+    /// It ran as a job of this inbox, whose handler has failed.
+    JobFailed(u64),
+    /// It was a job of this inbox, and no handler has finished it.
+    JobDropped(u64),
+    /// It was told to this member, which has no inbox for this topic.
+    Unwanted(TopicKey),
+    /// This member has sent it, and knows that it may not have arrived.
+    Undelivered,
+}
+
+#[derive(Default)]
+pub(crate) struct Discards {
+    /// With the time of the last warning.
+    totals: BTreeMap<(Discard, MemberId), (u64, Instant)>,
+    /// Start of the current interval, and the number of warnings in it.
+    interval: (Instant, usize),
+    pub(crate) warnings: VecDeque<String>,
+}
+
+impl Context {
+    /// Records messages of a member, or to it. Logs the first ones, and those that add a digit to their total.
+    #[cold]
+    pub(crate) fn discard(&mut self, discard: Discard, member: MemberId, count: u64, cause: &dyn Display) {
+        let counter = match discard {
+            Discard::Missed(_) => Some(&mut self.stats.messages_missed),
+            Discard::Unreadable(_) => Some(&mut self.stats.messages_unreadable),
+            Discard::JobFailed(_) => Some(&mut self.stats.jobs_failed),
+            Discard::JobDropped(_) => Some(&mut self.stats.jobs_dropped),
+            // Their counters include messages that deserve no warning.
+            Discard::Unwanted(_) | Discard::Undelivered => None,
+        };
+        if let Some(counter) = counter {
+            *counter = counter.saturating_add(count);
+        }
+        let Some(total) = self.discards.add(self.now, (discard, member), count) else { return };
+        let member = match self.node.member_by_id(member) {
+            Some(known) => format!("{:?}", known.name().as_str()),
+            None => format!("the member {member:?}"),
+        };
+        let mut topic = |inbox| self.inboxes.get_mut(inbox).map_or_else(String::new, |inbox| inbox.name());
+        let what = match discard {
+            Discard::Missed(inbox) => format!("messages of {member} to {} were lost", topic(inbox)),
+            Discard::Unreadable(inbox) => format!("messages of {member} to {} cannot be read", topic(inbox)),
+            Discard::JobFailed(inbox) => {
+                format!("jobs that {member} has told to {} have failed", topic(inbox))
+            }
+            Discard::JobDropped(inbox) => {
+                format!("jobs that {member} has told to {} were dropped", topic(inbox))
+            }
+            Discard::Unwanted(topic) => {
+                format!("messages of {member} to the topic {topic:016x} were dropped")
+            }
+            Discard::Undelivered => format!("messages to {member} may not have arrived"),
+        };
+        // A cause may have text of a peer.
+        let cause: String = cause.to_string().replace(char::is_control, " ");
+        self.discards.warnings.push_back(format!("{what}, {total} so far: {cause}"));
+    }
+
+    /// Records a message to one member that has waited for the join, and has no receiver now.
+    pub(crate) fn discard_unreceived(&mut self, topic: &TopicId, name: &str) {
+        count(&mut self.stats.messages_lost);
+        if let Some(total) = self.discards.add(self.now, (Discard::Unwanted(topic.raw()), self.id), 1) {
+            let cause = "no member received the topic at the join; wait for one before sending";
+            let warning =
+                format!("messages to {name:?} from before the join were dropped, {total} so far: {cause}");
+            self.discards.warnings.push_back(warning);
+        }
+    }
+}
+
+impl Discards {
+    /// Returns the new total if it is to be logged.
+    fn add(&mut self, now: Instant, key: (Discard, MemberId), count: u64) -> Option<u64> {
+        if self.totals.len() >= TOTALS_MAX && !self.totals.contains_key(&key) {
+            self.totals.clear();
+        }
+        if now.since(self.interval.0) >= INTERVAL {
+            self.interval = (now, 0);
+        }
+        let (total, logged_at) = self.totals.entry(key).or_insert((0, now));
+        let digits = total.checked_ilog10();
+        *total = total.saturating_add(count);
+        let is_due = total.checked_ilog10() > digits || now.since(*logged_at) >= INTERVAL;
+        if !is_due || self.interval.1 >= WARNINGS_MAX || self.warnings.len() >= WARNINGS_MAX {
+            return None;
+        }
+        *logged_at = now;
+        self.interval.1 += 1;
+        Some(*total)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+
+    const MEMBER: MemberId = MemberId::from_bytes([1; 8]);
+
+    #[test]
+    fn a_total_is_logged_at_each_new_digit_and_again_after_a_minute() {
+        let (mut discards, key) = (Discards::default(), (Discard::Undelivered, MEMBER));
+        let logged: Vec<u64> = (0..500).filter_map(|_| discards.add(Instant::ZERO, key, 1)).collect();
+        assert_eq!(logged, [1, 10, 100]);
+        assert_eq!(discards.add(Instant::ZERO + INTERVAL, key, 1), Some(501));
+    }
+
+    #[test]
+    fn a_peer_that_invents_topics_fills_neither_the_log_nor_the_memory() {
+        let mut discards = Discards::default();
+        let logged = (0..10_000)
+            .filter_map(|topic| discards.add(Instant::ZERO, (Discard::Unwanted(topic), MEMBER), 1));
+        assert_eq!(logged.count(), WARNINGS_MAX);
+        assert!(discards.totals.len() <= TOTALS_MAX);
+    }
+}
