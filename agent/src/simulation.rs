@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed};
-use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Member, Name, Node, State};
+use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node, State};
 
 use crate::commands::findings::{ClusterView, Finding};
 use crate::control::{View, members};
@@ -348,32 +348,15 @@ fn killed_processes_are_named_with_their_cause_however_many_they_are() {
         let story = format!("seed {seed}: {killed:?} of {count} processes are killed");
         let mut hosts = Hosts::new(seed, count);
         killed.iter().for_each(|host| hosts.end(*host, true));
-        let mut cut_off = BTreeSet::new();
-        hosts.run(DETECTION, |host, trouble| match trouble.kind {
-            TroubleKind::CutOff => drop(cut_off.insert(host)),
-            _ => only_failures_of(killed, &story)(host, trouble),
-        });
-        let names: BTreeSet<_> = killed.iter().map(|host| name(*host)).collect();
+        hosts.run(DETECTION, only_failures_of(killed, &story));
+        hosts.expect_failed(killed, &story);
         for host in (0..count).filter(|host| !killed.contains(host)) {
-            let departed = hosts.node(host).expect("it runs").departed();
-            let exited: Vec<_> =
-                departed.filter(Member::has_exited).map(|it| it.name().to_string()).collect();
-            // A node can miss the exit of a member whose watchers have ended, too. That member is only silent.
-            let is_outnumbered = killed.len() - exited.len() >= count - killed.len();
-            assert!(is_outnumbered || !cut_off.contains(&host), "{story}: n{host} is accused");
-
             let Series { troubles, missing } = hosts.series(host);
-            let failed = || troubles.iter().filter(|it| it.kind == TroubleKind::Failed && !it.is_symptom);
-            let named: BTreeSet<_> = failed().map(|it| it.member.clone()).chain(missing).collect();
-            assert_eq!(named, names, "{story}: n{host}");
-            for name in exited {
-                let text = failed().find(|it| it.member == name).map(Trouble::text).unwrap_or_default();
+            assert!(missing.is_empty(), "{story}: n{host} misses {missing:?}");
+            for text in troubles.iter().map(Trouble::text) {
                 assert!(text.contains("its process has ended, and its host responds"), "{story}: {text}");
                 assert!(!text.contains("network"), "{story}: {text}");
             }
-        }
-        if cut_off.is_empty() {
-            hosts.expect_failed(killed, &story);
         }
     }
 }

@@ -288,6 +288,14 @@ impl Context {
         }
     }
 
+    /// Closes an outbound stream whose result is no longer needed.
+    pub(crate) fn cancel_exchange(&mut self, slot: u8) {
+        if let Some(exchange) = self.exchanges.take(slot) {
+            self.timers.clear(Timer::Stream(slot));
+            self.abort(&exchange);
+        }
+    }
+
     pub(crate) fn abort(&mut self, exchange: &Exchange) {
         let finished = matches!(exchange.phase, Phase::AwaitingResponse { .. });
         self.outbox.push(Outgoing::Abort { stream: exchange.stream, finished });

@@ -31,7 +31,9 @@ pub(super) fn find<M: HasNode>(
             continue;
         };
         let host = machines.at(&member.addr());
-        let is_imitated = host.is_some_and(|host| faults.can_imitate_exit(host));
+        let was_suspect = change.before.as_ref().is_some_and(|row| row.state == State::Suspect);
+        let is_imitated =
+            host.is_some_and(|host| faults.can_imitate_exit(host) || was_suspect && faults.can_refuse(host));
         let process = host.and_then(|host| machines.get(host)).map(M::node);
         let runs = process.is_some_and(|process| {
             let local = process.local();
@@ -44,7 +46,8 @@ pub(super) fn find<M: HasNode>(
 
 /// S21: a node declares a member dead without a suspicion only if its process has ended, whatever pauses, partitions,
 /// resets and losses there are. Only a firewall that rejects, together with a proxy or an attacker that imitates the end
-/// of a watch, can deceive it; or a proxy that stops while the watches that its node has dialed are closed, too.
+/// of a watch, can deceive it; or a proxy that stops while the watches that its node has dialed are closed, too. After
+/// many exits, a whole suspicion stands in for the end of a watch.
 pub(super) fn exits_are_real(step: &NodeStep<'_>) -> Result<(), String> {
     match step.exits.iter().find(|exit| exit.is_false) {
         Some(exit) => Err(format!("reports that the process of {} has ended, which runs", exit.member)),

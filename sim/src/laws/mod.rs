@@ -46,7 +46,7 @@
 //! | L10 | a member that is reachable only through others is not declared dead |
 //! | L11 | no member flaps for ever under constant conditions |
 //! | L12 | if nodes watch each other, all learn within some round trips that a process has ended, also after a long quiet |
-//! | L13 | a member that is stopped or cut off for less than the tolerated pause is not declared dead |
+//! | L13 | a member that is stopped or cut off for less than the tolerated pause is not declared dead, also if only streams or only datagrams pass |
 //! | L14 | all learn of a member that stays silent within the tolerated pause and three probe intervals |
 //!
 //! The engine checks S15. `expect recovery` of a scenario checks the other laws of liveness, each with a deadline.

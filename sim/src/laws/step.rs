@@ -195,6 +195,11 @@ pub(super) struct Announced {
 }
 
 impl Announced {
+    /// Whether the address of a node that runs may refuse connections.
+    pub(super) fn can_refuse(&self, node: NodeId) -> bool {
+        self.has_firewall || self.stopped_proxies.contains(&node)
+    }
+
     /// Whether a node that runs may show all signs of an exit: a FIN or a hint, a refusal, and silence.
     pub(super) fn can_imitate_exit(&self, node: NodeId) -> bool {
         if self.has_firewall {

@@ -1,12 +1,12 @@
 //! Processes that end while their hosts respond. The scenarios with `watches` show the faults that resemble that.
 
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use sim::{Cluster, Kernel, NodeId, Nodes, Step};
+use sim::{Cluster, Kernel, NodeId, Nodes, Rng, Seed, Step};
 use swim_core::{
     Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, Machine as _, MemberId, Name, Node,
     OperatorKey, State, StreamId, Suite, Transmit, ZONE,
@@ -70,6 +70,45 @@ fn gossip_about_an_exit_causes_no_suspicion() {
 }
 
 #[test]
+fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() {
+    for seed in 0..crate::times(24) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let count = [6, 12, 12, 30, 60][rng.index(5)];
+        let mut all: Vec<_> = (0..count).map(NodeId).collect();
+        rng.shuffle(&mut all);
+        let (survivors, killed) = all.split_at(if rng.chance(0.3) { 1 } else { all.len() / 3 });
+        // A bad release ends the processes at once, or one after the other.
+        let gap = Duration::from_millis([0, 0, 10, 100][rng.index(4)]);
+        let story = format!("seed {seed}: {} of {count} survive, {gap:?} apart", survivors.len());
+        let mut nodes = Nodes::new(seed).sealed(Suite::HmacSha256).watching().judged().start(count);
+        nodes.run_for(SECOND * 30);
+        for &node in killed {
+            nodes.crash(node);
+            nodes.run_for(gap);
+        }
+        nodes.until_agreed(SECOND * 30).expect(&story);
+        for &survivor in survivors {
+            let node = nodes.machines().get(survivor).unwrap();
+            for name in killed.iter().map(NodeId::to_string) {
+                let kinds = kinds(&nodes, survivor.0, &name);
+                assert!(kinds.ends_with(&["exited", "failed"]), "{story}: {name} at {survivor}: {kinds:?}");
+                assert!(node.member(&name).unwrap().has_exited(), "{story}");
+            }
+        }
+        assert_eq!(nodes.explain(), None, "{story}");
+    }
+}
+
+#[test]
+fn a_member_that_pauses_behind_a_firewall_while_many_exit_stays_alive() {
+    for seed in 0..crate::times(8) {
+        let text = "cluster 12 with watches, tolerated_pause 5 s\nexpect agreement within 10 s\nrun 30 s\n\
+                    reject between n0 | rest\ncrash n4..n11\npause n0\nrun 4 s\nresume n0\nexpect no false deaths for 60 s";
+        crate::scenarios::run(seed, text, Vec::new());
+    }
+}
+
+#[test]
 fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
     let mut nodes = watching(8);
     let has_exited =
@@ -116,6 +155,31 @@ fn watches_cost_an_idle_cluster_no_datagram_and_few_packets() {
     assert!(datagrams.abs_diff(without) < without / 500, "{datagrams} with watches, {without} without");
     // A write is a packet, and its acknowledgement another.
     assert!(writes > 0 && 2 * writes < without / 20, "{writes} writes beside {without} datagrams");
+}
+
+#[test]
+fn a_watch_is_never_idle_for_the_four_minutes_of_azure_whatever_the_probe_interval() {
+    for interval in [5, 10, 30] {
+        let config = Config::wan().with(|config| config.probe_interval = SECOND * interval);
+        let (mut nodes, keepalives) = (watching(2), Rc::new(RefCell::new(BTreeMap::new())));
+        for id in 0..2 {
+            nodes.with(NodeId(id), |node, now| node.reconfigure(now, config.clone()).unwrap());
+        }
+        // A watch keeps the interval with which it was opened.
+        nodes.reset_streams(NodeId(0));
+        nodes.run_for(SECOND * 300);
+        let counts = Rc::clone(&keepalives);
+        nodes.watch(move |step: &Step<'_, Node>| {
+            let writes = step.sent.iter().filter(|sent| !matches!(sent.transmit, Transmit::Datagram { .. }));
+            *counts.borrow_mut().entry(step.node).or_insert(0) += writes.count();
+            Ok(())
+        });
+        nodes.run_for(SECOND * 1_800);
+        assert!(
+            keepalives.borrow().values().all(|count| (12..=16).contains(count)),
+            "{interval} s: {keepalives:?}"
+        );
+    }
 }
 
 #[test]

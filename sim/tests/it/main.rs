@@ -13,6 +13,7 @@ mod manual;
 mod members;
 mod network;
 mod page;
+mod pauses;
 mod recovery;
 mod releases;
 mod replays;

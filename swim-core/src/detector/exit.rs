@@ -16,13 +16,16 @@
 //! A hint stands in for the FIN alone. Each node connects and pings itself, and forwards the hint only after its own
 //! refusal. So a forged hint costs one connection, and a node behind a firewall convinces no other.
 //!
-//! A process that ends together with all its watchers leaves no FIN. Few survivors would need many intervals to probe all
-//! of those, so after several exits they check every member. Two signs are no verdict, but count as a failed probe.
+//! A process that ends together with all its watchers leaves no FIN. So after several exits in a short time, each node checks
+//! every suspect. Few survivors would need many intervals to probe all members, and check them at once. Two signs are no
+//! verdict, because a paused process behind a firewall shows them, too. They start a suspicion, and a member that does not
+//! refute it is reported as exited.
 //!
 //! The pings follow the refusal, so a response proves that a firewall refuses. Refusals of that member then count for
 //! nothing until it restarts, so that repeated hints cannot wait for its next pause. Likewise, silence counts for nothing
 //! where datagrams are blocked.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -31,8 +34,9 @@ use swim_codec::{Addr, Epoch, MemberId, Nonce, Status};
 use crate::context::{Context, Lifecycle};
 use crate::detector::Detector;
 use crate::detector::probe::Helpers;
+use crate::detector::suspicion::Process;
 use crate::event::Fact;
-use crate::machine::{StreamId, StreamInput};
+use crate::machine::{Instant, StreamId, StreamInput};
 use crate::members::MemberIndex;
 use crate::members::row::Refusal;
 use crate::stats::DropReason;
@@ -50,14 +54,71 @@ const SLOW_REFUSAL: Duration = Duration::from_millis(2_500);
 const ROUNDS: u8 = 3;
 /// The shortest round is the probe timeout divided by this: 16 ms in a data centre, a few time slices of a busy host.
 const ROUND_MIN_DIVISOR: u32 = 32;
-/// Number of exits in a probe interval with which a member may have lost all its watchers.
-const WATCHERS: u8 = 4;
+/// Number of exits with which a member may have lost all its watchers.
+const WATCHERS: usize = 4;
+/// Probe intervals within which exits count as simultaneous. A node replaces a lost watch in the next interval, but its
+/// intervals get longer while its probes fail.
+const SIMULTANEOUS: u32 = 4;
 /// Maximum number of hints in a round.
 const HINTS_MAX: usize = 16;
 
 /// Checks in progress. Each keeps its slot, which also identifies its timer.
 #[derive(Default)]
 pub(super) struct ExitChecks(Vec<Option<Check>>);
+
+/// The last exits, which show whether a process may have ended together with all its watchers.
+#[derive(Default)]
+pub(super) struct RecentExits {
+    all: Burst,
+    /// Those at the other end of this node's own watches.
+    watched: Burst,
+    /// Time of the last exit that was one of many.
+    many_at: Option<Instant>,
+    /// The check of all members that the next probe interval begins.
+    sweep: Option<Sweep>,
+    /// Members that wait for a free check.
+    unswept: Vec<MemberId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sweep {
+    IfFewAreLeft,
+    /// All neighbours of this node have exited, so most other members probably have, too.
+    AtAnySize,
+}
+
+/// Times of the last [`WATCHERS`] exits, the oldest first.
+#[derive(Default)]
+struct Burst(VecDeque<Instant>);
+
+impl Burst {
+    /// Adds an exit, and returns whether it is one of many.
+    fn add(&mut self, cx: &Context) -> bool {
+        if self.0.len() == WATCHERS {
+            self.0.pop_front();
+        }
+        self.0.push_back(cx.now);
+        let is_recent = |time: &Instant| cx.now.since(*time) <= cx.config.probe_interval * SIMULTANEOUS;
+        self.0.len() == WATCHERS && self.0.iter().all(is_recent)
+    }
+}
+
+impl RecentExits {
+    fn record(&mut self, cx: &Context, sign: Sign) {
+        if self.all.add(cx) {
+            self.many_at = Some(cx.now);
+            self.sweep = self.sweep.max(Some(Sweep::IfFewAreLeft));
+        }
+        if sign == Sign::Fin && self.watched.add(cx) {
+            self.sweep = Some(Sweep::AtAnySize);
+        }
+    }
+
+    /// Returns whether probes may still find members that have ended with many others.
+    fn are_many(&self, cx: &Context) -> bool {
+        self.many_at.is_some_and(|at| cx.now.since(at) <= cx.config.longest_suspicion(cx.table.len()))
+    }
+}
 
 struct Check {
     member: MemberId,
@@ -176,15 +237,41 @@ impl Detector {
         self.continue_exit_check(cx, slot);
     }
 
-    /// Checks all members if few are left after many exits. Called once in a probe interval.
-    pub(crate) fn check_survivors(&mut self, cx: &mut Context) {
-        if core::mem::take(&mut self.recent_exits) < WATCHERS
-            || cx.table.others().len() > usize::from(CHECKS_MAX)
-        {
+    /// Begins to check all members if few can be left after many exits. Called once in a probe interval.
+    pub(crate) fn sweep_after_exits(&mut self, cx: &Context) {
+        let others = cx.table.others();
+        let is_due = match self.recent_exits.sweep.take() {
+            Some(Sweep::IfFewAreLeft) => others.len() <= usize::from(CHECKS_MAX),
+            Some(Sweep::AtAnySize) => true,
+            None => false,
+        };
+        if is_due {
+            let rows = (0..others.len()).filter_map(|place| cx.table.get(others.get(place)?));
+            self.recent_exits.unswept = rows.map(|row| row.id).collect();
+        }
+    }
+
+    /// Continues a sweep, and checks new suspects after many exits. Called in each probe interval, and in each round of gossip:
+    /// the verdict of another node may end a suspicion before the next interval.
+    pub(crate) fn check_after_exits(&mut self, cx: &mut Context) {
+        if !self.recent_exits.are_many(cx) {
+            self.recent_exits.unswept = Vec::new();
             return;
         }
-        for place in 0..cx.table.others().len() {
-            if let Some(row) = cx.table.others().get(place).and_then(|index| cx.table.get(index)) {
+        let free = usize::from(CHECKS_MAX) - self.exits.0.iter().flatten().count();
+        // An earlier check may have found the process still running, and rests.
+        let has_no_check = |index| {
+            let member = cx.table.get(index).map(|row| row.id);
+            self.exits.find(|check| Some(check.member) == member).is_none()
+        };
+        let mut members = self.suspicions.take_unchecked(free, has_no_check);
+        while members.len() < free
+            && let Some(member) = self.recent_exits.unswept.pop()
+        {
+            members.extend(cx.table.find_id(member));
+        }
+        for index in members {
+            if let Some(row) = cx.table.get(index) {
                 let (member, epoch) = (row.id, row.epoch);
                 self.check_exit(cx, member, epoch, Sign::Others);
             }
@@ -227,9 +314,11 @@ impl Detector {
             Stage::Pinging { rounds: ROUNDS } if sign == Sign::Others => {
                 self.exits.remove(slot);
                 self.accuse(cx, index);
+                self.note_refusal(cx, index);
             }
             Stage::Pinging { rounds: ROUNDS } => {
                 self.exits.remove(slot);
+                self.recent_exits.record(cx, sign);
                 return Some(index);
             }
             Stage::Pinging { rounds } => {
@@ -250,11 +339,18 @@ impl Detector {
 
     /// Declares a member dead whose process has ended.
     pub(crate) fn declare_exit(&mut self, cx: &mut Context, index: MemberIndex) {
-        self.recent_exits = self.recent_exits.saturating_add(1);
-        let Some(name) = cx.table.row(index).map(|row| row.name.clone()) else { return };
-        cx.events.push(Fact::Exited { member: name });
-        self.declare(cx, index, Status::Dead { by: cx.id() });
         cx.table.set_refusal(index, Refusal::Exit);
+        self.declare(cx, index, Status::Dead { by: cx.id() });
+    }
+
+    /// Reports the exit of a live member that is about to be declared dead, if there is evidence of one.
+    pub(super) fn report_exit(&mut self, cx: &mut Context, index: MemberIndex) {
+        if self.suspicions.process(index) == Some(Process::Refused) {
+            cx.table.set_refusal(index, Refusal::Exit);
+        }
+        if let Some(row) = cx.table.get(index).filter(|row| row.refusal() == Some(Refusal::Exit)) {
+            cx.events.push(Fact::Exited { member: row.name.clone() });
+        }
     }
 
     /// Returns whether only the pings of a check are missing for the verdict that a member has exited.

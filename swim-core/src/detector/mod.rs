@@ -7,7 +7,7 @@ use core::time::Duration;
 use swim_codec::{MemberId, State, Status};
 
 use crate::context::{Before, Context};
-use crate::detector::exit::ExitChecks;
+use crate::detector::exit::{ExitChecks, RecentExits};
 use crate::detector::order::ProbeOrder;
 use crate::detector::probe::{Probe, RelayedPings};
 use crate::detector::suspicion::{FalseAlarms, Suspicions, ZoneChecks};
@@ -37,14 +37,15 @@ pub(crate) struct Detector {
     relayed: RelayedPings,
     zone_checks: ZoneChecks,
     exits: ExitChecks,
-    /// Number of exits in this probe interval.
-    recent_exits: u8,
+    recent_exits: RecentExits,
     /// This node's network coordinate.
     position: Position,
     /// Round trip of the last ack, until the coordinate that follows it has been read, or the next datagram arrives.
     pub(crate) last_round_trip: Option<(MemberId, Duration)>,
     /// Target and time of the last probe that was acked directly.
     pub(crate) last_ack: Option<(MemberId, Instant)>,
+    /// The successor, and the time at which a datagram last answered its probe.
+    successor_ack: Option<(MemberId, Instant)>,
     /// Round trips to members without a coordinate, as an estimate for them. That is the first one of each member, or all of
     /// them behind a proxy, where acks have no room for a coordinate.
     first_round_trips: Option<RoundTrips>,
@@ -85,6 +86,9 @@ impl Detector {
         let before = Before { was_live: row.is_live(), precedence: row.precedence(), addr: row.addr() };
         let was_announced = row.announced;
         let has_restarted = belief.epoch > row.epoch;
+        if before.was_live && !has_restarted && belief.status.state() == State::Dead {
+            self.report_exit(cx, index);
+        }
         cx.table.update(index, belief, cx.now, &mut cx.rng);
         add(&mut cx.stats.claims_adopted, 1);
         self.record_false_alarm(cx, index, &before);

@@ -66,6 +66,10 @@ impl Detector {
         &self.order.successors
     }
 
+    pub(super) fn is_first_successor(&mut self, cx: &Context, member: MemberId) -> bool {
+        self.successors(cx).first().is_some_and(|successor| successor.member == member)
+    }
+
     /// Returns the target of the next probe.
     pub(super) fn next_target(&mut self, cx: &mut Context) -> Option<MemberIndex> {
         let target = self

@@ -44,6 +44,10 @@ const WAIT_MIN_DIVISOR: u32 = 4;
 /// Consecutive probes answered only over a stream after which datagrams count as blocked. Random loss does not last as
 /// long.
 pub(super) const BLOCKED_PROBES: u8 = 3;
+/// Probe intervals within which the successor has had two turns, so that its last ack still shows that datagrams pass.
+const SUCCESSOR_INTERVALS: u32 = 3;
+/// Round trips until a stream has its ack: the connection, the challenge, and the ping.
+const STREAM_ROUND_TRIPS: u32 = 3;
 /// Upper bound of [`Config::indirect_probes`](crate::Config::indirect_probes).
 const HELPERS_MAX: usize = 8;
 /// Maximum number of pending pings for other members.
@@ -290,6 +294,9 @@ impl Detector {
         self.end_probe(cx);
         cx.health.improve();
         cx.stream_only_probes = 0;
+        if self.is_first_successor(cx, id) {
+            self.successor_ack = Some((id, cx.now));
+        }
         cx.time_in_contact = cx.time_in_contact.saturating_add(cx.config.probe_interval);
         if sender != id {
             // Helpers reach the target, and this node does not. If the target still responds to others, it may have
@@ -369,6 +376,7 @@ impl Detector {
             cx.health.worsen();
         }
         if let StreamProbe::Answered { agrees } = probe.stream {
+            self.successor_ack.take_if(|(member, _)| *member == probe.id);
             return on_answered_by_stream_only(cx, &probe, agrees);
         }
         add(&mut cx.stats.probes_failed, 1);
@@ -384,9 +392,23 @@ impl Detector {
         if target.filter(is_unchanged).is_some() {
             self.on_silent(cx, probe.target);
             self.accuse(cx, probe.target);
-            self.note_silence(cx, probe.target, probe.sent);
+            self.note_silence(cx, probe.target, self.silent_since(cx, &probe));
         }
         None
+    }
+
+    /// Returns the time from which the target of a failed probe was certainly silent.
+    fn silent_since(&self, cx: &Context, probe: &Probe) -> Instant {
+        // The ping may have arrived, and its ack not.
+        let round_trip = self.late_after(cx, probe.target).unwrap_or(cx.config.probe_timeout);
+        let recently = cx.config.probe_interval * SUCCESSOR_INTERVALS;
+        match self.successor_ack {
+            Some((member, at)) if member == probe.id && probe.sent.since(at) <= recently => {
+                probe.sent + round_trip
+            }
+            // A firewall may drop its datagrams, so only the stream counts.
+            _ => probe.sent + probe.timeout + round_trip * STREAM_ROUND_TRIPS,
+        }
     }
 
     /// Ends the probe without a result, and closes its stream.
@@ -395,10 +417,8 @@ impl Detector {
         let probe = self.probe.take()?;
         if let Some(stream) = probe.stream.pending()
             && let Some(slot) = cx.exchanges.find(stream)
-            && let Some(exchange) = cx.exchanges.take(slot)
         {
-            cx.timers.clear(Timer::Stream(slot));
-            cx.abort(&exchange);
+            cx.cancel_exchange(slot);
         }
         Some(probe)
     }

@@ -11,6 +11,9 @@
 //! The accuser counts the pause from its probe. The others only know when they heard of it, so they accept its verdict, but
 //! only after a ping of their own. Without a verdict, they count a whole pause from then.
 //!
+//! Gossip and pings are datagrams, so a member behind a firewall that passes only streams would never learn of its suspicion.
+//! It gets it over a stream, and its response has the refutation.
+//!
 //! If many members of another zone are suspected, the zone itself may be cut off. A few more of its members are pinged
 //! then. If none responds, the application receives one event about the zone before those about its members.
 
@@ -33,12 +36,15 @@ use crate::members::MemberIndex;
 use crate::members::row::Belief;
 use crate::members::zones::{Ring, ZoneIndex};
 use crate::timers::Timer;
+use crate::transport::exchange::Purpose;
 use crate::transport::{Outgoing, Piggyback, PingPurpose};
 
 /// Maximum number of suspicions searched in one gossip round, and of a zone's members searched for some to ping.
 const SEARCHED_MAX: usize = 64;
 /// A false alarm is remembered for this many times the shortest suspicion.
 const FALSE_ALARM_SUSPICIONS: u32 = 10;
+/// Maximum number of streams to suspects. A node that is cut off suspects many, and needs its other streams to return.
+const STREAMS_MAX: usize = 8;
 /// Number of members to ping in a zone. If half of a zone has crashed at once, three would too often all be among the dead.
 const PINGED: usize = 8;
 /// Minimum number of suspects that indicate a mass failure, in the cluster or in a zone.
@@ -70,8 +76,19 @@ struct Suspicion {
     final_probe: Option<FinalProbe>,
     /// Set if another member declares the suspect dead, which counts as all confirmations.
     is_declared_dead: bool,
+    process: Process,
     /// Set if the time was extended after a stall, once for the suspicion and once for the final probe.
     is_extended: bool,
+}
+
+/// What this node has found out about the process of a suspect, after many others have exited.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Process {
+    Unchecked,
+    /// A check has begun, or has found nothing.
+    Checked,
+    /// Its address refuses connections. If it does not refute either, it has ended.
+    Refused,
 }
 
 struct Ping {
@@ -95,6 +112,7 @@ impl Suspicion {
             ping: None,
             final_probe: None,
             is_declared_dead: false,
+            process: Process::Unchecked,
             is_extended: false,
         }
     }
@@ -132,6 +150,28 @@ impl Suspicions {
     /// Returns whether a member is suspected, and a probe of this node would add nothing.
     pub(super) fn is_settled(&self, cx: &Context, member: MemberIndex) -> bool {
         self.by_member.contains_key(&member) && !self.lacks_confirmation(cx, member)
+    }
+
+    pub(super) fn process(&self, member: MemberIndex) -> Option<Process> {
+        self.by_member.get(&member).map(|suspicion| suspicion.process)
+    }
+
+    /// Returns some suspects whose process was not checked, and marks them as checked.
+    pub(super) fn take_unchecked(
+        &mut self,
+        count: usize,
+        is_due: impl Fn(MemberIndex) -> bool,
+    ) -> Vec<MemberIndex> {
+        let mut members = Vec::new();
+        let unchecked = self
+            .by_member
+            .iter_mut()
+            .filter(|(member, it)| it.process == Process::Unchecked && is_due(**member));
+        for (&member, suspicion) in unchecked.take(count) {
+            suspicion.process = Process::Checked;
+            members.push(member);
+        }
+        members
     }
 
     fn start(&mut self, member: MemberIndex, suspicion: Suspicion) {
@@ -193,12 +233,10 @@ impl Detector {
         Some(start)
     }
 
-    /// Handles a failed probe of a suspect, which was sent at this time. A tolerated pause counts from then.
-    pub(super) fn note_silence(&mut self, cx: &mut Context, member: MemberIndex, sent: Instant) {
-        // The ping may have arrived, and its ack not. The probes of a node with a bad health score take longer, but do not
-        // shorten the time to refute.
-        let since = (sent + self.late_after(cx, member).unwrap_or(cx.config.probe_timeout))
-            .max(cx.now - cx.config.probe_interval);
+    /// Handles a failed probe of a suspect, which would have reached it at this time. A tolerated pause counts from then.
+    pub(super) fn note_silence(&mut self, cx: &mut Context, member: MemberIndex, since: Instant) {
+        // The probes of a node with a bad health score take longer, but do not shorten the time to refute.
+        let since = since.max(cx.now - cx.config.probe_interval);
         if cx.config.tolerated_pause.is_some()
             && let Some(suspicion) = self.suspicions.by_member.get_mut(&member)
             && since < suspicion.silent_since
@@ -209,13 +247,25 @@ impl Detector {
         }
     }
 
+    /// Handles a suspect whose address refuses connections. The suspicion now lasts only the shortest time.
+    pub(super) fn note_refusal(&mut self, cx: &mut Context, member: MemberIndex) {
+        let Some(suspicion) = self.suspicions.by_member.get_mut(&member) else { return };
+        suspicion.process = Process::Refused;
+        if suspicion.final_probe.is_none()
+            && let Some(start) = self.next_ping_time(cx, member)
+        {
+            cx.bring_forward_to(Timer::Member(member), start);
+        }
+    }
+
     fn suspicion_deadline(&self, cx: &Context, member: MemberIndex) -> Option<Instant> {
         let suspicion = self.suspicions.by_member.get(&member)?;
         let time = |confirmations| cx.config.suspicion_time(cx.table.live(), confirmations);
         if cx.is_isolated() {
             return Some(suspicion.silent_since + time(u8::MAX));
         }
-        let confirmations = if suspicion.is_declared_dead {
+        // Confirmations show that the accuser's own network works, and so does a refusal.
+        let confirmations = if suspicion.is_declared_dead || suspicion.process == Process::Refused {
             u8::MAX
         } else {
             u8::try_from(suspicion.accusers.len() - 1).unwrap_or(u8::MAX)
@@ -325,10 +375,16 @@ impl Detector {
             suspicion.is_extended = false;
             self.suspicions.final_probes.insert(nonce, member);
         }
+        // A node learns of a firewall only by its own probes, which takes long in a large cluster. With a tolerated pause
+        // it can afford to try in any case: few nodes get this far, because the others accept their verdict.
+        let is_blocked = needs_stream(cx, member);
+        if is_blocked || cx.config.tolerated_pause.is_some() {
+            send_suspicion_over_stream(cx, member);
+        }
         let answered_by = match cx.config.tolerated_pause {
             // The member had its pause, and gets only the usual time for a direct and for an indirect ack.
-            Some(_) => cx.now + (self.ack_wait(cx, member) * 2).min(final_probe_time(cx)),
-            None => cx.now + final_probe_time(cx),
+            Some(_) if !is_blocked => cx.now + (self.ack_wait(cx, member) * 2).min(final_probe_time(cx)),
+            Some(_) | None => cx.now + final_probe_time(cx),
         };
         let deadline = self.suspicion_deadline(cx, member).map_or(answered_by, |due| due.max(answered_by));
         cx.timers.set(Timer::Member(member), deadline);
@@ -342,10 +398,23 @@ impl Detector {
         let final_probe = suspicion.and_then(|suspicion| suspicion.final_probe.as_ref());
         let is_answered = cx.table.get(member).is_some_and(|row| row.id == sender)
             || final_probe.is_some_and(|probe| probe.nonce == nonce && probe.helpers.contains(sender));
-        if is_answered && let Some(Status::Suspect { by }) = cx.table.get(member).map(|row| row.status()) {
-            self.start_suspicion(cx, member, by);
+        if is_answered {
+            self.restart_suspicion(cx, member);
         }
         is_answered
+    }
+
+    /// Handles the response on a stream to a suspect, like an ack. It lacks the refutation if the member has delayed that.
+    pub(crate) fn on_suspect_responded(&mut self, cx: &mut Context, suspect: MemberId) {
+        if let Some(member) = cx.table.find_id(suspect) {
+            self.restart_suspicion(cx, member);
+        }
+    }
+
+    fn restart_suspicion(&mut self, cx: &mut Context, member: MemberIndex) {
+        if let Some(Status::Suspect { by }) = cx.table.get(member).map(|row| row.status()) {
+            self.start_suspicion(cx, member, by);
+        }
     }
 
     /// Extends suspicions and the checks of zones by the length of a stall.
@@ -369,6 +438,10 @@ impl Detector {
         match cx.table.get(member).map(|row| row.status()) {
             Some(Status::Suspect { by }) => {
                 schedule_rounds(cx);
+                // The kernel of a paused process accepts the stream, so the refutation comes as soon as the pause ends.
+                if needs_stream(cx, member) {
+                    send_suspicion_over_stream(cx, member);
+                }
                 return self.start_suspicion(cx, member, by);
             }
             Some(Status::Dead { .. } | Status::Left) => {
@@ -398,6 +471,7 @@ impl Detector {
                     None => self.start_final_probe(cx, member),
                     // The member was not silent if the driver has not sent the ping.
                     Some(nonce) if cx.outbox.holds_query(nonce) => retry_final_probe(cx, member),
+                    Some(_) if has_greeted(cx, member) => retry_final_probe(cx, member),
                     Some(_) => self.declare(cx, member, Status::Dead { by: cx.id() }),
                 }
             }
@@ -431,6 +505,35 @@ impl Detector {
             }
         }
     }
+}
+
+/// Returns whether only streams have reached a member, or the last target of this node's probes.
+fn needs_stream(cx: &Context, member: MemberIndex) -> bool {
+    cx.stream_only_probes > 0 || cx.table.get(member).is_some_and(|row| row.datagrams_blocked())
+}
+
+fn send_suspicion_over_stream(cx: &mut Context, member: MemberIndex) {
+    let Some((suspect, addr)) = cx.table.row(member).map(|row| (row.id, row.addr())) else { return };
+    // An earlier stream to this member may wait for seconds until TCP repeats a packet that a partition has dropped.
+    let is_obsolete = |other: MemberId| {
+        let state = cx.table.find_id(other).and_then(|index| cx.table.get(index)).map(|row| row.state());
+        other == suspect || state != Some(State::Suspect)
+    };
+    let streams = cx.exchanges.to_suspects();
+    let obsolete: Vec<u8> = streams.filter(|&(_, to, _)| is_obsolete(to)).map(|(slot, ..)| slot).collect();
+    for slot in obsolete {
+        cx.cancel_exchange(slot);
+    }
+    if cx.exchanges.to_suspects().count() < STREAMS_MAX {
+        let _stream = cx.dial(Purpose::Suspicion { suspect }, addr);
+    }
+}
+
+/// Returns whether a suspect has begun the handshake on an open stream. Its response takes a round trip more, and the timeout
+/// of the stream bounds the wait for it.
+fn has_greeted(cx: &Context, member: MemberIndex) -> bool {
+    let id = cx.table.get(member).map(|row| row.id);
+    cx.exchanges.to_suspects().any(|(_, to, exchange)| Some(to) == id && exchange.handshake.peer() == id)
 }
 
 fn retry_final_probe(cx: &mut Context, member: MemberIndex) {

@@ -44,6 +44,9 @@ const BACKOFF_MAX: u8 = 16;
 
 /// Probe intervals between two keepalives. With their acknowledgements, they add 4 packets to the 90 of an idle node.
 const KEEPALIVE_INTERVALS: u32 = 45;
+/// Maximum time between two keepalives. The load balancers and NATs of Azure forget a connection after four minutes, and a
+/// keepalive waits for the next probe interval.
+const KEEPALIVE_MAX: Duration = Duration::from_secs(120);
 /// Probe intervals without a keepalive after which a watch is renewed.
 const SILENT_INTERVALS: u32 = 60;
 /// Number of times that this is doubled for a member that sends none. The renewals then cost about as
@@ -349,7 +352,7 @@ impl Target {
 
     fn dial(&mut self, cx: &mut Context) {
         let Successor { member, epoch, .. } = self.successor;
-        let interval = cx.config.probe_interval * KEEPALIVE_INTERVALS;
+        let interval = (cx.config.probe_interval * KEEPALIVE_INTERVALS).min(KEEPALIVE_MAX);
         let keepalive_ms = u32::try_from(interval.as_millis()).unwrap_or(u32::MAX);
         let to = cx.table.find_id(member).and_then(|index| cx.recipient(index));
         if let Some(stream) =

@@ -2,6 +2,7 @@
 //! protocol.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
 
@@ -73,6 +74,13 @@ impl Node {
         let row = self.cx.table.find(writer.as_str()).and_then(|index| self.cx.table.get(index));
         let row = row.or_else(|| self.cx.channels.forgotten_writer(slot))?;
         Some((Member::new(row, &self.cx.registers), value))
+    }
+
+    /// Returns the time since the last write to a state channel, which may be its removal. It does not depend on the clocks of
+    /// the hosts, and lacks any time in which no member ran.
+    #[must_use]
+    pub fn channel_age(&self, now: Instant, name: &str) -> Option<Duration> {
+        Some(self.cx.channels.find(name)?.age.get(now))
     }
 
     /// Returns the member that has removed a state channel, for as long as that is remembered.

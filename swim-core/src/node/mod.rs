@@ -289,13 +289,17 @@ impl Node {
             Timer::Probe => {
                 self.detector.on_probe_interval(&mut self.cx, deadline);
                 if self.watches.is_enabled {
-                    self.detector.check_survivors(&mut self.cx);
+                    self.detector.sweep_after_exits(&self.cx);
+                    self.detector.check_after_exits(&mut self.cx);
                     let successors = self.detector.successors(&self.cx);
                     self.watches.on_probe_interval(&mut self.cx, successors);
                 }
             }
             Timer::ProbeTimeout => self.detector.on_probe_timeout(&mut self.cx),
-            Timer::Gossip => self.on_gossip_round(),
+            Timer::Gossip => {
+                self.detector.check_after_exits(&mut self.cx);
+                self.on_gossip_round();
+            }
             Timer::EarlyGossip => self.on_early_round(),
             Timer::Join => self.sync.start_join_round(&mut self.cx),
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),

@@ -199,7 +199,10 @@ impl Node {
                             self.channels.on_checksum(&mut self.cx, member, checksum, true);
                         }
                     }
-                    Purpose::Watch { .. } => {}
+                    Purpose::Suspicion { suspect } if suspect == member => {
+                        self.detector.on_suspect_responded(&mut self.cx, suspect);
+                    }
+                    Purpose::Suspicion { .. } | Purpose::Watch { .. } => {}
                 };
             }
             Phase::AwaitingRequest(Request::Records { sums, channels }) if is_complete => {
@@ -257,6 +260,8 @@ impl Node {
                 Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(true),
                 // The next handoff or checksum tries again.
                 Purpose::Channels { .. } => {}
+                // The suspicion runs out.
+                Purpose::Suspicion { .. } => {}
                 // The next probe interval finds that the stream is gone.
                 Purpose::Watch { .. } => {}
             },
@@ -283,7 +288,10 @@ impl Node {
             self.cx.timers.set(Timer::Stream(slot), inbound.deadline_after(bytes.len(), &self.cx.config));
         }
         exchange.decoder.push(bytes);
-        match self.read_frames(&mut exchange) {
+        self.cx.exchanges.reserved = Some(slot);
+        let read = self.read_frames(&mut exchange);
+        self.cx.exchanges.reserved = None;
+        match read {
             Ok(()) if exchange.phase.is_converted() => {
                 self.cx.timers.clear(Timer::Stream(slot));
                 match exchange.phase {
@@ -449,6 +457,7 @@ impl Node {
                             | Purpose::Repair { .. }
                             | Purpose::Pull
                             | Purpose::Leave { .. }
+                            | Purpose::Suspicion { .. }
                             | Purpose::Channels { .. },
                         responder,
                         ..

@@ -110,6 +110,17 @@ pub(crate) enum Request {
 }
 
 impl Phase {
+    /// Returns `None` for an inbound stream.
+    fn purpose(&self) -> Option<&Purpose> {
+        match self {
+            Self::Connecting(purpose)
+            | Self::Connected(purpose)
+            | Self::Requesting { purpose, .. }
+            | Self::AwaitingResponse { purpose, .. } => Some(purpose),
+            Self::AwaitingRequest(_) | Self::Responding(_) => None,
+        }
+    }
+
     /// Returns whether the peer has turned the stream into a link or a watch, so that it is no longer an exchange.
     pub(crate) fn is_converted(&self) -> bool {
         matches!(self, Self::AwaitingRequest(Request::Link { .. } | Request::Watch { .. }))
@@ -161,6 +172,10 @@ impl Writing {
         let (opening, buckets) = match *purpose {
             Purpose::Join { .. } => (Opening::Sync, Buckets::ALL),
             Purpose::Repair { buckets } => (Opening::SyncAndWant(buckets), buckets),
+            Purpose::Suspicion { suspect } => {
+                let bucket = [Bucket::of(suspect)].into_iter().collect();
+                (Opening::SyncAndWant(bucket), bucket)
+            }
             Purpose::Pull => (Opening::SyncAndWant(Buckets::ALL), Buckets::default()),
             Purpose::Leave { local } | Purpose::Channels { local, .. } => {
                 (Opening::SyncAndWant(Buckets::default()), local)
@@ -202,6 +217,10 @@ pub(crate) enum Purpose {
         target: MemberId,
         nonce: Nonce,
     },
+    /// Sends a suspect the bucket with its own suspicion. The response has its refutation.
+    Suspicion {
+        suspect: MemberId,
+    },
     /// Becomes a watch once the request is written. There is no response.
     Watch {
         member: MemberId,
@@ -214,6 +233,8 @@ pub(crate) enum Purpose {
 #[derive(Default)]
 pub(crate) struct Exchanges {
     slots: Vec<Option<Exchange>>,
+    /// Slot of the exchange whose frames are being read. It is taken out meanwhile, and an update in it can cause a dial.
+    pub(crate) reserved: Option<u8>,
     /// Number of streams dialed so far, including links.
     dialed: u64,
 }
@@ -247,7 +268,9 @@ impl Exchanges {
         handshake: Handshake,
         inbound: Option<Inbound>,
     ) -> Option<u8> {
-        let slot = self.slots.iter().position(Option::is_none).unwrap_or(self.slots.len());
+        let is_free =
+            |&slot: &usize| self.slots[slot].is_none() && self.reserved.map(usize::from) != Some(slot);
+        let slot = (0..self.slots.len()).find(is_free).unwrap_or(self.slots.len());
         let number = u8::try_from(slot).ok().filter(|&number| number < EXCHANGES_MAX)?;
         if slot == self.slots.len() {
             self.slots.reserve_exact(1);
@@ -282,6 +305,7 @@ impl Exchanges {
     /// Returns an exchange to the slot that it was taken from.
     pub(crate) fn put_back(&mut self, slot: u8, exchange: Exchange) {
         if let Some(free) = self.slots.get_mut(usize::from(slot)) {
+            debug_assert!(free.is_none(), "no stream is opened in the slot of another one");
             *free = Some(exchange);
         }
     }
@@ -321,12 +345,17 @@ impl Exchanges {
 
     /// Returns the purposes of the outbound streams.
     pub(crate) fn purposes(&self) -> impl Iterator<Item = &Purpose> {
-        self.iter().filter_map(|exchange| match &exchange.phase {
-            Phase::Connecting(purpose)
-            | Phase::Connected(purpose)
-            | Phase::Requesting { purpose, .. }
-            | Phase::AwaitingResponse { purpose, .. } => Some(purpose),
-            Phase::AwaitingRequest(_) | Phase::Responding(_) => None,
+        self.iter().filter_map(|exchange| exchange.phase.purpose())
+    }
+
+    /// Returns the streams to suspects, each with its slot.
+    pub(crate) fn to_suspects(&self) -> impl Iterator<Item = (u8, MemberId, &Exchange)> {
+        (0..=u8::MAX).zip(&self.slots).filter_map(|(slot, exchange)| {
+            let exchange = exchange.as_ref()?;
+            match exchange.phase.purpose()? {
+                Purpose::Suspicion { suspect } => Some((slot, *suspect, exchange)),
+                _ => None,
+            }
         })
     }
 

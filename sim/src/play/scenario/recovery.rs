@@ -9,7 +9,7 @@
 //! | partly reachable | one node does not receive what another sends, or reaches the others by way of one only | no member is dead at any node (L10) |
 //! | quiet | nothing | the nodes continue to agree, and only probe (S12, B7) |
 //! | exit | if nodes watch each other, a process is killed, after a longer quiet than firewalls remember | all know it within a few probe timeouts (L12) |
-//! | pause | with a tolerated pause, a member is stopped or cut off for less; later one stays silent | no member is declared dead (L13); all know of the second one within three probe intervals more (L14) |
+//! | pause | with a tolerated pause, a member is stopped or cut off for less, perhaps behind a firewall that passes only streams or only datagrams; later one stays silent | no member is declared dead (L13); all know of the second one within three probe intervals more (L14) |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use super::format::NodeSet;
 use super::play::Stage;
 use super::report;
 use super::verbs::{Fault, MemberFault, Value};
+use crate::engine::fault::{Firewall, Paths};
 use crate::laws::HasNode;
 use crate::laws::registers::is_channel;
 use crate::world::agreement::{Disagreement, Group, Mistake};
@@ -53,6 +54,8 @@ const GRAY: u64 = 23;
 /// The same for the member that pauses, and the one that stays silent.
 const PAUSE: u64 = 41;
 const SILENCE: u64 = 42;
+/// The same for the firewall during the pause.
+const FIREWALL: u64 = 43;
 /// Tolerated pauses for which nodes remember a false alarm, and one more.
 const FALSE_ALARM_PAUSES: u32 = 11;
 /// First number of addresses that no node had before.
@@ -174,6 +177,7 @@ impl<M: Participant> Recovery<'_, M> {
         self.world.cluster.run_for(SETTLE);
         let mut rng = self.rng(PAUSE);
         let Some(&victim) = rng.pick(&self.running()) else { return };
+        self.add_firewall(victim);
         let cluster = &mut self.world.cluster;
         cluster.run_for(rng.duration(&(Duration::ZERO..=tolerated)));
         let begin = cluster.now();
@@ -192,6 +196,29 @@ impl<M: Participant> Recovery<'_, M> {
         if let Some((node, fact)) = death.map(|happened| (happened.node, happened.event.fact.clone())) {
             cluster.fail("L13", node, format!("reports {fact:?} after a tolerated pause of {victim}"));
         }
+        self.world.cluster.network.clear_rules();
+        self.pass(CALM, &self.all.clone());
+        self.world.cluster.run_for(SETTLE);
+    }
+
+    /// In half of the runs, puts a firewall in front of the member that is about to pause, or in front of another one.
+    fn add_firewall(&mut self, victim: NodeId) {
+        let (mut rng, running) = (self.rng(FIREWALL), self.running());
+        let Some(&other) = rng.pick(&running).filter(|_| rng.chance(0.5)) else { return };
+        let behind = if rng.chance(0.7) { victim } else { other };
+        let rest = running.iter().copied().filter(|&node| node != behind).collect();
+        let paths = Paths::between(&[vec![behind], rest]);
+        // A stream has to fit into a probe interval, or the member is suspected all the time.
+        let interval = self.world.population.config.probe_interval;
+        let has_time = self.world.population.config.stream_timeout >= interval;
+        let cluster = &mut self.world.cluster;
+        if has_time && rng.chance(0.7) {
+            cluster.network.add_rule(Firewall::streams_only(paths));
+        } else {
+            cluster.network.add_rule(Firewall::datagrams_only(paths));
+        }
+        // Some nodes have found out about it by then, and others have not. For the first one, it would be a part of the pause.
+        cluster.run_for(interval * 4 + rng.duration(&(Duration::ZERO..=SETTLE)));
     }
 
     /// Unplugs a host. In a quiet cluster the bound always holds, unless the settings weaken probes or gossip.
