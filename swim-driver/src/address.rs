@@ -26,7 +26,7 @@ pub trait Routes {
     fn source_to(&self, ip: IpAddr) -> Option<IpAddr>;
     /// Returns the addresses that other hosts may reach, the most likely one first.
     fn addresses(&self) -> Vec<IpAddr>;
-    /// Returns whether an address is on the loopback interface.
+    /// Returns whether an address is on the loopback interface, or on a dummy one.
     fn is_on_loopback(&self, ip: IpAddr) -> bool;
 }
 
@@ -60,7 +60,7 @@ pub struct OwnAddress {
     last_source: Option<IpAddr>,
     /// The member that acked before, and the source address towards it. Probes alternate between the successor and others.
     earlier: Option<(IpAddr, IpAddr)>,
-    pub(crate) seeds: Vec<SocketAddr>,
+    seeds: Vec<SocketAddr>,
 }
 
 impl OwnAddress {
@@ -87,6 +87,27 @@ impl OwnAddress {
             is_alone: others().next().is_none(),
             has_remote_members: others().any(is_remote),
         }
+    }
+
+    /// Replaces the seeds with the result of a lookup. Returns the address to advertise from now on, if the current one is gone
+    /// and they list another one of this host. No member can answer through that if all hosts have moved at once.
+    pub fn set_seeds(
+        &mut self,
+        routes: &impl Routes,
+        evidence: &Evidence,
+        seeds: Vec<SocketAddr>,
+    ) -> Option<SocketAddr> {
+        self.seeds = seeds;
+        if evidence.own != SocketAddr::new(self.ip, self.bound.port()).into() || routes.has(self.ip) {
+            return None;
+        }
+        let next = towards_seeds(routes, self.bound, &self.seeds)?;
+        let addr = SocketAddr::new(next, self.bound.port());
+        if !self.seeds.contains(&addr) || routes.is_on_loopback(next) {
+            return None;
+        }
+        self.ip = next;
+        Some(addr)
     }
 
     /// Returns the address to advertise from now on, if it changes. Call it about once in each probe interval.

@@ -43,6 +43,16 @@ impl Backoff {
 pub trait Resolve: Clone + Ord + Display + Send + 'static {
     /// Returns the addresses. It may block.
     fn resolve(&self) -> LookupResult;
+
+    /// Returns how long a round waits for its result.
+    fn timeout(&self) -> Duration {
+        ROUND_TIMEOUT
+    }
+
+    /// Returns what lists the addresses, for messages.
+    fn source(&self) -> &'static str {
+        "DNS"
+    }
 }
 
 /// Addresses of a name.
@@ -101,8 +111,8 @@ impl<T: Resolve> Iterator for Lookups<T> {
             }
             self.running.insert(name);
         }
-        self.running.first()?;
-        let (name, result) = self.results.recv_timeout(ROUND_TIMEOUT).ok()?;
+        let timeout = self.running.iter().map(Resolve::timeout).max()?;
+        let (name, result) = self.results.recv_timeout(timeout).ok()?;
         self.running.remove(&name);
         debug!(%name, ?result, "looked up");
         Some((name, result))
@@ -179,9 +189,9 @@ impl<T: Resolve> Discovery<T> {
                 self.describe_own(&shared, &resolved, failed.is_empty());
                 let has_other_addrs = self.addrs.iter().any(|addr| !shared.is_own(addr));
                 let expects_others = has_other_addrs || has_others || !failed.is_empty();
-                if !has_others && failed.is_empty() && !self.names.is_empty() {
+                if let Some(first) = self.names.first().filter(|_| !has_others && failed.is_empty()) {
                     let names: Vec<_> = self.names.iter().map(ToString::to_string).collect();
-                    failed.push((names.join(", "), "DNS lists only this node".into()));
+                    failed.push((names.join(", "), format!("{} lists only this node", first.source())));
                 }
                 for (name, result) in own_lookups.begin(self.advertise.as_slice()) {
                     match result {

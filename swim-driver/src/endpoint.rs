@@ -75,7 +75,7 @@ pub enum InvalidEndpoint {
         .0.iter().map(|ip| format!(" {ip}")).collect::<String>()
     )]
     OwnAddress(Vec<IpAddr>),
-    /// It is an invalid range, or an interface or a range without exactly one address of this host. The text lists them.
+    /// It is an invalid range, or an interface or a range that selects no address of this host. The text lists them.
     #[error("{0}")]
     Selection(String),
 }

@@ -5,13 +5,13 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use if_addrs::{IfOperStatus, Interface};
+use if_addrs::{IfAddr, IfOperStatus, Interface};
 use swim_core::{Addr, Membership};
 use tracing::{info, warn};
 
 use crate::address::{OwnAddress, Routes};
 use crate::handle::Handle;
-use crate::selector::{HostAddress, Selector};
+use crate::selector::{HostAddress, Selector, device_of};
 use crate::sockets::{BindError, can_reach};
 use crate::source;
 use crate::state::{EndWaiter, Shared};
@@ -21,6 +21,12 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Prefixes of the bridges for containers and virtual machines, which other hosts do not reach.
 const BRIDGES: [&str; 5] = ["docker", "br-", "virbr", "podman", "cni"];
+/// The interface to which kube-proxy adds the address of every service, on every host. They lead to pods, not to the host.
+const SERVICES: &str = "kube-ipvs0";
+/// Flags of an IPv6 address on Linux: `IFA_F_TEMPORARY`, `IFA_F_DEPRECATED`, and `IFA_F_DADFAILED` with `IFA_F_TENTATIVE`.
+const TEMPORARY: u128 = 0x01;
+const DEPRECATED: u128 = 0x20;
+const UNUSABLE: u128 = 0x08 | 0x40;
 
 /// The routes of the operating system.
 #[derive(Debug)]
@@ -33,23 +39,29 @@ impl Routes for SystemRoutes {
     }
 
     fn source_to(&self, ip: IpAddr) -> Option<IpAddr> {
-        match source::chosen_by_system(ip)? {
+        let source = source::chosen_by_system(ip)?;
+        if source == ip && is_service(ip) {
+            return None;
+        }
+        match source {
             IpAddr::V6(source) if source.is_unicast_link_local() => None,
             IpAddr::V6(source) => Some(stable_address(source).unwrap_or(source).into()),
-            source @ IpAddr::V4(_) => Some(source),
+            IpAddr::V4(_) => Some(source),
         }
     }
 
     fn addresses(&self) -> Vec<IpAddr> {
-        let is_usable = |own: &Interface| !own.is_loopback() && !own.is_link_local() && !is_down(own);
-        let mut own: Vec<_> = interfaces().filter(is_usable).collect();
+        let mut own = usable_interfaces();
+        own.retain(|own| !own.is_loopback());
         own.sort_by_key(|own| (BRIDGES.iter().any(|name| own.name.starts_with(name)), own.ip().is_ipv6()));
         own.iter().map(stable_ip).collect()
     }
 
     fn is_on_loopback(&self, ip: IpAddr) -> bool {
-        // `lo` on Linux, with labels such as `lo:0`, and `lo0` on BSD.
-        let is_loopback = |name: &str| matches!(name.split(':').next(), Some("lo" | "lo0"));
+        // `lo` on Linux, with labels such as `lo:0`, and `lo0` on BSD. Dummy interfaces serve the same purpose.
+        let is_loopback = |name: &str| {
+            matches!(device_of(name), "lo" | "lo0" | "nodelocaldns" | SERVICES) || name.starts_with("dummy")
+        };
         ip.is_loopback() || interfaces().any(|own| own.ip() == ip && is_loopback(&own.name))
     }
 }
@@ -61,11 +73,38 @@ fn stable_ip(own: &Interface) -> IpAddr {
     }
 }
 
-/// Returns the addresses among which a [`Selector`] chooses. Other hosts cannot use a link-local one as it is.
+/// Returns the addresses among which a [`Selector`] chooses. The primary address of an interface precedes its others.
 #[must_use]
 pub fn host_addresses() -> Vec<HostAddress> {
-    let usable = interfaces().filter(|own| !own.is_link_local() && (own.is_loopback() || !is_down(own)));
+    let usable = usable_interfaces().into_iter();
     usable.map(|own| HostAddress { ip: stable_ip(&own), interface: own.name }).collect()
+}
+
+/// Returns the addresses that this host can advertise, in the order of the system, which lists added ones last.
+fn usable_interfaces() -> Vec<Interface> {
+    let listed = ipv6_flags();
+    let has_flag = |own: &Interface, flag: u128| {
+        listed.iter().any(|&(ip, flags)| own.ip() == IpAddr::V6(ip) && flags & flag != 0)
+    };
+    // Other hosts cannot use a link-local address as it is.
+    let mut usable: Vec<_> = interfaces()
+        .filter(|own| !own.is_link_local() && (own.is_loopback() || !is_down(own)))
+        .filter(|own| own.name != SERVICES && !has_flag(own, UNUSABLE))
+        .collect();
+    // An address without a network is usually a floating one, as of keepalived. It is listed first if the host has renewed
+    // its own since, and always with IPv6.
+    usable.sort_by_key(|own| {
+        let is_floating = match &own.addr {
+            IfAddr::V4(addr) => addr.prefixlen == 32,
+            IfAddr::V6(addr) => addr.prefixlen == 128,
+        };
+        (has_flag(own, DEPRECATED), is_floating)
+    });
+    usable
+}
+
+fn is_service(ip: IpAddr) -> bool {
+    !ip.is_loopback() && interfaces().any(|own| own.ip() == ip && own.name == SERVICES)
 }
 
 /// Returns whether a name is that of an interface, and not of a host: this host has the interface, or the name is typical.
@@ -81,7 +120,35 @@ pub fn is_interface(name: &str) -> bool {
         text.lines().any(|line| line.split_once(':').is_some_and(|(listed, _)| listed.trim() == name))
     };
     let is_name = !name.contains(':') && name.parse::<IpAddr>().is_err();
-    is_name && (is_typical || interfaces().any(|own| own.name == name) || is_listed())
+    // The name of an alias, such as `eth0:1`, exists only together with its address.
+    is_name && (is_typical || is_listed()) || interfaces().any(|own| own.name == name)
+}
+
+/// Returns whether a name that is not that of a host may be an interface that a program creates later, as VPNs do.
+#[must_use]
+pub fn may_become_interface(name: &str) -> bool {
+    let numbered = [
+        "wg",
+        "tun",
+        "utun",
+        "tap",
+        "ppp",
+        "br",
+        "bond",
+        "team",
+        "vlan",
+        "ib",
+        "docker",
+        "nebula",
+        "tailscale",
+    ];
+    let is_numbered = numbered.iter().any(|kind| {
+        name.strip_prefix(kind).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit() || c == '-'))
+    });
+    let is_coded = ["zt", "enx", "wlp", "wlx"].iter().any(|kind| name.starts_with(kind));
+    // A VLAN is named after its parent and its number, such as `bond0.12`. Any other dot is that of a domain.
+    let is_plain = name.split_once('.').is_none_or(|(_, vlan)| vlan.parse::<u16>().is_ok());
+    (is_numbered || is_coded) && is_plain
 }
 
 /// Returns the address that a selector chooses for a member with this bound address, or one line with the cause.
@@ -102,7 +169,7 @@ fn is_down(interface: &Interface) -> bool {
 /// Returns whether `ip` is an address of this host. A successful bind would not prove it, because `ip_nonlocal_bind`
 /// allows any. But a foreign IPv4 address has no route to itself, and for IPv6 the kernel chooses another source.
 fn is_local(ip: IpAddr) -> bool {
-    test_local(ip).unwrap_or(false)
+    test_local(ip).unwrap_or(false) && !is_service(ip)
 }
 
 /// Like [`is_local`], but fails if the test says nothing about the address, as without a free descriptor.
@@ -117,20 +184,24 @@ fn test_local(ip: IpAddr) -> io::Result<bool> {
     }
 }
 
-/// Returns the stable address in the network of a temporary one (RFC 8981), which expires within days. Only Linux has
-/// this file, and only Linux reports which addresses are temporary without `unsafe`.
+/// Returns the stable address in the network of a temporary one (RFC 8981), which expires within days.
 fn stable_address(ip: Ipv6Addr) -> Option<Ipv6Addr> {
-    /// `IFA_F_TEMPORARY`, and with it `IFA_F_DADFAILED`, `IFA_F_DEPRECATED` and `IFA_F_TENTATIVE`.
-    const TEMPORARY: u128 = 0x01;
-    const UNSTABLE: u128 = TEMPORARY | 0x08 | 0x20 | 0x40;
-    let text = fs::read_to_string("/proc/thread-self/net/if_inet6").ok()?;
-    let mut listed = text.lines().filter_map(|line| {
+    let listed = ipv6_flags();
+    listed.iter().find(|(own, flags)| *own == ip && flags & TEMPORARY != 0)?;
+    let is_stable = |(own, flags): &&(Ipv6Addr, u128)| {
+        own.to_bits() >> 64 == ip.to_bits() >> 64 && flags & (TEMPORARY | DEPRECATED | UNUSABLE) == 0
+    };
+    listed.iter().find(is_stable).map(|(own, _)| *own)
+}
+
+/// Returns the IPv6 addresses with their flags. Only Linux has this file, and only Linux reports them without `unsafe`.
+fn ipv6_flags() -> Vec<(Ipv6Addr, u128)> {
+    let text = fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
+    let listed = text.lines().filter_map(|line| {
         let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
-        Some((fields.next()??, fields.nth(3)??))
+        Some((fields.next()??.into(), fields.nth(3)??))
     });
-    listed.clone().find(|(own, flags)| *own == ip.to_bits() && flags & TEMPORARY != 0)?;
-    let stable = listed.find(|(own, flags)| own >> 64 == ip.to_bits() >> 64 && flags & UNSTABLE == 0);
-    stable.map(|(own, _)| own.into())
+    listed.collect()
 }
 
 /// Returns `0.0.0.0` if `[::]` cannot be bound because the system has no IPv6.
@@ -173,11 +244,9 @@ impl<M: Membership> Shared<M> {
     pub(crate) fn update_address(&self, seeds: Option<Vec<SocketAddr>>) {
         let mut address = self.address.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(own) = &mut *address else { return };
-        if let Some(seeds) = seeds {
-            own.seeds = seeds;
-        }
         let evidence = own.evidence(self.lock().machine.node());
-        let Some(addr) = own.update(&SystemRoutes, &evidence) else { return };
+        let listed = seeds.and_then(|seeds| own.set_seeds(&SystemRoutes, &evidence, seeds));
+        let Some(addr) = listed.or_else(|| own.update(&SystemRoutes, &evidence)) else { return };
         self.replace_address(&evidence.own, addr);
     }
 

@@ -13,6 +13,8 @@ use quinn_udp::{Transmit, UdpSocketState};
 use socket2::Socket;
 use swim_core::Instant;
 
+use crate::selector::device_of;
+
 /// Time for which the routes are assumed to stay the same.
 const LIFETIME: Duration = Duration::from_secs(10);
 /// Maximum number of destinations that are remembered.
@@ -96,8 +98,6 @@ fn unspecified(like: IpAddr) -> IpAddr {
 
 fn siblings(ip: IpAddr) -> Vec<IpAddr> {
     let all = if_addrs::get_if_addrs().unwrap_or_default();
-    // Linux appends the label of an alias to the name of its interface: `eth0:1`.
-    let device = |name: &str| name.split(':').next().map(str::to_owned);
-    let own = all.iter().find(|it| it.ip() == ip).and_then(|it| device(&it.name));
-    all.iter().filter(|it| own.is_some() && device(&it.name) == own).map(if_addrs::Interface::ip).collect()
+    let own = all.iter().find(|it| it.ip() == ip).map(|it| device_of(&it.name));
+    all.iter().filter(|it| Some(device_of(&it.name)) == own).map(if_addrs::Interface::ip).collect()
 }

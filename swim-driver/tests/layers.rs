@@ -6,7 +6,8 @@ mod layers;
 /// Each part may use those in the lines above it, but not those in its own line.
 const LAYERS: &[&[&str]] = &[
     &["process"],
-    &["address", "clock", "key_text", "limits", "lock", "selector", "source", "system"],
+    &["address", "clock", "key_text", "limits", "lock", "selector", "system"],
+    &["source"],
     &["sockets"],
     &["endpoint", "outbox", "streams"],
     &["io"],

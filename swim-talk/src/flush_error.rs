@@ -37,6 +37,8 @@ pub struct Unconfirmed {
     pub messages: u64,
     /// Whether it lacks the last change of the key-values.
     pub lacks_store: bool,
+    /// Whether it has been declared dead, so that waiting longer would not help.
+    pub has_failed: bool,
 }
 
 impl FlushError {
@@ -61,6 +63,9 @@ impl fmt::Display for Unconfirmed {
         match &self.name {
             Some(name) => write!(f, "{:?}", name.as_str())?,
             None => write!(f, "the unknown member {:?}", self.member)?,
+        }
+        if self.has_failed {
+            f.write_str(" has failed, and")?;
         }
         match (self.messages, self.lacks_store) {
             (0, _) => f.write_str(" has not confirmed the key-values"),
@@ -96,6 +101,9 @@ impl fmt::Display for FlushError {
             None if self.has_lost_peers => f.write_str(LOST_PEERS),
             None if self.members.is_empty() && self.channels == 0 => {
                 f.write_str("the join was late or found no receiver, or a subscriber reads too slowly")
+            }
+            None if self.channels == 0 && self.members.iter().all(|member| member.has_failed) => {
+                f.write_str("what a member has not received when it fails is lost")
             }
             None => f.write_str("check the receivers, allow more time, or send more slowly"),
         }

@@ -297,3 +297,19 @@ fn a_system_without_ipv6_binds_the_ipv4_wildcard() {
     );
     assert_eq!(fallback(v6, ErrorKind::AddrInUse), None);
 }
+
+#[test]
+fn a_lookup_replaces_a_lost_address_only_with_one_that_it_lists() {
+    let addr = |text| SocketAddr::new(ip(text), PORT);
+    let evidence = World::new(0).evidence;
+    for (own, seeds, expected) in [
+        (&["10.3.0.3"][..], ["10.3.0.1", "10.3.0.3"], Some("10.3.0.3")),
+        (&["10.3.0.3"], ["10.3.0.1", "10.3.0.2"], None),
+        (&["10.3.0.3"], ["10.3.0.1", "127.0.0.1"], None),
+        (&["10.3.0.3", ADDRESSES[0]], ["10.3.0.1", "10.3.0.3"], None),
+    ] {
+        let mut choice = OwnAddress::new(addr("0.0.0.0"), ip(ADDRESSES[0]), Vec::new());
+        let next = choice.set_seeds(&Table::new(own, &[("", "10.3.0.3")]), &evidence, seeds.map(addr).into());
+        assert_eq!(next, expected.map(addr), "{own:?} {seeds:?}");
+    }
+}

@@ -246,6 +246,26 @@ fn a_receiver_that_crashes_is_named_and_one_that_leaves_is_not() {
 }
 
 #[test]
+fn a_receiver_that_has_failed_is_no_reason_to_allow_more_time_and_is_forgotten_after_a_while() {
+    for (later, is_named) in [(20_000, true), (90_000, false)] {
+        let (mut cluster, nodes, _) = slow_cluster(8, 100_000);
+        // Short ones, which are in flight at the crash. A long one would begin again through a relay.
+        for _ in 0..100 {
+            cluster.tell(nodes[0], Dest::One(id(1)), NEWS, body(2_000)).unwrap();
+        }
+        run(&mut cluster, ms(500));
+        cluster.crash(nodes[1]);
+        run(&mut cluster, ms(later));
+        let error = flush(&mut cluster, nodes[0], ms(20_000)).1.err().map(|error| error.to_string());
+        assert_eq!(error.is_some(), is_named, "{error:?}");
+        assert!(
+            error.iter().all(|text| text.contains("has failed") && !text.contains("more time")),
+            "{error:?}"
+        );
+    }
+}
+
+#[test]
 fn a_flush_waits_until_all_members_have_the_key_values() {
     let (mut cluster, nodes, _) = with_stores(9, 6);
     cluster.network.set_stream_bandwidth(Some(TEN_MBIT));

@@ -22,7 +22,11 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("the_lost_address_of_bind_is_named", the_lost_address_of_bind_is_named),
     ("program_and_library_start_with_the_same_address", program_and_library_start_with_the_same_address),
     ("an_interface_or_a_range_selects_the_address", an_interface_or_a_range_selects_the_address),
-    ("an_address_that_every_host_has_is_given_up", an_address_that_every_host_has_is_given_up),
+    ("an_interface_with_several_addresses_selects_its_primary_one", the_primary_address_is_selected),
+    ("an_address_that_every_host_has_is_given_up", || a_shared_address_is_given_up("lo")),
+    ("the_address_of_a_service_of_kubernetes_is_not_advertised", || {
+        a_shared_address_is_given_up("kube-ipvs0")
+    }),
     ("the_members_in_the_state_count_as_seeds", the_members_in_the_state_count_as_seeds),
     ("an_exit_is_known_among_routed_addresses", || exit_among_routed_addresses(PROGRAM, PROGRAM, 4)),
     ("an_exit_is_known_among_routed_addresses_with_0_5_0", || {
@@ -240,10 +244,8 @@ fn an_interface_or_a_range_selects_the_address() -> Result<(), String> {
         .wait_for("172.17.0.1");
 
     // The library refuses, and the program waits.
-    ip(&hosts, 4, "addr add 10.9.7.4/24 dev eth0\n")?;
-    for (selector, why) in
-        [("eth0", "several"), ("10.0.0.0/8", "several"), ("eth7", "no"), ("11.0.0.0/8", "no")]
-    {
+    ip(&hosts, 4, TUNNEL)?;
+    for (selector, why) in [("10.0.0.0/8", "several"), ("eth7", "no"), ("11.0.0.0/8", "no")] {
         // No port is bound twice: a child of another test holds a copy of each socket until its `exec`.
         let start =
             move || member("swim", "a", Keyring::plain()).bind(0).advertise(selector).spawn().map(drop);
@@ -257,11 +259,48 @@ fn an_interface_or_a_range_selects_the_address() -> Result<(), String> {
     Ok(())
 }
 
-/// The address of a load balancer with direct server return is on `lo` of each host, and is one of the seeds.
-fn an_address_that_every_host_has_is_given_up() -> Result<(), String> {
+fn the_primary_address_is_selected() -> Result<(), String> {
+    let mut hosts = Hosts::new(5)?;
+    let floating = "addr add 10.9.8.100/32 dev eth0\naddr add 10.9.8.101/24 dev eth0\n";
+    let renewed =
+        "addr add 10.9.8.102/32 dev eth0\naddr del 10.9.8.2/24 dev eth0\naddr add 10.9.8.2/24 dev eth0\n";
+    // The second address is that of host 1, so its duplicate address detection fails.
+    let invalid = "addr del 10.9.8.3/24 dev eth0\naddr add fd01::3/64 dev eth0 nodad preferred_lft 0\n\
+                   addr add fd00::1/64 dev eth0\n";
+    let alias = "addr add 10.9.8.104/24 dev eth0 label eth0:1\n";
+    for (host, lines, selector, expected) in [
+        (1, floating, "eth0", "10.9.8.1"),
+        (2, renewed, "eth0", "10.9.8.2"),
+        (3, invalid, "eth0", "fd00::3"),
+        (4, alias, "eth0:1", "10.9.8.104"),
+    ] {
+        ip(&hosts, host, lines)?;
+        let options = format!("--bind [::]:7946 --advertise {selector}");
+        let both = Both::start_with(&mut hosts, host, &options, move |it| it.bind(7000).advertise(selector));
+        both.wait_for(expected);
+        assert_eq!(
+            both.library.with_node(|node| node.local().addr().as_ip().map(|addr| addr.port())),
+            Some(7000)
+        );
+    }
+
+    // A VPN creates its interface after the node has started.
+    hosts.spawn(5, &format!("run --name n5 --plain --bind wg0 --rpc {}", hosts.socket(5)));
+    pause(DECISIONS);
+    ip(&hosts, 5, &BRIDGE.replace("docker0", "wg0"))?;
+    hosts.wait_for_check(5, "--expect 1", TIMEOUT);
+    Ok(())
+}
+
+/// One of the seeds is the address of a load balancer, which each host has: on `lo` for direct server return, or on the
+/// interface of kube-proxy, which is down.
+fn a_shared_address_is_given_up(interface: &str) -> Result<(), String> {
     let mut hosts = Hosts::new(3)?;
     for host in 1..=3 {
-        ip(&hosts, host, "addr add 10.9.9.9/32 dev lo\n")?;
+        if interface != "lo" {
+            ip(&hosts, host, &format!("link add {interface} type veth peer name inner\n"))?;
+        }
+        ip(&hosts, host, &format!("addr add 10.9.9.9/32 dev {interface}\n"))?;
         let join = if host == 1 { "10.9.9.9" } else { "10.9.9.9,10.9.8.1" };
         let rpc = hosts.socket(host);
         hosts.spawn(host, &format!("run --name n{host} --preset local --plain --join {join} --rpc {rpc}"));

@@ -98,8 +98,10 @@ impl Talk {
         for (member, messages) in counts {
             let lacks_store = lacking.contains(&member);
             if (messages > 0 || lacks_store) && !is_excused(&self.cx, member) {
-                let name = self.cx.node.member_by_id(member).map(|member| member.name().clone());
-                members.push(Unconfirmed { member, name, messages, lacks_store });
+                let known = self.cx.node.member_by_id(member);
+                let has_failed = known.as_ref().is_some_and(|known| known.state() == State::Dead);
+                let name = known.map(|known| known.name().clone());
+                members.push(Unconfirmed { member, name, messages, lacks_store, has_failed });
             }
         }
         let join = self.join_problem();
