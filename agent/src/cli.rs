@@ -88,7 +88,8 @@ Each setting has the same name everywhere: --join on the command line, SWIM_JOIN
 file. SWIM_JOIN_FILE names a file with the value. The command line overrides the environment, and the environment overrides \
 the file. `swim run --help` also lists the parameters of the protocol.
 
-Ctrl-C or SIGTERM makes the node leave the cluster, which takes at most 3 s; a second signal ends it immediately. SIGHUP \
+Ctrl-C or SIGTERM makes the node leave the cluster, which usually takes under a second, and at most twice leave_timeout and 2 s: \
+8 s by default. A second signal ends it immediately. SIGHUP \
 reloads the settings.";
 
 const CONFIG_EXAMPLES: &str = "\

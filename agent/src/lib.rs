@@ -1,4 +1,7 @@
-//! The program `swim`, as a library with one function, so that tests can build it too.
+//! The program `swim` makes a host a member of a cluster, for operators and for programs that do not link the library. It
+//! checks and publishes services, runs commands under locks and at events, and serves DNS, metrics and a live page.
+//!
+//! This library has only its `main`, so that tests can build the program, too.
 //!
 //! * `swim demo` shows how a cluster reacts, with real nodes on real sockets.
 //! * `swim run` runs a node.

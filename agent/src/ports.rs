@@ -12,8 +12,8 @@ use smol::channel::{self, Receiver, Sender};
 use smol::future::{FutureExt, yield_now};
 use smol::net::{TcpListener, TcpStream};
 use smol::{Timer, unblock};
+use swim_driver::internal::Backoff;
 
-use crate::discovery::Backoff;
 use crate::endpoint::Host;
 use crate::problem::{Problem, warn};
 use crate::sync::Mutex;

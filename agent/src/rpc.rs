@@ -22,7 +22,8 @@ pub(crate) const PORT: u16 = 7373;
 /// Extension of sockets for commands.
 pub(crate) const SUFFIX: &str = ".sock";
 
-const RIGHTS: [(&str, Right); 3] = [("read", Right::Read), ("send", Right::Send), ("all", Right::All)];
+const RIGHTS: [(&str, Right); 4] =
+    [("read", Right::Read), ("events", Right::Events), ("send", Right::Send), ("all", Right::All)];
 
 /// Endpoint where a node accepts commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -124,7 +125,7 @@ pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
                 // The error does not quote the line, which may contain a token.
                 line.ok_or_else(|| {
                     format!(
-                        "line {number} is neither a token nor NAME RIGHT TOKEN, where RIGHT is read, send or all"
+                        "line {number} is neither a token nor NAME RIGHT TOKEN, where RIGHT is read, events, send or all"
                     )
                 })
             };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serf_rpc::Change;
 use swim_core::{Entry, Fact, Name, ZONE, read_zone};
+use swim_driver::ChannelState;
 
 use crate::clock::Clock;
 use crate::reports::messages::{Query, UserEvent};
@@ -26,12 +27,30 @@ pub(crate) enum SerfEvent {
     User(UserEvent),
     /// Any subscriber may answer.
     Query(Arc<Query>),
+    /// A write to a state channel. Serf has no such event, so only handlers receive it.
+    Channel(ChannelChange),
     /// The beginning or end of a trouble. Serf has no such event, so only handlers receive it.
     Trouble {
         trouble: Trouble,
         begins: bool,
         audience: Audience,
     },
+}
+
+/// The latest write to a state channel.
+#[derive(Debug)]
+pub(crate) struct ChannelChange {
+    pub(crate) channel: Arc<str>,
+    pub(crate) writer: Name,
+    /// `None` after a removal.
+    pub(crate) value: Option<Vec<u8>>,
+}
+
+impl From<ChannelState> for ChannelChange {
+    fn from(state: ChannelState) -> Self {
+        let value = (!state.is_removed).then(|| state.value.to_vec());
+        Self { channel: state.channel, writer: state.writer, value }
+    }
 }
 
 /// Handlers that an event about a trouble is for. A symptom may become a trouble and back, so each has its own events.
@@ -43,8 +62,8 @@ pub(crate) enum Audience {
     OneKind,
 }
 
-/// A user event replaces an older one with the same name if both can be coalesced, and a trouble replaces an older
-/// event about it.
+/// A user event replaces an older one with the same name if both can be coalesced. An event about a trouble or a
+/// channel replaces an older one about it.
 impl Item for SerfEvent {
     fn replaces(&self, older: &Self) -> bool {
         match (self, older) {
@@ -55,6 +74,7 @@ impl Item for SerfEvent {
                 Self::Trouble { trouble, audience, .. },
                 Self::Trouble { trouble: older, audience: of_older, .. },
             ) => trouble == older && audience == of_older,
+            (Self::Channel(state), Self::Channel(older)) => state.channel == older.channel,
             _ => false,
         }
     }
@@ -414,6 +434,7 @@ mod tests {
             }
             SerfEvent::User(event) => format!("{} {}", event.name, String::from_utf8_lossy(&event.payload)),
             SerfEvent::Query(_) => "query".into(),
+            SerfEvent::Channel(_) => "channel".into(),
             SerfEvent::Trouble { .. } => "trouble".into(),
         };
         events.iter().map(word).collect()

@@ -322,15 +322,36 @@ const READ_ONLY_QUERIES: [&str; 8] = [
 ];
 
 /// Permissions of a client. Each level includes the previous ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Right {
     /// Read members, key-values, state channels, counters, events, the log, and the names of keys.
     Read,
-    /// Send events and queries, answer queries, take locks, and write state channels.
+    /// All of [`Events`](Self::Events), and take locks and write state channels.
     Send,
     /// Change the cluster, its keys and the agent.
     All,
+    /// All of [`Read`](Self::Read), and send events and queries, and answer queries.
+    Events,
+}
+
+/// A larger right includes the smaller ones. That is not the order of the variants, whose numbers are released.
+impl Ord for Right {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let rank = |right: &Self| match right {
+            Self::Read => 0,
+            Self::Events => 1,
+            Self::Send => 2,
+            Self::All => 3,
+        };
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for Right {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// A secret with which a client authenticates, and the permissions that it grants.
@@ -391,10 +412,13 @@ fn required_right(request: &Request) -> (Right, &'static str) {
         | Request::Report
         | Request::GetCoordinate(_) => (Right::Read, "read"),
         Request::Query(query) if READ_ONLY_QUERIES.contains(&&*query.name) => (Right::Read, "read"),
-        Request::Event(_) => (Right::Send, "send events"),
+        Request::Event(_) => (Right::Events, "send events"),
         Request::Query(query) if query.name.starts_with("_serf_lock_") => (Right::Send, "take locks"),
-        Request::Query(_) => (Right::Send, "send queries"),
-        Request::Respond(_) => (Right::Send, "answer queries"),
+        Request::Query(query) if query.name.starts_with("_serf_state_") => {
+            (Right::Send, "write state channels")
+        }
+        Request::Query(_) => (Right::Events, "send queries"),
+        Request::Respond(_) => (Right::Events, "answer queries"),
         Request::Tags(_) => (Right::All, "change values"),
         Request::Join(_) => (Right::All, "join members"),
         Request::Leave => (Right::All, "make a node leave"),

@@ -7,13 +7,13 @@ use serde_json::json;
 use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::Ban;
 
-use super::{ClientArgs, failed, members};
+use super::{ClientArgs, failed, members, state};
 use crate::clock::{self, Skew, show_date, skew};
 use crate::control::KEEPS_STATE;
 use crate::credentials::{Signer, parse_name, read_ban};
 use crate::files::write_new;
 use crate::problem::{Problem, warn};
-use crate::text::printable;
+use crate::text::{abbreviate, printable};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -71,6 +71,8 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
     // Before the ban, because it may end this node.
     let members = members::list(&mut node, &MembersFiltered::default())?;
     let stats = node.stats().map_err(failed)?;
+    // A node of an earlier release has no channels.
+    let channels = state::written_by(&args.client, name).unwrap_or_default();
     let was_known = node.ban(&ban.to_string()).map_err(failed)?;
     if let Some(Skew::Ahead(by)) = skew(ban.at(), clock::now()) {
         warn(&format!(
@@ -95,11 +97,21 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
     if !listening.is_empty() {
         warn(&listening_warning(&member, &listening));
     }
+    if !channels.is_empty() {
+        warn(&format!(
+            "the state channels that {member} has written stay in force: {}. Check them with `swim state list`, and set or \
+             remove them",
+            printable(&abbreviate(channels.iter().map(String::as_str)))
+        ));
+    }
     let text = || match was_known {
         false => format!("{member} is banned, everywhere after about a second"),
         true => format!("{member} was already banned"),
     };
-    args.client.print(text, || json!({"member": name, "known": was_known, "listening": listening}))
+    args.client.print(
+        text,
+        || json!({"member": name, "known": was_known, "listening": listening, "channels": channels}),
+    )
 }
 
 /// Returns the members that do not require identities. A banned member can still communicate with them without one.

@@ -9,6 +9,7 @@ use serf_rpc::{Coordinate, Member, MembersFiltered, Status};
 use swim_core::{REGISTER_BYTES_MAX, ZONE};
 
 use super::{ClientArgs, Connection, exit_on_output_closed, failed, own_name, table, unknown_member};
+use crate::config::LocalService;
 use crate::control::members::{check_status, object, status_word, zone};
 use crate::json::seconds;
 use crate::problem::{Problem, warn};
@@ -339,8 +340,12 @@ fn explain_unusable(key: &str, value: &str) -> Option<&'static str> {
     if key == MAINTENANCE && Maintenance::read(value).is_none() {
         return Some("has no end, so the host is not in maintenance; use `swim maintenance 2h`");
     }
-    (key.starts_with(SERVICE_PREFIX) && ServiceStatus::parse(value.as_bytes()).is_none())
-        .then_some("does not begin with a port, so the service cannot be found; use service/web=8080")
+    let service = key.strip_prefix(SERVICE_PREFIX)?;
+    if ServiceStatus::parse(value.as_bytes()).is_none() {
+        return Some("does not begin with a port, so the service cannot be found; use service/web=8080");
+    }
+    (!LocalService::is_name(service))
+        .then_some("has a name that DNS and proxies may not list; use letters, digits and hyphens")
 }
 
 /// `swim unset`

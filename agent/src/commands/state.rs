@@ -163,6 +163,12 @@ fn list(Selection { prefix, client }: &Selection) -> Result<(), Problem> {
     )
 }
 
+/// Returns the channels whose values a member has written.
+pub(super) fn written_by(client: &ClientArgs, member: &str) -> Result<Vec<String>, Problem> {
+    let found = read_all(client, "")?.found.into_iter();
+    Ok(found.filter(|written| written.writer == member).map(|written| written.channel).collect())
+}
+
 fn read_all(client: &ClientArgs, prefix: &str) -> Result<Listing, Problem> {
     let mut node = query(client, LIST, prefix.as_bytes())?;
     let mut listing = Listing { found: Vec::new(), doubt: None };

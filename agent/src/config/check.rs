@@ -57,7 +57,7 @@ pub(crate) fn check_peers(settings: &Settings, bind: &Endpoint) -> Result<(), Pr
             return Err(Problem::usage(format!("cannot join {peer}, because bind is {own}; use {wanted}")));
         }
     }
-    if is_unix(bind) && !settings.discover.is_empty() {
+    if is_unix(bind) && (!settings.discover.is_empty() || settings.discover_command.is_some()) {
         return Err(Problem::usage(
             "discover finds IP addresses, but bind is a Unix socket; use join with unix:/PATH or unix:@NAME",
         ));

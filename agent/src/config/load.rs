@@ -225,7 +225,8 @@ impl Loaded {
 
 /// Rejects values that contain a variable, because none is expanded. Where any text is valid, it only warns.
 fn check_variables(setting: &Setting, values: &[&str], origin: &Origin) -> Result<(), Problem> {
-    let is_command = matches!(setting.shape, Shape::Rules | Shape::Services);
+    let is_command =
+        matches!(setting.shape, Shape::Rules | Shape::Services) || setting.key == "discover_command";
     let is_secret = !setting.is_option;
     let Some(text) = values
         .iter()

@@ -32,12 +32,16 @@ pub(crate) enum Check {
 }
 
 impl LocalService {
-    pub(crate) fn new(name: &str, port: &str, check: &str) -> Result<Self, String> {
-        let is_label = (1..=NAME_MAX).contains(&name.len())
+    /// Whether a name is valid in DNS, and for proxies.
+    pub(crate) fn is_name(name: &str) -> bool {
+        (1..=NAME_MAX).contains(&name.len())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
             && !name.starts_with('-')
-            && !name.ends_with('-');
-        if !is_label {
+            && !name.ends_with('-')
+    }
+
+    pub(crate) fn new(name: &str, port: &str, check: &str) -> Result<Self, String> {
+        if !Self::is_name(name) {
             let why =
                 format!("a service name has at most {NAME_MAX} letters, digits and hyphens, as in web-1");
             return Err(refusal(name, why));

@@ -30,7 +30,7 @@ pub(crate) use check::{
 pub(crate) use from_serf::explain_flag;
 pub(crate) use load::{Options, Source, missing, warn_of_typos};
 pub(crate) use local_service::{Check, LocalService};
-pub(crate) use rule::Rule;
+pub(crate) use rule::{Rule, STATE_CHANGE};
 pub(crate) use settings::{Change, Setting, Settings};
 pub(crate) use table::{all_settings, suggest_setting};
 pub(crate) use value::{quote, refusal, word};
@@ -147,7 +147,8 @@ fn public(started: &Settings, read: &Settings) -> Public {
     let events = read.on.iter().flat_map(|rule| rule.events.clone()).collect();
     let on = read.on.iter().map(|rule| Rule { command: "...".into(), ..rule.clone() }).collect();
     let services = read.services.iter().map(LocalService::public).collect();
-    let read = Settings { on, services, ..read.clone() };
+    let discover_command = read.discover_command.as_ref().map(|_| "...".into());
+    let read = Settings { on, services, discover_command, ..read.clone() };
     let lines = all_settings().map(|setting| match setting.change {
         Change::Reload => line(setting, &read, ""),
         Change::Restart => line(setting, started, ""),

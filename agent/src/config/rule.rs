@@ -10,7 +10,11 @@ use crate::config::value::nearest;
 use crate::trouble::{TROUBLE, TroubleKind};
 
 const EVENTS: &str = "member-join, member-leave, member-failed, member-update, member-reap, user, user:NAME, query, \
-                      query:NAME, * for all of these, member-banned, trouble and trouble:KIND";
+                      query:NAME, * for all of these, member-banned, trouble, trouble:KIND, state-change, \
+                      state-change:CHANNEL and state-change:PREFIX/";
+
+/// The event for a change of a state channel. Without a hyphen, an assignment in a script of several lines could be taken for it.
+pub(crate) const STATE_CHANGE: &str = "state-change";
 
 /// Events and a shell command for them: `member-failed,user:deploy=./deploy.sh`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +64,10 @@ impl FromStr for Rule {
             Some((TROUBLE, _)) => {
                 refusal(&unknown, format_args!("unknown trouble, expected one of {}", TroubleKind::names()))
             }
+            Some((STATE_CHANGE, _)) => refusal(
+                &unknown,
+                "expected a channel, or a prefix that ends with a slash, as in state-change:flag/",
+            ),
             _ => refusal(&unknown, format_args!("unknown event, expected {EVENTS}")),
         })?;
         if command.is_empty() {
@@ -74,9 +82,14 @@ fn parse_events(text: &str) -> Result<Vec<String>, String> {
     let event = |item: &str| {
         let item = item.trim().replace("\\,", ",").replace("\\=", "=");
         let is_event = match item.split_once(':') {
-            None => ["*", "user", "query", TROUBLE].contains(&&*item) || item.parse::<Change>().is_ok(),
+            None => {
+                ["*", "user", "query", TROUBLE, STATE_CHANGE].contains(&&*item)
+                    || item.parse::<Change>().is_ok()
+            }
             Some((TROUBLE, kind)) => TroubleKind::find(kind).is_some(),
-            Some((kind, name)) => ["user", "query"].contains(&kind) && !name.is_empty(),
+            // It would match no channel, and nothing would say so.
+            Some((STATE_CHANGE, name)) if name.ends_with('*') => false,
+            Some((kind, name)) => ["user", "query", STATE_CHANGE].contains(&kind) && !name.is_empty(),
         };
         if is_event { Ok(item) } else { Err(item) }
     };
@@ -135,6 +148,10 @@ mod tests {
             ("user=", "'user=': missing command, as in member-failed=./page.sh"),
             ("member-fail=./x", "'member-fail': unknown event, expected member-join, "),
             ("user:=./x", "'user:': unknown event, "),
+            (
+                "state-change:flag/*=./x",
+                "'state-change:flag/*': expected a channel, or a prefix that ends with a slash",
+            ),
             ("trouble", "'trouble': missing command, "),
             ("trouble:bloked=./x", "'trouble:bloked': unknown trouble, expected one of zone, failed, "),
             (

@@ -32,6 +32,7 @@ pub(crate) struct Settings {
     pub(crate) advertise: Option<Endpoint>,
     pub(crate) peers: Vec<Endpoint>,
     pub(crate) discover: Vec<ServiceName>,
+    pub(crate) discover_command: Option<String>,
     pub(crate) dns: Vec<SocketAddr>,
     pub(crate) plain: bool,
     pub(crate) key_files: Vec<PathBuf>,
@@ -53,6 +54,7 @@ pub(crate) struct Settings {
     /// MiB.
     pub(crate) record_limit: u32,
     pub(crate) http: Option<Host>,
+    pub(crate) http_channel_values: bool,
     pub(crate) serve_dns: Option<Host>,
     pub(crate) on: Vec<Rule>,
     pub(crate) on_timeout: Option<Duration>,
@@ -76,6 +78,7 @@ impl Default for Settings {
             advertise: None,
             peers: Vec::new(),
             discover: Vec::new(),
+            discover_command: None,
             dns: Vec::new(),
             plain: false,
             key_files: Vec::new(),
@@ -95,6 +98,7 @@ impl Default for Settings {
             record: None,
             record_limit: 1_024,
             http: None,
+            http_channel_values: false,
             serve_dns: None,
             on: Vec::new(),
             on_timeout: None,
@@ -113,6 +117,11 @@ impl Settings {
             Some(Endpoint::Host(host)) => selector_of(host),
             _ => None,
         }
+    }
+
+    /// Returns whether any setting names or finds other members.
+    pub(crate) fn has_seeds(&self) -> bool {
+        !self.peers.is_empty() || !self.discover.is_empty() || self.discover_command.is_some()
     }
 
     /// Returns the registers of the node, including the zone.

@@ -226,6 +226,25 @@ const SETTINGS: &[Setting] = &[
         ..COMMON
     },
     Setting {
+        key: "discover_command",
+        synonyms: &["discovery_command", "join_command", "seed_command", "seeds_command", "auto_join"],
+        section: Section::Join,
+        metavar: "COMMAND",
+        help: "Shell command that prints IP addresses of members, each with an optional port, such as the CLI of a cloud. It \
+               runs at the start, again and again while the node is alone, and every 5 to 10 minutes after that",
+        sample: "\"cat /etc/swim/hosts\"",
+        range: "a command that ends within 30s",
+        change: Change::Reload,
+        set: |settings, values| {
+            // An empty value lets the environment switch off the command of the file.
+            settings.discover_command =
+                Some(one(values).trim()).filter(|text| !text.is_empty()).map(Into::into);
+            Ok(())
+        },
+        show: |settings| settings.discover_command.as_ref().map(quote),
+        ..COMMON
+    },
+    Setting {
         key: "dns",
         synonyms: &["nameserver", "name_server", "nameservers", "name_servers", "resolver"],
         section: Section::Join,
@@ -404,7 +423,7 @@ const SETTINGS: &[Setting] = &[
         section: Section::Commands,
         metavar: "FILE",
         help: "File with the token that commands need, or with a line NAME RIGHT TOKEN for each client, where RIGHT is read, \
-               send or all. Required if rpc accepts commands from other hosts",
+               events, send or all. Required if rpc accepts commands from other hosts",
         sample: "\"rpc.token\"",
         range: "a file",
         change: Change::Reload,
@@ -537,8 +556,8 @@ const SETTINGS: &[Setting] = &[
         synonyms: &["http_addr", "metrics", "metrics_addr", "prometheus", "ui", "web", "telemetry"],
         section: Section::Operation,
         metavar: "ADDR",
-        help: "Address of the HTTP server, with a page of the cluster, /metrics for Prometheus, /health and /ready: a port on \
-               127.0.0.1, or HOST:PORT. Its clients can read all tags",
+        help: "Address of the HTTP server, with a page of the cluster, /metrics and /services for Prometheus, /health and \
+               /ready: a port on 127.0.0.1, or HOST:PORT. Its clients can read all tags, and the names of channels and locks",
         sample: "\"127.0.0.1:7980\"",
         range: "a port, or an address of this host",
         set: |settings, values| {
@@ -546,6 +565,18 @@ const SETTINGS: &[Setting] = &[
             host.map(|host| settings.http = Some(host))
         },
         show: |settings| settings.http.as_ref().map(quote),
+        ..COMMON
+    },
+    Setting {
+        key: "http_channel_values",
+        synonyms: &["http_values", "http_state_values", "show_values"],
+        section: Section::Operation,
+        help: "Show the values of state channels on the page and at /channels. Without it, clients of the HTTP server see only \
+               their names, writers and sizes",
+        range: "true or false",
+        shape: Shape::Flag,
+        set: |settings, values| flag(one(values)).map(|shows| settings.http_channel_values = shows),
+        show: |settings| Some(settings.http_channel_values.to_string()),
         ..COMMON
     },
     Setting {
@@ -573,7 +604,8 @@ const SETTINGS: &[Setting] = &[
                input as from Serf, and their output is the response to a query",
         sample: "[{ event = \"member-failed\", run = \"./page.sh\" }]",
         range: "member-join, member-leave, member-failed, member-update, member-reap, user, user:NAME, query, \
-                query:NAME, * for all of these, member-banned, trouble, trouble:KIND",
+                query:NAME, * for all of these, member-banned, trouble, trouble:KIND, state-change, \
+                state-change:CHANNEL, state-change:PREFIX/",
         shape: Shape::Rules,
         change: Change::Reload,
         set: |settings, values| {

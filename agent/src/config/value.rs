@@ -23,6 +23,11 @@ use crate::text::printable;
 /// Splits text from the command line or the environment into values. `name` is the key of the setting or an earlier
 /// name, and `origin` the option or variable, for warnings.
 pub(crate) fn split_values(setting: &Setting, name: &str, text: &str, origin: &str) -> Vec<String> {
+    // In `"$CLI" list "a b"`, the first and the last quote are no pair.
+    let has_inner_quotes = text.trim().starts_with(|quote| unquoted(text).contains(quote));
+    if setting.key == "discover_command" && has_inner_quotes {
+        return vec![text.trim().into()];
+    }
     let bare = without_quotes(text, origin);
     match setting.shape {
         Shape::One | Shape::Flag => vec![bare.into()],

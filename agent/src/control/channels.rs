@@ -39,13 +39,19 @@ pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Reco
                 .boxed()));
         }
         SET => {
-            let mut parts = query.payload.splitn(2, |&byte| byte == 0);
-            handle.set_state(&text(parts.next().unwrap_or_default()), parts.next().unwrap_or_default())
+            let (channel, value) = split_write(&query.payload);
+            handle.set_state(&channel, value)
         }
         REMOVE => handle.remove_state(&text(&query.payload)),
         _ => return None,
     };
     Some(written.map(|()| confirmation(handle.clone())).map_err(|error| error.to_string()))
+}
+
+/// Returns the channel and the value in the payload of [`SET`].
+pub(super) fn split_write(payload: &[u8]) -> (String, &[u8]) {
+    let mut parts = payload.splitn(2, |&byte| byte == 0);
+    (String::from_utf8_lossy(parts.next().unwrap_or_default()).into(), parts.next().unwrap_or_default())
 }
 
 fn list(handle: Handle, prefix: String) -> Boxed<Record> {

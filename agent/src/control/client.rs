@@ -229,6 +229,12 @@ fn describe(request: &Request) -> Option<String> {
         Request::Query(query) if query.name == locks::ACQUIRE => {
             format!("lock {}", printable(&String::from_utf8_lossy(&query.payload)))
         }
+        Request::Query(query) if query.name == channels::SET => {
+            format!("state set {}", printable(&channels::split_write(&query.payload).0))
+        }
+        Request::Query(query) if query.name == channels::REMOVE => {
+            format!("state remove {}", printable(&String::from_utf8_lossy(&query.payload)))
+        }
         Request::Query(query) if query.name.starts_with(INTERNAL) => return None,
         Request::Query(query) => format!("query {}", printable(&query.name)),
         Request::Tags(tags) => {
@@ -356,7 +362,7 @@ fn record(event: &SerfEvent) -> Option<Record> {
             name: query.name.clone(),
             payload: query.payload.clone(),
         },
-        SerfEvent::Trouble { .. } => return None,
+        SerfEvent::Channel(_) | SerfEvent::Trouble { .. } => return None,
     })
 }
 

@@ -144,6 +144,7 @@ impl Agent {
         }
         let (mut joined, mut failures) = (0, Vec::new());
         for seeds in seeds.chunks(SEEDS_AT_ONCE) {
+            let started = self.handle.now();
             for (seed, outcome) in seeds.iter().zip(self.join_seeds(seeds).await) {
                 let why = match outcome {
                     Some(Ok(())) => {
@@ -162,8 +163,9 @@ impl Agent {
                         } else if let Some(Err(reason)) = outcome {
                             join_failure(reason)
                         } else {
-                            let timeout = JOIN_TIMEOUT.as_secs();
-                            format!("no response within {timeout} s; the node keeps trying")
+                            // That includes the test for an agent of Serf, which is slow with the preset `wan`.
+                            let waited = self.handle.now().since(started).as_secs();
+                            format!("no response within {waited} s; the node keeps trying")
                         }
                     }
                 };

@@ -31,7 +31,7 @@ const ABSENCE: Duration = Duration::from_secs(10);
 /// The locks of a node that has voters.
 #[derive(Clone)]
 pub(crate) struct NodeLocks {
-    pub(super) locks: Locks,
+    pub(crate) locks: Locks,
     handle: Handle,
     /// Before then, holders cannot have renewed their leases with this node's voter.
     renewed_at: Instant,

@@ -1,15 +1,18 @@
 //! Passes the seeds of the settings to the discovery of the library, and reports what that finds.
 
+mod command;
 pub(crate) mod lookup;
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
 use swim_core::Addr;
-use swim_driver::internal::{Discovery, Round};
+use swim_driver::internal::{Discovery, LookupResult, Resolve, Round};
 
+use self::command::SeedCommand;
 use crate::adapter::is_own;
 use crate::config::Settings;
 use crate::endpoint::Endpoint;
@@ -20,10 +23,54 @@ use crate::tasks::thread_error;
 use crate::text::{self, Label, Line, printable, readable};
 use crate::trouble::{TroubleKind, Troubles};
 
+pub(crate) use command::CommandRuns;
 pub(crate) use lookup::{Target, read_hosts_file};
 pub(crate) use swim_driver::internal::{Backoff, LookupFailure};
 
-/// Returns the seeds of a node that listens on this port.
+/// Name of the setting. Messages have it in place of the command, which may contain secrets.
+const COMMAND: &str = "discover_command";
+
+/// Something that lists addresses.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Name(Target),
+    Command(SeedCommand),
+}
+
+impl Resolve for Source {
+    fn resolve(&self) -> LookupResult {
+        match self {
+            Self::Name(target) => target.resolve(),
+            Self::Command(command) => command.addrs(),
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        match self {
+            Self::Name(target) => target.timeout(),
+            // The command is killed before, and reports that itself.
+            Self::Command(_) => 2 * command::TIMEOUT,
+        }
+    }
+
+    fn source(&self) -> &'static str {
+        match self {
+            Self::Name(target) => target.source(),
+            Self::Command(_) => "it",
+        }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(target) => target.fmt(f),
+            Self::Command(_) => f.write_str(COMMAND),
+        }
+    }
+}
+
+/// Returns the seeds of a node that listens on this port, apart from those of its command.
 pub(crate) fn seeds(settings: &Settings, port: u16) -> Discovery<Target> {
     let named = |endpoint: &Endpoint| match endpoint {
         Endpoint::Host(host) if host.addr().is_none() => Some(Target::host(host.clone(), &settings.dns)),
@@ -49,8 +96,7 @@ pub(crate) struct ExpectedPeers {
 impl ExpectedPeers {
     /// Until the first lookup has finished, all targets may be other members.
     pub(crate) fn new(settings: &Settings, was_last_member: bool) -> Self {
-        let has_targets = !settings.peers.is_empty() || !settings.discover.is_empty();
-        Self { exist: Arc::new(has_targets.into()), was_last_member }
+        Self { exist: Arc::new(settings.has_seeds().into()), was_last_member }
     }
 
     pub(crate) fn exist(&self) -> bool {
@@ -64,9 +110,17 @@ pub(crate) fn discover(
     output: &Output,
     expected: &ExpectedPeers,
     troubles: &Troubles,
+    runs: &CommandRuns,
 ) -> Result<(), Problem> {
     let handle = troubles.handle();
-    let seeds = seeds(settings, handle.local_addr().as_ip().map_or(0, |bound| bound.port()));
+    let port = handle.local_addr().as_ip().map_or(0, |bound| bound.port());
+    let Discovery { addrs, names, advertise } = seeds(settings, port);
+    let command = settings
+        .discover_command
+        .as_ref()
+        .map(|command| SeedCommand::new(command, port, handle.clone(), runs.clone()));
+    let names = names.into_iter().map(Source::Name).chain(command.map(Source::Command)).collect();
+    let seeds = Discovery { addrs, names, advertise: advertise.map(Source::Name) };
     let expects_others = !seeds.names.is_empty() || seeds.addrs.iter().any(|addr| !is_own(handle, addr));
     expected.exist.store(expects_others, Ordering::Relaxed);
     if !seeds.addrs.is_empty() {
@@ -84,7 +138,10 @@ pub(crate) fn discover(
     let report = move |Round { mut failures, expects_others, is_alone, pause }| {
         expected.exist.store(expects_others, Ordering::Relaxed);
         if let Some(failure) = failures.first().filter(|_| is_alone && expects_others) {
-            troubles.record(TroubleKind::Alone, &format!("{}: {}", failure.target, failure.why));
+            // Clients of the page read troubles, and what the command has printed is only for this host.
+            let why =
+                if failure.target == COMMAND { "it has found no member; see the log" } else { &failure.why };
+            troubles.record(TroubleKind::Alone, &format!("{}: {why}", failure.target));
         }
         failures.retain(|failure| is_alone || failure.is_new);
         print_lookup_failures(&output, &failures, pause);

@@ -1,12 +1,13 @@
 //! The input and the result of a handler's command. The input is that of Serf's event handlers.
 
-use std::io::{self, PipeReader};
+use std::io::{self, PipeReader, PipeWriter};
 use std::process::{Command, ExitStatus, Stdio};
 
 use serde_json::{Value, json};
 use swim_core::{Addr, Entry, Name, Node, State};
 
 use crate::adapter::Handle;
+use crate::config::STATE_CHANGE;
 use crate::registers::is_tag;
 use crate::serf_events::SerfEvent;
 use crate::text::printable;
@@ -25,6 +26,8 @@ pub(crate) struct CommandInput {
     /// Whether background processes of the command are killed when it ends.
     #[cfg_attr(windows, allow(dead_code, reason = "Windows has no process groups"))]
     pub(crate) kills_group: bool,
+    /// Set if the output is data. The errors then go to this pipe, and the command is killed if it prints too much.
+    pub(crate) errors: Option<PipeWriter>,
 }
 
 impl CommandInput {
@@ -43,6 +46,14 @@ impl CommandInput {
                 let variables =
                     [("SERF_QUERY_NAME", query.name.clone()), ("SERF_QUERY_LTIME", query.time.to_string())];
                 ("query", variables.into(), payload(&query.payload))
+            }
+            SerfEvent::Channel(state) => {
+                let variables = [
+                    ("SWIM_CHANNEL", state.channel.to_string()),
+                    ("SWIM_CHANNEL_WRITER", state.writer.to_string()),
+                    ("SWIM_CHANNEL_REMOVED", state.value.is_none().to_string()),
+                ];
+                (STATE_CHANGE, variables.into(), payload(state.value.as_deref().unwrap_or_default()))
             }
             SerfEvent::Trouble { trouble, begins, .. } => (
                 TROUBLE,
@@ -67,7 +78,7 @@ impl CommandInput {
             // An environment variable cannot contain NUL.
             value.retain(|c| c != '\0');
         }
-        Self { event, environment, stdin, kills_group: false }
+        Self { event, environment, stdin, ..Self::default() }
     }
 
     /// Sets the environment and the pipes of a shell. Returns the pipe with its output and its errors.
@@ -77,7 +88,8 @@ impl CommandInput {
             shell.env_remove(name);
         }
         shell.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        shell.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer);
+        let errors = self.errors.as_ref().unwrap_or(&writer).try_clone()?;
+        shell.stdin(Stdio::piped()).stdout(writer).stderr(errors);
         Ok(output)
     }
 }
@@ -149,9 +161,13 @@ pub(crate) struct CommandResult {
 impl CommandResult {
     /// Returns the last line of the output, which usually contains the error.
     pub(crate) fn last_line(&self) -> String {
-        let last = self.output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-        printable(&String::from_utf8_lossy(last))
+        last_line(&self.output)
     }
+}
+
+fn last_line(output: &[u8]) -> String {
+    let last = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+    printable(&String::from_utf8_lossy(last))
 }
 
 pub(crate) enum CommandOutcome {
@@ -178,6 +194,15 @@ impl CommandOutput {
         if self.bytes.len() >= 2 * self.max {
             self.truncate();
         }
+    }
+
+    pub(super) fn is_truncated(&self) -> bool {
+        self.is_truncated
+    }
+
+    /// Returns the last line, which usually contains the error.
+    pub(super) fn last_line(&self) -> String {
+        last_line(&self.bytes)
     }
 
     fn truncate(&mut self) {

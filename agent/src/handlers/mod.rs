@@ -11,9 +11,10 @@ mod command;
 mod process;
 
 use std::cell::Cell;
-use std::io;
-use std::sync::Arc;
+use std::io::{self, Read as _};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use serf_rpc::{Change, LogLevel};
@@ -22,8 +23,8 @@ use swim_talk::ResponseError;
 
 use crate::adapter::Handle;
 use crate::clock::Clock;
-use crate::config::Rule;
-use crate::handlers::command::CommandInput;
+use crate::config::{Rule, STATE_CHANGE};
+use crate::handlers::command::{CommandInput, CommandOutput};
 use crate::losses::Loss;
 use crate::problem::Problem;
 use crate::reports::messages::Query;
@@ -56,6 +57,33 @@ pub(crate) fn run_check(
     process::run(command, &input, timeout, OUTPUT_MAX, clock, is_cancelled)
 }
 
+/// Runs a command without input, whose output is data. It is killed after the timeout, or once it has printed too much. Returns
+/// the last line of its errors, too.
+pub(crate) fn run_for_output(
+    command: &str,
+    timeout: Duration,
+    output_max: usize,
+    clock: Clock,
+    is_cancelled: impl Fn() -> bool,
+) -> io::Result<(CommandResult, String)> {
+    /// Wait for the end of the errors. A daemon that the command has started may keep their pipe open.
+    const ERRORS_TIMEOUT: Duration = Duration::from_secs(2);
+    let (mut errors, writer) = io::pipe()?;
+    let (send, last_line) = mpsc::channel();
+    thread::Builder::new().name("swim-errors".into()).spawn(move || {
+        let (mut written, mut buf) = (CommandOutput::new(OUTPUT_MAX), [0; 4_096]);
+        while let Ok(len @ 1..) = errors.read(&mut buf) {
+            written.push(&buf[..len]);
+        }
+        // Fails after the timeout.
+        let _ = send.send(written.last_line());
+    })?;
+    let input = CommandInput { kills_group: true, errors: Some(writer), ..CommandInput::default() };
+    let result = process::run(command, &input, timeout, output_max, clock, is_cancelled)?;
+    drop(input);
+    Ok((result, last_line.recv_timeout(ERRORS_TIMEOUT).unwrap_or_default()))
+}
+
 /// Runs the commands of the settings. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Handlers(Arc<HandlerState>);
@@ -80,7 +108,7 @@ struct Rules {
 /// Events whose commands share a thread.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EventQueue {
-    /// The events of Serf.
+    /// The events of Serf, and changes of state channels.
     Cluster,
     Troubles,
 }
@@ -256,6 +284,7 @@ impl Rule {
             SerfEvent::Members { change, .. } => (change.as_str(), None),
             SerfEvent::User(event) => ("user", Some(&*event.name)),
             SerfEvent::Query(query) => ("query", Some(&*query.name)),
+            SerfEvent::Channel(state) => (STATE_CHANGE, Some(&*state.channel)),
             SerfEvent::Trouble { trouble, audience, .. } => {
                 let is_for_all = self.events.iter().any(|wanted| wanted == TROUBLE);
                 if is_for_all != (*audience == Audience::AllKinds) {
@@ -265,7 +294,12 @@ impl Rule {
             }
         };
         self.events.iter().any(|wanted| match wanted.split_once(':') {
-            None => wanted == kind || wanted == "*" && ![TROUBLE, Change::Banned.as_str()].contains(&kind),
+            // `*` stands for the events of Serf, which are all that its scripts expect.
+            None if wanted == "*" => ![TROUBLE, STATE_CHANGE, Change::Banned.as_str()].contains(&kind),
+            None => wanted == kind,
+            Some((STATE_CHANGE, prefix)) if prefix.ends_with('/') => {
+                kind == STATE_CHANGE && name.is_some_and(|name| name.starts_with(prefix))
+            }
             Some((wanted_kind, wanted_name)) => wanted_kind == kind && name == Some(wanted_name),
         })
     }

@@ -82,7 +82,7 @@ pub(crate) fn run(
             return Ok(written.into_result(CommandOutcome::Exited(status)));
         }
         let left = deadline.saturating_sub(clock.now());
-        if left.is_zero() || is_cancelled() {
+        if left.is_zero() || is_cancelled() || input.errors.is_some() && written.is_truncated() {
             let _ = kill_process_group(Pid::from_child(&child.0), Signal::KILL);
             child.0.kill()?;
             child.0.wait()?;
@@ -202,7 +202,8 @@ mod tests {
 
     fn run_with(command: &str, stdin: &[u8], timeout: Duration) -> CommandResult {
         let environment = vec![("SERF_EVENT".into(), "$(echo no) `echo no`".into())];
-        let input = CommandInput { event: "user", environment, stdin: stdin.into(), kills_group: false };
+        let input =
+            CommandInput { event: "user", environment, stdin: stdin.into(), ..CommandInput::default() };
         run(command, &input, timeout, OUTPUT_MAX, Clock::start(), || false).expect("a shell")
     }
 

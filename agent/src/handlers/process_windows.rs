@@ -41,7 +41,7 @@ pub(crate) fn run(
             while is_open && read_piece(&pieces, &mut written) && clock.now() < deadline {}
             return Ok(written.into_result(CommandOutcome::Exited(status)));
         }
-        if clock.now() >= deadline || is_cancelled() {
+        if clock.now() >= deadline || is_cancelled() || input.errors.is_some() && written.is_truncated() {
             kill(&mut child)?;
             return Ok(written.into_result(CommandOutcome::TimedOut));
         }

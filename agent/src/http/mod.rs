@@ -1,8 +1,12 @@
-//! `--http`: a page about the cluster, metrics for Prometheus, endpoints for probes, and a list of members for scripts.
+//! `--http`: a page about the cluster, metrics for Prometheus, endpoints for probes, and lists of members, services,
+//! channels and locks for other programs.
 //!
 //! The server is read-only. Values that members have set reach a browser as JSON, never as HTML.
 
+mod channels;
+mod locks;
 pub(crate) mod request;
+mod services;
 mod state;
 
 use std::io;
@@ -48,7 +52,7 @@ pub(crate) fn serve(listeners: Vec<TcpListener>, site: Site, output: &Output) {
     let addr = ports::address(&listeners);
     output.queue(
         || {
-            let paths = "also /members, /metrics, /health and /ready";
+            let paths = "also /members, /services, /metrics, /health and /ready";
             Line::new(Label::plain("page"), "", format!("http://{addr}/  {paths}"))
         },
         || json::object(json!({"event": "http", "addr": addr})),
@@ -66,6 +70,8 @@ async fn serve_client(mut stream: TcpStream, mut slot: ClientSlot, site: Arc<Sit
     let is_loopback = stream.local_addr()?.ip().to_canonical().is_loopback();
     let access = if is_loopback { Access::LocalOnly(&site.host_names) } else { Access::Any };
     let (response, has_body) = match timeout(TIMEOUT, read_request(&mut stream, access)).await? {
+        // It waits for the voters, which needs no thread.
+        Ok(request) if request.path == "/locks" => (locks::list(&site).await, request.has_body),
         Ok(request) => {
             if request.path == "/members" && request.pairs().any(|(key, _)| key == "wait") {
                 slot.release_during(wait_for_members(&site, &request)).await;
@@ -91,6 +97,8 @@ pub(crate) struct Site {
     /// Clients that wait for a change of the members.
     waiting: ClientLimit,
     awaited: Awaited,
+    shows_channel_values: bool,
+    last_locks: locks::LastListing,
 }
 
 /// What a node waits for until it is ready.
@@ -113,7 +121,19 @@ impl Site {
         let cluster = settings.cluster.clone();
         let host_names = HostNames::new(settings.http.as_ref().map_or("localhost", |host| &host.name));
         let waiting = ClientLimit::new(WAITING_MAX);
-        Self { handle, journal, handlers, troubles, clock, cluster, host_names, waiting, awaited }
+        Self {
+            handle,
+            journal,
+            handlers,
+            troubles,
+            clock,
+            cluster,
+            host_names,
+            waiting,
+            awaited,
+            shows_channel_values: settings.http_channel_values,
+            last_locks: locks::LastListing::default(),
+        }
     }
 
     fn respond(&self, request: &Request) -> Response {
@@ -124,6 +144,13 @@ impl Site {
                 Response::json(json::text(&state::state(self, version, after.unwrap_or_default())))
             }
             "/members" => list_members(self, request),
+            // An empty list would make a proxy drop all instances. After an error, it keeps those that it has.
+            "/services" | "/services/traefik" if self.is_joining() => {
+                Response::text(StatusCode::Unavailable, "joining: the node does not know the services yet")
+            }
+            "/services" => services::for_prometheus(self, request),
+            "/services/traefik" => services::for_traefik(self, request),
+            "/channels" => channels::list(self, request),
             "/metrics" => Response::metrics(self.metrics()),
             "/health" | "/ready" if is_stalled(&self.handle) => Response::text(
                 StatusCode::Unavailable,
@@ -136,9 +163,17 @@ impl Site {
             "/ready" => self.readiness(),
             _ => Response::text(
                 StatusCode::NotFound,
-                "not found; the paths are /, /members, /state, /metrics, /health and /ready",
+                "not found; the paths are /, /members, /services, /services/traefik, /channels, /locks, /state, \
+                 /metrics, /health and /ready",
             ),
         }
+    }
+
+    /// Whether the node expects other members, and knows none yet.
+    fn is_joining(&self) -> bool {
+        let peers = &self.awaited.peers;
+        let is_alone = self.handle.with_node(|node| node.members().len() == 1);
+        is_alone && peers.exist() && !peers.was_last_member && !self.journal.read().has_joined
     }
 
     /// The node is ready once it has joined its cluster, or if there is no other member to join. A rollout then stops the next

@@ -33,6 +33,7 @@ pub(crate) fn state(site: &Site, known: Option<u64>, after: u64) -> Value {
             "name": node.local().name().as_str(),
             // Both counters only grow, so the sum is different after each change.
             "version": node.version().saturating_add(removals),
+            "channels_version": node.channels_version(),
             "health": node.health(),
             "health_max": node.config().health_max,
             "sent": stats.datagrams_sent,
@@ -44,6 +45,7 @@ pub(crate) fn state(site: &Site, known: Option<u64>, after: u64) -> Value {
     });
     let is_known = known.is_some() && state["version"].as_u64() == known;
     state["members"] = if is_known { Value::Null } else { members(site) };
+    state["has_locks"] = site.awaited.locks.is_some().into();
     state["cluster"] = json!(site.cluster);
     state["troubles"] = site.troubles.now().iter().map(Trouble::object).collect();
     state["up"] = json!(seconds(site.clock.now()));

@@ -1,5 +1,6 @@
 //! `swim run`: one node as a process.
 
+mod channels;
 mod hidden;
 mod last_member;
 mod reload;
@@ -8,6 +9,7 @@ mod start;
 mod status;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -25,7 +27,7 @@ use crate::clock::Clock;
 use crate::config::{Options, Settings, Source, warn_of_typos};
 use crate::control::Control;
 use crate::credentials::read_bans;
-use crate::discovery::{ExpectedPeers, discover, seeds};
+use crate::discovery::{CommandRuns, ExpectedPeers, discover, seeds};
 use crate::dns::{self, MemberIndex};
 use crate::handlers::Handlers;
 use crate::http::{self, Awaited, Site};
@@ -93,6 +95,7 @@ pub(crate) fn run_with<B>(
         }
     };
 
+    let restored = node.node().channels("").map(|channel| channel.name.into()).collect();
     let (handle, events) = spawn(&settings, node, sockets)?;
     let parts = Parts::new(settings, output, handle, clock);
     let Parts { settings, output, handle, services, feed, serf_events, troubles, .. } = &parts;
@@ -121,7 +124,7 @@ pub(crate) fn run_with<B>(
 
     // The parts below print lines, too. Those wait until `session` has printed the first one.
     let first_line = output.hold();
-    let handlers = parts.start_handlers(&overrides)?;
+    let handlers = parts.start_handlers(&overrides, restored)?;
     let expected_peers = ExpectedPeers::new(settings, was_last_member);
     parts.serve(dns, http, &handlers, Awaited { peers: expected_peers.clone(), locks: control.locks() });
     services.set(&settings.services, settings.check_interval)?;
@@ -129,7 +132,7 @@ pub(crate) fn run_with<B>(
     system::notify_ready();
     let watched = handle.clone();
     tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
-    discover(settings, output, &expected_peers, troubles)?;
+    discover(settings, output, &expected_peers, troubles, &parts.seed_commands)?;
     parts.reloader(source, overrides, expected_peers, handlers, control).start(signals.reloads)?;
     session.print_listening(first_line)?;
     session.run(events)
@@ -156,6 +159,7 @@ struct Parts {
     handle: Handle,
     clock: Clock,
     services: Services,
+    seed_commands: CommandRuns,
     feed: Feed,
     serf_events: Hub<SerfEvent>,
     troubles: Troubles,
@@ -167,6 +171,7 @@ impl Parts {
         let feed = Feed::default();
         Self {
             services: Services::new(handle.clone(), clock),
+            seed_commands: CommandRuns::default(),
             serf_events: serf_events::start(&feed, clock),
             troubles: Troubles::new(handle.clone()),
             hidden: HiddenLines::default(),
@@ -178,11 +183,13 @@ impl Parts {
         }
     }
 
-    /// Returns a function that ends the services, and then leaves.
+    /// Returns a function that ends the services and the commands for seeds, and then leaves.
     fn leave(&self) -> impl Fn() + Send + use<> {
         let (handle, services) = (self.handle.clone(), self.services.clone());
+        let seed_commands = self.seed_commands.clone();
         move || {
             services.end();
+            seed_commands.end();
             let leave_timeout = handle.with_node(|node| node.config().leave_timeout);
             adapter::leave(&handle, leave_timeout + DRAIN_TIMEOUT);
         }
@@ -220,9 +227,9 @@ impl Parts {
         Session::new(settings, output.clone(), handle.clone(), feed.clone(), troubles.clone(), hidden.clone())
     }
 
-    /// Starts the handlers of events, and the reports of troubles, which are events, too.
-    fn start_handlers(&self, overrides: &Overrides) -> Result<Handlers, Problem> {
-        let Self { settings, output, clock, feed, serf_events, troubles, hidden, .. } = self;
+    /// Starts the handlers of events, and the reports of troubles and of state channels, which are events, too.
+    fn start_handlers(&self, overrides: &Overrides, restored: Vec<Arc<str>>) -> Result<Handlers, Problem> {
+        let Self { settings, output, handle, clock, feed, serf_events, troubles, hidden, .. } = self;
         let handlers = Handlers::start(
             &settings.on,
             settings.on_timeout,
@@ -238,6 +245,7 @@ impl Parts {
             feed.clone(),
             output.clone(),
         );
+        channels::watch(handle.clone(), restored, serf_events.clone(), feed.clone(), output.clone(), *clock);
         Ok(handlers)
     }
 
@@ -278,6 +286,7 @@ impl Parts {
             expected_peers,
             handlers,
             services: self.services.clone(),
+            seed_commands: self.seed_commands.clone(),
             troubles: self.troubles.clone(),
             port: control.port(),
             started: self.settings.clone(),

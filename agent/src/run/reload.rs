@@ -13,7 +13,7 @@ use crate::config::{
 };
 use crate::control::CommandPort;
 use crate::credentials::read_bans;
-use crate::discovery::{ExpectedPeers, discover};
+use crate::discovery::{CommandRuns, ExpectedPeers, discover};
 use crate::handlers::Handlers;
 use crate::json;
 use crate::overrides::Overrides;
@@ -55,6 +55,7 @@ pub(crate) struct Reloader {
     pub(crate) expected_peers: ExpectedPeers,
     pub(crate) handlers: Handlers,
     pub(crate) services: Services,
+    pub(crate) seed_commands: CommandRuns,
     pub(crate) troubles: Troubles,
     pub(crate) port: CommandPort,
     /// Settings with which the node has started.
@@ -134,7 +135,7 @@ impl Reloader {
         {
             // A new `advertise` takes effect at the next start.
             let settings = Settings { advertise: self.started.advertise.clone(), ..settings.clone() };
-            discover(&settings, &self.output, &self.expected_peers, &self.troubles)?;
+            discover(&settings, &self.output, &self.expected_peers, &self.troubles, &self.seed_commands)?;
         }
         self.handlers.set(&settings.on, settings.on_timeout)?;
         self.services.set(&settings.services, settings.check_interval)?;

@@ -13,7 +13,7 @@ use smol::net::TcpListener;
 use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Record, Snapshot};
 use swim_driver::internal::{
     LookupError, Lookups, StateFile, SystemRoutes, address_from_state, can_reach, guess_address,
-    host_addresses, ipv4_fallback, list_addresses, select_address,
+    host_addresses, ipv4_fallback, list_addresses, may_become_interface, select_address,
 };
 use swim_talk::{Talk, TalkConfigError};
 use swim_trace::{InitialState, RecordError, Recording, record};
@@ -130,9 +130,7 @@ fn create_node(
         // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
         state.write_initial(&node)?;
     }
-    if initial.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot))
-        && settings.peers.is_empty()
-        && settings.discover.is_empty()
+    if initial.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot)) && !settings.has_seeds()
     {
         let reason = "the saved state contains no other member, and no peers are configured: this node waits until \
                       another node joins it; use --join HOST:PORT to join a cluster";
@@ -293,7 +291,7 @@ impl AddressResolver<'_> {
     }
 
     /// Returns the address of an interface or a range, or the first one of a host, that fits the bound address. Retries
-    /// until the interface has exactly one, and while no name server responds, but not if the name does not exist.
+    /// until the interface has one, and while no name server responds, but not if the name does not exist.
     fn resolve(&self, host: &Host, bound: Option<&Addr>) -> Result<SocketAddr, StartError> {
         let is_usable = |addr: SocketAddr| bound.is_none_or(|bound| can_reach(bound, &addr.into()));
         let target = Target::host(host.clone(), &self.settings.dns);
@@ -316,6 +314,12 @@ impl AddressResolver<'_> {
                 Some(Err(LookupError::NoAnswer(why))) => why,
                 // A link-local address, whose interface may come up later.
                 Some(Err(_)) if host.name.contains('%') => "this host has no such interface".into(),
+                Some(Err(_)) if may_become_interface(&host.name) => {
+                    format!(
+                        "this host has no such interface yet, only: {}",
+                        list_addresses(&host_addresses())
+                    )
+                }
                 Some(Err(why)) => {
                     let mut advice = String::from("Check the spelling, or use an IP address");
                     // It may be meant as an interface.

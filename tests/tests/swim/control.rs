@@ -135,6 +135,7 @@ fn a_meaningless_argument_causes_a_warning() {
     for (args, why) in [
         ("set maintenance=2h", Some("maintenance = 2h has no end")),
         ("set service/web=http", Some("does not begin with a port")),
+        ("set service/a.b=8080", Some("use letters, digits and hyphens")),
         ("set service/web=8080", None),
         ("members --status dead", Some("unknown status dead")),
         ("members --status fail.*", None),

@@ -1,10 +1,12 @@
-//! Discovery of members through DNS, with a real name server.
+//! Discovery of members through DNS, with a real name server, and through a command.
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::dns::{Dns, member};
-use crate::process::{Swim, free_addr, has};
+use crate::handlers::pipe;
+use crate::http::{get, site};
+use crate::process::{Swim, TIMEOUT, eventually, free_addr, has};
 use crate::scratch::Scratch;
 
 /// S08, S09: a service name without a port uses the port of this node, and the node's own address is skipped.
@@ -223,4 +225,56 @@ fn binding_to_an_unknown_name_is_refused_in_one_line() {
         assert_eq!(ended.stderr, format!("error: cannot resolve {name}.example.org:0: {why}. {advice}"));
         assert_eq!(ended.code(), Some(1));
     }
+}
+
+#[test]
+fn a_command_for_seeds_runs_until_it_finds_a_member_and_its_text_stays_on_the_host() {
+    let scratch = Scratch::new();
+    let (mut alice, port) = member();
+    let file = scratch.path("hosts");
+    let command = format!("\"cat\" \"${{HOSTS:-{file}}}\"");
+    let mut bob = Swim::node_with("bob", "--plain --http 0", &["--discover-command", &command]);
+    let addr = site(&mut bob);
+    let mut wait_for_reason = |why: &str| {
+        let has_reason = |event: &Value| event["reason"].as_str().is_some_and(|reason| reason.contains(why));
+        assert_eq!(bob.wait_for("not_found", has_reason)["name"], "discover_command");
+    };
+    wait_for_reason("it failed with exit status: 1: cat: ");
+    for path in ["/ready", "/services", "/services/traefik"] {
+        assert_eq!(get(addr, path).0, 503, "{path}");
+    }
+    assert!(!get(addr, "/state").1.contains(&file));
+    scratch.file("hosts", "<html>");
+    wait_for_reason("it printed '<html>'");
+    scratch.file("hosts", &format!("None\t127.0.0.1:{port}\r\n"));
+    alice.wait_for_member("joined", "bob");
+    bob.wait_for("has_joined", |_| true);
+    assert_eq!(get(addr, "/services").0, 200);
+    let report = bob.output("debug");
+    assert!(report.contains("discover_command = ") && !report.contains("HOSTS"), "{report}");
+}
+
+#[test]
+fn a_node_keeps_the_seeds_of_a_command_that_fails_later() {
+    let scratch = Scratch::new();
+    let seed = free_addr();
+    let file = scratch.file("hosts", &seed.to_string());
+    let mut bob =
+        Swim::node_with("bob", "--plain", &["--discover-command", &format!("cat {file} && rm {file}")]);
+    bob.wait_for("not_found", |event| event["name"] == "discover_command");
+    let mut alice = Swim::node("alice", &format!("--plain --bind {seed}"));
+    alice.wait_for_member("joined", "bob");
+}
+
+#[test]
+fn a_command_for_seeds_does_not_outlive_its_node() {
+    let scratch = Scratch::new();
+    let (pipe, lines) = pipe(&scratch);
+    let command = format!("sleep 1000 & echo $! > {pipe}; wait");
+    let bob = Swim::node_with("bob", "--plain", &["--discover-command", &command]);
+    let pid = lines.recv_timeout(TIMEOUT).expect("the command starts");
+    bob.leave();
+    // A zombie has no command line.
+    let runs = || std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.starts_with(b"sleep"));
+    assert!(eventually(|| !runs()));
 }

@@ -209,3 +209,42 @@ fn a_node_joins_although_its_http_port_is_in_use() {
     assert_eq!(site(&mut alice), addr);
     assert_eq!(get(addr, "/health").0, 200);
 }
+
+#[test]
+fn prometheus_gets_each_instance_with_labels_and_traefik_the_healthy_ones() {
+    let mut alice = Swim::node(
+        "alice",
+        "--plain --http 0 --set service/web=81 --set service/a.b@c=1 --zone eu --set a-b.c=\"x",
+    );
+    let join = format!("--plain --join {}", alice.addr());
+    let sick = Swim::node_with("sick", &join, &["--set", "service/web=82 failing: status 503"]);
+    let mut resting = Swim::node("resting", &format!("{join} --set service/web=83"));
+    resting.addr();
+    resting.output("maintenance 1h");
+    let addr = site(&mut alice);
+    let listed = || {
+        let groups = object(addr, "/services?service=web");
+        let line = |group: &Value| {
+            let label =
+                |name| group["labels"][format!("__meta_swim_{name}")].as_str().expect(name).to_owned();
+            format!("{} {}", group["targets"][0], ["member", "health", "maintenance"].map(label).join(" "))
+        };
+        groups.as_array().expect("a list").iter().map(line).collect::<Vec<_>>()
+    };
+    let expected = [
+        "\"127.0.0.1:81\" alice healthy false",
+        "\"127.0.0.1:83\" resting healthy true",
+        "\"127.0.0.1:82\" sick unhealthy false",
+    ];
+    assert!(eventually(|| listed() == expected), "{:?}", listed());
+    let labels = &object(addr, "/services")[0]["labels"];
+    assert_eq!([&labels["__meta_swim_zone"], &labels["__meta_swim_tag_a_b_c"]], ["eu", "\"x"]);
+    let traefik = object(addr, "/services/traefik");
+    let servers = serde_json::json!({"web": {"loadBalancer": {"servers": [{"url": "http://127.0.0.1:81"}]}}});
+    assert_eq!(traefik["http"]["services"], servers);
+
+    sick.crash();
+    resting.leave();
+    assert!(eventually(|| listed() == [expected[0], "\"127.0.0.1:82\" sick failed false"]), "{:?}", listed());
+    assert_eq!(get(addr, "/services?name=web").0, 400);
+}

@@ -83,6 +83,20 @@ fn an_operator_signs_an_identity_for_each_host() {
 }
 
 #[test]
+fn a_ban_names_the_channels_that_the_stolen_host_has_written() {
+    let operator = Operator::new();
+    let members = ["db-1", "db-3"]
+        .map(|name| (name, operator.options(&operator.identity(name, &format!("{name}.id")))));
+    let [mut one, stolen] = Swim::cluster(members.each_ref().map(|(name, more)| (*name, &**more)));
+    one.output("state set flag/own on");
+    stolen.output("state set flag/stolen on");
+    one.wait_for("state", |event| event["by"] == "db-3");
+    let banned = one.command(&format!("ban {} --json", operator.sign_ban("db-3", "ban"))).success();
+    assert!(banned.stderr.contains("has written stay in force: flag/stolen. "), "{}", banned.stderr);
+    assert_eq!(banned.json()["channels"], serde_json::json!(["flag/stolen"]));
+}
+
+#[test]
 fn an_operator_signs_nothing_invalid() {
     let operator = Operator::new();
     let (own, file) = (operator.identity("db-1", "db-1.id"), operator.scratch.path("new.id"));

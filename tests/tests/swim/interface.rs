@@ -53,7 +53,18 @@ fn the_public_interface_is_unchanged() {
     commands(&mut text, "");
     text.push_str("\nHTTP\n");
     let addr = site(&mut alice);
-    for path in ["/", "/members", "/state", "/metrics", "/health", "/ready"] {
+    for path in [
+        "/",
+        "/members",
+        "/state",
+        "/metrics",
+        "/health",
+        "/ready",
+        "/services",
+        "/services/traefik",
+        "/channels",
+        "/locks",
+    ] {
         let _ = writeln!(text, "  {path} {}", get(addr, path).0);
     }
     for path in ["/members", "/state"] {

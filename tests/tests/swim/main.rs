@@ -9,6 +9,7 @@
 extern crate test_attribute;
 
 mod audit;
+mod channel_reports;
 mod channels;
 mod clocks;
 mod configuration;

@@ -21,7 +21,7 @@ fn metrics(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
-    let mut node = Swim::node("alice", "--plain --http 0");
+    let mut node = Swim::node("alice", "--plain --http 0 --lock-voters alice");
     let served = get(site(&mut node), "/metrics").1;
     let known = metrics(&served);
     for file in ["dashboard.json", "alerts.yaml"] {
@@ -154,6 +154,8 @@ fn the_manifests_name_an_image_of_this_version() {
     let text = fs::read_to_string(format!("{PACKAGING}/kubernetes/kustomization.yaml")).expect("a file");
     let version = env!("CARGO_PKG_VERSION");
     assert_eq!(text.matches(&format!("registry.example.org/swim:{version}")).count(), 2);
+    assert!(text.contains(&format!("newTag: \"{version}\"")), "{text}");
+    let text = fs::read_to_string(format!("{PACKAGING}/kubernetes-app/kustomization.yaml")).expect("a file");
     assert!(text.contains(&format!("newTag: \"{version}\"")), "{text}");
 }
 
