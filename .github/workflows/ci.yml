@@ -88,3 +88,35 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: bash .ci/run advisories
+
+  # For the tag of a release. The files stay with the run; a person uploads them, as CONTRIBUTING.md says.
+  release:
+    if: github.ref_type == 'tag'
+    needs: [step, native, advisories]
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.12"
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
+      - run: sudo apt-get update && sudo apt-get install -y musl-tools umoci busybox-static
+      - name: Wheels and source archive
+        run: python/wheels --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - name: Packages and image
+        run: packaging/build
+      - uses: actions/upload-artifact@v4
+        with:
+          name: python
+          path: target/wheels/swim_cluster-*
+          if-no-files-found: error
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: |
+            target/packaging/*.deb
+            target/packaging/*.rpm
+            target/packaging/*.apk
+            target/packaging/*.oci.tar
+          if-no-files-found: error

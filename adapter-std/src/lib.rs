@@ -1,4 +1,8 @@
-//! Runs a member of a cluster on a plain thread.
+//! Makes your program a member of a cluster, without a server or a broker.
+//!
+//! Each member learns which others are alive, and reads the small values that they publish. With the module `talk`, members
+//! also call each other, share a job queue, publish to subscribers, and elect a leader. This crate runs the member
+//! on a plain thread, with blocking functions and no async runtime.
 //!
 //! ```no_run
 //! use adapter_std::{Key, member};
@@ -48,9 +52,8 @@
 //! | running your own machine | [`spawn`], [`spawn_with`], [`spawn_for_tasks`], [`Sockets`], [`Options`], [`Limits`], [`Node`], [`Config`], [`Local`], [`ClusterId`], [`Keyring`], [`SuiteKey`], [`Epoch`], [`epoch_now`], [`seed`], [`Instant`] |
 //! | implementing a machine | [`Machine`], [`Membership`], [`SetRegisters`] |
 //!
-//! The pages in `docs/` explain more: `tutorial.md` starts a cluster, `guide.md` describes the adapters, `messaging.md`
-//! the messages, and `terms.md` lists the terms. `simulator.md` shows how the crates `sim_kernel` and `sim` test
-//! programs and machines on virtual time.
+//! The manual is in `docs/` of the repository. It has a tutorial, a guide with a whole program for each task, such as a job
+//! queue or a leader, and the reference of all guarantees and limits.
 //!
 //! All other items of the crate `swim_core` are available, too. Its `Key` is called [`SuiteKey`] here.
 //!

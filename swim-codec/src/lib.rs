@@ -1,5 +1,8 @@
 //! The wire format of swim: frames, seals, keyrings and messages.
 //!
+//! Use this crate to read, write or fuzz the packets of a swim cluster. A program that only wants to be a member depends on an
+//! adapter instead, such as `adapter_tokio`.
+//!
 //! A **frame** has a header, a body and a tag. The header identifies the sender, its epoch, the cluster, and the
 //! sequence of the frame. The body is a series of **messages**. The tag authenticates all of it, unless the cluster has
 //! no key. A datagram contains one frame; on a stream, each frame has a length prefix.

@@ -5,8 +5,8 @@
 //! randomness: a driver passes time, data and a seed to it, and carries out its output. There are adapters for real
 //! sockets, and a simulator. You can also write your own event loop.
 //!
-//! Most programs start with `adapter_tokio`, `adapter_smol` or `adapter_std`, which add messages between members. In
-//! `docs/`, `guide.md` describes the adapters, `messaging.md` the messages, and `simulator.md` tests under faults.
+//! Most programs start with `adapter_tokio`, `adapter_smol` or `adapter_std`, which add sockets, and messages between members.
+//! The manual is in `docs/` of the repository.
 //!
 //! # Example
 //!

@@ -1,6 +1,7 @@
 //! The common part of all adapters for a [`Machine`]: sockets, streams, the lock around the machine, and its handles.
 //!
-//! An adapter adds the way to wait: a thread in `poll(2)`, a task on tokio, or a task on smol.
+//! An adapter adds the way to wait: a thread in `poll(2)`, a task on tokio, or a task on smol. Use this crate directly to
+//! run a member in an event loop that you already have, such as one of mio, or to write an adapter for another runtime.
 //!
 //! # The five steps
 //!

@@ -1,5 +1,8 @@
 //! Messages between the members of a `swim` cluster, without a broker, as a pure state machine.
 //!
+//! Use this crate directly in your own event loop. Other programs get the same functions, with types and futures, from the
+//! module `talk` of an adapter.
+//!
 //! A [`Talk`] wraps a [`Node`](swim_core::Node), and the same drivers run it. With it, a program can
 //!
 //! * [`tell`](Talk::tell) a message to some members, or [`publish`](Talk::publish) it to all subscribers of a topic;
