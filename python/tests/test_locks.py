@@ -29,7 +29,7 @@ async def test_a_second_member_gets_the_lock_after_the_block_with_a_larger_token
 
 
 async def test_the_fencing_of_the_manual_loses_no_update_wherever_a_holder_is_paused(member):
-    manual = (Path(__file__).parents[2] / "docs/locks.md").read_text()
+    manual = (Path(__file__).parents[2] / "docs/guides/leader.md").read_text()
     statements = re.search(r"```sql\n(.*?)```", manual, re.DOTALL)[1].splitlines()
     tokens = []
     async with member("alice", **LOCKS) as alice:

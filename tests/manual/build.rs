@@ -1,4 +1,5 @@
 //! Copies each Rust example of the manual to a file `PAGE/HEADING/NUMBER.rs`, and lists them in `examples.txt`.
+//! `guides.rs` gets a test for each program of a guide that needs nothing around it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,17 +11,39 @@ fn main() -> io::Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
     // A test must not find an example that the manual no longer has.
     fs::remove_dir_all(&out)?;
-    let mut names = String::new();
+    println!("cargo::rerun-if-changed=main.rs");
+    let own_tests = fs::read_to_string("main.rs")?;
+    let (mut names, mut guides) = (String::new(), String::new());
     for page in pages()? {
         println!("cargo::rerun-if-changed={ROOT}/{page}");
-        for (name, code) in examples(&fs::read_to_string(Path::new(ROOT).join(&page))?) {
-            let file = out.join(format!("{page}/{name}.rs"));
+        for Example { name, code, output } in examples(&fs::read_to_string(Path::new(ROOT).join(&page))?) {
+            let name = format!("{page}/{name}");
+            let file = out.join(format!("{name}.rs"));
             fs::create_dir_all(file.parent().expect("a folder"))?;
-            fs::write(file, includable(code))?;
-            names += &format!("{page}/{name}\n");
+            fs::write(&file, includable(code))?;
+            fs::write(file.with_extension("txt"), output)?;
+            match page.strip_prefix("docs/guides/") {
+                Some(guide) if !own_tests.contains(&name) => guides += &test_of_guide(guide, &name),
+                _ => names += &format!("{name}\n"),
+            }
         }
     }
+    fs::write(out.join("guides.rs"), guides)?;
     fs::write(out.join("examples.txt"), names)
+}
+
+fn test_of_guide(guide: &str, example: &str) -> String {
+    let module = guide.trim_end_matches(".md").replace('-', "_");
+    format!(
+        "mod guide_{module} {{
+            example!({example:?});
+
+            #[test]
+            fn it_prints_what_its_page_shows() {{
+                crate::guide::prints(main, output!({example:?}));
+            }}
+        }}\n"
+    )
 }
 
 /// Returns the pages in `docs/`, and the READMEs of the repository and its crates.
@@ -29,8 +52,10 @@ fn pages() -> io::Result<Vec<String>> {
     println!("cargo::rerun-if-changed={ROOT}/docs");
     println!("cargo::rerun-if-changed={ROOT}/Cargo.toml");
     let mut pages = vec!["README.md".to_owned()];
-    for entry in fs::read_dir(Path::new(ROOT).join("docs"))? {
-        pages.push(format!("docs/{}", entry?.file_name().display()));
+    for folder in ["docs", "docs/guides"] {
+        for entry in fs::read_dir(Path::new(ROOT).join(folder))? {
+            pages.push(format!("{folder}/{}", entry?.file_name().display()));
+        }
     }
     for entry in fs::read_dir(ROOT)? {
         pages.push(format!("{}/README.md", entry?.file_name().display()));
@@ -40,8 +65,15 @@ fn pages() -> io::Result<Vec<String>> {
     Ok(pages)
 }
 
-/// Returns the name and the code of each block that rustdoc would take for Rust.
-fn examples(page: &str) -> Vec<(String, String)> {
+struct Example {
+    name: String,
+    code: String,
+    /// The block of text that follows the code, if any.
+    output: String,
+}
+
+/// Returns each block that rustdoc would take for Rust.
+fn examples(page: &str) -> Vec<Example> {
     let mut examples = Vec::new();
     let mut counts = BTreeMap::new();
     let mut heading = String::new();
@@ -55,7 +87,12 @@ fn examples(page: &str) -> Vec<(String, String)> {
             if matches!(info.split(',').next(), Some("" | "rust" | "rs" | "no_run" | "ignore")) {
                 let count = counts.entry(heading.clone()).or_insert(0);
                 *count += 1;
-                examples.push((format!("{heading}/{count}"), code.join("\n")));
+                let mut rest = lines.clone().skip_while(|line| line.is_empty());
+                let mut output = String::new();
+                if rest.next() == Some("```text") {
+                    output = rest.take_while(|line| *line != "```").flat_map(|line| [line, "\n"]).collect();
+                }
+                examples.push(Example { name: format!("{heading}/{count}"), code: code.join("\n"), output });
             }
         }
     }

@@ -9,6 +9,7 @@
 #![deny(dead_code)]
 
 mod cluster;
+mod guide;
 mod port;
 
 /// Includes the example `PAGE/HEADING/NUMBER`.
@@ -17,6 +18,15 @@ macro_rules! example {
         include! { concat!(env!("OUT_DIR"), "/", $name, ".rs") }
     };
 }
+
+/// Returns the output that the page shows below an example.
+macro_rules! output {
+    ($name:literal) => {
+        include_str!(concat!(env!("OUT_DIR"), "/", $name, ".txt"))
+    };
+}
+
+include!(concat!(env!("OUT_DIR"), "/guides.rs"));
 
 /// Examples that do not run here.
 const EXEMPT: [&str; 3] = [
@@ -36,6 +46,65 @@ fn each_example_of_the_manual_has_a_test() {
     }
     for name in EXEMPT {
         assert!(examples.contains(&name), "the manual has no example {name}: remove it from EXEMPT");
+    }
+}
+
+/// The program has its own test.
+mod guide_testing {
+    example!("docs/guides/testing.md/run-it/1");
+}
+
+mod guide_scripts {
+    example!("docs/guides/scripts.md/run-it/1");
+
+    /// The member stands for the node that the page starts.
+    fn beside_a_node() -> Result<(), Error> {
+        let (node, _) = member("swim", "db-1", Keyring::plain()).bind("127.0.0.1:7001").spawn()?;
+        main()?;
+        assert_eq!(node.state("version").map(|state| state.value.to_string()).as_deref(), Some("2.4.1"));
+        assert_eq!(node.members().len(), 1);
+        Ok(())
+    }
+
+    #[test]
+    fn it_prints_what_its_page_shows_and_its_value_stays() {
+        crate::guide::prints(beside_a_node, output!("docs/guides/scripts.md/run-it/1"));
+    }
+}
+
+mod guide_containers {
+    example!("docs/guides/containers.md/a-program-that-is-a-member/1");
+
+    const MANIFEST: &str = include_str!("../../packaging/kubernetes-app/member.yaml");
+
+    #[test]
+    fn with_the_variables_of_its_manifest_it_joins_a_voter_and_leaves_at_sigterm() {
+        sim_kernel::run(crate::guide::SEEDS, |sim| {
+            let key = format!("aes-256-gcm:{}", "5d".repeat(32));
+            let mut pod = sim
+                .build_host("pod")
+                .file("/etc/swim/cluster.key", key.as_str())
+                .env("MEMBER_NAME", "worker-x2k4p");
+            let variables = MANIFEST
+                .lines()
+                .filter_map(|line| line.trim().strip_prefix("- { name: ")?.split_once(", value: "));
+            for (name, value) in variables {
+                pod = pod.env(name, value.trim_end_matches(" }").trim_matches('"'));
+            }
+            let pod = pod.start(main);
+            let voter = sim.build_host("swim-0").alias("swim").start(move || {
+                let key: Key = key.parse().expect("a key");
+                let (_voter, events) = adapter_std::member("swim", "swim-0", key).spawn().expect("it starts");
+                events.for_each(|event| {
+                    println!("{} {:?}", event.fact.kind(), event.fact.member().map(ToString::to_string));
+                });
+            });
+            std::thread::sleep(Duration::from_secs(30));
+            pod.stop();
+            pod.join();
+            assert_eq!(pod.output(), output!("docs/guides/containers.md/a-program-that-is-a-member/1"));
+            assert!(voter.output().contains("left Some(\"worker-x2k4p\")"), "{}", voter.output());
+        });
     }
 }
 

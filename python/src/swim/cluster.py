@@ -93,7 +93,8 @@ def member(
 
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
-    `preset`: the network for which timeouts are configured. All members of a cluster should use the same one.
+    `preset`: the network for which timeouts are configured. Give all members the same one; the default of
+    `swim run` is `local`.
     `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
     or 15 with `"wan"`. All know of a silent one within that minimum more. By default it grows with the cluster.
     `watch_exits`: keep idle connections to two members, so that all know at once when a process ends.

@@ -61,7 +61,7 @@ fn the_examples_of_every_command_work_when_pasted() {
 
 #[test]
 fn web_hooks_receive_troubles_as_json() {
-    let page = include_str!("../../../docs/operations.md");
+    let page = include_str!("../../../docs/guides/monitoring.md");
     let hook = "https://chat.example.org/hook";
     let commands: Vec<&str> =
         page.lines().filter(|line| line.starts_with("run = ") && line.contains(hook)).collect();

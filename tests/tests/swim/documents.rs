@@ -90,7 +90,8 @@ fn operators_see_what_the_manual_shows() {
     let mut cluster = Cluster::new("operation", ["10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946"]);
     // No node is declared dead because it waits for a processor. Watches detect the kills.
     cluster.node_options = PATIENT;
-    let commands = commands(include_str!("../../../docs/operations.md"));
+    let pages = ["first-cluster", "keys", "maintenance", "identities", "monitoring"].map(guide).concat();
+    let commands = commands(&pages);
     let check =
         commands.iter().find(|shown| shown.command.starts_with("swim check --wait")).expect("a check");
     let mut run = String::new();
@@ -137,11 +138,41 @@ fn operators_see_what_the_manual_shows() {
     }
 }
 
+#[test]
+fn the_guides_for_one_machine_show_what_happens() {
+    for name in ["flags", "cloud"] {
+        let mut cluster = Cluster::new(name, ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
+        let script = guide(name);
+        for Shown { command, output } in commands(&script) {
+            match command.strip_suffix(" &") {
+                Some(node) => cluster.start(node),
+                None => cluster.run_until(command, &output),
+            }
+        }
+    }
+}
+
+#[test]
+fn three_hosts_get_a_lock_as_the_guide_to_cron_shows() {
+    let mut cluster = Cluster::new("cron", ["10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946"]);
+    cluster.node_options = PATIENT;
+    for Shown { command, output } in commands(&guide("cron")) {
+        match command.strip_suffix(" &") {
+            Some(node) => (1..=3).for_each(|host| {
+                cluster.run_until("swim keygen --suite aes-256-gcm cluster.key", &[]);
+                cluster.start(&on_host(host, node).replace("db-1.state", &format!("db-{host}.state")));
+            }),
+            None => cluster.run_until(command, &output),
+        }
+    }
+}
+
 /// A shell reads the commands of all pages, with their quotes and line breaks. `--help` keeps them from doing anything.
 #[test]
 fn the_program_knows_each_command_of_the_documents() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
-    let pages = fs::read_dir(root.join("docs")).expect("a folder").map(|page| page.expect("a file").path());
+    let pages = ["docs", "docs/guides"].map(|folder| fs::read_dir(root.join(folder)).expect("a folder"));
+    let pages = pages.into_iter().flatten().map(|page| page.expect("a file").path());
     let pages = pages.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let mut script = String::from("swim() { \"$SWIM\" \"$@\" --help >/dev/null || echo \"swim $*\"; }\n");
     for page in pages.chain([root.join("README.md"), root.join("python/README.md")]) {
@@ -151,6 +182,8 @@ fn the_program_knows_each_command_of_the_documents() {
         {
             let line = line.trim().trim_start_matches("$ ").trim_end_matches(" &");
             if line.starts_with("swim ") {
+                // After `--`, the option would belong to another program.
+                let line = line.split(" -- ").next().unwrap_or_default();
                 script += line.split(" > ").next().unwrap_or_default();
                 script += "\n";
             }
@@ -173,6 +206,7 @@ fn the_program_accepts_each_settings_file_of_the_documents() {
         include_str!("../../../docs/configuration.md"),
         include_str!("../../../docs/operations.md"),
         include_str!("../../../docs/services.md"),
+        &["first-cluster", "cloud", "flags", "monitoring", "routing"].map(guide).concat(),
     ] {
         assert!(blocks(page, "```toml\n").next().is_some(), "the page has no settings");
         for settings in blocks(page, "```toml\n") {
@@ -207,6 +241,10 @@ fn readme_commands() -> Vec<String> {
     }
     let commands = commands.iter().map(|command| command.split_whitespace().collect::<Vec<_>>().join(" "));
     commands.filter(|command| !command.is_empty()).collect()
+}
+
+fn guide(name: &str) -> String {
+    fs::read_to_string(format!("{}/../docs/guides/{name}.md", env!("CARGO_MANIFEST_DIR"))).expect("a guide")
 }
 
 /// The command of the first host, for another one.
@@ -272,20 +310,22 @@ impl Cluster {
     fn command(&self, command: &str) -> Command {
         let replaced =
             self.addrs.iter().fold(command.to_owned(), |text, (shown, free)| text.replace(shown, free));
-        let mut command = Command::new(PROGRAM);
-        command
-            .args(replaced.split(' ').skip(1))
-            .current_dir(&self.folder)
-            .env("XDG_RUNTIME_DIR", &self.folder);
-        if !replaced.contains("--rpc") {
+        // A shell reads the quotes, and becomes the program, so that a kill reaches that.
+        let script = match replaced.strip_prefix("swim ") {
+            Some(arguments) => format!("exec \"$0\" {arguments}"),
+            None => replaced,
+        };
+        let mut command = Command::new("sh");
+        command.args(["-c", &script, PROGRAM]).current_dir(&self.folder).env("XDG_RUNTIME_DIR", &self.folder);
+        // On real hosts, a command finds the one node of its host.
+        if !script.contains("--rpc") && self.addrs[0].0.starts_with("10.") {
             command.env("SWIM_RPC_ADDR", self.folder.join("swim/db-1.sock"));
         }
         command
     }
 
     fn start(&mut self, command: &str) {
-        let mut command = self.command(command);
-        command.args(self.node_options.split_whitespace());
+        let mut command = self.command(&format!("{command} {}", self.node_options));
         command.stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.spawn().expect("the program starts");
         let stdout = BufReader::new(process.stdout.take().expect("a pipe"));

@@ -26,7 +26,7 @@ fn require_linux() {
 
 #[test]
 fn the_nightly_job_of_the_manual_runs_once_and_its_skips_are_silent() {
-    let manual = include_str!("../../../docs/locks.md");
+    let manual = include_str!("../../../docs/guides/cron.md");
     let line = manual.lines().find_map(|line| line.strip_prefix("0 3 * * * swim ")).expect("a line for cron");
     let voters = format!("--plain {PATIENT} --lock-voters alice,bob,carol --lock-lease 10s");
     let nodes = Swim::cluster([("alice", &*voters), ("bob", &voters), ("carol", &voters)]);
