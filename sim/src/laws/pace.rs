@@ -22,6 +22,8 @@ pub(super) struct Budget {
     sent: u64,
     /// The settings by which the debt was counted.
     pace: (Duration, u8),
+    /// Largest fanout with which the outputs that a batch still holds may have been queued.
+    queued_fanout: u32,
 }
 
 /// S22: in any period, a node has at most one regular and one early round for each gossip interval, and a burst.
@@ -35,6 +37,8 @@ pub(super) fn gossip_rounds_are_bounded(budget: &mut Budget, step: &NodeStep<'_>
         + elapsed.div_duration_f64(probe_interval);
     let sent =
         step.stats.gossip_sent.saturating_sub(std::mem::replace(&mut budget.sent, step.stats.gossip_sent));
+    let queued_fanout = budget.queued_fanout.max(fanout);
+    budget.queued_fanout = if step.is_batched { queued_fanout } else { fanout };
     if std::mem::replace(&mut budget.pace, (gossip_interval, gossip_fanout)) != budget.pace {
         budget.debt = 0.0;
         return Ok(());
@@ -45,7 +49,7 @@ pub(super) fn gossip_rounds_are_bounded(budget: &mut Budget, step: &NodeStep<'_>
         budget.debt = budget.debt.max(0.0);
     }
     budget.debt += sent as f64;
-    let burst = EARLY_BURST * fanout + OTHER_BURST * (fanout + EXTRA_FANOUT);
+    let burst = EARLY_BURST * queued_fanout + OTHER_BURST * (queued_fanout + EXTRA_FANOUT);
     if budget.debt > f64::from(burst) {
         return Err(format!(
             "gossips {:.0} datagrams beyond twice its rounds, the bound is {burst}",

@@ -131,3 +131,10 @@ fn news_is_fast_again_soon_after_a_storm_of_writes() {
         });
     }
 }
+
+#[test]
+fn gossip_that_a_slow_driver_has_held_back_is_bounded_by_the_fanout_of_its_time() {
+    let text = "cluster 3 sealed\nat 2 s batch n1 within 3.889 s at most 1\nat 30 s replay 1\nat 0 s batch n2 within 2 s\n\
+                at 0 s restart n1\nat 100 s reconfigure n1 with gossip_fanout 1\nexpect recovery";
+    crate::scenarios::run(1, text, Vec::new());
+}
