@@ -185,16 +185,16 @@ fn each_token_has_its_permissions() {
 
 fn serf_changes_the_key_of_a_cluster() {
     let (scratch, rpc) = (Scratch::new(), free_addr());
-    let file = scratch.path("key");
-    Swim::run(["keygen", "--suite", "aes-256-gcm", &file]).success();
+    // Fixed keys: one random key in 256 has the ID of the old one, and the nodes would refuse to install it.
+    let file = scratch.file("key", &format!("aes-256-gcm:{:064}", 1));
+    let new = "ABEiM0RVZneImaq7zN3u/wARIjNEVWZ3iJmqu8zd7v8=";
     let (key, rpc) = (format!("--key-file {file} {PATIENT}"), rpc.to_string());
     let [alice, mut bob] =
         Swim::cluster([("alice", &format!("{key} --rpc {rpc}")), ("bob", &format!("{key} --rpc off"))]);
     let (code, text) = serf(&rpc, "keys -install=MDEyMzQ1Njc4OWFiY2RlZg==");
     assert!(code == 1 && text.contains("this key has 16 bytes"), "{text}");
-    let (_, new) = serf(&rpc, "keygen");
     for change in ["install", "use", "remove"] {
-        let (code, text) = serf(&rpc, &format!("keys -{change}={}", new.trim()));
+        let (code, text) = serf(&rpc, &format!("keys -{change}={new}"));
         // The key in use cannot be removed.
         assert_eq!(code == 0, change != "remove", "serf keys -{change}: {text}");
     }

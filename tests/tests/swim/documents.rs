@@ -11,6 +11,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
+use swim_driver::Key;
+
 use crate::process::{PATIENT, PROGRAM, TIMEOUT, free_addr};
 
 #[test]
@@ -117,6 +119,15 @@ fn operators_see_what_the_manual_shows() {
                     !cluster.nodes[1].has_printed(&["failed", "db-1"]),
                     "an upgrade looks like a failure"
                 );
+            }
+            // As the guide says, for the one key in 256 that has the ID of the old one.
+            ["keygen", "--suite", _, "new.key"] => {
+                let [old, new] = ["cluster.key", "new.key"].map(|name| cluster.folder.join(name));
+                let id = |file: &Path| Key::from_file(file).expect("a key").id();
+                while id(&new) == id(&old) {
+                    fs::remove_file(&new).expect("the file");
+                    cluster.run_until(command, output);
+                }
             }
             ["force-leave", _] => cluster.restart(2, &on_host(3, &run)),
             // The other hosts get an identity in the same way, and all require one.

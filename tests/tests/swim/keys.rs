@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use rustix::process::Signal;
+use swim_driver::Key;
 
 use crate::process::{Ended, NO_ROOM, Swim, eventually};
 use crate::scratch::Scratch;
@@ -216,6 +217,20 @@ fn a_cluster_with_encryption_refuses_a_key_without_it() {
     fs::write(cluster.scratch.path("new.key"), "7".repeat(64)).expect("a file");
     let ended = cluster.command("keys install new.key");
     assert!(ended.refused(1).contains("swim keygen --suite aes-256-gcm"), "{}", ended.stderr);
+    assert_eq!(cluster.keys().len(), 1);
+}
+
+#[test]
+fn a_key_with_the_id_of_the_old_one_is_refused_with_the_cure() {
+    let cluster = Cluster::new(false);
+    let _nodes = cluster.pair();
+    let old = Key::from_file(cluster.scratch.path("old.key")).expect("a key").id();
+    let mut keys = (0..10_000).map(|number| format!("chacha20-poly1305:{number:064}"));
+    let twin = keys.find(|text| text.parse::<Key>().expect("a key").id() == old).expect("one key in 256");
+    cluster.scratch.file("new.key", &twin);
+    let ended = cluster.command("keys install new.key");
+    let why = format!("alice: another key has the id {old} too: generate a new key instead");
+    assert!(ended.code() == Some(1) && ended.lines.contains(&why), "{:?}", ended.lines);
     assert_eq!(cluster.keys().len(), 1);
 }
 
