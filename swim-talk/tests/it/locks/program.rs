@@ -269,6 +269,16 @@ impl Program {
             return Some(Worker::Waiting(claim));
         };
         let state = self.talk.claim_state(now, claim);
+        // One call can grant the lock to one worker and refuse another. The journal has to learn of the grant first.
+        let has_unseen_grant = |(_, other): &(_, Worker)| match *other {
+            Worker::Waiting(other) => matches!(self.talk.claim_state(now, other), ClaimState::Held { .. }),
+            _ => false,
+        };
+        if matches!(state, ClaimState::Ended(LockError::Held { .. }))
+            && self.workers.iter().any(has_unseen_grant)
+        {
+            return None;
+        }
         self.ready.extend(std::iter::from_fn(|| self.talk.poll_ready()));
         let has_ended = self.talk.poll_timeout().is_none();
         let mut expect_wake =

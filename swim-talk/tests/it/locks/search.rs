@@ -68,6 +68,11 @@ fn a_dial_that_hangs_in_its_handshake_does_not_keep_a_holder_from_a_restarted_vo
     run(302_237);
 }
 
+#[test]
+fn a_try_may_name_its_own_member_in_the_call_that_grants_the_lock_to_that_member() {
+    run(677);
+}
+
 /// Returns the number of grants.
 fn run(seed: u64) -> usize {
     let mut search = Search::new(seed);
