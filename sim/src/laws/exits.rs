@@ -46,8 +46,8 @@ pub(super) fn find<M: HasNode>(
 
 /// S21: a node declares a member dead without a suspicion only if its process has ended, whatever pauses, partitions,
 /// resets and losses there are. Only a firewall that rejects, together with a proxy or an attacker that imitates the end
-/// of a watch, can deceive it; or a proxy that stops while the watches that its node has dialed are closed, too. After
-/// many exits, a whole suspicion stands in for the end of a watch.
+/// of a watch, can deceive it; or a proxy that stops while the watches that its node has dialed are closed, too, or
+/// while an attacker with the key forges a hint. After many exits, a whole suspicion stands in for the end of a watch.
 pub(super) fn exits_are_real(step: &NodeStep<'_>) -> Result<(), String> {
     match step.exits.iter().find(|exit| exit.is_false) {
         Some(exit) => Err(format!("reports that the process of {} has ended, which runs", exit.member)),

@@ -202,10 +202,11 @@ impl Announced {
 
     /// Whether a node that runs may show all signs of an exit: a FIN or a hint, a refusal, and silence.
     pub(super) fn can_imitate_exit(&self, node: NodeId) -> bool {
+        let can_forge_hint = self.attacker != Attacker::None;
         if self.has_firewall {
-            !self.stopped_proxies.is_empty() || !self.hangups.is_empty() || self.attacker != Attacker::None
+            !self.stopped_proxies.is_empty() || !self.hangups.is_empty() || can_forge_hint
         } else {
-            self.stopped_proxies.contains(&node) && self.hangups.contains(&node)
+            self.stopped_proxies.contains(&node) && (self.hangups.contains(&node) || can_forge_hint)
         }
     }
 }

@@ -122,6 +122,15 @@ fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
     assert_eq!(kinds(&nodes, 0, "n5"), ["joined", "exited", "failed", "joined"]);
 }
 
+/// No node can tell this from an exit, so the law S21 has to excuse it.
+#[test]
+fn a_member_returns_after_a_forged_hint_while_its_proxy_was_down() {
+    let text = "cluster 3 sealed with watches, proxied n1\nat 0 s attack absurd-incarnations every 1 ms for 1 s\n\
+                at 0 s proxy n1 down for 1 s\nat 1 s attack impostor every 1 ms for 0 s\nrun 2 s\n\
+                expect everyone believes n1 alive within 60 s";
+    crate::scenarios::run(1, text, Vec::new());
+}
+
 #[test]
 fn a_node_that_has_just_started_follows_the_hints_of_members_that_it_has_not_challenged() {
     // In this run, n127 gets hints about n116 only from such members.
