@@ -666,9 +666,11 @@ fn lossy_dissemination(config: &Config, members: usize) -> Duration {
     dissemination(config, members) + config.probe_interval * 4
 }
 
-/// The same with many updates at once: each is sent rarely, so gossip often misses a node.
+/// The same with many updates at once: each is sent rarely, so gossip often misses a node, and sometimes two. Those two agree
+/// with each other, so they compare tables only after two settle times instead of one.
 fn storm(config: &Config, members: usize) -> Duration {
-    lossy_dissemination(config, members).max(Duration::from_secs(10))
+    let two_missed = config.settle_time(members) * 3 + config.probe_interval * 4;
+    lossy_dissemination(config, members).max(two_missed).max(Duration::from_secs(10))
 }
 
 /// How long a node needs at most from the lowest local health to the best one. It probes up to nine times more slowly
