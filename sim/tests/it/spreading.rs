@@ -141,7 +141,7 @@ fn gossip_that_a_slow_driver_has_held_back_is_bounded_by_the_fanout_of_its_time(
 
 #[test]
 fn two_nodes_that_have_missed_the_same_update_of_a_storm_get_it_in_time() {
-    let text = "cluster 7 sealed, links 2 ms to 15 ms, watches, addresses mixed, name_bytes 215, gossip_interval 866 ms\n\
+    let text = "cluster 7 sealed with links 2 ms to 15 ms, watches, addresses mixed, name_bytes 215, gossip_interval 866 ms\n\
                 at 0 s attack many-ping-requests on streams with silence and other-names every 109 ms for 15.205 s\n\
                 at 3.801 s readdress n6 beside\nrun 11.404 s\nexpect recovery";
     crate::scenarios::run(17_088_133_923_013, text, Vec::new());

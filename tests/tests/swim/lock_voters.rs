@@ -18,12 +18,13 @@ fn wait_until_ready(node: &mut Swim) {
 
 /// Restarts each voter at another address, and waits in this way before the next one.
 fn roll_out(stop: fn(Swim), wait: fn(&mut Swim, &Swim)) {
+    // The default lease. A command survives a pause of a third of it, and here it has to last for the whole test.
+    const OPTIONS: &str = "--plain --lock-voters alice,bob,carol";
     let scratch = Scratch::new();
-    let mut holder = Swim::node("dave", &format!("--plain {LOCKS}"));
+    let mut holder = Swim::node("dave", OPTIONS);
     let join = holder.addr();
-    let start = |name| {
-        Swim::node(name, &format!("--plain {LOCKS} --http 0 --join {join} --state {}", scratch.path(name)))
-    };
+    let start =
+        |name| Swim::node(name, &format!("{OPTIONS} --http 0 --join {join} --state {}", scratch.path(name)));
     let voters = VOTERS.map(start);
     let mut command = lock(&holder, "", "trap 'exit 0' USR1; echo started; while :; do sleep 0.1; done");
     command.wait_for_text("started");
