@@ -98,7 +98,7 @@ impl Demo {
         let began = self.clock.now();
         (step.run)(&mut self.cluster, &self.roles)?;
         let mut waiting: BTreeSet<Name> = self.cluster.running().cloned().collect();
-        let mut took = Duration::ZERO;
+        let (mut took, mut known_after) = (Duration::ZERO, Duration::ZERO);
         while !waiting.is_empty() {
             let Some(observation) = self.cluster.next_observation(began + heading.limit) else {
                 let waiting: Vec<_> = waiting.iter().map(Name::as_str).collect();
@@ -115,9 +115,13 @@ impl Demo {
             self.report.observation(heading, &self.roles, &observation, took)?;
             if (step.is_reached)(&observation, &self.roles) {
                 waiting.remove(&observation.observer);
+                // A node that leaves goes on gossiping for some rounds after all others know.
+                if !matches!(observation.fact, Fact::HasLeft) {
+                    known_after = took;
+                }
             }
         }
-        self.times.insert(step.measure, took);
+        self.times.insert(step.measure, known_after);
         self.report.end(heading, self.clock.now(), took)
     }
 }
@@ -329,7 +333,7 @@ fn steps(roles: &Roles, config: &Config) -> [Step; 7] {
                      but the cluster continues without it."
                 )),
                 action: Some((seed.clone(), "announces that it leaves".into())),
-                goal: format!("all {others} other nodes know that {seed} left"),
+                goal: format!("{seed} has left, and all {others} others know it"),
                 limit: SLACK * (config.leave_timeout + gossip),
             },
             measure: "leave_s",

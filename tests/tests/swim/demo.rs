@@ -27,6 +27,9 @@ fn the_demo_succeeds_and_measures_everything() {
     assert!(summary.values().all(|time| time.as_f64().is_some_and(|time| time >= 0.0)), "{last}");
     assert!(summary["suspected_s"].as_f64() <= summary["detection_s"].as_f64());
     assert!(summary["detection_s"].as_f64() <= summary["all_informed_s"].as_f64());
+    // The leave is known when the last other node has learnt of it, which is before the leaving node ends.
+    let learnt = events.iter().rfind(|event| event["event"] == "left" && event["observer"] != "n1");
+    assert_eq!(summary["leave_s"], learnt.expect("the others learn of the leave")["step_t"]);
 }
 
 #[test]
