@@ -83,6 +83,10 @@ pub struct Member {
     /// Whether the member has failed because its process ended while its host responded. Sent by agents of swim only.
     #[serde(default, skip_serializing_if = "wire::is_false")]
     pub exited: bool,
+    /// Whether the member is alive, but the agent knows of no topic that it receives, so no event or query is sent to it.
+    /// Either it has only just started, or it runs without messaging. Sent by agents of swim only.
+    #[serde(default, skip_serializing_if = "wire::is_false")]
+    pub without_topics: bool,
 }
 
 impl Member {
@@ -107,6 +111,7 @@ impl Member {
             datagrams_blocked: false,
             identity: None,
             exited: false,
+            without_topics: false,
         }
     }
 

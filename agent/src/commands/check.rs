@@ -45,6 +45,8 @@ publish it.";
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between two checks. Updates reach all members in this time, so remaining differences are problems.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// Time in which the topics of a member arrive after its restart.
+const ARRIVAL: Duration = Duration::from_secs(5);
 /// Maximum number of different member lists to compare.
 const LISTS_MAX: usize = 8;
 
@@ -65,6 +67,8 @@ struct CheckReport {
     alive: usize,
     /// Number of members that have responded.
     answered: usize,
+    /// Number of members that were not queried, possibly because they have just restarted.
+    unasked: usize,
     /// Expected number of alive members.
     expected: Option<u32>,
     findings: Vec<Finding>,
@@ -91,11 +95,19 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
 fn check(args: &Args) -> Result<CheckReport, Problem> {
     let (clock, wait) = (Clock::start(), args.wait.unwrap_or_default());
     let mut previous: Option<CheckReport> = None;
+    let mut healthy_since = None;
     loop {
         let is_last = clock.now() >= wait;
         let view = args.client.connect().and_then(|mut node| view(&mut node));
+        let earlier = healthy_since.take();
         match (view.map(|view| CheckReport::new(&view, args.expect)), previous.take()) {
-            (Ok(report), _) if report.is_healthy() => return Ok(report),
+            (Ok(report), _) if report.is_healthy() => {
+                let since = earlier.unwrap_or(clock.now());
+                if is_last || report.is_conclusive(clock.now().saturating_sub(since)) {
+                    return Ok(report);
+                }
+                healthy_since = Some(since);
+            }
             (Ok(mut report), Some(previous)) if is_last => {
                 report.findings.retain(|finding| finding.persists_since(&previous.findings));
                 return Ok(report);
@@ -115,6 +127,7 @@ impl CheckReport {
             members: view.members().count(),
             alive: view.alive().count(),
             answered: view.views.values().flatten().count(),
+            unasked: view.unasked().count(),
             expected,
             findings: view.findings(),
         }
@@ -122,6 +135,11 @@ impl CheckReport {
 
     fn is_healthy(&self) -> bool {
         self.is_as_expected() && !self.findings.iter().any(Finding::is_fault)
+    }
+
+    /// Whether no member can turn out to have a fault, after the cluster has looked healthy for this time.
+    fn is_conclusive(&self, healthy_for: Duration) -> bool {
+        self.unasked == 0 || healthy_for >= ARRIVAL
     }
 
     fn is_as_expected(&self) -> bool {
@@ -302,6 +320,16 @@ pub(super) fn debug(client: &ClientArgs) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::commands::findings::tests::healthy;
+
+    #[test]
+    fn a_member_that_was_not_queried_gets_time_for_its_topics_to_arrive() {
+        let mut view = healthy(&["db-1", "db-2"]);
+        assert!(CheckReport::new(&view, None).is_conclusive(Duration::ZERO));
+        view.restart("db-2");
+        let report = CheckReport::new(&view, None);
+        assert!(report.is_healthy(), "it may be an application without messaging");
+        assert!(!report.is_conclusive(2 * INTERVAL) && report.is_conclusive(3 * INTERVAL));
+    }
 
     #[test]
     fn half_of_a_split_cluster_is_unhealthy_only_with_an_expected_size() {

@@ -85,6 +85,16 @@ impl ClusterView {
         self.members().filter(|member| member.status == Status::Alive)
     }
 
+    /// Returns the members to which the query was not sent. After a restart at another address, a member is alive for some
+    /// seconds before its topics arrive, and cannot be told from an application without messaging.
+    pub(super) fn unasked(&self) -> impl Iterator<Item = &Member> {
+        self.alive().filter(|member| member.without_topics && !self.views.contains_key(&member.name))
+    }
+
+    fn is_voter(&self, name: &str) -> bool {
+        self.known_views().any(|(_, view)| view.voters.iter().any(|voter| voter == name))
+    }
+
     fn known_views(&self) -> impl Iterator<Item = (&str, &View)> {
         self.views.iter().filter_map(|(name, view)| Some((&**name, view.as_ref()?)))
     }
@@ -215,6 +225,12 @@ impl ClusterView {
         if !with.is_empty() && !without.is_empty() {
             let (with, without) = (self.with_lists(&with), self.with_lists(&without));
             return Some(Finding::new(name, MISSING, format!("missing at {without}, alive at {with}")));
+        }
+        // Each voter has a topic, so this one is not merely unable to respond.
+        if alive.is_some_and(|member| member.without_topics) && view.is_none() && self.is_voter(name) {
+            let text =
+                "this lock voter has just started, or runs without locks: do not stop another voter yet";
+            return Some(Finding::new(name, VOTER, text.into()));
         }
         if alive.is_some() && !matches!(view, Some(Some(_))) {
             let why = "cannot respond: it runs a release before 0.2.0, or is an application that embeds the library";
@@ -421,6 +437,13 @@ pub(super) mod tests {
             (member.status, member.since) = (Status::Failed, Some(240));
         }
 
+        /// The member is alive, but its registers have not arrived, so it was not queried.
+        pub(in crate::commands) fn restart(&mut self, name: &str) {
+            self.views.remove(name);
+            let member = self.members.get_mut(name).expect("a member");
+            (member.version, member.without_topics) = (None, true);
+        }
+
         fn view(&mut self, name: &str) -> &mut View {
             self.views.get_mut(name).and_then(Option::as_mut).expect("it has responded")
         }
@@ -601,7 +624,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn a_cluster_is_healthy_only_while_all_its_voters_are_ready(states in [0..6_u8, 0..6_u8, 0..6_u8]) {
+        fn a_cluster_is_healthy_only_while_all_its_voters_are_ready(states in [0..7_u8, 0..7_u8, 0..7_u8]) {
             let voters = ["db-1", "db-2", "db-3"];
             let mut cluster = healthy(&["db-1", "db-2", "db-3", "web"]);
             for name in voters.into_iter().chain(["web"]) {
@@ -617,12 +640,23 @@ pub(super) mod tests {
                         cluster.views.remove(name);
                         cluster.members.get_mut(name).expect("a member").status = Status::Left;
                     }
+                    5 => cluster.restart(name),
                     _ => drop((cluster.views.remove(name), cluster.members.remove(name))),
                 }
             }
             let findings = cluster.findings();
             prop_assert_eq!(findings.iter().any(Finding::is_fault), states != [0; 3], "{:?}", findings);
         }
+    }
+
+    #[test]
+    fn a_voter_that_has_just_restarted_is_a_fault_and_an_embedded_one_is_not() {
+        let mut cluster = healthy(&["db-1", "db-2", "db-3"]);
+        cluster.view("db-1").voters = ["db-1", "db-2", "db-3"].map(String::from).into();
+        cluster.restart("db-3");
+        assert_eq!(cluster.kinds(), [kind("db-3", VOTER)]);
+        cluster.members.get_mut("db-3").expect("a member").without_topics = false;
+        assert_eq!(cluster.kinds(), [kind("db-3", TOO_OLD)]);
     }
 
     #[test]

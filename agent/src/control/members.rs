@@ -33,6 +33,8 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         listed.version = member.register(VERSION).map(|version| String::from_utf8_lossy(version).into());
         listed.datagrams_blocked = member.datagrams_blocked();
         listed.exited = status == Status::Failed && member.has_exited();
+        listed.without_topics =
+            status == Status::Alive && !member.registers().any(|(key, _)| swim_core::is_reserved(key));
         listed.identity = match node.keyring().is_banned(member.name().id()) {
             true => Some("banned".into()),
             // In release 0.1.0, users could set this register to any text.
