@@ -226,6 +226,10 @@ impl ClusterView {
             let (with, without) = (self.with_lists(&with), self.with_lists(&without));
             return Some(Finding::new(name, MISSING, format!("missing at {without}, alive at {with}")));
         }
+        // The lists were read after the members. Nothing else is known about a member that has appeared in between.
+        if alive.is_none() && !with.is_empty() {
+            return Some(Finding::new(name, MISSING, "has joined during the check".into()));
+        }
         // Each voter has a topic, so this one is not merely unable to respond.
         if alive.is_some_and(|member| member.without_topics) && view.is_none() && self.is_voter(name) {
             let text =
@@ -236,7 +240,7 @@ impl ClusterView {
             let why = "cannot respond: it runs a release before 0.2.0, or is an application that embeds the library";
             return Some(Finding::new(name, TOO_OLD, why.into()));
         }
-        let failed = member.filter(|member| member.status == Status::Failed && with.is_empty())?;
+        let failed = member.filter(|member| member.status == Status::Failed)?;
         if failed.identity.as_deref() == Some(BANNED) {
             let text = "banned by the operator; it needs a new identity to return";
             return Some(Finding::new(name, BANNED, text.into()));
@@ -623,6 +627,41 @@ pub(super) mod tests {
     }
 
     proptest! {
+        /// The members, the views and the lists are read one after the other, so they can disagree in any way.
+        #[test]
+        fn a_member_that_changes_during_a_check_passes_only_on_evidence(
+            status in prop::option::of(prop::sample::select(&[Status::Alive, Status::Failed, Status::Left][..])),
+            (is_voter, has_version, has_topics, has_responded) in any::<(bool, bool, bool, bool)>(),
+            is_in_lists in prop::option::of(any::<[bool; 2]>()),
+        ) {
+            let mut cluster = healthy(&["db-1", "db-2", "db-3"]);
+            if is_voter {
+                for name in ["db-1", "db-2", "db-3"] {
+                    cluster.view(name).voters = ["db-1", "db-2", "db-3"].map(String::from).into();
+                }
+            }
+            for (index, is_listed) in is_in_lists.into_iter().flatten().enumerate() {
+                let names = &["db-1", "db-2", "db-3"][..2 + usize::from(is_listed)];
+                cluster.list(index as u64 + 1, names, &[names[index]]);
+            }
+            if !has_responded {
+                cluster.views.remove("db-3");
+            }
+            let mut member = cluster.members.remove("db-3").expect("a member");
+            (member.version, member.without_topics) = (member.version.filter(|_| has_version), !has_topics);
+            if let Some(status) = status {
+                member.status = status;
+                cluster.members.insert("db-3".into(), member);
+            }
+            let findings = cluster.findings();
+            if !findings.iter().any(Finding::is_fault) {
+                prop_assert_ne!(status, Some(Status::Failed));
+                let is_embedded = has_topics && !has_version;
+                let can_vote = status == Some(Status::Alive) && (has_responded || is_embedded);
+                prop_assert!(!is_voter || can_vote, "{:?}", findings);
+            }
+        }
+
         #[test]
         fn a_cluster_is_healthy_only_while_all_its_voters_are_ready(states in [0..7_u8, 0..7_u8, 0..7_u8]) {
             let voters = ["db-1", "db-2", "db-3"];
