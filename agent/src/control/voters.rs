@@ -55,6 +55,17 @@ enum Start {
 /// Another voter, and whether it is a live member or can still turn out to be one.
 type Other = (VoterState, bool);
 
+/// Returns what the start of this node's voter may assume of another one. While the node `is_new`, it may not have joined
+/// yet, or may know a member before its topics: then only a response shows that a voter grants nothing.
+fn other(state: VoterState, is_live: bool, is_new: bool) -> Other {
+    let state = match state {
+        VoterState::Unasked => VoterState::Silent,
+        VoterState::WithoutLocks if is_new => VoterState::Silent,
+        state => state,
+    };
+    (state, is_live || is_new)
+}
+
 impl Start {
     fn next(self, now: Instant, own: VoterState, others: &[Other]) -> Self {
         let majority = others.len() / 2 + 1;
@@ -138,11 +149,8 @@ impl NodeLocks {
 
     fn advance_start(&self, status: &LockStatus) {
         let (now, own) = (self.handle.now(), own_name(&self.handle));
-        let others = status.voters.iter().filter(|(name, _)| *name != own).map(|(name, state)| {
-            let state = if *state == VoterState::Unasked { VoterState::Silent } else { *state };
-            // This node may not have joined yet.
-            (state, now < self.renewed_at || self.is_live(name))
-        });
+        let others = status.voters.iter().filter(|(name, _)| *name != own);
+        let others = others.map(|(name, state)| other(*state, self.is_live(name), now < self.renewed_at));
         let (others, own): (Vec<_>, _) = (others.collect(), self.own_state(status));
         let mut start = self.start.lock();
         *start = own.map_or(Start::Over, |own| start.next(now, own, &others));
@@ -196,7 +204,7 @@ mod tests {
     use proptest::sample::select;
 
     use super::*;
-    use VoterState::{Mismatch, Ready, Recovering, Silent, Starting, WithoutLocks};
+    use VoterState::{Mismatch, Ready, Recovering, Silent, Starting, Unasked, WithoutLocks};
 
     const NOW: Instant = Instant::ZERO;
 
@@ -214,6 +222,14 @@ mod tests {
             let granting = others.iter().filter(|&&(state, may_be_live)| state == Ready || state == Silent && may_be_live);
             let can_keep = 2 * granting.count() > others.len() + 1;
             prop_assert_eq!(Start::Behind.next(NOW, Starting, &others).endangers_leases(), can_keep);
+        }
+
+        #[test]
+        fn a_new_voter_is_awaited_until_another_one_responds_that_it_grants_nothing(
+            known in prop::collection::vec((select(&[Ready, Silent, Unasked, WithoutLocks][..]), any::<bool>()), 2),
+        ) {
+            let others: Vec<_> = known.into_iter().map(|(state, is_live)| other(state, is_live, true)).collect();
+            prop_assert!(Start::Behind.next(NOW, Starting, &others).endangers_leases());
         }
     }
 
