@@ -69,6 +69,8 @@ struct CheckReport {
     answered: usize,
     /// Number of members that were not queried, possibly because they have just restarted.
     unasked: usize,
+    /// Whether a voter in maintenance is still catching up.
+    has_excused_voter: bool,
     /// Expected number of alive members.
     expected: Option<u32>,
     findings: Vec<Finding>,
@@ -128,6 +130,7 @@ impl CheckReport {
             alive: view.alive().count(),
             answered: view.views.values().flatten().count(),
             unasked: view.unasked().count(),
+            has_excused_voter: view.has_excused_voter(),
             expected,
             findings: view.findings(),
         }
@@ -137,9 +140,9 @@ impl CheckReport {
         self.is_as_expected() && !self.findings.iter().any(Finding::is_fault)
     }
 
-    /// Whether no member can turn out to have a fault, after the cluster has looked healthy for this time.
+    /// Whether nothing is left to wait for, after the cluster has looked healthy for this time.
     fn is_conclusive(&self, healthy_for: Duration) -> bool {
-        self.unasked == 0 || healthy_for >= ARRIVAL
+        !self.has_excused_voter && (self.unasked == 0 || healthy_for >= ARRIVAL)
     }
 
     fn is_as_expected(&self) -> bool {
@@ -329,6 +332,16 @@ mod tests {
         let report = CheckReport::new(&view, None);
         assert!(report.is_healthy(), "it may be an application without messaging");
         assert!(!report.is_conclusive(2 * INTERVAL) && report.is_conclusive(3 * INTERVAL));
+    }
+
+    #[test]
+    fn a_voter_that_starts_in_maintenance_is_no_fault_but_is_awaited() {
+        let mut view = healthy(&["db-1", "db-2"]);
+        view.begin_maintenance("db-2");
+        assert!(CheckReport::new(&view, None).is_conclusive(Duration::ZERO));
+        view.view("db-2").voter = Some("is starting".into());
+        let report = CheckReport::new(&view, None);
+        assert!(report.is_healthy() && !report.is_conclusive(Duration::MAX));
     }
 
     #[test]

@@ -91,6 +91,13 @@ impl ClusterView {
         self.alive().filter(|member| member.without_topics && !self.views.contains_key(&member.name))
     }
 
+    /// Returns whether a voter in maintenance grants nothing yet. That is no fault, but no other voter may stop either.
+    pub(super) fn has_excused_voter(&self) -> bool {
+        let members: Vec<_> = self.members().collect();
+        let is_unready = |name: &str| self.known_views().any(|(of, view)| of == name && view.voter.is_some());
+        in_maintenance(&members).into_keys().any(is_unready)
+    }
+
     fn is_voter(&self, name: &str) -> bool {
         self.known_views().any(|(_, view)| view.voters.iter().any(|voter| voter == name))
     }
@@ -448,7 +455,12 @@ pub(super) mod tests {
             (member.version, member.without_topics) = (None, true);
         }
 
-        fn view(&mut self, name: &str) -> &mut View {
+        pub(in crate::commands) fn begin_maintenance(&mut self, name: &str) {
+            let tags = [(MAINTENANCE.into(), "9999-01-31T12:00:00Z".into())].into();
+            self.members.get_mut(name).expect("a member").tags = tags;
+        }
+
+        pub(in crate::commands) fn view(&mut self, name: &str) -> &mut View {
             self.views.get_mut(name).and_then(Option::as_mut).expect("it has responded")
         }
 
