@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use smol::channel::unbounded;
@@ -290,7 +291,10 @@ fn names_are_checked_before_anything_is_bound(world: &World) {
     assert!(Addr::unix_path(b"a\0b").is_err());
     assert_eq!(Addr::unix_path(b"/p").unwrap().to_string(), "unix:/p");
     assert_eq!(Addr::unix_abstract(b"a\0b").unwrap().to_string(), "unix:@a\\x00b");
-    let longest = [&b"swim-server-"[..], &std::process::id().to_le_bytes(), &[b'a'; 91]].concat();
+    // This test runs for several adapters at once, and each needs a name of its own.
+    static RUNS: AtomicU8 = AtomicU8::new(0);
+    let run = [RUNS.fetch_add(1, Ordering::Relaxed)];
+    let longest = [&b"swim-server-"[..], &std::process::id().to_le_bytes(), &run, &[b'a'; 90]].concat();
     let longest = Addr::unix_abstract(&longest).unwrap();
     let server = world.try_serve(&longest, Options::default(), echo).unwrap();
     assert_eq!(world.client(&server).ask(b"hello"), b"hello");
