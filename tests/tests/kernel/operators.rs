@@ -623,8 +623,13 @@ fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
         let story = format!("seed {seed}, {situation:?}: {commit} raises {old:?}, this program {new:?}");
         println!("{story}");
         assert!(old.0 || !old.1.is_empty(), "nothing to compare: {story}");
+        // The hosts are killed one after the other, so by chance one of them runs a handler for an earlier one.
+        let is_of_killed_host = |ran: &str| {
+            !situation.is_cut && situation.hit.iter().any(|host| ran.starts_with(&format!("n{host}.")))
+        };
+        let handlers = old.1.iter().filter(|ran| !is_of_killed_host(ran));
         // Processes that have exited are no partition. A host that took them for one now runs the handler for failures.
-        let handlers = old.1.iter().map(|ran| match situation.is_cut || new.1.contains(ran) {
+        let handlers = handlers.map(|ran| match situation.is_cut || new.1.contains(ran) {
             true => ran.clone(),
             false => ran.replace("cut-off", "failed"),
         });
