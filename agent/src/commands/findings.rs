@@ -88,7 +88,7 @@ impl ClusterView {
     /// Returns the members to which the query was not sent. After a restart at another address, a member is alive for some
     /// seconds before its topics arrive, and cannot be told from an application without messaging.
     pub(super) fn unasked(&self) -> impl Iterator<Item = &Member> {
-        self.alive().filter(|member| member.without_topics && !self.views.contains_key(&member.name))
+        self.alive().filter(|member| self.is_unasked(member))
     }
 
     /// Returns whether a voter in maintenance grants nothing yet. That is no fault, but no other voter may stop either.
@@ -98,8 +98,13 @@ impl ClusterView {
         in_maintenance(&members).into_keys().any(is_unready)
     }
 
-    fn is_voter(&self, name: &str) -> bool {
-        self.known_views().any(|(_, view)| view.voters.iter().any(|voter| voter == name))
+    fn is_unasked(&self, member: &Member) -> bool {
+        member.without_topics && !self.views.contains_key(&member.name)
+    }
+
+    /// Returns the names that any member lists as lock voters.
+    fn voters(&self) -> BTreeSet<&String> {
+        self.known_views().flat_map(|(_, view)| &view.voters).collect()
     }
 
     fn known_views(&self) -> impl Iterator<Item = (&str, &View)> {
@@ -238,7 +243,7 @@ impl ClusterView {
             return Some(Finding::new(name, MISSING, "has joined during the check".into()));
         }
         // Each voter has a topic, so this one is not merely unable to respond.
-        if alive.is_some_and(|member| member.without_topics) && view.is_none() && self.is_voter(name) {
+        if alive.is_some_and(|member| self.is_unasked(member) && self.voters().contains(&member.name)) {
             let text =
                 "this lock voter has just started, or runs without locks: do not stop another voter yet";
             return Some(Finding::new(name, VOTER, text.into()));
@@ -319,7 +324,7 @@ impl ClusterView {
 
     /// Finds lock voters that have left, or have not joined. Those that have failed have a finding already.
     fn absent_voters(&self) -> Vec<Finding> {
-        let mut absent: BTreeSet<&String> = self.known_views().flat_map(|(_, view)| &view.voters).collect();
+        let mut absent = self.voters();
         for member in self.members() {
             absent.remove(&member.name);
         }
@@ -351,9 +356,8 @@ impl ClusterView {
 
     /// While a cluster gets its first voters host by host, no lock exists that the next restart could end.
     fn excuse_first_voters(&self, findings: &mut Vec<Finding>) {
-        let voters: BTreeSet<&String> = self.known_views().flat_map(|(_, view)| &view.voters).collect();
         let mut pending = Vec::new();
-        for name in voters {
+        for name in self.voters() {
             match self.views.get(name).and_then(Option::as_ref) {
                 Some(view) if view.voters.is_empty() => pending.push(name),
                 Some(view) if view.voter == Some(VoterState::Recovering.to_string()) => {}
