@@ -1,4 +1,4 @@
-//! The messages of locks. Each may be lost, delayed or repeated.
+//! The messages of locks. Each may be lost, delayed or repeated. `docs/wire.md` has their layouts.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -153,5 +153,24 @@ impl Envelope {
             Message::CounterRequest { .. } | Message::ListRequest { .. } => true,
         };
         is_valid.then_some(envelope)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::{format, vec};
+
+    use super::*;
+    use crate::locks::types::LockSettings;
+
+    #[test]
+    fn the_example_of_the_wire_format_has_the_bytes_on_its_page() {
+        let digest = LockSettings::new(["c", "a", "b"], LockSettings::DEFAULT_LEASE).unwrap().digest();
+        let claims = vec![Claim { id: 2, name: "job".into(), ticket: 7, is_held: true }];
+        let message = Message::Claims(Claims { request: RequestTag { run: 9, seq: 1, sent: 5 }, claims });
+        let bytes = postcard::to_allocvec(&Envelope { digest, message }).unwrap();
+        let hex = bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+        let mut lines = include_str!("../../../docs/wire.md").lines();
+        assert!(lines.any(|line| line.replace(' ', "") == hex), "{hex}");
     }
 }

@@ -4,16 +4,7 @@
 //! {id: u32, lines: [{name: str, count: u16}], state: <Open | Paid(u64) | Sent{by: Option<str>}>} -> bool
 //! ```
 //!
-//! | | |
-//! |---|---|
-//! | `u8`, `str`, `bytes`, … | a plain value |
-//! | `Option<T>`, `[T]`, `[T; 3]` | an option, a list, an array. A map is a list of pairs |
-//! | `(T, U)`, `{a: T, b: U}`, `<A \| B(T)>` | a tuple, a struct, an enum |
-//! | `^1` | the enclosing type; `^2` the one that encloses that |
-//! | `?`, `_` | an unknown part, an unknown name |
-//! | `T -> U` | a request and its response |
-//!
-//! Messages carry a hash of it, so members with the same types exchange nothing else.
+//! `docs/wire.md` has the grammar. Messages carry a hash of it, so members with the same types exchange nothing else.
 //!
 //! The schema comes from the type's `Deserialize`, so it is known before a value is decoded or a request runs, names the
 //! difference, and can be compared with those of earlier releases. [`check`] covers what it does not show.

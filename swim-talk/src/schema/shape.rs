@@ -8,6 +8,8 @@
 //!
 //! A reader with `#[serde(other)]` accepts a variant whose name it lacks. The second hash then serves as the parity of an
 //! erasure code: it yields the hash of that one name, with which the first hash checks all the rest.
+//!
+//! The hashes are part of the wire format, and `docs/wire.md` defines them.
 
 use alloc::format;
 use alloc::string::String;
@@ -444,4 +446,36 @@ pub(super) fn hash_bytes(seed: u64, bytes: &[u8]) -> u64 {
         hash = roll(hash, u64::from_be_bytes(*word));
     }
     roll(hash, rest.iter().fold(0, |word, &byte| word << 8 | u64::from(byte)))
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use serde::Serialize;
+
+    use super::*;
+    use crate::schema::observers::Recording;
+
+    #[test]
+    fn the_example_of_the_wire_format_has_the_hashes_on_its_page() {
+        #[derive(Serialize)]
+        enum State {
+            _Open,
+            Paid,
+        }
+        #[derive(Serialize)]
+        struct Order {
+            id: u32,
+            quantities: Vec<u8>,
+            note: Option<&'static str>,
+            state: State,
+        }
+        let order = Order { id: 7, quantities: vec![1, 2], note: Some("x"), state: State::Paid };
+        let (parts, hash) = (&Parts::parse("?").unwrap(), SchemaHash::of("?"));
+        let guide = Guide { parts, root: parts.request, hash, hides_names: false, is_unverified: false };
+        let ShapeHash { current, former } = Recording::of(&order, guide).unwrap().shape.hash();
+        let sentence = format!("Its current hash is `{current:07x}`, and its parity `{former:07x}`.");
+        assert!(include_str!("../../../docs/wire.md").contains(&sentence), "{sentence}");
+    }
 }
