@@ -4,50 +4,8 @@
 //! outputs, and the true state of every member. It cannot reach into the node, so its tests can show it a step that
 //! violates the rule; every law has such a test.
 //!
-//! A failure names its law by an id: S for safety, B for bounds, L for liveness. SWIM is the paper of Das, Gupta and
-//! Motivala (2002).
-//!
-//! | id | rule |
-//! |---|---|
-//! | S1 | the epoch and incarnation that a node knows of a member never decrease (SWIM §4.2) |
-//! | S2 | no node knows a version or a register value that the member itself never had |
-//! | S3 | within one incarnation a member's state only proceeds: alive, suspect, dead, left (SWIM §4.2) |
-//! | S4a | a dead or left member returns only with a newer version |
-//! | S4b | dead and left members are remembered for `tombstone`, unless the table is full |
-//! | S5 | a member counts as left only if it was told to leave |
-//! | S6 | all nodes know the same address for a version, and the same value for a register's stamp |
-//! | S7 | a running node considers itself alive, and starts each time with a later epoch |
-//! | S8 | events, applied in order, give the member table |
-//! | S9 | a datagram is a valid frame with a message, within `datagram_limit` |
-//! | S10 | failure detection: a probe each interval, indirect probes before a suspicion (SWIM §3.1), time to refute before a death (SWIM §4.2) |
-//! | S12 | a quiet cluster only probes; a node's outputs in a second are bounded, whatever it receives |
-//! | S13 | an update is gossiped a bounded number of times (SWIM §4.1) |
-//! | S14 | members of different clusters never know each other |
-//! | S15 | no call panics |
-//! | S17 | a node sends only its challenge on an accepted stream until the peer has echoed it |
-//! | S18 | registers of a member that was never announced are not passed on |
-//! | S19 | no node reports a name conflict with a member of another name, or counts its own pings as those of a duplicate |
-//! | S20 | a frame for another member does not count as one of another cluster or key |
-//! | S21 | a node reports that a process has ended only if it has |
-//! | S22 | a node gossips at most twice as often as its interval says, plus a burst, whatever its peers or its program do |
-//! | S-BYZ | an attacker with the cluster key cannot make a member that responds appear left or moved |
-//! | B1, B2 | members in a table; registers of a member |
-//! | B3, B7 | work under way; none is left in a quiet cluster |
-//! | B5 | lifetime of a stream |
-//! | B8, B9 | counters only increase; events that wait for the application |
-//! | B10 | bytes sent to an unverified address: no more than it has sent |
-//! | B11 | outputs for one input |
-//! | B12 | probes until each member has had its turn (SWIM §4.3) |
-//! | L1, L6 | every node learns of a crash, and of a leave |
-//! | L2, L7 | updates and registers reach every member, under packet loss too |
-//! | L3, L5 | every node learns of new members, and of restarted ones |
-//! | L4, L9 | after any faults all nodes agree, and continue to agree |
-//! | L8 | a node's own registers are sent soon, whatever else is queued |
-//! | L10 | a member that is reachable only through others is not declared dead |
-//! | L11 | no member flaps for ever under constant conditions |
-//! | L12 | if nodes watch each other, all learn within some round trips that a process has ended, also after a long quiet |
-//! | L13 | a member that is stopped or cut off for less than the tolerated pause is not declared dead, also if only streams or only datagrams pass |
-//! | L14 | all learn of a member that stays silent within the tolerated pause and three probe intervals |
+//! A failure names its law by an id: S for safety, B for bounds, L for liveness. `docs/simulator.md` lists them, under *The laws
+//! of membership*.
 //!
 //! The engine checks S15. `expect recovery` of a scenario checks the other laws of liveness, each with a deadline.
 
