@@ -130,6 +130,11 @@ impl Requests {
         self.all.iter().filter(|(_, request)| !request.is_active).map(|(&id, request)| (id, request.as_ref()))
     }
 
+    /// Returns the told messages whose handlers run.
+    pub(crate) fn running_messages(&self) -> impl Iterator<Item = &OpenRequest> {
+        self.all.values().map(AsRef::as_ref).filter(|request| request.call.is_none())
+    }
+
     /// Returns the number of open requests, as reported to callers: at most 255.
     pub(crate) fn load(&self) -> u8 {
         u8::try_from(self.all.len()).unwrap_or(u8::MAX)

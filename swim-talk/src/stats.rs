@@ -57,7 +57,7 @@ counters! {
     messages_unreadable,
     /// Told messages whose handler has failed.
     jobs_failed,
-    /// Told messages that no handler has finished, because their service has ended, or after an hour.
+    /// Told messages that no handler has finished, because their service has ended, this member has left, or after an hour.
     jobs_dropped,
     /// Requests rejected: with `Busy`, or because no inbox serves the topic.
     requests_refused,

@@ -116,6 +116,35 @@ fn a_job_that_is_cancelled_after_an_hour_is_reported() {
 }
 
 #[test]
+fn jobs_that_a_leave_cuts_off_are_reported() {
+    let result = run(|member| async move {
+        member.serve(&JOBS, 3, |_, _| pending())?;
+        member.sleep(secs(5)).await;
+        assert!(member.leave().await, "all that it has sent has arrived");
+        Ok(())
+    });
+    assert_reported(&result, "jobs_dropped", 3, &["\"jobs\" were dropped", "has left"]);
+}
+
+#[test]
+fn jobs_that_finish_during_a_leave_are_not_reported() {
+    let (metrics, log) = run(|member| async move {
+        let worker = member.clone();
+        member.serve(&JOBS, 3, move |_, _| {
+            let worker = worker.clone();
+            async move {
+                worker.sleep(secs(10)).await;
+                Ok(())
+            }
+        })?;
+        member.sleep(secs(5)).await;
+        assert!(member.leave_within(secs(30)).await, "all that it has sent has arrived");
+        Ok(())
+    });
+    assert!(metrics.contains("event=\"jobs_dropped\"} 0\n") && !log.contains("jobs"), "{metrics}{log}");
+}
+
+#[test]
 fn messages_that_a_full_inbox_drops_are_reported() {
     let result = run(|member| async move {
         let mut inbox = member.subscribe(&[&JOBS], SubscribeOptions::new().max_messages(1))?;

@@ -289,6 +289,16 @@ impl Responder {
         }
     }
 
+    /// Reports the told messages whose handlers still run when the leave is announced. No caller would notice their loss. It
+    /// cannot wait for the end of the member, after which nothing is logged.
+    pub(crate) fn report_unfinished(&self, cx: &mut Context) {
+        for &OpenRequest { inbox, from, .. } in self.requests.running_messages() {
+            let cause =
+                "this member has left before their handlers ended; give them time with `leave_within`";
+            cx.discard(Discard::JobDropped(inbox), from, 1, &cause);
+        }
+    }
+
     /// Ends the requests that were not delivered, in the inboxes that match. Returns their peers and numbers.
     fn end_queued(&mut self, cx: &mut Context, matches: impl Fn(u64) -> bool) -> Vec<(MemberId, u32)> {
         let queued = self.requests.queued().filter(|(_, request)| matches(request.inbox));

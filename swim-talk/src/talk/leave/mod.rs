@@ -134,6 +134,7 @@ impl Talk {
                 }
                 Action::SendFarewells => self.send_farewells(),
                 Action::Announce(time) => {
+                    self.responder.report_unfinished(&mut self.cx);
                     if let Some(store) = &mut self.store {
                         store.on_left(&self.cx);
                     }
