@@ -69,7 +69,7 @@ struct CheckReport {
     answered: usize,
     /// Number of members that were not queried, possibly because they have just restarted.
     unasked: usize,
-    /// Whether a voter in maintenance is still catching up.
+    /// Whether a voter in maintenance is still catching up, or does not respond.
     has_excused_voter: bool,
     /// Expected number of alive members.
     expected: Option<u32>,
@@ -341,6 +341,17 @@ mod tests {
         assert!(CheckReport::new(&view, None).is_conclusive(Duration::ZERO));
         view.view("db-2").voter = Some("is starting".into());
         let report = CheckReport::new(&view, None);
+        assert!(report.is_healthy() && !report.is_conclusive(Duration::MAX));
+    }
+
+    #[test]
+    fn a_silent_member_in_maintenance_is_awaited_only_if_it_is_a_voter() {
+        let mut view = healthy(&["db-1", "db-2"]);
+        view.begin_maintenance("db-2");
+        view.views.remove("db-2");
+        assert!(CheckReport::new(&view, Some(2)).is_conclusive(Duration::ZERO));
+        view.view("db-1").voters = vec!["db-2".into()];
+        let report = CheckReport::new(&view, Some(2));
         assert!(report.is_healthy() && !report.is_conclusive(Duration::MAX));
     }
 

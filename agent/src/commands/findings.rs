@@ -91,11 +91,18 @@ impl ClusterView {
         self.alive().filter(|member| self.is_unasked(member))
     }
 
-    /// Returns whether a voter in maintenance grants nothing yet. That is no fault, but no other voter may stop either.
+    /// Returns whether a voter in maintenance is alive, but grants nothing yet or does not respond. That is no fault, but no
+    /// other voter may stop either.
     pub(super) fn has_excused_voter(&self) -> bool {
         let members: Vec<_> = self.members().collect();
         let is_unready = |name: &str| self.known_views().any(|(of, view)| of == name && view.voter.is_some());
-        in_maintenance(&members).into_keys().any(is_unready)
+        let is_silent = |name: &str| {
+            self.voters().iter().any(|voter| *voter == name)
+                && self
+                    .presence(name)
+                    .is_some_and(|finding| [SILENT, MISSING, VOTER].contains(&&*finding.kind))
+        };
+        in_maintenance(&members).into_keys().any(|name| is_unready(name) || is_silent(name))
     }
 
     fn is_unasked(&self, member: &Member) -> bool {
