@@ -62,7 +62,7 @@ const OF_THE_FIRST: &[Test] = &[
 /// The commit of a release, the version that its members publish (the first ones publish none), and its tests.
 type TestedRelease = (&'static str, Option<&'static str>, &'static [&'static [Test]]);
 
-const RELEASES: [TestedRelease; 7] = [
+const RELEASES: [TestedRelease; 8] = [
     ("81cf4bb", None, &[TESTS, OF_THE_FIRST]),
     ("7fba5368", None, &[TESTS, OF_COMMANDS]),
     ("4af54013", Some("0.2.0"), &[TESTS, OF_COMMANDS]),
@@ -70,6 +70,7 @@ const RELEASES: [TestedRelease; 7] = [
     ("9a035194", Some("0.4.0"), &[TESTS, OF_COMMANDS]),
     ("56150805", Some("0.5.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
     ("8a46cbec", Some("0.6.0"), &[TESTS, OF_COMMANDS]),
+    ("9f9b690c", Some("0.7.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
 ];
 
 /// The program of a release.
