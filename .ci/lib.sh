@@ -29,7 +29,7 @@ build_with_tests() {
 sweep() { "$1" sweep --class "$2" --seeds "$3..$(($3 + $4))" --save target/replays; }
 
 # The tests that also run on macOS and Windows.
-portable_tests() { cargo test -p tests --test conformance --test server --test programs --test windows "$@"; }
+portable_tests() { cargo test -p tests --test adapters --test programs --test windows "$@"; }
 
 # Prints the first command of the README that begins with these words.
 readme_command() {

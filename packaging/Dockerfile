@@ -15,7 +15,7 @@ FROM rust:1-alpine AS build
 RUN apk add --no-cache musl-dev
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked -p agent
+RUN cargo build --profile dist --locked -p agent --no-default-features --features ring
 RUN apk add --no-cache python3 && packaging/notices > copyright
 
 # Small, but with a shell for `--on`.

@@ -1,6 +1,6 @@
 //! Tests the diagnosis of troubles on simulated clusters with drawn faults.
 //!
-//! `SWIM_TROUBLE_SEEDS=1000` searches further. A failure names its seed.
+//! A failure names its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -178,7 +178,7 @@ impl Hosts {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("SWIM_TROUBLE_SEEDS").map_or(40, |count| count.parse().expect("a number of seeds"))
+    depth::seeds([1, 40, 200, 2_000])
 }
 
 #[test]

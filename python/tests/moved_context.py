@@ -1,4 +1,4 @@
-"""What `tests/tests/originals/yoton_context.py` of the repository does with Yoton, moved to swim.
+"""What `tests/tests/swim/originals/yoton_context.py` of the repository does with Yoton, moved to swim.
 
 usage: moved_context.py bind|connect HOST:PORT; input: say TEXT, set TEXT, call A B
 """

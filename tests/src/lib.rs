@@ -59,6 +59,14 @@ pub fn trial(name: impl Into<String>, body: impl FnOnce() + Send + 'static) -> T
     Trial::ignorable_test(name, move || Ok(complete(body, is_required)?))
 }
 
+/// Returns a trial that needs root or outside programs, or takes long. At the quick depth it is reported as ignored.
+pub fn full_trial(name: impl Into<String>, body: impl FnOnce() + Send + 'static) -> Trial {
+    if depth::is_quick() {
+        return Trial::ignorable_test(name, || Ok(Completion::ignored_with(depth::NEEDS_FULL)));
+    }
+    trial(name, body)
+}
+
 /// Ends the calling test, which is reported as ignored. With `REQUIRED_TESTS=all`, as in `.ci/run`, it fails instead.
 pub fn cannot_run(reason: impl Display) -> ! {
     // Unlike `panic!`, this prints nothing.

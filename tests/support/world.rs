@@ -12,16 +12,12 @@ use swim_core::{
 };
 use swim_driver::{Error, IoStats, Options, Sockets, epoch_now, seed};
 
-use adapters::of_each;
-
 use crate::adapter::Adapter;
+pub(crate) use crate::adapters::Adapters;
+use crate::adapters::of_each;
 use crate::places::{Places, Transport};
 use crate::runtime::runtime;
 use crate::timeout::{TIMEOUT, with_timeout};
-
-mod adapters;
-
-pub(crate) use adapters::Adapters;
 
 /// Environment of one trial.
 pub(crate) struct World {

@@ -1,6 +1,4 @@
 //! The example of `docs/sim-kernel.md`, which `build.rs` takes from the page: as it stands, and with other stores in its test.
-//!
-//! `MANUAL_SEEDS=1000` replaces its number of seeds.
 
 use std::io::BufWriter;
 use std::panic::catch_unwind;
@@ -12,8 +10,8 @@ fn test_of_page(store: fn() -> io::Result<()>) {
     /// Takes the place of the crate in the test.
     mod sim_kernel {
         pub fn run(seeds: std::ops::Range<u64>, test: impl FnOnce(&::sim_kernel::Sim) + Send) {
-            let count = std::env::var("MANUAL_SEEDS").map(|count| count.parse().expect("a number"));
-            ::sim_kernel::run(count.map_or(seeds, |count| 0..count), test);
+            let count = seeds.end - seeds.start;
+            ::sim_kernel::run(depth::seeds([count, count, count, 1_000]), test);
         }
     }
     include!(concat!(env!("OUT_DIR"), "/test.rs"))

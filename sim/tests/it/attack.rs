@@ -109,14 +109,14 @@ fn is_ignored(cluster: &mut Cluster<Node>, mut attacker: impl Attacker) {
 
 #[test]
 fn datagrams_without_the_key_change_nothing_and_get_no_response() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         is_ignored(&mut joined(seed), Outsider::new(Seed::from(seed), ours()));
     }
 }
 
 #[test]
 fn datagrams_under_an_old_key_change_nothing_and_get_no_response() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         is_ignored(&mut joined(seed), Impostor::new(Seed::from(seed), ours(), keys_of(seed, 8)));
     }
 }
@@ -124,14 +124,14 @@ fn datagrams_under_an_old_key_change_nothing_and_get_no_response() {
 #[test]
 fn datagrams_of_another_cluster_with_the_same_key_change_nothing_and_get_no_response() {
     let theirs = ClusterId::from_name("theirs");
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         is_ignored(&mut joined(seed), Impostor::new(Seed::from(seed), theirs, keys(seed)));
     }
 }
 
 #[test]
 fn a_cluster_recovers_from_an_attacker_on_the_path() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         let mut cluster = joined(seed);
         let end = cluster.now() + 20 * SECOND;
         let on_path = OnPath::tap(Seed::from(seed), &mut cluster.network, 0.1, end);
@@ -147,7 +147,7 @@ fn a_cluster_recovers_from_an_attacker_on_the_path() {
 
 #[test]
 fn claims_from_an_address_that_does_not_respond_change_nothing() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         let mut cluster = joined(seed);
         attack(&mut cluster, Impostor::new(Seed::from(seed), ours(), keys(seed)), 20 * SECOND);
         for (_, node) in cluster.machines().iter() {
@@ -195,7 +195,7 @@ fn took_effect(lie: Lie, lied: &Cluster<Node>, spared: &Cluster<Node>) -> bool {
 
 #[test]
 fn a_cluster_recovers_from_any_false_update_within_ten_seconds() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         for lie in Lie::ALL {
             let (mut lied, spared) = attacked_with(seed, lie);
             assert!(took_effect(lie, &lied, &spared), "no node reacted to {lie:?}");
@@ -207,7 +207,7 @@ fn a_cluster_recovers_from_any_false_update_within_ten_seconds() {
 #[test]
 fn streams_without_the_key_change_nothing() {
     let theirs = ClusterId::from_name("theirs");
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         let outsiders = [(ours(), keys_of(seed, 8)), (ours(), Keyring::plain()), (theirs, keys(seed))];
         for (cluster_of, keys) in outsiders {
             let mut cluster = joined(seed);
@@ -255,7 +255,7 @@ fn noticed(trick: Trick, tricked: &Cluster<Node>, failed_streams: u64) -> bool {
 
 #[test]
 fn a_cluster_recovers_from_any_misuse_of_streams_within_ten_seconds() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         for trick in Trick::ALL {
             println!("{trick:?}");
             let failed = Rc::new(Cell::new(0));
@@ -293,7 +293,7 @@ fn availability(cluster: &mut Cluster<Node>, seed: u64, lie: Lie, pause: Duratio
 /// The attacker always knows the latest incarnation of the member.
 #[test]
 fn a_member_under_constant_false_suspicion_stays_alive() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         for lie in [Lie::Suspicion, Lie::Death, Lie::Farewell] {
             for millis in [1_000, 5] {
                 let mut cluster = joined(seed);
@@ -310,7 +310,7 @@ fn a_member_under_constant_false_suspicion_stays_alive() {
 /// It publishes its registers again in each epoch.
 #[test]
 fn a_member_with_an_implausible_incarnation_starts_new_epochs_and_stays_alive() {
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         let mut cluster = joined(seed);
         let availability = availability(&mut cluster, seed, Lie::AbsurdIncarnation, Duration::from_millis(5));
         assert_eq!(availability, (1_000, 1_000), "alive, and a member, of 1000");
@@ -321,7 +321,7 @@ fn a_member_with_an_implausible_incarnation_starts_new_epochs_and_stays_alive() 
 #[test]
 fn implausible_claims_and_excessive_requests_harm_no_member() {
     let absurd = [Lie::LastLife, Lie::UnbornRegister, Lie::AbsurdStamp, Lie::AbsurdCoordinate, Lie::Version];
-    for seed in 0..SEEDS {
+    for seed in depth::cases(0..SEEDS) {
         for lie in absurd.into_iter().chain([Lie::Digest, Lie::Want, Lie::PingReq]) {
             assert!(agrees(&attacked_with(seed, lie).0), "{lie:?} caused harm");
         }
@@ -352,7 +352,7 @@ fn theft(seed: u64) -> Outcome {
 
 #[test]
 fn one_ban_locks_out_an_attacker_with_stolen_files() {
-    for seed in 0..20 {
+    for seed in depth::cases(0..20) {
         assert_eq!(theft(seed).explanation, None, "{}", sim::thefts::text(seed));
     }
 }
@@ -369,7 +369,7 @@ fn a_partitioned_member_learns_of_a_ban_despite_invented_members() {
 
 #[test]
 fn an_attack_with_stolen_files_is_deterministic() {
-    for seed in 0..2 {
+    for seed in depth::cases(0..2) {
         assert_eq!(theft(seed).hash, theft(seed).hash, "seed {seed}");
     }
 }

@@ -58,7 +58,7 @@ fn watches_stay_in_the_zone() {
 
 #[test]
 fn gossip_about_an_exit_causes_no_suspicion() {
-    for seed in 0..crate::times(8) {
+    for seed in crate::seeds(8) {
         let mut nodes = Nodes::new(seed).sealed(Suite::Aes256Gcm).watching().start(24);
         nodes.run_for(SECOND * 30);
         nodes.crash(NodeId(5));
@@ -71,7 +71,7 @@ fn gossip_about_an_exit_causes_no_suspicion() {
 
 #[test]
 fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() {
-    for seed in 0..crate::times(24) {
+    for seed in crate::seeds(24) {
         let mut rng = Rng::new(Seed::from(seed));
         let count = [6, 12, 12, 30, 60][rng.index(5)];
         let mut all: Vec<_> = (0..count).map(NodeId).collect();
@@ -101,7 +101,7 @@ fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() 
 
 #[test]
 fn a_member_that_pauses_behind_a_firewall_while_many_exit_stays_alive() {
-    for seed in 0..crate::times(8) {
+    for seed in crate::seeds(8) {
         let text = "cluster 12 with watches, tolerated_pause 5 s\nexpect agreement within 10 s\nrun 30 s\n\
                     reject between n0 | rest\ncrash n4..n11\npause n0\nrun 4 s\nresume n0\nexpect no false deaths for 60 s";
         crate::scenarios::run(seed, text, Vec::new());
@@ -231,7 +231,7 @@ fn a_leave_is_no_exit_for_a_watcher_that_was_paused_meanwhile() {
 
 #[test]
 fn a_member_that_ends_before_it_can_confirm_its_leave_has_left() {
-    for seed in 0..24 {
+    for seed in depth::cases(0..24) {
         let count = 2 + seed % 3;
         let mut nodes = Nodes::new(u64::from(seed)).sealed(Suite::HmacSha256).watching().start(count);
         nodes.run_for(SECOND * 10);

@@ -218,7 +218,7 @@ impl Machine for Member {
 
 #[test]
 fn the_memory_of_a_call_is_bounded_by_its_input() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         println!("seed {seed}");
         let (mut cluster, eavesdropper) = (Cluster::new(seed), Eavesdropper::new());
         let mut rng = Rng::new(Seed::from(seed).child(99));

@@ -11,8 +11,10 @@ mod interrupts;
 mod laws;
 mod manual;
 mod members;
+mod name_conflicts;
 mod network;
 mod page;
+mod paper;
 mod pauses;
 mod recovery;
 mod releases;
@@ -26,9 +28,12 @@ mod toy;
 mod traces;
 mod verbs;
 
-/// Multiplies the usual number of attempts by the environment variable `EFFORT`.
-fn times(usual: u64) -> u64 {
-    usual * std::env::var("EFFORT").map_or(1, |effort| effort.parse().expect("EFFORT is a number"))
+/// Returns the seeds of a search that has so many at the full depth.
+fn seeds(full: u64) -> std::ops::Range<u64> {
+    depth::seeds([1, full, 3 * full, 50 * full])
 }
-mod name_conflicts;
-mod paper;
+
+/// Returns the number of attempts of an attack that has so many at the full depth.
+fn times(full: u64) -> u64 {
+    depth::pick([full / 10, full, 3 * full, 50 * full])
+}

@@ -92,7 +92,7 @@ fn agrees(cluster: &mut Nodes, within: Duration) {
 
 #[test]
 fn restarts_from_old_snapshots_violate_no_law() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let (mut cluster, nodes) = with_registers(seed);
         let snapshots = snapshots(&cluster);
         let mut rng = Rng::new(Seed::from(seed).child(7));
@@ -108,7 +108,7 @@ fn restarts_from_old_snapshots_violate_no_law() {
 
 #[test]
 fn a_cluster_recovers_from_a_power_failure_without_a_seed() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let (mut cluster, nodes) = with_registers(seed);
         let snapshots = snapshots(&cluster);
         for &node in &nodes {

@@ -111,7 +111,7 @@ impl TestCluster {
 
 #[test]
 fn of_two_new_members_with_the_same_name_exactly_one_stays() {
-    for seed in 0..400 {
+    for seed in depth::cases(0..400) {
         let mut chance = Rng::new(seed.into());
         let members = chance.index(7) + 1;
         let mut test = TestCluster::new(seed, members);
@@ -131,7 +131,7 @@ fn of_two_new_members_with_the_same_name_exactly_one_stays() {
 
 #[test]
 fn a_name_conflict_across_a_partition_is_resolved_after_the_partition() {
-    for seed in 0..150 {
+    for seed in depth::cases(0..150) {
         let mut chance = Rng::new(seed.into());
         let members = 4 + chance.index(8);
         let mut test = TestCluster::new(seed, members);

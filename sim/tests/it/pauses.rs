@@ -18,7 +18,7 @@ const NETWORKS: [&str; 8] = [
 
 #[test]
 fn a_tolerated_pause_is_no_death_on_any_supported_network() {
-    for seed in 0..crate::times(64) {
+    for seed in crate::seeds(64) {
         let mut rng = Rng::new(Seed::from(seed));
         let network = NETWORKS[usize::try_from(seed).unwrap() % NETWORKS.len()];
         let count = [4, 5, 8, 24][rng.index(4)];
@@ -36,7 +36,7 @@ fn a_tolerated_pause_is_no_death_on_any_supported_network() {
 
 #[test]
 fn a_member_that_only_streams_reach_refutes_a_suspicion_without_a_tolerated_pause_too() {
-    for seed in 0..crate::times(16) {
+    for seed in crate::seeds(16) {
         let count = 3 + seed % 10;
         let text = format!(
             "cluster {count}\nexpect agreement within 10 s\nblock n1 | rest\nrun {} ms\npause n1\nrun 2500 ms\nresume n1\n\
@@ -52,7 +52,7 @@ fn a_member_that_only_streams_reach_refutes_a_suspicion_without_a_tolerated_paus
 fn a_stream_to_a_suspect_ends_in_time_if_another_stream_has_brought_the_suspicion() {
     let text = "cluster 6 with links loss 1 %, latecomers 1, watches, tolerated_pause 8.141 s\nat 6 s ring 1\n\
                 at 0 s readdress n4 loopback\nat 14.773 s hold n2..n4 -> n1\nat 0 s mute ack 100 %\nrun 60 s";
-    for seed in 0..crate::times(8) {
+    for seed in crate::seeds(8) {
         run(seed, text, Vec::new());
     }
 }

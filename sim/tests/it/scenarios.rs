@@ -91,7 +91,7 @@ fn a_panic_ends_a_scenario_and_is_reported_with_node_and_time() {
 
 /// Checks that a scenario holds with several seeds.
 fn holds(text: &str) {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         run(seed, text, Vec::new());
     }
 }

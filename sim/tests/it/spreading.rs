@@ -83,12 +83,12 @@ impl Drawn {
 
 #[test]
 fn a_tag_reaches_all_members_within_some_round_trips() {
-    (0..crate::times(8)).for_each(|seed| Drawn::new(seed).assert_usually_soon(Drawn::spread_tag));
+    crate::seeds(8).for_each(|seed| Drawn::new(seed).assert_usually_soon(Drawn::spread_tag));
 }
 
 #[test]
 fn a_channel_reaches_all_members_within_some_round_trips() {
-    for seed in 0..crate::times(8) {
+    for seed in crate::seeds(8) {
         Drawn::new(seed).assert_usually_soon(|drawn, number| {
             let is_known = |nodes: &Nodes, node| {
                 nodes.machines().get(node).unwrap().channel("mode").is_some_and(|it| *it.value == [number])
@@ -100,7 +100,7 @@ fn a_channel_reaches_all_members_within_some_round_trips() {
 
 #[test]
 fn a_join_reaches_all_members_within_some_round_trips() {
-    for seed in 0..crate::times(8) {
+    for seed in crate::seeds(8) {
         Drawn::new(seed).assert_usually_soon(|Drawn { nodes, prompt, .. }, _| {
             let (start, earlier) = (nodes.now(), nodes.events().len());
             let new = nodes.add();
@@ -119,7 +119,7 @@ fn a_join_reaches_all_members_within_some_round_trips() {
 
 #[test]
 fn news_is_fast_again_soon_after_a_storm_of_writes() {
-    for seed in 0..crate::times(8) {
+    for seed in crate::seeds(8) {
         Drawn::new(seed).assert_usually_soon(|drawn, number| {
             for write in 0..100_u8 {
                 let author = drawn.prompt[drawn.rng.index(drawn.prompt.len())];

@@ -13,14 +13,14 @@ fn run(seed: u64, class: Class) -> Outcome {
 
 #[test]
 fn every_law_holds_in_the_first_seeds() {
-    for seed in 0..12 {
+    for seed in depth::cases(0..12) {
         assert_eq!(run(seed, Class::S).explanation, None, "{}", swarm::text(seed, Some(Class::S)));
     }
 }
 
 #[test]
 fn an_attacker_with_the_key_violates_no_law_in_the_first_seeds() {
-    for seed in 0..6 {
+    for seed in depth::cases(0..6) {
         let (outcome, text) = (run(seed, Class::Insider), swarm::text(seed, Some(Class::Insider)));
         assert_eq!(outcome.explanation, None, "{text}");
         assert!(outcome.marks.contains("receives: frame during an attack"), "{text}");

@@ -41,7 +41,7 @@ fn a_cluster_changes_its_key_under_crashes_and_partitions_without_losing_a_frame
             Ok(())
         }
     };
-    for seed in 0..times(SEEDS) {
+    for seed in crate::seeds(SEEDS) {
         let mut rng = Rng::new(Seed::from(seed));
         let mut text = format!("cluster {NODES} sealed\nexpect agreement within 10 s\n");
         for new in 2..=4 {
@@ -74,7 +74,7 @@ fn a_member_without_the_new_key_is_reported_and_returns_with_the_key() {
     let text = "cluster 5 sealed\nexpect agreement within 10 s\n\
                 keys n0..n3 install 2\nkeys n0..n3 use 2\nkeys n0..n3 remove 1\nrun 1 min\nevents of everyone\n\
                 keys n4 install 2\nkeys n4 use 2\nexpect agreement within 1 min";
-    for seed in 0..times(SEEDS) {
+    for seed in crate::seeds(SEEDS) {
         let (told, _) = parse(text).transcript(seed);
         let reports = |by: &str, about: &str| {
             told.lines().any(|line| line.contains(by) && line.contains("KeyMismatch") && line.contains(about))
@@ -89,7 +89,7 @@ fn a_member_is_alive_everywhere_five_seconds_after_any_restart() {
     let kinds = [(false, false), (false, true), (true, false), (true, true)];
     let times_away = [Duration::from_micros(100), 2 * SECOND, 60 * SECOND];
     let node = NodeId(3);
-    for seed in 0..times(SEEDS) {
+    for seed in crate::seeds(SEEDS) {
         for ((snapshot, moved), away) in
             kinds.into_iter().flat_map(|kind| times_away.map(|away| (kind, away)))
         {
@@ -148,7 +148,7 @@ fn a_flood_of_registers_does_not_delay_the_detection_of_a_crash() {
 fn two_clusters_with_the_same_key_stay_separate_when_their_addresses_are_mixed_up() {
     let text = "cluster 5 sealed\nforeigners 5\nrun 20 s\nmove n3\nreassign\nmove n1\nmove n2 reusing\n\
                 run 40 s\nexpect agreement\nexpect everyone remembers only everyone";
-    for seed in 0..times(SEEDS) {
+    for seed in crate::seeds(SEEDS) {
         run(seed, text, Vec::new());
     }
 }

@@ -15,9 +15,9 @@ use crate::world::{Transmission, World};
 const ALICE: u16 = 1;
 const BOB: u16 = 2;
 
-/// Multiplies a number of attempts by the environment variable `EFFORT`; see tests/threats.txt.
+/// Multiplies a number of attempts for the deeper searches.
 fn times(usual: u64) -> u64 {
-    usual * std::env::var("EFFORT").map_or(1, |effort| effort.parse().expect("EFFORT is a number"))
+    usual * depth::pick([1, 1, 5, 50])
 }
 
 fn under_every_seal(test: impl Fn(World)) {

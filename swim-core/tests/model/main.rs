@@ -11,14 +11,12 @@
 //! Limits of the model: the only time that passes is silence until the next deadline; addresses do not change; all
 //! claims are about one member. Claims about different members are independent, which every step checks.
 //!
-//! `INCARNATIONS=5 cargo test --release -p swim-core --test model -- --nocapture` searches further than the usual 3.
+//! The highest incarnation rises with `TEST_DEPTH`.
 
 mod actor;
 mod search;
 
 mod tests {
-    use std::env;
-
     use proptest::prelude::{Just, ProptestConfig, Strategy, prop, prop_assert_eq, prop_oneof, proptest};
     use swim_core::State;
 
@@ -30,11 +28,10 @@ mod tests {
 
     #[test]
     fn every_law_holds_in_every_order_of_steps_of_three_nodes() {
-        let incarnations =
-            env::var("INCARNATIONS").map_or(INCARNATIONS, |text| text.parse().expect("a number"));
+        let incarnations = depth::pick([1, INCARNATIONS, 4, 5]);
         let found = Search::new(incarnations, real_step).run().unwrap_or_else(|broken| panic!("{broken}"));
         println!("incarnations up to {incarnations}: {} worlds, {} steps", found.worlds, found.steps);
-        assert!(found.worlds > 10_000, "the search hardly began");
+        assert!(found.worlds > depth::pick([1_000, 10_000]), "the search hardly began");
     }
 
     /// Each pair of claims in both orders, and each claim twice, from any belief. So any permutation and repetition of

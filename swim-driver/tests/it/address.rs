@@ -1,6 +1,4 @@
 //! The choice of the own address: a seeded search with interfaces and routes that come and go, and the first guess.
-//!
-//! `SWIM_ADDRESS_SEEDS=0..1000000` runs other seeds.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -203,9 +201,7 @@ impl World {
 
 #[test]
 fn a_member_keeps_a_working_address_leaves_a_broken_one_and_returns() {
-    let seeds = std::env::var("SWIM_ADDRESS_SEEDS").unwrap_or_else(|_| "0..200".into());
-    let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    for seed in first.parse().expect("a number")..end.parse().expect("a number") {
+    for seed in depth::seeds([20, 200, 2_000, 50_000]) {
         let mut world = World::new(seed);
         assert_eq!((0..8).try_for_each(|_| world.episode()), Ok(()), "seed {seed}");
     }

@@ -9,7 +9,7 @@
 //! the laws allow; only a fault delays a response or lets a request be overtaken; each claimant claims once; an order has
 //! a maximum number of steps.
 //!
-//! `DEEPER=3 cargo test --release -p swim-talk --lib locks::model -- --nocapture` adds three steps.
+//! The number of steps rises with `TEST_DEPTH`.
 
 extern crate std;
 
@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::ops::Deref;
 use core::time::Duration;
-use std::{env, println};
+use std::println;
 
 use swim_core::{Instant, MemberId};
 
@@ -448,11 +448,13 @@ fn fingerprint(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
+/// Each further step multiplies the number of worlds by about five.
+const QUICK_STEPS: usize = 3;
+
 /// Searches breadth first, so a failure shows a shortest order of steps.
 #[track_caller]
 fn check(bounds: &Bounds) {
-    let deeper: usize = env::var("DEEPER").map_or(0, |steps| steps.parse().expect("a number of steps"));
-    let depth = bounds.steps + deeper;
+    let depth = depth::pick([QUICK_STEPS, bounds.steps, bounds.steps + 1, bounds.steps + 2]);
     let mut seen = BTreeSet::new();
     let mut level = alloc::vec![(World::new(bounds), Vec::new())];
     let mut handovers = 0;
@@ -478,7 +480,7 @@ fn check(bounds: &Bounds) {
         level = next_level;
     }
     println!("{} worlds within {depth} steps, {handovers} of them after a handover", seen.len());
-    assert!(handovers > 0, "the search ends before the second grant");
+    assert!(handovers > 0 || depth::is_quick(), "the search ends before the second grant");
 }
 
 const BOTH_HAVE_TICKETS: &[Step] =

@@ -440,9 +440,10 @@ pub(crate) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Runs a test once for each of so many seeds. The last one that it has printed is the one that failed.
+/// Runs a test once for each of so many seeds, or a twentieth of them at the quick depth. The last one that it has printed
+/// is the one that failed.
 pub(crate) fn for_each_seed(count: u64, test: impl Fn(u64, &mut Rng)) {
-    for seed in 0..count {
+    for seed in 0..depth::pick([count.div_ceil(20), count]) {
         println!("seed {seed}");
         test(seed, &mut Rng::new(Seed::from(seed)));
     }

@@ -94,7 +94,7 @@ fn broadcasts_cross_a_healed_partition() {
 /// After an outage, TCP connections resume at different times, some as late as the outage was long.
 #[test]
 fn an_isolated_member_misses_no_broadcast_however_late_its_links_resume() {
-    for seed in 100..120 {
+    for seed in depth::cases(100..120) {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.network.set_kernel(Kernel::Linux);
         let outage = 1_000 + (seed - 100) * 500;
@@ -178,7 +178,7 @@ fn new_member_replays_broadcasts() {
 /// after the start, and the next ones from before.
 #[test]
 fn a_new_member_receives_broadcasts_without_a_gap_beside_members_that_lag() {
-    for seed in 0..40 {
+    for seed in depth::cases(0..40) {
         let (mut cluster, nodes, runs) = cluster(seed, 4);
         let lag = ms(Rng::new(Seed::from(seed)).number(100..=400));
         // The first member is the seed, and the last one sends.
@@ -241,7 +241,7 @@ fn a_member_learns_how_many_broadcasts_it_has_missed() {
 #[test]
 fn a_member_that_joins_while_all_stores_are_full_misses_no_later_broadcast() {
     const SENDERS: usize = 6;
-    for seed in 200..203 {
+    for seed in depth::cases(200..203) {
         println!("seed {seed}");
         let mut rng = Rng::new(Seed::from(seed));
         let (mut cluster, nodes, runs) = cluster(seed, SENDERS);

@@ -38,7 +38,7 @@ fn add(
 /// Plays a scenario with so many seeds, under all laws.
 fn play(text: &str, seeds: u64) {
     let scenario = Scenario::parse("departed", text, None).unwrap();
-    for seed in 0..seeds {
+    for seed in depth::cases(0..seeds) {
         if let Some(failure) = scenario.transcript(seed).1.failure {
             panic!("seed {seed}: {failure}");
         }
@@ -51,7 +51,7 @@ fn status(cluster: &Cluster<App>, node: NodeId, owner: usize) -> StoreStatus {
 
 #[test]
 fn after_a_partition_all_have_the_newest_copy_of_an_owner_that_has_crashed() {
-    for seed in 0..10 {
+    for seed in depth::cases(0..10) {
         let (mut cluster, nodes, _) = with_stores(seed, 5);
         write(&mut cluster, nodes[4], StoreWrite::new().set("a", "old").set("removed", "x"));
         run(&mut cluster, ms(1_000));
@@ -223,7 +223,7 @@ fn a_member_that_was_paused_does_not_keep_values_that_have_ended() {
 
 #[test]
 fn a_job_that_leaves_while_it_joins_hands_off_its_write() {
-    for seed in 0..10 {
+    for seed in depth::cases(0..10) {
         let (mut cluster, nodes, runs) = with_stores(seed, 2);
         let job = add(&mut cluster, &runs, 2, StoreConfig::new(), StoreWrite::new().set("result", "42"));
         cluster.with(job, |app, now| app.talk.leave_within(now, ms(3_000)));

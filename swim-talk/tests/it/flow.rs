@@ -78,7 +78,7 @@ fn every_message_is_delivered_or_reported_as_missed() {
         account_for_all(seed, cluster(seed, 4), policies);
     }
     // With forwarded messages, whose forwarder may fail.
-    for seed in 6..12 {
+    for seed in depth::cases(6..12) {
         let policies =
             [WhenFull::DropOldest, WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::DropNewest];
         account_for_all(seed, forwarding(seed, 4, 2), policies);
@@ -481,7 +481,7 @@ fn an_isolated_subscriber_learns_of_the_last_messages_that_it_missed() {
 /// outage.
 #[test]
 fn a_subscriber_learns_what_it_missed_however_late_the_links_of_the_sender_resume() {
-    for seed in 60..70 {
+    for seed in depth::cases(60..70) {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.network.set_kernel(Kernel::Linux);
         cluster.open(nodes[1], &[TOPIC], SubscribeOptions::default());
@@ -506,7 +506,7 @@ fn a_subscriber_learns_what_it_missed_however_late_the_links_of_the_sender_resum
 
 #[test]
 fn lost_messages_are_reported_when_connections_are_stable_again() {
-    for seed in 53..61 {
+    for seed in depth::cases(53..61) {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         for &node in &nodes[1..] {
             cluster.open(node, &[TOPIC], SubscribeOptions::default());
@@ -623,7 +623,7 @@ fn copies_for_one_relay_fit_its_queue_together() {
 /// Neither the sender nor the member that relays for it can reach the new address at first.
 #[test]
 fn a_reader_learns_that_a_relay_has_lost_the_first_message() {
-    for seed in 0..20 {
+    for seed in depth::cases(0..20) {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.open(nodes[1], &[TOPIC], SubscribeOptions::new());
         run(&mut cluster, ms(10_000));
@@ -670,7 +670,7 @@ fn a_reader_learns_what_it_missed_while_no_member_could_connect_to_it() {
 
 #[test]
 fn a_link_whose_message_is_still_under_way_is_not_closed_in_favour_of_others() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let mut config = TalkConfig::default();
         config.max_links = 8;
         let (mut cluster, nodes, _) = cluster_of(seed, 12, config);

@@ -93,7 +93,7 @@ fn add_all<M: Machine + 'static>(cluster: &mut Cluster<M>, start: Start<M>) -> V
 
 #[test]
 fn without_messages_a_member_does_the_same_as_a_node_with_its_register() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let plain = cost_with_a_restart(seed, with_register);
         assert!(plain.datagrams > 500 && plain.streams > 0 && plain.deadlines > 500, "{plain:?}");
         assert_eq!(cost_with_a_restart(seed, with_messages), plain, "seed {seed}");
@@ -102,7 +102,7 @@ fn without_messages_a_member_does_the_same_as_a_node_with_its_register() {
 
 #[test]
 fn without_messages_a_member_at_rest_costs_the_same_as_a_plain_node() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let plain = cost_at_rest(seed, plain);
         assert!(plain.datagrams > 500 && plain.streams == 0 && plain.deadlines > 200, "{plain:?}");
         assert_eq!(cost_at_rest(seed, with_messages), plain, "seed {seed}");

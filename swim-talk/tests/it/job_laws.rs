@@ -6,11 +6,8 @@
 //! | share | a member that keeps failing gets at most its share, and is used again soon after it recovers |
 //! | bounded | one call crashes at most three members |
 //! | deadline | a call that waits for a busy member keeps its deadline |
-//!
-//! `JOB_SEEDS=100..3100` replaces the seeds.
 
 use std::collections::BTreeSet;
-use std::env;
 use std::time::Duration;
 
 use sim::{Kernel, Rng, Seed};
@@ -21,11 +18,7 @@ use crate::app::{Apps as _, id, member, ms};
 use crate::jobs::{Queue, length_of};
 
 fn search(seeds: u64, law: impl Fn(u64, &mut Rng)) {
-    let seeds = env::var("JOB_SEEDS").map_or(0..seeds, |text| {
-        let (first, end) = text.split_once("..").expect("a range, such as 0..1000");
-        first.parse().expect("the first seed")..end.parse().expect("the end of the seeds")
-    });
-    for seed in seeds {
+    for seed in depth::seeds([1, seeds, 20 * seeds, 1_000]) {
         println!("seed {seed}");
         law(seed, &mut Rng::new(Seed::from(seed)));
     }

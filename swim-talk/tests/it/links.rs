@@ -9,7 +9,7 @@ use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, member, ms, run};
 
 #[test]
 fn at_rest_no_link_is_left_after_75_seconds() {
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let (mut cluster, nodes, _) = cluster(seed, 4);
         for &node in &nodes {
             cluster.with(node, |app, now| {
@@ -81,7 +81,7 @@ fn members_that_call_each_other_almost_simultaneously_get_responses() {
 /// it the open calls.
 #[test]
 fn links_that_two_members_dial_at_once_do_not_break() {
-    for seed in 0..100 {
+    for seed in depth::cases(0..100) {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         cluster.network.set_links(Link { latency: ms(1)..=ms(30), loss: 0.0 });
         for (from, to) in [(1, 2), (2, 1)] {
@@ -98,7 +98,7 @@ fn links_that_two_members_dial_at_once_do_not_break() {
 /// The others have dropped their links to it, which its system does not know.
 #[test]
 fn the_first_call_after_an_outage_is_answered() {
-    for seed in 0..4 {
+    for seed in depth::cases(0..4) {
         let (mut cluster, nodes, _) = cluster(seed, 4);
         cluster.network.set_kernel(Kernel::Linux);
         let ask = |app: &mut App, now| {
@@ -120,7 +120,7 @@ fn the_first_call_after_an_outage_is_answered() {
 /// On the old connections, TCP would retransmit only after a while, and then receive a reset.
 #[test]
 fn messages_sent_soon_after_an_outage_arrive() {
-    for seed in 0..10 {
+    for seed in depth::cases(0..10) {
         let (mut cluster, nodes, _) = cluster(seed, 4);
         cluster.network.set_kernel(Kernel::Linux);
         let tell_for = |cluster: &mut Cluster<App>, time: u64| {
@@ -187,7 +187,7 @@ fn a_broken_link_ends_its_calls_and_is_replaced() {
 
 #[test]
 fn a_restarted_member_receives_the_next_message_and_request() {
-    for seed in 0..4 {
+    for seed in depth::cases(0..4) {
         let (mut cluster, nodes, runs) = cluster(seed, 3);
         cluster.network.set_kernel(Kernel::Linux);
         let ask = |to| {
@@ -406,7 +406,7 @@ fn linked(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>, crate::app::Runs) {
 
 #[test]
 fn links_that_die_without_a_sign_lose_and_repeat_nothing() {
-    for seed in 0..40 {
+    for seed in depth::cases(0..40) {
         let (mut cluster, nodes, runs) = linked(seed);
         // Some are longer than a frame.
         let body = |number: usize| Bytes::from(format!("{number:03}").repeat(1 + number % 7 / 6 * 25_000));

@@ -93,7 +93,7 @@ fn cancelling_a_forwarded_call_cancels_it_on_all_members() {
 
 #[test]
 fn a_crashed_forwarder_loses_no_broadcast() {
-    for seed in 0..3 {
+    for seed in depth::cases(0..3) {
         let (mut cluster, nodes, _) = forwarding(seed, 20, 4);
         let send = |cluster: &mut Cluster<App>, text: &'static str| {
             cluster.with(nodes[0], |app, now| {
@@ -244,7 +244,7 @@ fn simultaneous_first_messages_to_one_member_all_arrive() {
 #[test]
 fn lost_first_messages_are_reported() {
     let mut lost = 0;
-    for seed in 0..20 {
+    for seed in depth::cases(0..20) {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         cluster.network.set_streams(StreamFaults { reset: 0.3, ..StreamFaults::default() });
         for to in [Dest::All, Dest::One(id(1))] {

@@ -126,7 +126,7 @@ fn members_with_and_without_messages_form_one_cluster() {
             each!(self, it => it.poll_timeout())
         }
     }
-    for seed in 0..5 {
+    for seed in depth::cases(0..5) {
         let mut cluster = sim::Cluster::new(seed);
         let nodes: Vec<_> = (0..6)
             .map(|number| {

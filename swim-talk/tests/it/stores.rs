@@ -435,7 +435,7 @@ fn removals_that_exceed_a_message_arrive_in_parts() {
 /// Members write, restart, and lose the network. Each write sets two keys to one number, which never goes back.
 #[test]
 fn copies_never_go_back_and_are_equal_in_the_end() {
-    for seed in 0..12 {
+    for seed in depth::cases(0..12) {
         let mut rng = Rng::new(Seed::from(seed));
         let (mut cluster, nodes, runs) = with_stores(seed, 5);
         let mut highest: BTreeMap<(NodeId, MemberId), u64> = BTreeMap::new();
@@ -556,7 +556,7 @@ fn short_lived_keys_do_not_make_members_fetch_the_values_that_stay() {
 
 #[test]
 fn fifty_members_that_start_together_have_all_values_within_two_seconds() {
-    for seed in 0..3 {
+    for seed in depth::cases(0..3) {
         let (mut cluster, runs) = (Cluster::<App>::new(seed), crate::app::Runs::default());
         let start = |number: usize| {
             cluster.add(addr(number), |seed, now| {

@@ -1,17 +1,14 @@
 //! Nodes of every adapter on eight hosts of a real kernel: network namespaces on a link that delays, duplicates and
 //! corrupts packets, with nftables for loss and partitions. The results are in `tests/kernel.txt`.
 //!
-//! This needs root, `ip` and `nft`; otherwise the trials are reported as ignored. Some of them always run, all of them
-//! with `SWIM_KERNEL=all`, which fails where they cannot run:
+//! This needs root, `ip`, `nft` and the full depth; otherwise the trials are reported as ignored.
 //!
 //! ```text
-//! SWIM_KERNEL=all cargo test -p tests --test kernel                       # all, in two minutes
-//! SWIM_KERNEL=all cargo test -p tests --test kernel std::link_flapping    # some
-//! SWIM_KERNEL_SECONDS=300 SWIM_KERNEL=all cargo test -p tests --test kernel messages   # members that talk, for longer
-//! SWIM_CHURN_SECONDS=300 cargo test -p tests --test kernel churn::twelve   # exists only with this variable
+//! cargo test --profile search -p tests --test kernel                      # all, in two minutes
+//! cargo test --profile search -p tests --test kernel std::link_flapping   # some
 //! ```
 //!
-//! `SWIM_KERNEL_SEED` repeats the run of a printed seed.
+//! `TEST_SEED` repeats the run of a printed seed. `TEST_DEPTH=weekly` adds half an hour of a changing network.
 //!
 //! Every wait ends at the protocol's worst case, and medians have tighter bounds (`results`).
 

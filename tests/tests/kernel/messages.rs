@@ -18,7 +18,7 @@ use crate::process::Processes;
 use crate::rig::{HOSTS, Rig, now};
 use crate::talker::Kind;
 
-/// Minimum duration of the faults, unless `SWIM_KERNEL_SECONDS` is set. One round takes longer.
+/// Minimum duration of the faults. One round takes longer.
 const FAULTS_FOR: Duration = Duration::from_secs(55);
 /// Minimum time from the start of a fault to the next.
 const EVERY: Duration = Duration::from_millis(5_200);
@@ -30,8 +30,7 @@ const QUIET: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn members_keep_the_guarantees(rig: Rig, seed: u64) {
-    let seconds = std::env::var("SWIM_KERNEL_SECONDS").ok().and_then(|seconds| seconds.parse().ok());
-    let duration = seconds.map_or(FAULTS_FOR, Duration::from_secs);
+    let duration = FAULTS_FOR * depth::pick([1, 1, 1, 6]);
     let mut members = Members(Processes::new(rig));
     (0..HOSTS).for_each(|host| members.start(host));
     members.run_for(Duration::from_secs(5));

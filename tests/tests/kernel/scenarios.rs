@@ -17,8 +17,6 @@ const AFTERMATH: Duration = Duration::from_secs(8);
 pub(crate) struct Scenario {
     /// The fault.
     pub(crate) name: &'static str,
-    /// Part of every `cargo test`, not only of `SWIM_KERNEL=all`. Its nodes must be patient.
-    pub(crate) is_quick: bool,
     /// Bounds for the medians.
     pub(crate) usual: Usual,
     pub(crate) play: fn(&mut Cluster) -> Times,
@@ -51,30 +49,26 @@ impl Times {
 
 /// Longest scenarios first, so that the last one to end is short.
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    slow("stopped for a tenth of a second to a minute", Usual::CUT, stopped),
-    slow("split for a minute", Usual::SPLIT, split),
-    slow("30 percent loss", Usual::BAD, heavy_loss),
-    slow("interface down and up", Usual::CUT, unplugged),
-    slow("one-way link", Usual::CLEAR, one_way),
-    slow("two groups and a bridge", Usual::CLEAR, bridge),
-    slow("link flapping", Usual::CUT, flapping),
-    slow("no descriptors left", Usual::CUT, without_descriptors),
-    slow("10 percent loss", Usual::POOR, loss),
-    slow("delay of 100 to 300 ms each way", Usual::POOR, latency),
-    slow("duplication and reordering", Usual::POOR, disorder),
-    slow("corruption", Usual::POOR, corruption),
-    slow("two killed", Usual::CLEAR, killed),
-    slow("host with a new address", Usual::CLEAR, readdressed),
-    quick("packets over 1400 bytes and ICMP lost", Usual::CLEAR, short_packets),
-    slow("baseline", Usual::CLEAR, baseline),
+    scenario("stopped for a tenth of a second to a minute", Usual::CUT, stopped),
+    scenario("split for a minute", Usual::SPLIT, split),
+    scenario("30 percent loss", Usual::BAD, heavy_loss),
+    scenario("interface down and up", Usual::CUT, unplugged),
+    scenario("one-way link", Usual::CLEAR, one_way),
+    scenario("two groups and a bridge", Usual::CLEAR, bridge),
+    scenario("link flapping", Usual::CUT, flapping),
+    scenario("no descriptors left", Usual::CUT, without_descriptors),
+    scenario("10 percent loss", Usual::POOR, loss),
+    scenario("delay of 100 to 300 ms each way", Usual::POOR, latency),
+    scenario("duplication and reordering", Usual::POOR, disorder),
+    scenario("corruption", Usual::POOR, corruption),
+    scenario("two killed", Usual::CLEAR, killed),
+    scenario("host with a new address", Usual::CLEAR, readdressed),
+    scenario("packets over 1400 bytes and ICMP lost", Usual::CLEAR, short_packets),
+    scenario("baseline", Usual::CLEAR, baseline),
 ];
 
-const fn slow(name: &'static str, usual: Usual, play: fn(&mut Cluster) -> Times) -> Scenario {
-    Scenario { name, is_quick: false, usual, play }
-}
-
-const fn quick(name: &'static str, usual: Usual, play: fn(&mut Cluster) -> Times) -> Scenario {
-    Scenario { name, is_quick: true, usual, play }
+const fn scenario(name: &'static str, usual: Usual, play: fn(&mut Cluster) -> Times) -> Scenario {
+    Scenario { name, usual, play }
 }
 
 /// Panics if a member was wrongly declared dead, so the result is always 0.

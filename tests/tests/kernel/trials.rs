@@ -23,15 +23,14 @@ pub(crate) fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let arguments = Arguments::from_args();
-    let all = std::env::var("SWIM_KERNEL").is_ok_and(|wanted| wanted == "all");
     let seed = seed();
     if !arguments.list {
-        println!("seed {seed}, of the link (SWIM_KERNEL_SEED repeats it)");
+        println!("TEST_SEED={}", depth::first_seed());
     }
-    let conclusion = tests::run(trials(seed, all));
+    let conclusion = tests::run(trials(seed));
     let runs = results::runs();
     let beyond = results::beyond(&runs);
-    if all && !arguments.list {
+    if !runs.is_empty() && !arguments.list {
         println!("{}", results::table(&runs));
         let is_complete = !conclusion.has_failed() && beyond.is_empty() && conclusion.num_filtered_out == 0;
         if is_complete && std::env::var_os("UPDATE").is_some() {
@@ -46,16 +45,15 @@ pub(crate) fn main() -> ExitCode {
 }
 
 pub(crate) fn seed() -> u64 {
-    let given = std::env::var("SWIM_KERNEL_SEED").ok().and_then(|seed| seed.parse().ok());
-    given.unwrap_or_else(|| swim_driver::epoch_now().get())
+    depth::first_seed().wrapping_add(1)
 }
 
 /// The checks of the rig come first, because all others rely on it.
-fn trials(seed: u64, all: bool) -> Vec<Trial> {
+fn trials(seed: u64) -> Vec<Trial> {
     let mut trials: Vec<_> = CHECKS
         .iter()
         .map(|&(name, check)| {
-            trial(format!("rig::{name}"), all, move || {
+            trial(format!("rig::{name}"), move || {
                 check(&mut Rig::new(seed)?);
                 Ok(())
             })
@@ -69,42 +67,28 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
         talker::a_series_detects_reordered_and_missing_messages();
         Ok(())
     }));
-    let slow = move || {
-        if !all {
-            tests::cannot_run("it is slow or measures real timers, and runs with SWIM_KERNEL=all");
-        }
-    };
-    trials.push(trial("messages_under_kills_pauses_and_cuts".into(), all, move || {
-        slow();
+    trials.push(trial("messages_under_kills_pauses_and_cuts".into(), move || {
         messages::members_keep_the_guarantees(Rig::new(seed)?, seed);
         Ok(())
     }));
     for &(name, play) in operators::TRIALS {
-        trials.push(trial(format!("operators::{name}"), all, move || {
-            slow();
-            Ok(play()?)
-        }));
+        trials.push(trial(format!("operators::{name}"), move || Ok(play()?)));
     }
     for &(name, play) in addresses::TRIALS {
-        trials.push(trial(format!("addresses::{name}"), all, move || Ok(play()?)));
+        trials.push(trial(format!("addresses::{name}"), move || Ok(play()?)));
     }
     for (name, signal) in [("moves", Signal::TERM), ("crashes_and_moves", Signal::KILL)] {
-        trials.push(trial(format!("swim::a_cluster_{name}_host_by_host"), all, move || {
+        trials.push(trial(format!("swim::a_cluster_{name}_host_by_host"), move || {
             moving::a_cluster_moves_host_by_host(Rig::new(seed)?, signal);
             Ok(())
         }));
     }
-    trials.push(trial(
-        "churn::events_and_queries_reach_a_host_whose_address_was_replaced".into(),
-        all,
-        || {
-            churn::events_and_queries_reach_a_host_whose_address_was_replaced();
-            Ok(())
-        },
-    ));
-    if let Ok(seconds) = std::env::var("SWIM_CHURN_SECONDS") {
-        let time = Duration::from_secs(seconds.parse().expect("SWIM_CHURN_SECONDS is a number"));
-        trials.push(trial("churn::twelve_nodes_talk_while_their_network_changes".into(), true, move || {
+    trials.push(trial("churn::events_and_queries_reach_a_host_whose_address_was_replaced".into(), || {
+        churn::events_and_queries_reach_a_host_whose_address_was_replaced();
+        Ok(())
+    }));
+    if let Some(time) = depth::pick([None, None, None, Some(Duration::from_secs(1_800))]) {
+        trials.push(trial("churn::twelve_nodes_talk_while_their_network_changes".into(), move || {
             churn::twelve_nodes_talk_while_their_network_changes(time, seed);
             Ok(())
         }));
@@ -112,12 +96,7 @@ fn trials(seed: u64, all: bool) -> Vec<Trial> {
     for scenario in SCENARIOS {
         for adapter in Adapter::ALL {
             let name = format!("{}::{}", adapter.as_str(), scenario.name.replace(' ', "_"));
-            trials.push(trial(name, all, move || {
-                if !scenario.is_quick {
-                    slow();
-                }
-                play(scenario, adapter, seed)
-            }));
+            trials.push(trial(name, move || play(scenario, adapter, seed)));
         }
     }
     trials
@@ -130,12 +109,11 @@ fn play(scenario: &'static Scenario, adapter: Adapter, seed: u64) -> Result<(), 
     Ok(())
 }
 
-/// A trial that is ignored where it cannot run, unless it is required.
-fn trial(name: String, required: bool, body: impl FnOnce() -> Result<(), Failed> + Send + 'static) -> Trial {
+/// A trial that is ignored where it cannot run.
+fn trial(name: String, body: impl FnOnce() -> Result<(), Failed> + Send + 'static) -> Trial {
     static POSSIBLE: LazyLock<Result<(), String>> = LazyLock::new(|| Rig::new(0).map(drop));
-    tests::trial(name, move || match &*POSSIBLE {
+    tests::full_trial(name, move || match &*POSSIBLE {
         Ok(()) => body().unwrap_or_else(|failed| panic!("{}", failed.message().unwrap_or_default())),
-        Err(why) if required => panic!("{why}"),
         Err(why) => tests::cannot_run(why),
     })
 }

@@ -6,6 +6,9 @@
 
 #[path = "../../support/adapter.rs"]
 mod adapter;
+#[path = "../../support/adapters.rs"]
+#[allow(dead_code, reason = "others name the adapters in their titles")]
+mod adapters;
 mod nodes;
 #[path = "../../support/places.rs"]
 #[allow(dead_code, reason = "others name the kinds of sockets in their titles")]

@@ -32,11 +32,14 @@ mod maintenance;
 mod membership;
 mod mistakes;
 mod names;
+mod originals;
 mod packaging;
 mod ports;
 mod process;
+mod released;
 mod reload;
 mod scratch;
+mod serf;
 mod serve_dns;
 mod services;
 mod signals_and_output;
@@ -50,8 +53,10 @@ mod zones;
 
 fn main() -> std::process::ExitCode {
     // These have tests that wait up to half a minute for a trouble. The others run meanwhile.
-    const FIRST: [&str; 5] = ["lock_voters::", "trouble::", "zones::", "keys::", "services::"];
+    const FIRST: [&str; 7] =
+        ["lock_voters::", "serf::", "originals::", "trouble::", "zones::", "keys::", "services::"];
     let mut trials = tests::registered();
+    trials.extend([originals::trials(), released::trials(), serf::trials()].into_iter().flatten());
     trials.sort_by_key(|trial| {
         FIRST.iter().position(|module| trial.name().starts_with(module)).unwrap_or(FIRST.len())
     });

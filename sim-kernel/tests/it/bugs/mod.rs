@@ -38,12 +38,12 @@ fn each_bug_is_found_and_its_cure_passes() {
     search(&BUGS, 10);
 }
 
-/// Finds each bug, and plays its corrected program with so many seeds, or with as many as `CURE_SEEDS` says.
+/// Finds each bug, and plays its corrected program with so many seeds at the full depth.
 fn search(bugs: &[(&str, Test)], seeds: u64) {
-    let seeds = std::env::var("CURE_SEEDS").map_or(seeds, |seeds| seeds.parse().expect("a number"));
+    let seeds = depth::seeds([1, seeds, 3 * seeds, 30 * seeds]);
     let mut missed = Vec::new();
     for (name, test) in bugs {
-        run(0..seeds, |sim| test(sim, true));
+        run(seeds.clone(), |sim| test(sim, true));
         match catch_unwind(AssertUnwindSafe(|| run(0..200, |sim| test(sim, false)))) {
             Ok(()) => missed.push(name),
             Err(failure) => {

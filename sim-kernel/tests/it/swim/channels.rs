@@ -53,7 +53,7 @@ fn a_flush_names_the_channels_if_no_seed_responds() {
         assert!(start.elapsed() < 5 * SECOND && !cluster.leave(30 * SECOND));
         Ok(())
     }
-    search(0..1, |sim| {
+    search(1, |sim| {
         sim.host("gone", || ()).join();
         sim.host("tool", main).join();
     });
@@ -61,7 +61,7 @@ fn a_flush_names_the_channels_if_no_seed_responds() {
 
 #[test]
 fn a_watch_sees_the_write_of_each_tool_however_that_ends() {
-    search(0..2, |sim| {
+    search(2, |sim| {
         sim.set_latency(SECOND / 50..SECOND / 25);
         let seen = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&seen);

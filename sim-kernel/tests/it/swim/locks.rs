@@ -47,7 +47,7 @@ fn write_in_a_loop(name: &'static str, resource: &Mutex<Resource>) -> Result<(),
 
 #[test]
 fn tokens_continue_from_the_files_after_power_failures_of_all() {
-    search(0..2, |sim| {
+    search(2, |sim| {
         let resource = Arc::new(Mutex::new(Resource::default()));
         let hosts = NAMES.map(|name| {
             let resource = Arc::clone(&resource);

@@ -1,6 +1,4 @@
 //! swim itself under all default faults: nodes of `swim run`, and programs on each adapter.
-//!
-//! `CLUSTER_SEEDS=100..2000` replaces the seeds of the searches.
 
 mod channels;
 mod locks;
@@ -11,7 +9,6 @@ mod state;
 mod tokio;
 
 use std::env;
-use std::ops::Range;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -29,13 +26,9 @@ const STATE_FILE: &str = "/var/tmp/swim/state";
 const KEY_FILE: &str = "/var/tmp/cluster.key";
 const KEY: &str = "chacha20-poly1305:5d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f";
 
-/// Runs a test with the seeds of `CLUSTER_SEEDS`, or else with these.
-fn search(seeds: Range<u64>, test: fn(&Sim)) {
-    let seeds = env::var("CLUSTER_SEEDS").map_or(seeds, |text| {
-        let (first, end) = text.split_once("..").expect("a range, such as 0..1000");
-        first.parse().expect("the first seed")..end.parse().expect("the end of the seeds")
-    });
-    sim_kernel::run(seeds, test);
+/// Runs a test with so many seeds at the full depth. A seed takes a second or two.
+fn search(seeds: u64, test: fn(&Sim)) {
+    sim_kernel::run(depth::seeds([1, seeds, 10 * seeds, 50 * seeds]), test);
 }
 
 /// Prepares the host of a member, which a service manager restarts.

@@ -155,7 +155,7 @@ fn check_agreement(tags: &[TagModel], keys: &KeyRotation) -> Result<(), String> 
 
 #[test]
 fn nodes_keep_acknowledged_tags_and_keys_and_agree_after_any_faults() {
-    search(0..10, |sim| {
+    search(10, |sim| {
         let hosts = NAMES.map(|name| start_node(sim, name));
         let mut tags = NAMES.map(TagModel::new);
         let mut keys = KeyRotation { old: KEY, new: SECOND_KEY, step: Step::Install };

@@ -296,7 +296,7 @@ fn wait_for_agreement(ledger: &SharedLedger) {
 
 #[test]
 fn programs_on_all_adapters_call_each_other_and_agree_after_any_faults() {
-    search(0..6, |sim| {
+    search(6, |sim| {
         let ledger = SharedLedger::default();
         let hosts = NAMES.map(|name| {
             let ledger = ledger.clone();

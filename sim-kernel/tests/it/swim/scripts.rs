@@ -55,7 +55,7 @@ fn a_message_arrives_although_the_runtime_of_tokio_ends_right_after_it() {
         cluster.tell(Dest::All, &NEWS, &body())?;
         Ok(())
     }
-    search(0..2, |sim| assert_delivers(sim, main));
+    search(2, |sim| assert_delivers(sim, main));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_message_arrives_although_the_last_blocking_handle_is_dropped_right_after_it
         assert_eq!(cluster.publish(&NEWS, &body())?, 1);
         Ok(())
     }
-    search(0..2, |sim| assert_delivers(sim, main));
+    search(2, |sim| assert_delivers(sim, main));
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_message_has_arrived_when_a_flush_returns() {
             Ok(())
         })
     }
-    search(0..2, |sim| assert_delivers(sim, main));
+    search(2, |sim| assert_delivers(sim, main));
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_member_whose_seed_is_gone_says_so_after_four_seconds_and_its_leave_fails() 
         assert!(!cluster.leave(30 * SECOND));
         Ok(())
     }
-    search(0..1, |sim| {
+    search(1, |sim| {
         sim.host("gone", || ()).join();
         sim.host("script", main).join();
     });
@@ -127,7 +127,7 @@ fn the_wait_for_key_values_uses_up_its_timeout_while_the_seed_is_late() {
         assert_eq!(cluster.store_of("seed").get("shard"), Some("7".into()));
         Ok(())
     }
-    search(0..2, |sim| {
+    search(2, |sim| {
         sim.host("seed", seed);
         sim.host("script", script).join();
     });
@@ -146,7 +146,7 @@ fn a_member_that_is_its_own_seed_is_the_first_one() {
         assert!(start.elapsed() >= 4 * SECOND, "{:?}", start.elapsed());
         Ok(())
     }
-    search(0..1, |sim| {
+    search(1, |sim| {
         sim.host("gone", || ()).join();
         sim.host("script", main).join();
     });
@@ -166,7 +166,7 @@ fn a_leave_ends_in_its_time_although_no_member_confirms_it() {
             Ok(())
         })
     }
-    search(0..1, |sim| {
+    search(1, |sim| {
         let reader = sim.host("reader", || -> Result<(), Error> {
             let (_cluster, _) = adapter_std::talk::member("scripts", "reader", Keyring::plain()).spawn()?;
             sleep(100 * SECOND);

@@ -7,7 +7,7 @@
 //! Limits of the model: time passes only from one deadline to the next; a frame arrives in one piece; no response is
 //! awaited; a member is never suspected. A peer of an earlier release is this code without receipts.
 //!
-//! `FAULTS=1 cargo test --release -p swim-talk --lib links::model -- --nocapture` adds a fault to each scenario.
+//! `TEST_DEPTH=weekly` adds a fault to each scenario.
 
 extern crate std;
 
@@ -17,7 +17,7 @@ mod world;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
-use std::{env, println, thread};
+use std::{println, thread};
 
 use swim_core::Instant;
 
@@ -137,7 +137,7 @@ impl Hasher for Fingerprint {
 }
 
 fn check(mut scenario: Scenario) {
-    scenario.max_faults += env::var("FAULTS").map_or(0, |text| text.parse().expect("a number"));
+    scenario.max_faults += depth::pick([0, 0, 0, 1]);
     let mut search = Search { scenario, seen: BTreeSet::new(), path: Vec::new(), rests: 0 };
     search.visit(&World::new(&scenario));
     println!("{} states, {} at rest", search.seen.len(), search.rests);

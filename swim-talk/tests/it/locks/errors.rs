@@ -173,7 +173,7 @@ fn a_voter_warns_when_tokens_continue_from_the_date() {
 
 #[test]
 fn a_voter_may_crash_as_soon_as_the_first_lock_is_granted() {
-    for seed in 0..60 {
+    for seed in depth::cases(0..60) {
         let settings = settings(0..3, LEASE);
         let mut world = World::new(seed, (0..4).map(|number| host(number, &settings)));
         // The voters start one after the other, so they ask for counters at different times.

@@ -11,10 +11,7 @@
 //! 7. **Fairness.** Without faults, a waiter among n gets the lock within 2n grants.
 //! 8. **A try has a winner.** Of any number of tries at a free lock, while most voters respond, one wins.
 //! 9. **A named holder is true.** It has held the lock during the claim, or most voters did not have its release yet.
-//!
-//! `LOCK_SEEDS=100..10100` replaces the seeds.
 
-use std::env;
 use std::time::Duration;
 
 use sim::{Link, NodeId, Rng, Seed};
@@ -50,10 +47,7 @@ struct Search {
 
 #[test]
 fn the_laws_of_locks_hold_under_drawn_faults() {
-    let seeds = env::var("LOCK_SEEDS").map_or(0..16, |text| {
-        let (first, end) = text.split_once("..").expect("a range, such as 0..1000");
-        first.parse().expect("the first seed")..end.parse().expect("the end of the seeds")
-    });
+    let seeds = depth::seeds([1, 16, 1_000, 10_000]);
     let (mut runs, mut grants) = (0, 0);
     for seed in seeds {
         runs += 1;

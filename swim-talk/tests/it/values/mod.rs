@@ -1,6 +1,4 @@
 //! A value arrives equal, or is refused: for drawn pairs of types, and drawn values.
-//!
-//! `TYPE_CASES=100000` sets the number of cases, and `TYPE_SEED=7` the first seed.
 
 mod derived;
 mod drawn;
@@ -105,19 +103,18 @@ fn for_each_pair(
     impl Drop for Case {
         fn drop(&mut self) {
             if std::thread::panicking() {
-                println!("TYPE_SEED={} TYPE_CASES=1\n{:?}\n{:?}", self.0, self.1[0], self.1[1]);
+                println!("TEST_SEED={}\n{:?}\n{:?}", self.0, self.1[0], self.1[1]);
             }
         }
     }
 
-    let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let (first, count): (u64, u64) = (setting("TYPE_SEED", 0), setting("TYPE_CASES", 1_000));
+    let seeds = depth::seeds([100, 1_000, 10_000, 100_000]);
     let mut results = BTreeMap::new();
     // A member keeps the schemas of its program, so it is replaced from time to time.
-    for start in (first..first + count).step_by(1_000) {
+    for start in seeds.clone().step_by(1_000) {
         let (mut cluster, nodes, _) = cluster(300, 1);
         let ran = cluster.with(nodes[0], |app, now| {
-            for seed in start..(start + 1_000).min(first + count) {
+            for seed in start..(start + 1_000).min(seeds.end) {
                 let rng = &mut Rng::new(Seed::from(seed));
                 let types = loop {
                     let mut old = Type::draw(rng, 3);
@@ -134,7 +131,7 @@ fn for_each_pair(
         });
         assert!(ran.is_some());
     }
-    println!("{count} pairs of types from seed {first}: {results:?}");
+    println!("pairs of types of the seeds {seeds:?}: {results:?}");
     results
 }
 

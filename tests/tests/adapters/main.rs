@@ -1,0 +1,37 @@
+//! The adapters on the sockets of this machine: members, messages, servers, and a toy machine.
+//!
+//! No test depends on the speed of the machine: every wait is for something that must happen, and ends after the
+//! timeout.
+
+#![forbid(unsafe_code)]
+
+#[path = "../../support/adapter.rs"]
+mod adapter;
+#[path = "../../support/adapters.rs"]
+mod adapters;
+mod conformance;
+mod ipv6;
+mod log;
+#[cfg(unix)]
+mod messages;
+mod page;
+#[path = "../../support/places.rs"]
+mod places;
+#[path = "../../support/runtime.rs"]
+mod runtime;
+mod server;
+#[path = "../../support/timeout.rs"]
+mod timeout;
+#[cfg(unix)]
+mod toys;
+#[path = "../../support/world.rs"]
+mod world;
+
+fn main() {
+    log::record();
+    let mut trials = conformance::trials();
+    trials.extend(server::trials());
+    #[cfg(unix)]
+    trials.extend(messages::trials().into_iter().chain(toys::trials()));
+    tests::run(trials).exit();
+}

@@ -1,0 +1,26 @@
+//! Messages between members on every adapter, and on all three at once, over sockets of this machine.
+
+mod behaviours;
+mod talker;
+
+use libtest_mimic::Trial;
+
+use self::behaviours::BEHAVIOURS;
+use crate::adapters::Adapters;
+use crate::page;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let mut trials: Vec<Trial> = Adapters::ALL
+        .into_iter()
+        .flat_map(|adapters| {
+            BEHAVIOURS.iter().map(move |&(name, behaviour)| {
+                Trial::test(format!("messages::{}::{name}", adapters.as_str()), move || {
+                    behaviour(adapters);
+                    Ok(())
+                })
+            })
+        })
+        .collect();
+    trials.push(page::trial("messages", page::table(&trials)));
+    trials
+}
