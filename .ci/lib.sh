@@ -8,21 +8,24 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 mkdir -p target/ci
 
-# Most builds here are made once, and are a sixth faster without the records for a second time.
+# A developer's setting. Most builds here are made once, and are a sixth faster without the records for a second time.
 export CARGO_INCREMENTAL=0
 
 # --- Builds
 
-# Lets the step reuse a developer's `cargo test --workspace`, which is incremental. CI has no such build.
-# The step must pass `--workspace`, too: with `-p`, cargo selects other features and builds again.
-share_test_build() { [ -n "${CI-}" ] || unset CARGO_INCREMENTAL; }
+# Runs tests of the one optimised build. With `-p`, cargo would select other features and build again.
+optimized_tests() { cargo test --workspace --profile search "$@"; }
 
-# Builds a program in target/debug as the tests have it. With a test beside it, it has their features.
-build_with_tests() {
-    (
-        share_test_build
-        cargo build --workspace --bin "$1" --test scenarios
-    )
+# Builds a program in target/search as those tests have it. With a test beside it, it has their features.
+build_optimized() { cargo build --workspace --profile search --bin "$1" --test scenarios; }
+
+# Sets TEST_SEED to a seed that no run has had, unless it is set. `thorough` takes it from the inputs of the step, so a second
+# attempt with the same code cannot pass by luck.
+choose_fresh_seed() {
+    local fresh=$((RANDOM << 30 | RANDOM << 15))
+    [ -z "${STEP_INPUTS-}" ] || fresh=$((16#${STEP_INPUTS:0:11}))
+    export TEST_SEED=${TEST_SEED:-$fresh}
+    echo "TEST_SEED=$TEST_SEED"
 }
 
 # sweep SIM CLASS FIRST_SEED COUNT
@@ -130,7 +133,6 @@ need_originals() {
 }
 
 need_kernel() {
-    export SWIM_KERNEL=all SWIM_KERNEL_SEED=${SWIM_KERNEL_SEED:-1}
     need_released
     .ci/need ip iproute2
     .ci/need nft nftables
