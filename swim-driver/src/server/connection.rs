@@ -43,6 +43,7 @@ impl Connection {
             Some(local) => sockets::open(local, Type::DGRAM, options.mode)?,
             None => (unbound(server)?, None),
         };
+        datagram::allow_long_datagrams(&socket);
         if options.credentials && server.as_ip().is_none() {
             system::enable_credentials(&socket)?;
         }

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use rustix::net::SocketAddrAny;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use socket2::Domain;
+use socket2::{Domain, Socket};
 use swim_core::Addr;
 
 #[cfg(unix)]
@@ -181,6 +181,9 @@ impl From<Errno> for SendError {
 /// Maximum number of descriptors in a datagram (Linux's `SCM_MAX_FD`).
 pub(super) const DESCRIPTORS_MAX: usize = 253;
 
+/// Default size of both buffers of a socket on Linux, in bytes.
+const LINUX_BUFFER: usize = 208 << 10;
+
 /// Result of receiving once.
 pub(super) enum Received {
     Datagram {
@@ -206,6 +209,24 @@ pub(super) fn address_for(domain: Domain, addr: &Addr) -> Result<SocketAddrAny, 
         Addr::Ip(ip) => Ok((*ip).into()),
         Addr::UnixPath(path) => system::path_name(path),
         Addr::UnixAbstract(name) => system::abstract_name(name),
+    }
+}
+
+/// Lets a socket send and receive datagrams as long as on Linux. On macOS and the BSDs the buffers limit their length, by
+/// default to 2 048 bytes over Unix sockets and 9 216 over UDP.
+pub(super) fn allow_long_datagrams(socket: &Socket) {
+    if cfg!(not(any(target_os = "linux", target_os = "android", windows))) {
+        grow_buffers(socket, LINUX_BUFFER);
+    }
+}
+
+/// Raises both buffers to at least `size` bytes. If the system refuses, short datagrams still work.
+fn grow_buffers(socket: &Socket, size: usize) {
+    if socket.send_buffer_size().is_ok_and(|current| current < size) {
+        let _ = socket.set_send_buffer_size(size);
+    }
+    if socket.recv_buffer_size().is_ok_and(|current| current < size) {
+        let _ = socket.set_recv_buffer_size(size);
     }
 }
 
@@ -371,6 +392,31 @@ mod windows {
             Some(to) => sendto(socket, &datagram.bytes, SendFlags::empty(), to)?,
             None => rustix::net::send(socket, &datagram.bytes, SendFlags::empty())?,
         };
+        Ok(())
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use socket2::Type;
+
+    use super::*;
+
+    #[test]
+    fn small_buffers_grow_for_a_long_datagram_and_never_shrink() -> io::Result<()> {
+        let (sender, receiver) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
+        // The defaults of macOS.
+        sender.set_send_buffer_size(2_048)?;
+        receiver.set_recv_buffer_size(4_096)?;
+        let long = Datagram::new(vec![7; 64 << 10]);
+        assert_eq!(send(&sender, None, &long), Err(Errno::MSGSIZE));
+
+        for socket in [&sender, &receiver] {
+            grow_buffers(socket, LINUX_BUFFER);
+            grow_buffers(socket, 1);
+        }
+        assert_eq!(send(&sender, None, &long), Ok(()));
+        assert!(receiver.recv_buffer_size()? > long.bytes.len());
         Ok(())
     }
 }

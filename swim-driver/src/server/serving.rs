@@ -13,7 +13,7 @@ use swim_core::{Addr, Instant};
 use tracing::warn;
 
 use super::clients::{Arrival, ClientId, Clients, Pushed};
-use super::datagram::{Received, Receiver};
+use super::datagram::{Received, Receiver, allow_long_datagrams};
 use super::peer::{Peer, attend};
 use super::{Options, Stats, Unnamed};
 use crate::clock::Clock;
@@ -36,6 +36,7 @@ const DATAGRAMS_AT_ONCE: usize = 32;
 pub fn listen(addr: &Addr, options: Options) -> Result<(Server, Serving), BindError> {
     options.check().map_err(BindError::Options)?;
     let (socket, file, local_addr) = bind_datagrams(addr, options.mode)?;
+    allow_long_datagrams(&socket);
     if options.credentials && local_addr.as_ip().is_none() {
         system::enable_credentials(&socket)
             .map_err(|error| BindError::Datagrams { addr: addr.clone(), error: error.into() })?;
