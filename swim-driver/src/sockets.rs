@@ -233,6 +233,10 @@ pub(crate) fn listener_of(addr: &Addr) -> io::Result<Addr> {
     let with_suffix = |name: &[u8]| [name, LISTENER_SUFFIX].concat();
     let listener = match addr {
         Addr::Ip(_) => return Ok(addr.clone()),
+        // `Addr` has the limit of Linux, which is higher than that of macOS.
+        Addr::UnixPath(path) if path.len() > UNIX_NAME_MAX => {
+            return Err(io::ErrorKind::InvalidFilename.into());
+        }
         Addr::UnixPath(path) => Addr::unix_path(&with_suffix(path)),
         Addr::UnixAbstract(name) => Addr::unix_abstract(&with_suffix(name)),
     };
