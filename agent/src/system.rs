@@ -7,6 +7,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -177,12 +178,33 @@ pub(crate) fn stop_exiting_at_signals() {
     EXITS_AT_SIGNALS.store(false, Ordering::SeqCst);
 }
 
-/// Whether this process ignores a signal. Only Linux shows that.
-pub(crate) fn is_ignored(signal: i32) -> bool {
+fn is_ignored(signal: i32) -> bool {
+    !ignored_signals(&[signal]).is_empty()
+}
+
+/// Returns the signals among `signals` that this process ignores, or none if that cannot be determined.
+pub(crate) fn ignored_signals(signals: &[i32]) -> Vec<i32> {
+    if cfg!(not(any(target_os = "linux", target_os = "android"))) {
+        // There is no `/proc`, and `sigaction` needs unsafe code.
+        return ignored_by_shell(Command::new("/bin/sh"), signals);
+    }
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
-    ignored >> (signal - 1) & 1 == 1
+    signals.iter().copied().filter(|signal| ignored >> (signal - 1) & 1 == 1).collect()
+}
+
+/// Lets a shell send each signal to itself. It inherits ignored signals, and POSIX forbids it to trap them.
+fn ignored_by_shell(mut shell: Command, signals: &[i32]) -> Vec<i32> {
+    const SCRIPT: &str = r#"for signal in "$@"; do
+        caught=
+        trap caught=yes "$signal" && kill "-$signal" $$ || continue
+        [ -n "$caught" ] || echo "$signal"
+    done"#;
+    // Variables can set options of the shell, and replace its commands.
+    shell.env_clear().args(["-c", SCRIPT, "sh"]).args(signals.iter().map(i32::to_string));
+    let Ok(output) = shell.output() else { return Vec::new() };
+    String::from_utf8_lossy(&output.stdout).lines().filter_map(|line| line.parse().ok()).collect()
 }
 
 fn has_terminal() -> bool {
@@ -371,7 +393,25 @@ fn send_notification(states: &[NotifyState<'_>]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use signal_hook::consts::{SIGTSTP, SIGWINCH};
+
     use super::*;
+
+    #[test]
+    fn a_shell_reports_exactly_the_signals_that_it_inherits_as_ignored() {
+        let signals = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGTSTP, SIGWINCH];
+        // The tests may run under `nohup`, or in the background.
+        let inherited = ignored_signals(&signals);
+        assert_eq!(ignored_by_shell(Command::new("/bin/sh"), &signals), inherited);
+
+        for ignored in [SIGHUP, SIGINT, SIGTERM] {
+            let mut shell = Command::new("/bin/sh");
+            shell.args(["-c", &format!("trap '' {ignored}; exec /bin/sh \"$@\""), "sh"]);
+            let mut expected = signals.to_vec();
+            expected.retain(|signal| *signal == ignored || inherited.contains(signal));
+            assert_eq!(ignored_by_shell(shell, &signals), expected);
+        }
+    }
 
     #[test]
     fn the_group_may_read_the_key_file_of_another_user() {

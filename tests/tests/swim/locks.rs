@@ -176,12 +176,12 @@ fn ctrl_z_stops_neither_swim_lock_nor_its_command() {
 
 #[test]
 fn a_signal_that_was_ignored_stays_ignored() {
-    if cfg!(not(target_os = "linux")) {
-        tests::cannot_run("only Linux shows which signals are ignored");
-    }
+    // The `nohup` of macOS fails outside of a login session.
+    let nohup: &[&str] =
+        if cfg!(target_os = "macos") { &["sh", "-c", "trap '' HUP; exec \"$@\"", "sh"] } else { &["nohup"] };
     let node = alice("");
     let args = ["lock", "job", "--rpc", &node.socket(), "--", "sh", "-c", "kill -HUP $PPID $$; echo alive"];
-    assert_eq!(Swim::start_wrapped(&["nohup"], args).end().success().lines, ["alive"]);
+    assert_eq!(Swim::start_wrapped(nohup, args).end().success().lines, ["alive"]);
 }
 
 #[test]

@@ -339,7 +339,9 @@ fn notice(lease: Duration) -> Duration {
 /// Also catches SIGTSTP, which would stop the deadline but not the command, and SIGCHLD, to check the group at once.
 fn forward_signals(events: Sender<Event>) -> Result<(), Problem> {
     // The command inherits an ignored signal, as under `nohup`, only if it is not caught here.
-    let caught = FORWARDED.into_iter().chain([SIGTSTP]).filter(|&signal| !system::is_ignored(signal));
+    let wanted = [&FORWARDED[..], &[SIGTSTP]].concat();
+    let ignored = system::ignored_signals(&wanted);
+    let caught = wanted.into_iter().filter(|signal| !ignored.contains(signal));
     let signals = Signals::new(caught.chain([SIGCHLD]));
     let mut signals =
         signals.map_err(|error| Problem::failed(format!("cannot install signal handlers: {error}")))?;
