@@ -64,8 +64,8 @@ pub(crate) fn prints_to_pipe() -> bool {
 /// Waits until the reader of that pipe has closed it. Returns false if `poll` fails.
 pub(crate) fn wait_until_pipe_closed() -> bool {
     let stdout = io::stdout();
-    // Without requested events, `poll` returns only for errors, such as a pipe without a reader.
-    let mut pipe = [PollFd::new(&stdout, PollFlags::empty())];
+    // Linux reports a pipe without a reader whatever is requested. macOS does not watch a descriptor without events.
+    let mut pipe = [PollFd::new(&stdout, PollFlags::HUP)];
     while poll(&mut pipe, None) == Err(Errno::INTR) {}
     pipe[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
