@@ -330,7 +330,7 @@ fn explain_second_value(word: &str) -> Option<String> {
 const BASH_MEMBERS: &str = r#"
 _swim_or_members() {
     local command=${COMP_WORDS[1]} word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} name
-    if [[ $before != --node && ! ($command == @(rtt|force-leave) && $word != -* && $before != -*) ]]; then
+    if [[ $before != --node && ! ( ($command == rtt || $command == force-leave) && $word != -* && $before != -*) ]]; then
         _swim "$@"
         return
     fi
