@@ -32,8 +32,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             Ok(peer.send(response)?)
         })?;
 
+    // Only Linux can choose an address for the client.
+    let local = Addr::unix_path(folder.join("client").as_os_str().as_encoded_bytes())?;
     // Descriptors are closed on arrival, unless the receiver accepts them.
-    let mut client = Client::connect_with(addr, None, Options { descriptors: 1, ..Options::default() })?;
+    let mut client =
+        Client::connect_with(addr, Some(&local), Options { descriptors: 1, ..Options::default() })?;
     client.send(b"greeting".as_slice())?;
     let descriptor = client.recv_within::<Datagram>(TIMEOUT)?.descriptors.pop().ok_or("no such file")?;
     println!("the client reads: {}", io::read_to_string(File::from(descriptor))?);

@@ -7,7 +7,7 @@
 //! use std::error::Error;
 //! use std::time::Duration;
 //!
-//! use adapter_smol::server::{Client, Json, Peer, serve};
+//! use adapter_smol::server::{Client, Json, Options, Peer, serve};
 //! use swim_core::Addr;
 //!
 //! /// Adds the numbers that a client sends, until it has sent nothing for a minute.
@@ -27,7 +27,9 @@
 //! let addr = Addr::unix_path(path.as_bytes())?;
 //! let server = serve(addr.clone(), sum)?;
 //!
-//! let mut client = Client::connect(addr)?;
+//! // On Linux and over UDP, `Client::connect(addr)` lets the system choose the client's address.
+//! let local = Addr::unix_path(format!("{path}.client").as_bytes())?;
+//! let mut client = Client::connect_with(addr, Some(&local), Options::default())?;
 //! client.send(Json(40))?;
 //! client.send(Json(2))?;
 //! assert_eq!(client.recv::<Json<i64>>().await?.0, 40);

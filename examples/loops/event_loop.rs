@@ -54,7 +54,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         if let Ok((socket, from)) = listener.accept() {
             accepted += 1;
             driver.handle_stream(StreamId::Accepted(accepted), StreamInput::Accepted { from: from.into() });
-            driver.open(StreamId::Accepted(accepted), socket)?;
+            // macOS refuses socket options once the peer has reset the connection.
+            if driver.open(StreamId::Accepted(accepted), socket).is_err() {
+                driver.handle_stream(StreamId::Accepted(accepted), StreamInput::Failed);
+            }
         }
         for stream in driver.streams.keys().copied().collect::<Vec<_>>() {
             driver.read(stream);
