@@ -436,6 +436,7 @@ mod tests {
 
     #[test]
     fn an_implausible_value_is_refused_with_a_remedy() {
+        let loopback = if cfg!(target_os = "macos") { "lo0" } else { "lo" };
         let host_name = "variables are not expanded here; remove it, and the node has the name of its host";
         for (key, value, why) in [
             ("name", "${HOSTNAME}", host_name),
@@ -443,7 +444,7 @@ mod tests {
             ("name", "web-$(HOSTNAME)", host_name),
             ("name", "%H", host_name),
             ("name", "%COMPUTERNAME%", host_name),
-            ("http", "lo", "this is a network interface; use its address, 127.0.0.1"),
+            ("http", loopback, "this is a network interface; use its address, 127.0.0.1"),
             ("http", "eth99:7946", "this is a network interface; use its address, see `ip addr`"),
             ("bind", "*:7946", "use 0.0.0.0 for all addresses of this host, or [::] if it has IPv6"),
             ("join", "10.0.0.5/24", "this is a network; use one address, such as 10.0.0.5"),

@@ -238,9 +238,14 @@ mod tests {
         let command = "sleep 600 & echo $!";
         let result = run(command, &input, TIMEOUT, OUTPUT_MAX, Clock::start(), || false).expect("a shell");
         let left = result.last_line().parse().ok().and_then(Pid::from_raw).expect("a process ID");
-        // The command line of a zombie process is empty.
-        let is_gone =
-            || std::fs::read(format!("/proc/{left}/cmdline")).map_or(true, |words| words.is_empty());
+        let is_gone = || {
+            if cfg!(target_os = "linux") {
+                // The command line of a zombie process is empty.
+                fs::read(format!("/proc/{left}/cmdline")).map_or(true, |words| words.is_empty())
+            } else {
+                rustix::process::test_kill_process(left).is_err()
+            }
+        };
         assert!(
             (0..6_000).any(|_| is_gone() || (std::thread::park_timeout(Duration::from_millis(10)), false).1)
         );

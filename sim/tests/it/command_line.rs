@@ -300,6 +300,7 @@ fn an_output_error_exits_with_2_except_for_a_closed_pipe() {
         let to = |output: Stdio| Ended::of(program().args(line.split(' ')).stdout(output));
         let device =
             |file: &str| File::options().write(true).open(file).expect("it can be written to").into();
+        #[cfg(target_os = "linux")]
         to(device("/dev/full")).refused(2, "sim: cannot write to the standard output: No space left");
         to(device("/dev/null")).printed(0);
         let (reader, writer) = std::io::pipe().unwrap();

@@ -293,7 +293,13 @@ mod tests {
         let queued = (0..options.clients).filter(|number| {
             let descriptors = vec![null.try_clone().unwrap().into()];
             let arrival = Ok(Datagram { descriptors, ..Datagram::default() });
-            matches!(clients.push(id(&number.to_le_bytes()), arrival, &options), Pushed::Queued)
+            let client = id(&number.to_le_bytes());
+            let pushed = clients.push(client.clone(), arrival, &options);
+            // Closes the descriptor, which still counts as queued. This process may have only 256.
+            if let Some(client) = clients.table.get_mut(&client) {
+                client.queue.clear();
+            }
+            matches!(pushed, Pushed::Queued)
         });
         assert_eq!(queued.count(), 256);
     }

@@ -221,6 +221,8 @@ mod tests {
     use super::*;
     use crate::server::Credentials;
 
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
     #[test]
     fn datagrams_received_before_the_socket_was_connected_are_dropped() -> io::Result<()> {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -230,11 +232,17 @@ mod tests {
         for n in 0..3 {
             other.send_to(&[n; 100], socket.local_addr()?)?;
         }
+        // On macOS the loopback interface delivers later, but in order.
+        other.send_to(b"last", server.local_addr()?)?;
+        server.set_read_timeout(Some(TIMEOUT))?;
+        server.recv(&mut [0; 4])?;
         socket.connect(server.local_addr()?)?;
         let mut buffer = [0];
         assert_eq!(socket.recv(&mut buffer)?, 1, "the system keeps earlier datagrams");
         let socket = Socket::from(socket);
         drain(&socket);
+        socket.set_nonblocking(false)?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         server.send_to(b"!", socket.local_addr()?.as_socket().expect("an address"))?;
         assert_eq!(UdpSocket::from(socket).recv(&mut buffer).map(|_| buffer)?, *b"!");
         Ok(())

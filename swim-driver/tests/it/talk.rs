@@ -112,7 +112,11 @@ fn messages_of_several_tasks_are_sent_with_two_writes_and_a_single_call_immediat
         assert_eq!((writes(&server), drive(&serving)), (before + 1, Poll::Pending), "other tasks run first");
         assert_eq!((drive(&serving), writes(&server)), (Poll::Ready(()), before + 2));
 
-        drive_until(both, || calls.iter_mut().all(|call| poll(call.as_mut()).is_ready()).then_some(()));
+        drive_until(both, || {
+            // The two writes may arrive in different turns.
+            calls.retain_mut(|call| poll(call.as_mut()).is_pending());
+            calls.is_empty().then_some(())
+        });
         let before = writes(&caller);
         calls = std::iter::repeat_with(ask).take(AT_ONCE).collect();
         assert_eq!((writes(&caller), drive(&calling)), (before + 1, Poll::Pending), "other tasks run first");
