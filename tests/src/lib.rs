@@ -4,11 +4,14 @@
 //! then reported as ignored, with the reason. And many tests run at once, because they mostly wait for processes and sockets.
 
 mod ports;
+pub mod require;
 pub mod udp;
 
 use std::fmt::Display;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
+use std::path::PathBuf;
+use std::sync::LazyLock;
 
 #[doc(hidden)]
 pub use inventory::submit;
@@ -18,6 +21,11 @@ pub use crate::ports::{bind_addr, free_addr};
 
 /// More would let nodes with short timeouts starve each other on two cores.
 const TESTS_AT_ONCE: usize = 16;
+/// Enough for three members with both ends of their streams, or for the pipes of a dozen processes.
+const DESCRIPTORS_PER_TEST: usize = 40;
+
+/// Maximum number of file descriptors of this process. The first use raises it.
+static DESCRIPTOR_LIMIT: LazyLock<usize> = LazyLock::new(raise_descriptor_limit);
 
 /// A function with the `#[test]` of the crate `test-attribute`.
 #[doc(hidden)]
@@ -34,7 +42,7 @@ struct Missing(String);
 /// Runs the trials that the command line selects.
 pub fn run(trials: Vec<Trial>) -> Conclusion {
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(TESTS_AT_ONCE);
+    arguments.test_threads.get_or_insert((*DESCRIPTOR_LIMIT / DESCRIPTORS_PER_TEST).clamp(1, TESTS_AT_ONCE));
     if cfg!(unix) && !arguments.list {
         // Reserves ports now. Later, a child process could inherit a socket that checks a port, and hold it until `exec`.
         let _first = free_addr();
@@ -86,6 +94,46 @@ pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T
             result => return result,
         }
     }
+}
+
+/// Creates an empty temporary folder, whose path is short enough for Unix sockets. The caller removes it.
+///
+/// # Panics
+///
+/// If the folder cannot be created.
+#[must_use]
+pub fn temp_folder(name: &str) -> PathBuf {
+    // A member's socket path has at most 96 bytes on macOS, where `TMPDIR` alone has about 50.
+    const PARENT_MAX: usize = 24;
+    let mut parent = std::env::temp_dir();
+    if cfg!(unix) && parent.as_os_str().len() > PARENT_MAX {
+        parent = "/tmp".into();
+    }
+    let folder = parent.join(format!("swim-{}-{name}", std::process::id()));
+    // A killed run may have had the same process ID.
+    let _missing = std::fs::remove_dir_all(&folder);
+    std::fs::create_dir_all(&folder).expect("a temporary folder");
+    folder
+}
+
+/// Returns the new limit. Some tests open a thousand connections, and the usual soft limit is 1 024, or 256 on macOS.
+#[cfg(unix)]
+fn raise_descriptor_limit() -> usize {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+
+    // The most that macOS allows.
+    const WANTED: u64 = 10_240;
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current.is_some_and(|current| current < WANTED) {
+        limit.current = Some(limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED)));
+        setrlimit(Resource::Nofile, limit).expect("it is within the hard limit");
+    }
+    limit.current.and_then(|current| current.try_into().ok()).unwrap_or(usize::MAX)
+}
+
+#[cfg(not(unix))]
+fn raise_descriptor_limit() -> usize {
+    usize::MAX
 }
 
 fn complete(body: impl FnOnce(), is_required: bool) -> Result<Completion, String> {

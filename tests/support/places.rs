@@ -51,9 +51,7 @@ impl Places {
         static TRIALS: AtomicUsize = AtomicUsize::new(0);
         let number = TRIALS.fetch_add(1, Ordering::Relaxed);
         let id = format!("swim-{}-{number}", std::process::id());
-        // The path is short, because the names of sockets are limited.
-        let folder = std::env::temp_dir().join(&id);
-        fs::create_dir_all(&folder).expect("a folder for sockets");
+        let folder = tests::temp_folder(&number.to_string());
         Self { transport, id, folder, taken: Cell::new(0) }
     }
 

@@ -387,6 +387,8 @@ fn the_error_for_another_users_node_contains_its_address() {
     let environment = format!("XDG_RUNTIME_DIR={session}");
     let asked =
         Swim::start_wrapped(&[&wrap[..], &[&environment]].concat(), ["members", "--rpc", "carol"]).end();
+    // Otherwise only root could remove the folder.
+    fs::set_permissions(&folder, fs::Permissions::from_mode(0o700)).expect("it is ours");
     assert!(asked.refused(1).contains(&format!("This user cannot access {folder}")), "{}", asked.stderr);
 }
 

@@ -173,7 +173,8 @@ fn a_node_that_is_the_first_process_of_a_container_ends_while_it_waits() {
     let Some(_) = possible.ok().filter(|output| output.status.success()) else {
         tests::cannot_run("PID namespaces are not available");
     };
-    let node = waiting(&wrap, &Dns::start());
+    let dns = Dns::start();
+    let node = waiting(&wrap, &dns);
     node.signal_child(Signal::TERM);
     let ended = node.end();
     assert_eq!((ended.code(), &*ended.stderr), (Some(0), ""));

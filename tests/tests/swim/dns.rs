@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use simple_dns::rdata::{A, AAAA, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord};
 
@@ -26,7 +28,7 @@ pub(crate) struct ServerOptions {
     pub(crate) room: Option<usize>,
 }
 
-/// A name server on UDP and TCP; it ends with the tests.
+/// A name server on UDP and TCP. It closes its sockets soon after it is dropped.
 pub(crate) struct Dns {
     pub(crate) addr: SocketAddr,
     server: Arc<Server>,
@@ -36,6 +38,7 @@ struct Server {
     zone: Mutex<Zone>,
     options: ServerOptions,
     asked: AtomicUsize,
+    is_dropped: AtomicBool,
 }
 
 /// Starts a member without a key, and returns its port.
@@ -64,7 +67,12 @@ impl Dns {
     pub(crate) fn start_at(addr: &str, options: ServerOptions) -> io::Result<Self> {
         let socket = UdpSocket::bind(addr)?;
         let addr = socket.local_addr()?;
-        let server = Arc::new(Server { zone: Mutex::default(), options, asked: AtomicUsize::new(0) });
+        let server = Arc::new(Server {
+            zone: Mutex::default(),
+            options,
+            asked: AtomicUsize::new(0),
+            is_dropped: AtomicBool::new(false),
+        });
         let [udp, tcp] = [(); 2].map(|()| Arc::clone(&server));
         // Another program may use the TCP port with this number. Then the server only supports datagrams.
         if let Ok(listener) = TcpListener::bind(addr) {
@@ -112,10 +120,29 @@ impl Dns {
     }
 }
 
+impl Drop for Dns {
+    fn drop(&mut self) {
+        self.server.is_dropped.store(true, Ordering::Relaxed);
+    }
+}
+
 impl Server {
+    /// Waits until the socket is readable. Returns false once the [`Dns`] is dropped.
+    fn wait_for_input(&self, socket: &impl AsFd) -> bool {
+        const CHECK_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+        while !self.is_dropped.load(Ordering::Relaxed) {
+            if poll(&mut [PollFd::new(socket, PollFlags::IN)], Some(&CHECK_INTERVAL)) == Ok(1) {
+                return true;
+            }
+        }
+        false
+    }
+
     fn serve_datagrams(&self, socket: &UdpSocket) {
         let mut buf = [0; 4_096];
-        while let Ok((len, from)) = socket.recv_from(&mut buf) {
+        while self.wait_for_input(socket)
+            && let Ok((len, from)) = socket.recv_from(&mut buf)
+        {
             if let Some(answer) = self.answer(&buf[..len]) {
                 let _ = socket.send_to(&answer, from);
             }
@@ -123,7 +150,9 @@ impl Server {
     }
 
     fn serve_streams(&self, listener: &TcpListener) {
-        for mut stream in listener.incoming().map_while(Result::ok) {
+        while self.wait_for_input(listener)
+            && let Ok((mut stream, _)) = listener.accept()
+        {
             while self.serve_question(&mut stream).is_ok() {}
         }
     }

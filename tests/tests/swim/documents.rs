@@ -307,9 +307,7 @@ struct Node {
 
 impl Cluster {
     fn new(page: &str, addrs: [&'static str; 3]) -> Self {
-        // The path is short enough for the sockets.
-        let folder = std::env::temp_dir().join(format!("swim-{page}-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let folder = tests::temp_folder(page);
         Self {
             folder,
             addrs: addrs.map(|addr| (addr, free_addr().to_string())),

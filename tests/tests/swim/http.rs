@@ -190,6 +190,7 @@ fn the_last_remaining_member_is_ready_after_each_restart() {
 
 #[test]
 fn silent_clients_do_not_block_others() {
+    tests::require::flood_of_clients(200);
     let mut node = Swim::node("alice", "--plain --http 0");
     let addr = site(&mut node);
     let silent: Vec<_> = (0..200).map(|_| TcpStream::connect(addr)).collect();

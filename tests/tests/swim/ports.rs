@@ -25,6 +25,7 @@ fn node(name: &str, command: &str, more: &str) -> Swim {
 
 #[test]
 fn idle_clients_block_no_command_and_end_no_stream() {
+    tests::require::flood_of_clients(CLIENTS);
     let alice = node("alice", "run", "");
     let socket = alice.socket();
     let mut reader = Client::connect_unix(&socket, None).expect("a node");
@@ -39,6 +40,7 @@ fn idle_clients_block_no_command_and_end_no_stream() {
 
 #[test]
 fn idle_contexts_leave_descriptors_to_the_node() {
+    tests::require::flood_of_clients(CLIENTS);
     let port = free_addr().port();
     let bridge = node("bridge", "bridge yoton", &format!("--listen 127.0.0.1:{port}"));
     let greet = |number| {

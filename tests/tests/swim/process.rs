@@ -13,9 +13,7 @@ use std::time::{Duration, Instant};
 
 #[cfg(target_os = "linux")]
 use rustix::pipe::fcntl_setpipe_size;
-use rustix::process::{
-    Pid, Resource, Signal, WaitId, WaitIdOptions, getrlimit, kill_process, setrlimit, waitid,
-};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use signal_hook::consts::{SIGHUP, SIGINT};
 
@@ -124,10 +122,7 @@ impl Swim {
             command.env_remove(name);
         });
         static PREPARED: Once = Once::new();
-        PREPARED.call_once(|| {
-            restore_signals();
-            raise_descriptor_limit();
-        });
+        PREPARED.call_once(restore_signals);
         let runtime = RuntimeFolder::new();
         let mut child = command
             .args(with_own_port(args.into_iter().map(|arg| arg.as_ref().to_owned()).collect()))
@@ -375,10 +370,7 @@ impl RuntimeFolder {
     fn new() -> Self {
         static FOLDERS: AtomicUsize = AtomicUsize::new(0);
         let number = FOLDERS.fetch_add(1, Ordering::Relaxed);
-        // The path is short, because paths of sockets are limited.
-        let folder = std::env::temp_dir().join(format!("swim-{}-r{number}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("a folder");
-        Self(folder)
+        Self(tests::temp_folder(&format!("r{number}")))
     }
 }
 
@@ -470,17 +462,6 @@ fn restore_signals() {
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
     for signal in [SIGINT, SIGHUP].into_iter().filter(|signal| ignored >> (signal - 1) & 1 == 1) {
         signal_hook::flag::register(signal, Arc::default()).expect("it can be caught");
-    }
-}
-
-/// Some tests open a thousand connections. With the usual limit of 1024, their neighbours would get no descriptors.
-fn raise_descriptor_limit() {
-    // The most that macOS allows.
-    const WANTED: u64 = 10_240;
-    let mut limit = getrlimit(Resource::Nofile);
-    if limit.current.is_some_and(|current| current < WANTED) {
-        limit.current = Some(limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED)));
-        setrlimit(Resource::Nofile, limit).expect("it is within the hard limit");
     }
 }
 

@@ -24,9 +24,7 @@ pub(crate) struct Scratch {
 impl Scratch {
     pub(crate) fn new() -> Self {
         let number = FOLDERS.fetch_add(1, Ordering::Relaxed);
-        let folder =
-            PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}-{number}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let folder = tests::temp_folder(&format!("s{number}"));
         Self { folder, key_ids: Mutex::default() }
     }
 
@@ -80,7 +78,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Remaining files are in the target folder.
+        // A process that is still ending may write to the folder.
         let _ = fs::remove_dir_all(&self.folder);
     }
 }

@@ -97,6 +97,7 @@ fn a_stream_serves_queries_until_it_receives_anything_else() {
 
 #[test]
 fn slow_clients_block_no_query() {
+    tests::require::flood_of_clients(1_000);
     let mut node = Swim::node("alice", "--plain --serve-dns 127.0.0.1:0 --set service/web=80");
     let server = name_server(&mut node);
     let slow = |_| {

@@ -165,6 +165,7 @@ fn prefixed(frame: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_node_survives_and_counts_a_flood_of_malformed_frames() {
+    tests::require::descriptors(CONNECTIONS);
     let scratch = Scratch::new();
     let key = format!("{} {PATIENT}", scratch.key("key"));
     let mut alice = Swim::node("alice", &key);

@@ -126,6 +126,7 @@ fn accepted(to: &Handle, events: &mut Events, count: u64) -> Vec<TcpStream> {
 }
 
 fn the_fifty_seventh_connection_waits_until_another_ends(on: Adapter) {
+    tests::require::descriptors(2 * 57);
     let (a, mut events) = toy(on);
     let mut peers = accepted(&a, &mut events, 56);
     let mut waiting = connect(&a);
@@ -163,6 +164,7 @@ fn a_waiting_connection_is_accepted_when_another_ends_in_the_turn_that_reaches_t
 }
 
 fn of_sixty_four_streams_eight_can_be_dialled_and_no_more(on: Adapter) {
+    tests::require::descriptors(2 * 64);
     let ((a, mut events), (b, _)) = (toy(on), toy(on));
     let _peers = accepted(&a, &mut events, 56);
     for _ in 0..8 {
