@@ -11,7 +11,12 @@ use crate::scratch::Scratch;
 fn a_node_reports_commands_with_their_senders_and_events_of_others() {
     let [mut alice, mut bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
     let user = Command::new("id").arg("-un").output().expect("it runs").stdout;
-    let user = String::from_utf8(user).expect("a name");
+    let mut user = String::from_utf8(user).expect("a name");
+    // A node shows the ID of a user from a directory service, as on macOS.
+    let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    if !passwd.lines().any(|line| line.split(':').next() == Some(user.trim())) {
+        user = format!("user {}", rustix::process::geteuid().as_raw());
+    }
     for (args, reported) in [("set role=db", "set role = db"), ("event deploy v1", "event deploy")] {
         alice.output(args);
         let line = alice.wait_for("command", |event| event["command"] == reported);
@@ -48,6 +53,7 @@ fn with_json_each_line_of_both_outputs_is_an_object() {
 /// journald removes the priority prefix of a line, and colours important ones.
 #[test]
 fn lines_for_journald_have_a_priority() {
+    tests::require::linux("has journald");
     let scratch = Scratch::new();
     std::fs::write(scratch.path("state"), "SWIMSNAP\x01 and no more").expect("a file");
     let run = format!("run --name alice --bind 127.0.0.1:0 --plain --state {}", scratch.path("state"));
@@ -99,6 +105,7 @@ fn a_suspected_member_is_shown_as_one() {
 
 #[test]
 fn a_shell_completes_the_words_of_a_setting_and_the_names_of_members() {
+    tests::require::program("bash");
     let scratch = Scratch::new();
     let folder = scratch.path("");
     let mut alice = Swim::start_in(

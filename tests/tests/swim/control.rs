@@ -165,8 +165,7 @@ fn an_address_without_a_node_is_reported_with_the_addresses_of_running_nodes() {
 #[test]
 fn a_socket_may_be_given_by_its_relative_path() {
     let scratch = Scratch::new();
-    let (folder, here) = (scratch.path(""), ["env", "-C"]);
-    let here = [&here[..], &[&folder]].concat();
+    let here = ["sh", "-c", "cd \"$0\" && exec \"$@\"", &scratch.path("")];
     let run = "run --name alice --bind 127.0.0.1:0 --plain --json --rpc db-1.sock";
     let mut alice = Swim::start_wrapped(&here, run.split(' '));
     alice.place();

@@ -6,12 +6,13 @@ use serde_json::{Value, json};
 use crate::dns::{Dns, member};
 use crate::handlers::pipe;
 use crate::http::{get, site};
-use crate::process::{Swim, TIMEOUT, eventually, free_addr, has};
+use crate::process::{Swim, TIMEOUT, eventually, free_addr, has, process_exists};
 use crate::scratch::Scratch;
 
 /// S08, S09: a service name without a port uses the port of this node, and the node's own address is skipped.
 #[test]
 fn the_addresses_of_a_service_name_are_tried_as_members() {
+    tests::require::loopback_address(2);
     let dns = Dns::start();
     let (mut alice, port) = member();
     dns.hosts("tasks.web", &["127.0.0.1", "127.0.0.2"]);
@@ -86,6 +87,7 @@ fn a_member_that_moves_is_found_under_its_name() {
 
 #[test]
 fn the_name_in_advertise_is_resolved_again() {
+    tests::require::loopback_address(2);
     let dns = Dns::start();
     dns.hosts("a.example.org", &["127.0.0.1"]);
     let mut alice = Swim::node("alice", &format!("--plain --advertise a.example.org:0 {}", dns.option()));
@@ -110,6 +112,7 @@ fn a_failed_lookup_is_repeated() {
 /// S08: AAAA records, for a node that listens on IPv6.
 #[test]
 fn members_are_found_by_their_ipv6_addresses() {
+    tests::require::ipv6();
     let dns = Dns::start();
     let mut alice = Swim::node("alice", "--plain --bind [::1]:0");
     let port = alice.addr().port();
@@ -124,6 +127,7 @@ fn members_are_found_by_their_ipv6_addresses() {
 /// S08: a node that listens on all addresses of both families may be listed with an IPv6 address.
 #[test]
 fn a_node_finds_its_own_ipv6_address_among_the_answers() {
+    tests::require::ipv6();
     let dns = Dns::start();
     dns.hosts("tasks.web", &["192.0.2.7", "2001:db8::7", "::1"]);
     let mut alice = Swim::node("alice", "--plain --bind [::1]:0");
@@ -275,7 +279,13 @@ fn a_command_for_seeds_does_not_outlive_its_node() {
     let bob = Swim::node_with("bob", "--plain", &["--discover-command", &command]);
     let pid = lines.recv_timeout(TIMEOUT).expect("the command starts");
     bob.leave();
-    // A zombie has no command line.
-    let runs = || std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.starts_with(b"sleep"));
+    let runs = || {
+        if cfg!(target_os = "linux") {
+            // A zombie has no command line.
+            std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.starts_with(b"sleep"))
+        } else {
+            process_exists(&pid)
+        }
+    };
     assert!(eventually(|| !runs()));
 }

@@ -68,9 +68,8 @@ fn web_hooks_receive_troubles_as_json() {
     assert_eq!(commands.len(), 2);
     for line in commands {
         let command = line["run = ".len()..].trim_matches(['"', '\'']);
-        let program = if command.contains("wget") { "wget" } else { "curl" };
-        if Command::new(program).arg("--version").output().is_err() {
-            tests::cannot_run(format!("{program} is not installed"));
+        for program in command.split(' ').filter(|word| ["curl", "timeout", "wget"].contains(word)) {
+            tests::require::program(program);
         }
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
@@ -90,7 +89,12 @@ fn web_hooks_receive_troubles_as_json() {
             String::from_utf8(request).expect("text").to_lowercase()
         });
         let script = format!("printf '%s' \"$BODY\" | {}", command.replace(hook, &url));
-        let ended = Command::new("sh").args(["-c", &script]).env("BODY", body).output().expect("a shell");
+        let ended = Command::new("sh")
+            .args(["-c", &script])
+            .env("BODY", body)
+            .env("no_proxy", "127.0.0.1")
+            .output()
+            .expect("a shell");
         assert!(ended.status.success(), "{script}: {}", String::from_utf8_lossy(&ended.stderr));
         let request = server.join().expect("a request").replace(' ', "");
         assert!(request.starts_with("post/hook"), "{request}");

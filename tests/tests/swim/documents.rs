@@ -55,9 +55,7 @@ fn the_nodes_of_the_readme_find_each_other_and_notice_a_kill() {
 
 #[test]
 fn a_node_accepts_the_key_that_the_readme_creates_with_openssl() {
-    if Command::new("openssl").arg("version").output().is_err() {
-        tests::cannot_run("openssl is not installed");
-    }
+    tests::require::program("openssl");
     let mut cluster = Cluster::new("openssl", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
     for command in readme_commands().iter().filter(|command| command.starts_with("openssl ")) {
         let status = Command::new("sh").args(["-c", command]).current_dir(&cluster.folder).status();

@@ -122,6 +122,8 @@ fn a_handler_may_run_longer_than_the_timeout_of_its_query() {
 /// A node is often the first process of a container, which adopts all orphaned processes.
 #[test]
 fn orphaned_processes_of_a_handler_are_reaped() {
+    tests::require::linux("lets a process adopt orphans");
+    tests::require::program("python3");
     let scratch = Scratch::new();
     let (pipe, lines) = pipe(&scratch);
     // With PR_SET_CHILD_SUBREAPER any process adopts orphans.

@@ -19,9 +19,8 @@ fn daemon_of(command: &mut Swim) -> String {
 }
 
 fn require_linux() {
-    if cfg!(not(target_os = "linux")) {
-        tests::cannot_run("only Linux lets a process adopt orphans");
-    }
+    tests::require::linux("lets a process adopt orphans");
+    tests::require::program("setsid");
 }
 
 #[test]

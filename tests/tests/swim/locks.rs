@@ -39,6 +39,7 @@ fn token(command: Ended) -> u64 {
 
 /// Returns a script that prints its token, and fails if a process of this group runs. Zombies have no arguments.
 fn after(group: Pid) -> String {
+    tests::require::program("pgrep");
     format!("! pgrep -g {group} -f 'sleep 600|trap' && echo $SWIM_LOCK_TOKEN")
 }
 

@@ -5,6 +5,8 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
+use swim_driver::UNIX_NAME_MAX;
+
 use crate::process::{Swim, free_addr};
 use crate::scratch::Scratch;
 
@@ -99,7 +101,7 @@ mistakes! { option;
         "other members cannot send to ::. Add --advertise HOST:PORT with an address of this host that they can reach";
     a_unix_path_that_is_too_long: format!("--bind unix:/{}", "p".repeat(107)) => USAGE,
         &format!(
-            "--bind: 'unix:/{}': the name of the Unix socket has 108 bytes; the maximum is 100",
+            "--bind: 'unix:/{}': the name of the Unix socket has 108 bytes; the maximum is {UNIX_NAME_MAX}",
             "p".repeat(107)
         );
     a_unix_path_that_is_a_folder: "--bind unix:/" => USAGE,

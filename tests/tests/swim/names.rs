@@ -201,6 +201,7 @@ fn without_a_name_server_in_its_file_the_system_asks_this_machine() {
 
 #[test]
 fn two_hundred_failed_joins_print_a_few_lines() {
+    tests::require::loopback_address(77);
     let peers: Vec<_> = (1..=200).map(|port| format!("--join 127.0.0.77:{port}")).collect();
     let args =
         format!("run --name alice --bind 127.0.0.1:0 --plain --heal-interval 10ms {}", peers.join(" "));
@@ -275,9 +276,7 @@ impl Machine {
 
     /// Leaves only the loopback interface.
     pub(crate) fn offline(mut self) -> Self {
-        if Command::new("ip").arg("-V").output().is_err() {
-            tests::cannot_run("ip is not installed");
-        }
+        tests::require::program("ip");
         self.network = Network::Own;
         self
     }

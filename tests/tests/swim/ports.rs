@@ -66,9 +66,7 @@ fn idle_contexts_leave_descriptors_to_the_node() {
 /// Programs differ in which addresses of `localhost` they try, and some try only one.
 #[test]
 fn localhost_is_each_loopback_address() {
-    if TcpListener::bind("[::1]:0").is_err() {
-        tests::cannot_run("this machine has no IPv6");
-    }
+    tests::require::ipv6();
     let rpc = free_addr().port();
     let mut alice = Swim::node("alice", &format!("--plain --http localhost:0 --rpc localhost:{rpc}"));
     let http = site(&mut alice).port();

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, Once};
 use std::thread;
 use std::time::{Duration, Instant};
 
 #[cfg(target_os = "linux")]
 use rustix::pipe::fcntl_setpipe_size;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kill_process, waitid};
 use serde_json::Value;
 use signal_hook::consts::{SIGHUP, SIGINT};
 
@@ -83,9 +83,7 @@ impl Swim {
         args: impl IntoIterator<Item = S>,
     ) -> (Self, PipeReader) {
         let (reader, mut stdout) = io::pipe().expect("a pipe");
-        if cfg!(not(target_os = "linux")) {
-            tests::cannot_run("only Linux can set the capacity of a pipe");
-        }
+        tests::require::linux("can set the capacity of a pipe");
         #[cfg(target_os = "linux")]
         fcntl_setpipe_size(&stdout, 4_096).expect("the least there is");
         stdout.write_all(before).expect("room for a page");
@@ -124,9 +122,13 @@ impl Swim {
         static PREPARED: Once = Once::new();
         PREPARED.call_once(restore_signals);
         let runtime = RuntimeFolder::new();
+        // macOS sets close-on-exec in a second step, so another test's node could inherit a pipe and keep it open.
+        static SPAWNING: Mutex<()> = Mutex::new(());
+        let _alone = cfg!(target_os = "macos").then(|| SPAWNING.lock());
         let mut child = command
             .args(with_own_port(args.into_iter().map(|arg| arg.as_ref().to_owned()).collect()))
             .env("XDG_RUNTIME_DIR", &runtime.0)
+            .env("no_proxy", "127.0.0.1")
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
             .stdout(stdout)
@@ -436,6 +438,11 @@ pub(crate) fn has(events: &[Value], event: &str, name: &str) -> bool {
     events.iter().any(|value| value["event"] == event && value["name"] == name)
 }
 
+/// True if a process has this ID, even a zombie.
+pub(crate) fn process_exists(id: &str) -> bool {
+    test_kill_process(id.parse().ok().and_then(Pid::from_raw).expect("a process ID")).is_ok()
+}
+
 /// Polls a condition, because no event announces it. Returns false after the timeout.
 #[allow(clippy::disallowed_methods, reason = "there is nothing to wait for")]
 pub(crate) fn eventually(mut is_so: impl FnMut() -> bool) -> bool {
@@ -457,6 +464,12 @@ fn now() -> Instant {
 /// Tests that run under `nohup` or in the background of a script ignore some signals, and programs would inherit that.
 /// They do not inherit handlers.
 fn restore_signals() {
+    if cfg!(not(target_os = "linux")) {
+        // Without `/proc` it is unknown whether Ctrl-C is ignored, so this handler still lets it end the tests.
+        signal_hook::flag::register_conditional_default(SIGINT, Arc::new(true.into()))
+            .expect("it can be caught");
+        return;
+    }
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
@@ -520,7 +533,12 @@ fn exit_of(pid: Pid) -> Receiver<Infallible> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
         // Fails only for a process that was already reaped.
-        let _ = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+        while let Ok(Some(status)) = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
+            && status.stopped()
+        {
+            // macOS also reports a stopped process.
+            thread::park_timeout(Duration::from_millis(10));
+        }
         drop(sender);
     });
     receiver

@@ -2,14 +2,13 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use crate::handlers::pipe;
 use crate::http::{site, troubles};
-use crate::process::{Swim, TIMEOUT};
+use crate::process::{Swim, TIMEOUT, process_exists};
 use crate::scratch::Scratch;
 
 const LATE: &str = "no response within 5 s";
@@ -119,7 +118,7 @@ fn a_check_ends_with_its_node() {
     let alice = node("", &[&format!("web:80=echo $$ > {pipe}; exec sleep 600")]);
     let check = lines.recv_timeout(TIMEOUT).expect("its number");
     assert_eq!(alice.leave().code(), Some(0));
-    assert!(!Path::new("/proc").join(check).exists());
+    assert!(!process_exists(&check));
 }
 
 #[test]

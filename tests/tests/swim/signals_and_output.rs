@@ -1,6 +1,6 @@
 //! Signals, and outputs that are closed, full or read late.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, PipeReader};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
@@ -20,6 +20,12 @@ use crate::scratch::Scratch;
 fn pair() -> [Swim; 2] {
     let options = format!("--plain {PATIENT}");
     Swim::cluster([("alice", &options), ("bob", &options)])
+}
+
+/// Opens a file to which each write fails, as on a full disk.
+fn full_device() -> File {
+    tests::require::linux("has /dev/full");
+    File::options().write(true).open("/dev/full").expect("a device of the system")
 }
 
 #[test]
@@ -56,7 +62,7 @@ fn a_state_that_cannot_be_saved_changes_the_exit_code_even_without_a_reader() {
 #[test]
 fn a_failed_write_to_the_output_is_an_error_and_a_closed_pipe_is_not() {
     for args in ["--help", "--version", "run --help", "config --example", "keygen"] {
-        let full = OpenOptions::new().write(true).open("/dev/full").expect("a device of the system");
+        let full = full_device();
         let ended = Swim::start_into(full, args.split(' ')).end();
         let why = "cannot write to standard output: No space left on device (os error 28)";
         assert_eq!((ended.code(), ended.stderr), (Some(1), format!("error: {why}")), "{args}");
@@ -121,6 +127,8 @@ fn a_node_in_the_background_of_a_script_leaves_at_each_signal() {
 
 #[test]
 fn a_node_leaves_when_its_terminal_is_closed() {
+    tests::require::linux("has `script -c`");
+    tests::require::program("script");
     let mut bob = Swim::node("bob", "--plain");
     // It runs its command in a terminal, which closes when it is killed.
     let terminal = ["sh", "-c", "exec script -qfc \"exec $*\" /dev/null", "sh"];
@@ -251,7 +259,7 @@ fn a_node_ends_and_saves_its_state_even_if_its_output_is_not_read() {
 fn a_node_continues_while_its_output_cannot_be_written() {
     let scratch = Scratch::new();
     let alice = format!("unix:{}", scratch.path("alice"));
-    let full = OpenOptions::new().write(true).open("/dev/full").expect("a device of the system");
+    let full = full_device();
     let node = Swim::start_into(full, format!("run --name alice --bind {alice} --plain").split(' '));
     let mut bob = Swim::node("bob", &format!("--bind unix:{} --plain --join {alice}", scratch.path("bob")));
     bob.wait_for_member("joined", "alice");

@@ -73,6 +73,7 @@ fn registers_that_commands_set_survive_a_restart() {
 /// Simulates a busy disk: the new file is a pipe that is not read.
 #[test]
 fn a_node_waits_for_its_last_state_to_be_written() {
+    tests::require::linux("is known to refuse the sync of a pipe");
     let scratch = Scratch::new();
     let state = format!("--state {} --state-interval 1day", scratch.path("alice"));
     let mut alice = Swim::node("alice", &format!("--plain {state} --discover tasks.web --dns 127.0.0.1:1"));

@@ -63,6 +63,7 @@ fn posted(hook: &TcpListener) -> Value {
 /// With the command in the manual.
 #[test]
 fn a_web_hook_is_called_when_a_trouble_begins_and_ends() {
+    tests::require::program("curl");
     let manual = include_str!("../../../docs/guides/monitoring.md");
     let rule = manual.split("[[on]]").find(|rule| rule.contains("event = \"trouble\"")).expect("an example");
     let command = rule.split('"').find(|text| text.starts_with("curl ")).expect("a command");

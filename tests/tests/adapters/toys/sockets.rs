@@ -126,10 +126,14 @@ fn a_broken_listener_is_bound_again_with_its_datagram_socket(on: Adapter) {
 #[cfg(target_os = "linux")]
 fn listener_at(place: SocketAddr) -> Socket {
     use std::fs;
+    use std::os::fd::AsRawFd;
 
     use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 
-    let this = pidfd_open(getpid(), PidfdFlags::empty()).expect("this process");
+    // Old kernels lack these calls, and containers may forbid the second one.
+    let this = pidfd_open(getpid(), PidfdFlags::empty())
+        .and_then(|this| pidfd_getfd(&this, this.as_raw_fd(), PidfdGetfdFlags::empty()))
+        .unwrap_or_else(|error| tests::cannot_run(format!("cannot copy a descriptor: {error}")));
     let numbers = fs::read_dir("/proc/self/fd").expect("descriptors").map(|entry| entry.unwrap().file_name());
     let numbers: Vec<_> = numbers.filter_map(|name| name.to_str()?.parse().ok()).collect();
     let copies = numbers.into_iter().map(|number| pidfd_getfd(&this, number, PidfdGetfdFlags::empty()));
