@@ -194,7 +194,6 @@ fn invalid_arguments_and_files_exit_with_2_and_a_reason() {
         ("sweep --seeds 0..5 --jobs 100000", "1..=1024"),
         ("run crsh", "did you mean \"crash\"?"),
         ("run crash --nodes 1", "at least 2 nodes"),
-        ("run crash --nodes 20000", "GiB of memory"),
         ("run seed --nodes 5", "--nodes is for scenarios"),
         ("run crash --class s", "--class is for seeds"),
         ("merge nowhere.jsonl", "nowhere.jsonl: "),
@@ -202,6 +201,14 @@ fn invalid_arguments_and_files_exit_with_2_and_a_reason() {
         (&wrong_file, "wrong.txt:2: no command \"carsh\"; did you mean \"crash\"?"),
     ] {
         sim(line).refused(2, part);
+    }
+    // These nodes need 335 GiB. They would really start on a larger machine, or one that does not report its memory.
+    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let kib = memory
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok());
+    if kib.is_some_and(|kib: u64| kib < 300 << 20) {
+        sim("run crash --nodes 20000").refused(2, "GiB of memory");
     }
 }
 
