@@ -21,11 +21,11 @@ pub use crate::ports::{bind_addr, free_addr};
 
 /// More would let nodes with short timeouts starve each other on two cores.
 const TESTS_AT_ONCE: usize = 16;
-/// Enough for three members with both ends of their streams, or for the pipes of a dozen processes.
-const DESCRIPTORS_PER_TEST: usize = 40;
+/// Enough for five members with both ends of their streams.
+const DESCRIPTORS_PER_TEST: usize = 64;
 
 /// Maximum number of file descriptors of this process. The first use raises it.
-static DESCRIPTOR_LIMIT: LazyLock<usize> = LazyLock::new(raise_descriptor_limit);
+pub static DESCRIPTOR_LIMIT: LazyLock<usize> = LazyLock::new(raise_descriptor_limit);
 
 /// A function with the `#[test]` of the crate `test-attribute`.
 #[doc(hidden)]

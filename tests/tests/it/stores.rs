@@ -70,20 +70,22 @@ async fn a_round_trip_is_known_once_a_member_was_probed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_thousand_keys_reach_all_members_and_a_new_one() {
+    // Each pair of members has a link. The whole cluster needs about 200 descriptors, beside those of the other tests.
+    let owners = if *tests::DESCRIPTOR_LIMIT < 512 { 4 } else { MEMBERS };
     let first = start(0, None);
     let mut members = vec![first.clone()];
-    members.extend((1..MEMBERS).map(|number| start(number, Some(&first))));
+    members.extend((1..owners).map(|number| start(number, Some(&first))));
     let stores: Vec<_> = members.iter().map(|member| member.store(StoreConfig::new()).unwrap()).collect();
-    until("all members", || members.iter().all(|member| member.members().len() == MEMBERS)).await;
+    until("all members", || members.iter().all(|member| member.members().len() == owners)).await;
     for store in &stores {
         for key in 0..KEYS {
             store.set(&format!("split:{key:08}"), vec![b'x'; 160]).unwrap();
         }
     }
-    until("all keys at all members", || members.iter().all(|member| knows_all(member, MEMBERS))).await;
-    let new = start(MEMBERS, Some(&first));
+    until("all keys at all members", || members.iter().all(|member| knows_all(member, owners))).await;
+    let new = start(owners, Some(&first));
     new.store(StoreConfig::new()).unwrap();
-    until("all keys at a new member", || knows_all(&new, MEMBERS)).await;
+    until("all keys at a new member", || knows_all(&new, owners)).await;
     stores[3].write(StoreWrite::new().set("changed", "1")).unwrap();
     until("a change", || members.iter().all(|member| member.store_of("m3").get("changed").is_some())).await;
     // At the end of the runtime they would leave one after the other, and each would wait for the others to confirm.

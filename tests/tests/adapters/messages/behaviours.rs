@@ -290,6 +290,8 @@ const MEMBERS: usize = 40;
 const SENT: usize = 20;
 
 fn members_that_all_start_to_send_to_one_at_once_lose_nothing(adapters: Adapters) {
+    // Each has four of its own, and both ends of two watches, a link and a join.
+    tests::require::descriptors(12 * MEMBERS);
     let names: [&str; MEMBERS] = std::array::from_fn(|number| &*format!("member-{number}").leak());
     let members = adapters.cluster(names);
     // Each also sends an empty message to find the reader.

@@ -14,10 +14,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into_iter()
         .flat_map(|adapters| {
             BEHAVIOURS.iter().map(move |&(name, behaviour)| {
-                Trial::test(format!("messages::{}::{name}", adapters.as_str()), move || {
-                    behaviour(adapters);
-                    Ok(())
-                })
+                tests::trial(format!("messages::{}::{name}", adapters.as_str()), move || behaviour(adapters))
             })
         })
         .collect();
