@@ -403,9 +403,7 @@ fn determinism_reports_the_seed_that_differs() {
 
 #[test]
 fn determinism_fails_if_the_other_program_does() {
-    for (program, part) in
-        [("/bin/false", "no lines"), ("/bin/no-such-program", "/bin/no-such-program sweep")]
-    {
+    for (program, part) in [("false", "no lines"), ("/bin/no-such-program", "/bin/no-such-program sweep")] {
         sim(&format!("determinism --seeds 0..1 --class s --other {program}")).refused(2, part);
     }
 }
