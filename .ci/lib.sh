@@ -13,11 +13,17 @@ export CARGO_INCREMENTAL=0
 
 # --- Builds
 
-# Runs tests of the one optimised build. With `-p`, cargo would select other features and build again.
-optimized_tests() { cargo test --workspace --profile search "$@"; }
+# optimized COMMAND OPTION… runs cargo on the one optimised build, which has the packages whose tests depend on the depth. With
+# other packages, cargo would select other features and build again.
+optimized() {
+    local packages
+    packages=$(cargo tree --workspace --invert depth --depth 1 --prefix none | awk '{ print "--package=" $1 }')
+    # shellcheck disable=SC2086 # a list of options
+    cargo "$1" --profile search $packages "${@:2}"
+}
 
-# Builds a program in target/search as those tests have it. With a test beside it, it has their features.
-build_optimized() { cargo build --workspace --profile search --bin "$1" --test scenarios; }
+# Builds a program in target/search as the tests have it. With a test beside it, it has their features.
+build_optimized() { optimized build --bin "$1" --test scenarios; }
 
 # Sets TEST_SEED to a seed that no run has had, unless it is set. `thorough` takes it from the inputs of the step, so a second
 # attempt with the same code cannot pass by luck.

@@ -381,6 +381,8 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         /// A register `state/…` that was set as such keeps its room, unlike the mirror of a channel.
         #[test]
         fn state_channels_take_no_room_from_an_update_of_tags(

@@ -181,7 +181,7 @@ fn seeds() -> std::ops::Range<u64> {
     depth::seeds([1, 40, 200, 2_000])
 }
 
-#[test]
+#[depth::large_test]
 fn crashes_and_cuts_raise_an_alarm_accuse_no_healthy_host_and_end_with_their_repair() {
     for seed in seeds() {
         let mut rng = Rng::new(Seed::from(seed));
@@ -239,7 +239,7 @@ fn crashes_and_cuts_raise_an_alarm_accuse_no_healthy_host_and_end_with_their_rep
     }
 }
 
-#[test]
+#[depth::large_test]
 fn the_survivor_of_a_smaller_side_does_not_accuse_the_larger_one() {
     let mut hosts = Hosts::new(1, 6);
     hosts.split(&[4, 5]);
@@ -264,7 +264,7 @@ fn a_member_whose_address_another_one_takes_over_has_failed() {
     hosts.expect_no_troubles("after force-leave");
 }
 
-#[test]
+#[depth::large_test]
 fn nodes_behind_one_nat_find_that_they_are_unreachable() {
     for (seed, outside, inside) in [(1, 1, 2), (2, 2, 2), (3, 5, 2), (4, 2, 3), (5, 5, 3), (6, 3, 5)] {
         let mut hosts = Hosts::without_nodes(seed, outside + inside);
@@ -309,7 +309,7 @@ fn only_failures_of(ended: &[usize], story: &str) -> impl Fn(usize, &Trouble) {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn replaced_hosts_are_failures_and_no_partition() {
     for seed in seeds().step_by(4) {
         let mut rng = Rng::new(Seed::from(seed));
@@ -361,7 +361,7 @@ fn killed_processes_are_named_with_their_cause_however_many_they_are() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_failure_on_one_side_of_a_split_is_named() {
     for is_exit in [false, true] {
         let mut hosts = Hosts::new(1, 8);

@@ -323,7 +323,10 @@ mod channels {
         assert_eq!(router.route(&package(202, 8)), Route { here: false, on: true });
         let own = router.package(9, 0, 0);
         assert_eq!((own.number, router.route(&own)), (1, Route::default()));
-        assert!((0..10_000).all(|source| router.route(&Package { source: source + 10, ..package(1, 0) }).on));
+        assert!(
+            (0..depth::pick([100, 10_000]))
+                .all(|source| router.route(&Package { source: source + 10, ..package(1, 0) }).on)
+        );
     }
 
     #[test]

@@ -366,6 +366,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn a_window_agrees_with_the_list_of_all_received_sequences((first, steps) in any_walk()) {
             let mut window = Window::new(sequence(first));

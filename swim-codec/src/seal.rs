@@ -437,6 +437,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn both_implementations_match_the_reference(bytes in prop::collection::vec(any::<u8>(), 0..2_000)) {
             let sum = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI).checksum(&bytes);

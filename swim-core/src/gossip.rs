@@ -592,6 +592,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn broadcasts_behave_like_a_map_of_counts(
             operations in prop::collection::vec((0u32..10, 0u8..4, 0usize..5), 0..100),

@@ -92,7 +92,7 @@ mod tests {
     }
 
     /// The clock always shows one of a thousand times, and no state survives a crash.
-    #[test]
+    #[depth::large_test]
     fn a_million_restarts_with_equal_epochs_repeat_no_pair_of_epoch_and_sequence() {
         const RESTARTS: u64 = 1_000_000;
         const FRAMES: u64 = 1_000;

@@ -366,6 +366,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn timers_behave_like_a_sorted_list(
             operations in prop::collection::vec((0u32..20, prop::option::of(0u64..50)), 0..200),

@@ -298,7 +298,7 @@ fn a_truncated_trace_is_replayed_up_to_its_end() {
     let bytes = fs::read(scratch.file()).expect("a trace");
     let whole = replay(&bytes);
     let mut calls = Vec::new();
-    for len in bytes.len() - 300..bytes.len() {
+    for len in (bytes.len() - 300..bytes.len()).step_by(depth::pick([37, 1])) {
         let torn = replay(&bytes[..len]);
         match torn.verdict {
             Ok(Ending::Torn { at }) => assert!(at < len),
@@ -315,7 +315,7 @@ fn a_corrupted_trace_causes_an_error_at_most() {
     let scratch = Scratch::new();
     recorded(&scratch.file());
     let bytes = fs::read(scratch.file()).expect("a trace");
-    for at in (0..bytes.len()).step_by(97) {
+    for at in (0..bytes.len()).step_by(depth::pick([1_997, 97])) {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x55;
         if let Ok(trace) = Trace::parse(&damaged) {

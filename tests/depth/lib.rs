@@ -49,6 +49,18 @@ pub fn cases<I: IntoIterator>(all: I) -> impl Iterator<Item = I::Item> {
     all.into_iter().take(pick([1, usize::MAX]))
 }
 
+/// Returns the number of cases of a property test that has so many at the full depth.
+#[must_use]
+pub fn property_cases(full: u32) -> u32 {
+    pick([full.div_ceil(16), full, 10 * full, 5_000])
+}
+
+/// Returns the bound on the states of a model. Only the quick depth ends a model before it is exhausted.
+#[must_use]
+pub fn max_states() -> usize {
+    pick([2_000, usize::MAX])
+}
+
 /// Returns `TEST_SEED`, or 0.
 #[must_use]
 pub fn first_seed() -> u64 {

@@ -60,7 +60,7 @@ impl TryFrom<Result<u8, String>> for Picky {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_job_that_its_server_cannot_decode_is_reported() {
     let of_another_type = run(|member| async move {
         member.serve(&Topic::<String>::new("jobs"), 1, |_, _| async { Ok(()) })?;
@@ -74,7 +74,7 @@ fn a_job_that_its_server_cannot_decode_is_reported() {
     assert_reported(&of_another_value, "messages_unreadable", 3, &["\"jobs\" cannot be read", "Picky"]);
 }
 
-#[test]
+#[depth::large_test]
 fn a_message_that_its_subscriber_cannot_decode_is_reported() {
     let result = run(|member| async move {
         let mut inbox = member.subscribe(&[&Topic::<Picky>::new("jobs")], SubscribeOptions::new())?;
@@ -86,7 +86,7 @@ fn a_message_that_its_subscriber_cannot_decode_is_reported() {
     assert_reported(&result, "messages_unreadable", 3, &["\"jobs\" cannot be read", "Picky"]);
 }
 
-#[test]
+#[depth::large_test]
 fn a_job_whose_handler_fails_is_reported() {
     let result = run(|member| async move {
         member.serve(&JOBS, 1, |_, _| async { Err(CallError::refused("no database")) })?;
@@ -95,7 +95,7 @@ fn a_job_whose_handler_fails_is_reported() {
     assert_reported(&result, "jobs_failed", 3, &["\"jobs\" have failed", "no database"]);
 }
 
-#[test]
+#[depth::large_test]
 fn jobs_that_wait_when_their_service_ends_are_reported() {
     let result = run(|member| async move {
         let _requests = member.requests(&JOBS, SubscribeOptions::new())?;
@@ -105,7 +105,7 @@ fn jobs_that_wait_when_their_service_ends_are_reported() {
     assert_reported(&result, "jobs_dropped", 3, &["\"jobs\" were dropped", "service has ended"]);
 }
 
-#[test]
+#[depth::large_test]
 fn a_job_that_is_cancelled_after_an_hour_is_reported() {
     let result = run(|member| async move {
         member.serve(&JOBS, 3, |_, _| pending())?;
@@ -144,7 +144,7 @@ fn jobs_that_finish_during_a_leave_are_not_reported() {
     assert!(metrics.contains("event=\"jobs_dropped\"} 0\n") && !log.contains("jobs"), "{metrics}{log}");
 }
 
-#[test]
+#[depth::large_test]
 fn messages_that_a_full_inbox_drops_are_reported() {
     let result = run(|member| async move {
         let mut inbox = member.subscribe(&[&JOBS], SubscribeOptions::new().max_messages(1))?;
@@ -155,7 +155,7 @@ fn messages_that_a_full_inbox_drops_are_reported() {
     assert_reported(&result, "messages_missed", 2, &["\"jobs\" were lost", "full"]);
 }
 
-#[test]
+#[depth::large_test]
 fn a_message_to_a_member_without_its_topic_is_reported() {
     let result = run(|member| async move {
         member.serve(&Topic::<u8>::new("job"), 1, |_, _| async { Ok(()) })?;

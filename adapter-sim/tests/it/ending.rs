@@ -125,7 +125,7 @@ async fn use_everything(cluster: Handle<Talk>, lifetime: Duration, kept: Kept) -
 
 #[test]
 fn a_member_can_end_at_any_moment_whatever_its_tasks_wait_for() {
-    check(0..24, |cluster| {
+    check(0..depth::pick([1, 24]), |cluster| {
         let (mut rng, kept) = (Rng::new(cluster.seed()), Kept::default());
         let nodes = ["alice", "bob", "carol"].map(|name| {
             let (lifetime, kept) = (rng.duration(&(Duration::ZERO..=2 * SECOND)), Rc::clone(&kept));

@@ -245,7 +245,7 @@ fn lost_messages_to_a_served_topic_are_a_warning_each_time_their_number_gains_a_
 #[test]
 fn a_member_can_end_at_any_moment_while_it_flushes_or_uses_locks() {
     const NAMES: [&str; 3] = ["alice", "bob", "carol"];
-    check(0..24, |cluster| {
+    check(0..depth::pick([1, 24]), |cluster| {
         // They outlive their members.
         let leases = Arc::new(Mutex::new(Vec::new()));
         let mut rng = Rng::new(cluster.seed());

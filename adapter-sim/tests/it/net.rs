@@ -355,7 +355,7 @@ fn connections_outlive_the_membership() {
     assert_eq!(heard.load(Ordering::Relaxed), 5);
 }
 
-#[test]
+#[depth::large_test]
 fn a_seed_repeats_connections_under_faults() {
     check(0..10, |cluster| {
         for name in ["a", "b", "c"] {

@@ -65,7 +65,7 @@ fn a_restart_runs_the_program_again_and_its_captures_survive() {
     assert_eq!((starts.get(), count.get()), (3, 6));
 }
 
-#[test]
+#[depth::large_test]
 fn of_two_writes_to_a_state_channel_the_later_wins_whichever_member_has_run_longer() {
     check(0..8, |cluster| {
         let mut rng = sim::Rng::new(cluster.seed());
@@ -195,7 +195,7 @@ fn a_cluster_with_tokio_panics_with_the_settings_for_the_build() {
     );
 }
 
-#[test]
+#[depth::large_test]
 fn a_program_that_never_waits_ends_the_run_with_advice() {
     let asks_again = panic_text(|cluster| {
         cluster.spawn("m", |cluster| async move {
@@ -332,7 +332,7 @@ fn chatter(cluster: &mut Cluster) {
     cluster.run_with_faults(secs(60));
 }
 
-#[test]
+#[depth::large_test]
 fn a_seed_repeats_its_run() {
     let run = |seed| {
         let mut cluster = Cluster::new(seed);

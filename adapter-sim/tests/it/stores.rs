@@ -35,7 +35,7 @@ fn value(cluster: &mut Cluster, node: NodeId, owner: NodeId) -> Option<u32> {
     str::from_utf8(&value).ok()?.parse().ok()
 }
 
-#[test]
+#[depth::large_test]
 fn key_values_follow_their_owner_on_its_side_of_a_partition_and_then_everywhere() {
     for seed in 0..4 {
         let mut cluster = Cluster::new(seed);

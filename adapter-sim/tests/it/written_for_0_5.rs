@@ -20,7 +20,7 @@ fn kept<T: Default>() -> &'static T {
 }
 
 fn for_each_seed(test: impl Fn(Cluster)) {
-    for seed in 0..3 {
+    for seed in depth::cases(0..3) {
         println!("seed {seed}");
         test(Cluster::new(seed));
     }

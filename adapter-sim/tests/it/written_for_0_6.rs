@@ -21,7 +21,7 @@ fn kept<T: Default>() -> &'static T {
 }
 
 fn for_each_seed(test: impl Fn(Cluster)) {
-    for seed in 0..3 {
+    for seed in depth::cases(0..3) {
         println!("seed {seed}");
         test(Cluster::new(seed));
     }
@@ -103,7 +103,7 @@ fn lengths_read(mut cluster: Cluster, subscriptions: &'static [&'static [&'stati
     lengths.lock().unwrap().clone()
 }
 
-#[test]
+#[depth::large_test]
 fn a_long_message_delays_no_other_subscription() {
     for_each_seed(|cluster| {
         let lengths = lengths_read(cluster, &[&["job/part", "other/part"], &["job/done", "other/done"]]);
@@ -111,7 +111,7 @@ fn a_long_message_delays_no_other_subscription() {
     });
 }
 
-#[test]
+#[depth::large_test]
 fn messages_for_which_the_link_is_fast_enough_are_not_lost_behind_a_long_one() {
     let (mut cluster, count) = (Cluster::new(1), kept::<RefCell<usize>>());
     cluster.network.set_stream_bandwidth(Some(4_000_000));
@@ -136,7 +136,7 @@ fn messages_for_which_the_link_is_fast_enough_are_not_lost_behind_a_long_one() {
     assert_eq!(count.take(), 251);
 }
 
-#[test]
+#[depth::large_test]
 fn a_message_that_fills_the_queue_leaves_room_for_another_topic_of_its_subscription() {
     for_each_seed(|cluster| {
         let mut lengths = lengths_read(cluster, &[&["job/"]]);

@@ -60,7 +60,7 @@ fn disturb(cluster: &mut Cluster, node: NodeId, rng: &mut Rng) {
     cluster.run_for(Duration::from_secs(40));
 }
 
-#[test]
+#[depth::large_test]
 fn a_sharded_cache_loses_no_value_while_its_members_come_and_go_one_at_a_time() {
     adapter_sim::check(0..6, |cluster| {
         let nodes: Vec<NodeId> = (0..4)

@@ -650,6 +650,8 @@ pub(super) mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         /// The members, the views and the lists are read one after the other, so they can disagree in any way.
         #[test]
         fn a_member_that_changes_during_a_check_passes_only_on_evidence(

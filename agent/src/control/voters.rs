@@ -217,6 +217,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn a_voter_that_starts_is_awaited_exactly_while_the_others_can_keep_a_lease(others in others()) {
             let granting = others.iter().filter(|&&(state, may_be_live)| state == Ready || state == Silent && may_be_live);

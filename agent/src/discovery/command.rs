@@ -189,6 +189,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn any_separators_give_the_same_addresses(
             hosts in prop::collection::vec((1..=254_u8, 0..4_u8, "[ \t,]{1,3}|\r?\n|, \r\n| None\t"), 0..20),

@@ -515,6 +515,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn any_message_causes_a_bounded_response_or_none(
             head in prop::collection::vec(any::<u8>(), 0..40),

@@ -82,6 +82,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         /// In each step a member fails, returns, or has its trouble begin, during an outage or not.
         #[test]
         fn the_log_has_each_failure_that_outlasts_an_outage_and_no_return_without_one(

@@ -106,6 +106,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         /// Through a congested link, each response is late or missing.
         #[test]
         fn a_node_with_a_congested_link_calls_no_other_member_slow(

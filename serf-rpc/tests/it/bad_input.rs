@@ -208,6 +208,8 @@ fn a_stopped_stream_drops_records() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn any_bytes_after_a_handshake_are_handled(bytes: Vec<u8>, at: usize, size in 1..50_usize) {
         // Inserted into valid requests, which reaches further than random bytes alone.

@@ -76,7 +76,7 @@ fn a_deadlock_names_who_waits() {
     );
 }
 
-#[test]
+#[depth::large_test]
 fn a_thread_that_never_yields_is_found() {
     let message = failure(|sim| {
         sim.set_compute_limit(std::time::Duration::from_millis(500));
@@ -87,7 +87,7 @@ fn a_thread_that_never_yields_is_found() {
     assert!(message.contains("computes at tests/it/failures.rs:"), "{message}");
 }
 
-#[test]
+#[depth::large_test]
 fn an_unknown_call_is_refused_by_name() {
     let message = failure(|_| {
         // SAFETY: it has no effect on memory.
@@ -105,7 +105,7 @@ fn other_programs_are_not_started() {
     assert!(message.contains("is not simulated, but was called at tests/it/failures.rs:"), "{message}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_run_without_an_end_is_ended() {
     let message = failure(|sim| {
         sim.set_call_limit(10_000);
@@ -148,7 +148,7 @@ fn an_exit_with_an_error_fails_the_test() {
     assert!(message.contains("the process has ended with exit code 3 on host server"), "{message}");
 }
 
-#[test]
+#[depth::large_test]
 fn system_calls_without_libc_are_refused_by_name() {
     let message = failure(|_| {
         // SAFETY: a system call without an effect on memory.
@@ -162,7 +162,7 @@ fn system_calls_without_libc_are_refused_by_name() {
     );
 }
 
-#[test]
+#[depth::large_test]
 fn a_connection_to_the_outside_ends_the_test() {
     let message = failure(|_| drop(std::net::TcpStream::connect("192.0.2.1:80")));
     assert!(
@@ -184,7 +184,7 @@ fn a_datagram_to_the_outside_ends_the_test() {
     assert!(message.contains("a program sends to 192.0.2.1:80"), "{message}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_thread_that_never_ends_is_found_by_who_joins_it() {
     let message = failure(|sim| {
         sim.set_call_limit(10_000);
@@ -198,7 +198,7 @@ fn a_thread_that_never_ends_is_found_by_who_joins_it() {
     assert!(message.contains("while the test is at tests/it/failures.rs:"), "{message}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_thread_that_waits_for_ever_is_found_by_who_joins_it() {
     let line = line!() + 2;
     let message = failure(|_| {
@@ -210,7 +210,7 @@ fn a_thread_that_waits_for_ever_is_found_by_who_joins_it() {
     );
 }
 
-#[test]
+#[depth::large_test]
 fn an_unknown_call_names_the_crate_that_made_it_and_the_cure() {
     // rustix makes its system calls without libc.
     let message = failure(|_| assert!(rustix::process::fchdir(std::io::stdin()).is_ok()));
@@ -236,7 +236,7 @@ fn a_run_inside_a_run_is_refused() {
     assert!(message.contains(&format!("a second run begins at tests/it/failures.rs:{line}")), "{message}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_wait_for_a_thread_outside_of_the_run_is_a_deadlock() {
     let (sender, receiver) = mpsc::channel::<()>();
     let (_end, ended) = mpsc::channel::<()>();

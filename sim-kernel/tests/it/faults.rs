@@ -132,7 +132,7 @@ fn a_connection_survives_a_short_partition() {
     });
 }
 
-#[test]
+#[depth::large_test]
 fn streams_are_whole_on_a_lossy_network() {
     run(0..10, |sim| {
         sim.set_loss(0.05);

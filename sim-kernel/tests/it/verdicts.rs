@@ -13,7 +13,7 @@ use crate::failures::failure;
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
-#[test]
+#[depth::large_test]
 fn a_runtime_starts_under_any_faults_at_any_time() {
     #[tokio::main]
     async fn with_tokio() {
@@ -154,7 +154,7 @@ fn with_lock_file() -> io::Result<()> {
     fs::remove_file("/tmp/lock")
 }
 
-#[test]
+#[depth::large_test]
 fn a_host_that_keeps_failing_after_the_faults_fails_the_test() {
     let message = failure(|sim| {
         sim.build_host("server").restart_on_error().start(with_lock_file);
@@ -196,7 +196,7 @@ fn a_host_may_recover_after_the_test_has_returned() {
     });
 }
 
-#[test]
+#[depth::large_test]
 fn a_host_that_keeps_failing_is_named_whatever_the_test_does_after_the_faults() {
     let sequels: [fn(&Sim); 6] = [
         |_| sleep(MINUTE),

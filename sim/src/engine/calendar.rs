@@ -148,6 +148,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn a_calendar_returns_the_same_tasks_as_a_heap(
             operations in prop::collection::vec((any::<bool>(), ahead()), 0..400),

@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn every_seed_is_a_scenario() {
-        for seed in 0..300 {
+        for seed in 0..depth::pick([20, 300]) {
             assert_eq!(draw(seed).seed(), Some(seed), "{}", text(seed));
         }
     }

@@ -448,7 +448,7 @@ mod tests {
         draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {})
     }
 
-    #[test]
+    #[depth::large_test]
     fn a_seed_is_one_run_without_a_violation() {
         for seed in 0..4 {
             let outcome = run(seed);
@@ -458,7 +458,7 @@ mod tests {
 
     #[test]
     fn every_seed_is_a_scenario_with_messages() {
-        for seed in 0..1_000 {
+        for seed in 0..depth::pick([20, 1_000]) {
             assert!(draw(seed).has_messages() && draw(seed).seed() == Some(seed), "{}", text(seed));
         }
     }

@@ -274,13 +274,13 @@ mod tests {
 
     #[test]
     fn every_seed_is_a_scenario() {
-        for seed in 0..1_000 {
+        for seed in 0..depth::pick([20, 1_000]) {
             assert_eq!(draw(seed, None).seed(), Some(seed));
             let _scenario = draw(seed, Some(Class::Insider));
         }
     }
 
-    #[test]
+    #[depth::large_test]
     fn a_class_is_a_range_of_sizes_and_most_clusters_are_small() {
         let sizes = |class| (0..200).map(move |seed| draw(seed, class).nodes());
         assert!(sizes(Some(Class::Xl)).all(|nodes| nodes >= 500));

@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn every_seed_is_a_scenario() {
-        for seed in 0..1_000 {
+        for seed in 0..depth::pick([20, 1_000]) {
             assert_eq!(draw(seed).seed(), Some(seed), "{}", text(seed));
         }
     }

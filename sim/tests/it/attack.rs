@@ -99,7 +99,7 @@ fn is_ignored(cluster: &mut Cluster<Node>, mut attacker: impl Attacker) {
     let (before, dropped_before) = (state(cluster), dropped(cluster));
     for act in 1..=acts {
         attacker.act(cluster);
-        if act % 1_000 == 0 {
+        if act % 1_000 == 0 || act == acts {
             cluster.run_for(Duration::ZERO);
         }
     }
@@ -145,9 +145,9 @@ fn a_cluster_recovers_from_an_attacker_on_the_path() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn claims_from_an_address_that_does_not_respond_change_nothing() {
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         let mut cluster = joined(seed);
         attack(&mut cluster, Impostor::new(Seed::from(seed), ours(), keys(seed)), 20 * SECOND);
         for (_, node) in cluster.machines().iter() {
@@ -193,9 +193,9 @@ fn took_effect(lie: Lie, lied: &Cluster<Node>, spared: &Cluster<Node>) -> bool {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_cluster_recovers_from_any_false_update_within_ten_seconds() {
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         for lie in Lie::ALL {
             let (mut lied, spared) = attacked_with(seed, lie);
             assert!(took_effect(lie, &lied, &spared), "no node reacted to {lie:?}");
@@ -204,10 +204,10 @@ fn a_cluster_recovers_from_any_false_update_within_ten_seconds() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn streams_without_the_key_change_nothing() {
     let theirs = ClusterId::from_name("theirs");
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         let outsiders = [(ours(), keys_of(seed, 8)), (ours(), Keyring::plain()), (theirs, keys(seed))];
         for (cluster_of, keys) in outsiders {
             let mut cluster = joined(seed);
@@ -253,9 +253,9 @@ fn noticed(trick: Trick, tricked: &Cluster<Node>, failed_streams: u64) -> bool {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_cluster_recovers_from_any_misuse_of_streams_within_ten_seconds() {
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         for trick in Trick::ALL {
             println!("{trick:?}");
             let failed = Rc::new(Cell::new(0));
@@ -291,9 +291,9 @@ fn availability(cluster: &mut Cluster<Node>, seed: u64, lie: Lie, pause: Duratio
 }
 
 /// The attacker always knows the latest incarnation of the member.
-#[test]
+#[depth::large_test]
 fn a_member_under_constant_false_suspicion_stays_alive() {
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         for lie in [Lie::Suspicion, Lie::Death, Lie::Farewell] {
             for millis in [1_000, 5] {
                 let mut cluster = joined(seed);
@@ -308,9 +308,9 @@ fn a_member_under_constant_false_suspicion_stays_alive() {
 }
 
 /// It publishes its registers again in each epoch.
-#[test]
+#[depth::large_test]
 fn a_member_with_an_implausible_incarnation_starts_new_epochs_and_stays_alive() {
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         let mut cluster = joined(seed);
         let availability = availability(&mut cluster, seed, Lie::AbsurdIncarnation, Duration::from_millis(5));
         assert_eq!(availability, (1_000, 1_000), "alive, and a member, of 1000");
@@ -318,10 +318,10 @@ fn a_member_with_an_implausible_incarnation_starts_new_epochs_and_stays_alive() 
     }
 }
 
-#[test]
+#[depth::large_test]
 fn implausible_claims_and_excessive_requests_harm_no_member() {
     let absurd = [Lie::LastLife, Lie::UnbornRegister, Lie::AbsurdStamp, Lie::AbsurdCoordinate, Lie::Version];
-    for seed in depth::cases(0..SEEDS) {
+    for seed in 0..SEEDS {
         for lie in absurd.into_iter().chain([Lie::Digest, Lie::Want, Lie::PingReq]) {
             assert!(agrees(&attacked_with(seed, lie).0), "{lie:?} caused harm");
         }
@@ -350,15 +350,15 @@ fn theft(seed: u64) -> Outcome {
     sim::thefts::draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {})
 }
 
-#[test]
+#[depth::large_test]
 fn one_ban_locks_out_an_attacker_with_stolen_files() {
-    for seed in depth::cases(0..20) {
+    for seed in 0..20 {
         assert_eq!(theft(seed).explanation, None, "{}", sim::thefts::text(seed));
     }
 }
 
 /// The attacker invents a hundred members a second, so that real members rarely exchange messages.
-#[test]
+#[depth::large_test]
 fn a_partitioned_member_learns_of_a_ban_despite_invented_members() {
     let text = "cluster 5 sealed with identities, links 1 ms to 5 ms\nexpect agreement within 30 s\ncrash n3\n\
                 steal n3 every 5 ms for 5 min\nrun 10 s\npartition n0 | rest\nban n3 at n1\n\
@@ -367,9 +367,9 @@ fn a_partitioned_member_learns_of_a_ban_despite_invented_members() {
     run(1, text, Vec::new());
 }
 
-#[test]
+#[depth::large_test]
 fn an_attack_with_stolen_files_is_deterministic() {
-    for seed in depth::cases(0..2) {
+    for seed in 0..2 {
         assert_eq!(theft(seed).hash, theft(seed).hash, "seed {seed}");
     }
 }

@@ -46,7 +46,7 @@ fn fill(cluster: &mut Cluster<Node>, members: &[NodeId]) {
     println!("all have 1 000 channels after {time:?}");
 }
 
-#[test]
+#[depth::large_test]
 fn after_each_of_200_tools_that_set_a_value_and_leave_at_once_16_members_read_it_within_3_seconds() {
     let (mut cluster, members) = sixteen(1);
     let mut slowest = Duration::ZERO;
@@ -70,7 +70,7 @@ fn after_each_of_200_tools_that_set_a_value_and_leave_at_once_16_members_read_it
     println!("the slowest write took {slowest:?}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_thousand_channels_are_unchanged_after_all_members_were_replaced_three_times() {
     let (mut cluster, mut members) = sixteen(2);
     fill(&mut cluster, &members);
@@ -88,7 +88,7 @@ fn a_thousand_channels_are_unchanged_after_all_members_were_replaced_three_times
     }
 }
 
-#[test]
+#[depth::large_test]
 fn an_idle_cluster_sends_no_more_with_a_thousand_channels_and_a_write_costs_little_more() {
     let (mut cluster, members) = sixteen(3);
     // Returns the bytes of datagrams in a minute, at rest and after one write.

@@ -185,7 +185,7 @@ fn a_deadline_that_never_moves_is_a_violation_with_a_driver_that_batches() {
     assert_eq!(cluster.violation().map(|violation| violation.rule), Some("S10"));
 }
 
-#[test]
+#[depth::large_test]
 fn a_machine_with_endless_output_violates_the_contract() {
     let (mut cluster, [node]) = idle(1);
     cluster.with(node, |toy, _| toy.send_endlessly());
@@ -203,7 +203,7 @@ fn a_machine_that_sends_after_its_end_violates_the_contract() {
     assert_eq!(violation.text, "continues after it had no deadline, at which its driver ends it");
 }
 
-#[test]
+#[depth::large_test]
 fn machines_that_answer_each_other_without_delay_violate_the_contract() {
     let (mut cluster, [a, _]) = toys(1, Toy::echo);
     cluster.network.set_links(Link { latency: ms(0)..=ms(0), loss: 0.0 });
@@ -236,7 +236,7 @@ fn run(seed: u64) -> Cluster<Toy> {
     cluster
 }
 
-#[test]
+#[depth::large_test]
 fn a_seed_gives_the_same_run_on_every_thread() {
     let elsewhere = std::thread::spawn(|| {
         let run = run(1);
@@ -247,13 +247,13 @@ fn a_seed_gives_the_same_run_on_every_thread() {
     assert!(one.calls() > 10_000, "only {} calls", one.calls());
 }
 
-#[test]
+#[depth::large_test]
 fn different_seeds_give_different_runs() {
     assert_ne!(run(1).trace_hash(), run(2).trace_hash());
 }
 
 /// Changes only if a change of the simulator gives seeds other runs; mention that in the commit.
-#[test]
+#[depth::large_test]
 fn the_run_of_seed_1_never_changes() {
     assert_eq!(run(1).trace_hash(), TraceHash(0xb29dfc516817cfdf4df24e4c136b53c0));
 }

@@ -61,7 +61,7 @@ pub(crate) fn file(name: &str, content: impl AsRef<[u8]>) -> String {
 }
 
 /// As Notepad saves text.
-#[test]
+#[depth::large_test]
 fn a_scenario_may_be_saved_as_utf_16() {
     let text = std::fs::read_to_string("scenarios/crash.txt").expect("a scenario").replace('\n', "\r\n");
     let wide = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
@@ -70,7 +70,7 @@ fn a_scenario_may_be_saved_as_utf_16() {
     assert_eq!((wide.code, wide.stdout), (Some(0), narrow.stdout));
 }
 
-#[test]
+#[depth::large_test]
 fn a_sweep_prints_the_same_on_any_number_of_threads() {
     let [one, two] =
         [1, 2].map(|jobs| sim(&format!("sweep --seeds 0..6 --class s --jobs {jobs}")).printed(0));
@@ -86,7 +86,7 @@ fn a_replay_has_the_hash_of_its_sweep() {
     assert!(replay.trim_end().ends_with(line["hash"].as_str().unwrap()), "{replay}");
 }
 
-#[test]
+#[depth::large_test]
 fn the_output_of_a_seed_and_its_page_have_the_command_that_repeats_it() {
     let page = Path::new(env!("CARGO_TARGET_TMPDIR")).join("again.html");
     let line = "run seed --seed 5 --class s";
@@ -98,7 +98,7 @@ fn the_output_of_a_seed_and_its_page_have_the_command_that_repeats_it() {
     assert_eq!(again.split_once('\n').unwrap().1, rest);
 }
 
-#[test]
+#[depth::large_test]
 fn calls_are_printed_with_the_hash_of_the_run_so_far() {
     let calls = sim("run seed --seed 1 --calls").stdout;
     let hash = |line: &str| line.rsplit_once("hash ").unwrap().1.to_owned();
@@ -115,7 +115,7 @@ fn events_are_printed() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn quality_is_deterministic() {
     let [first, second] = [(); 2].map(|()| sim("quality --quick --only pause").printed(0));
     assert_eq!(first, second);
@@ -140,7 +140,7 @@ fn the_list_has_a_line_for_every_scenario_and_every_command() {
     assert!(scenarios.contains("split_in_half"), "{scenarios}");
 }
 
-#[test]
+#[depth::large_test]
 fn compare_shows_the_rows_that_differ() {
     let table = sim("table --members 2 --loss 0").stdout;
     let row = table.lines().last().unwrap();
@@ -152,7 +152,7 @@ fn compare_shows_the_rows_that_differ() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn compare_refuses_a_table_without_the_requested_rows() {
     let table = sim("table --members 2,3 --loss 0,5").stdout;
     let whole = file("torn.txt", &table);
@@ -212,7 +212,7 @@ fn invalid_arguments_and_files_exit_with_2_and_a_reason() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_run_writes_its_report_and_trace() {
     let folder = folder("record");
     let (page, lines) = (folder.join("run.html"), folder.join("run.jsonl"));
@@ -301,7 +301,7 @@ fn a_file_without_an_end_is_refused() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn an_output_error_exits_with_2_except_for_a_closed_pipe() {
     for line in ["list", "--help", "run crash --nodes 4", "sweep --seeds 0..2 --class s --json"] {
         let to = |output: Stdio| Ended::of(program().args(line.split(' ')).stdout(output));
@@ -316,7 +316,7 @@ fn an_output_error_exits_with_2_except_for_a_closed_pipe() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn json_has_a_header_a_line_for_each_seed_and_a_total() {
     let output = sim("sweep --seeds 3..6 --class s --json").stdout;
     let lines: Vec<serde_json::Value> =
@@ -327,7 +327,7 @@ fn json_has_a_header_a_line_for_each_seed_and_a_total() {
     assert_eq!((lines[4]["failed"].as_u64(), lines[4]["complete"].as_bool()), (Some(0), Some(true)));
 }
 
-#[test]
+#[depth::large_test]
 fn merged_shards_equal_one_sweep() {
     let files = [0, 1, 2].map(|shard| {
         let part = sim(&format!("sweep --seeds 0..5 --class s --shard {shard}/3 --json")).stdout;
@@ -337,7 +337,7 @@ fn merged_shards_equal_one_sweep() {
     assert_eq!(sim(&line).stdout, sim("sweep --seeds 0..5 --class s --json").stdout);
 }
 
-#[test]
+#[depth::large_test]
 fn missing_seeds_are_printed_and_a_merge_exits_with_1() {
     let file = file("missing.jsonl", sim("sweep --seeds 0..4 --class s --shard 0/2 --json").stdout);
     let output = sim(&format!("merge {file} --json"));
@@ -345,7 +345,7 @@ fn missing_seeds_are_printed_and_a_merge_exits_with_1() {
     assert!(output.stdout.lines().last().unwrap().contains("\"complete\":false"));
 }
 
-#[test]
+#[depth::large_test]
 fn an_interrupted_sweep_is_incomplete() {
     let sweep = sim("sweep --seeds 0..4 --class s --json").stdout;
     let begin: Vec<_> = sweep.lines().take(3).collect();
@@ -353,7 +353,7 @@ fn an_interrupted_sweep_is_incomplete() {
         .refused(1, "2 seeds are missing: 2 to 3");
 }
 
-#[test]
+#[depth::large_test]
 fn a_merge_of_other_files_exits_with_2() {
     let sweep = sim("sweep --seeds 0..2 --class s --json").stdout;
     let without_header = sweep.split_once('\n').unwrap().1;
@@ -374,7 +374,7 @@ fn a_merge_of_other_files_exits_with_2() {
     sim(&format!("merge {small} {other}")).refused(2, "have different classes");
 }
 
-#[test]
+#[depth::large_test]
 fn a_seed_with_two_results_makes_a_merge_exit_with_1() {
     let sweep = sim("sweep --seeds 5..6 --class s --json").stdout;
     let line = sweep.lines().nth(1).unwrap();
@@ -383,7 +383,7 @@ fn a_seed_with_two_results_makes_a_merge_exit_with_1() {
     sim(&format!("merge {torn}")).refused(1, "seed 5 ran differently");
 }
 
-#[test]
+#[depth::large_test]
 fn determinism_compares_processes_and_earlier_results() {
     let known = file("known.jsonl", sim("sweep --seeds 3..6 --class s --json").stdout);
     for line in ["--seeds 0..2 --class s".to_owned(), format!("--known {known} --jobs 3")] {
@@ -392,7 +392,7 @@ fn determinism_compares_processes_and_earlier_results() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn determinism_reports_the_seed_that_differs() {
     let sweep = sim("sweep --seeds 3..6 --class s --json").stdout;
     let known = file("known-otherwise.jsonl", sweep.replacen("\"calls\":", "\"calls\":1", 2));
@@ -401,7 +401,7 @@ fn determinism_reports_the_seed_that_differs() {
     assert!(told.contains("both runs are equal when the seed runs alone"), "{told}");
 }
 
-#[test]
+#[depth::large_test]
 fn determinism_fails_if_the_other_program_does() {
     for (program, part) in [("false", "no lines"), ("/bin/no-such-program", "/bin/no-such-program sweep")] {
         sim(&format!("determinism --seeds 0..1 --class s --other {program}")).refused(2, part);

@@ -17,14 +17,14 @@ fn violated(text: &str) -> Option<&'static str> {
 /// On links of 600 ms, a call takes longer than the law `answered` allows.
 const SLOW_CALL: &str = "ask n0 -> n1 within 20 s\nrun 20 s";
 
-#[test]
+#[depth::large_test]
 fn a_slow_call_violates_a_law_ten_minutes_after_a_repaired_loss() {
     let start = "cluster 3 with links 600 ms loss 1 %\nrun 30 s";
     assert_eq!(violated(&format!("{start}\nrun 10 min\n{SLOW_CALL}")), None);
     assert_eq!(violated(&format!("{start}\nlinks 600 ms\nrun 10 min\n{SLOW_CALL}")), Some("answered"));
 }
 
-#[test]
+#[depth::large_test]
 fn each_fault_that_has_ended_excuses_no_later_call() {
     for fault in [
         "isolate n1\nrun 2 s\nrejoin n1",
@@ -44,14 +44,14 @@ fn each_fault_that_has_ended_excuses_no_later_call() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_fault_excuses_only_the_calls_of_its_members() {
     let beside =
         |slow| violated(&format!("cluster 3 with links 600 ms\nrun 30 s\nslow {slow} by 1 ms\n{SLOW_CALL}"));
     assert_eq!([beside("n1"), beside("n2")], [None, Some("answered")]);
 }
 
-#[test]
+#[depth::large_test]
 fn after_a_recovery_all_members_act_under_the_full_laws() {
     let outcome = run(
         "cluster 4 with links 1 ms loss 5 %\nrun 10 s\nat 0 s readdress n1\nat 1 s isolate n2 for 30 s\n\
@@ -64,13 +64,13 @@ fn after_a_recovery_all_members_act_under_the_full_laws() {
     assert_eq!(expected.map(|(law, _)| (law, judged(law))), expected);
 }
 
-#[test]
+#[depth::large_test]
 fn a_second_recovery_passes_after_a_restart_of_a_voter() {
     let text = "cluster 4\nrun 10 s\npublish n0\nexpect recovery\nbounce n1 down 2 s\nexpect recovery";
     assert_eq!(run(text).explanation, None);
 }
 
-#[test]
+#[depth::large_test]
 fn the_laws_of_messages_judge_again_after_the_ban_of_a_thief() {
     let outcome = run(&sim::thefts::text(SEED));
     assert_eq!(outcome.explanation, None);

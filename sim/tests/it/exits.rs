@@ -32,7 +32,7 @@ fn kinds(nodes: &Nodes, observer: u32, member: &str) -> Vec<&'static str> {
     facts.filter(|fact| fact.member().is_some_and(|name| name.as_str() == member)).map(Fact::kind).collect()
 }
 
-#[test]
+#[depth::large_test]
 fn each_member_watches_two_others_and_is_watched_by_two() {
     let nodes = watching(40);
     for (id, node) in nodes.machines().iter() {
@@ -41,7 +41,7 @@ fn each_member_watches_two_others_and_is_watched_by_two() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn watches_stay_in_the_zone() {
     let mut nodes = watching(12);
     for id in 0..12 {
@@ -69,7 +69,7 @@ fn gossip_about_an_exit_causes_no_suspicion() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() {
     for seed in crate::seeds(24) {
         let mut rng = Rng::new(Seed::from(seed));
@@ -99,7 +99,7 @@ fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() 
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_pauses_behind_a_firewall_while_many_exit_stays_alive() {
     for seed in crate::seeds(8) {
         let text = "cluster 12 with watches, tolerated_pause 5 s\nexpect agreement within 10 s\nrun 30 s\n\
@@ -131,7 +131,7 @@ fn a_member_returns_after_a_forged_hint_while_its_proxy_was_down() {
     crate::scenarios::run(1, text, Vec::new());
 }
 
-#[test]
+#[depth::large_test]
 fn a_node_that_has_just_started_follows_the_hints_of_members_that_it_has_not_challenged() {
     // In this run, n127 gets hints about n116 only from such members.
     let mut text = "cluster 200 sealed with watches\nexpect agreement within 20 s\nrun 20 s\n".to_owned();
@@ -145,7 +145,7 @@ fn a_node_that_has_just_started_follows_the_hints_of_members_that_it_has_not_cha
     crate::scenarios::run(1, &text, Vec::new());
 }
 
-#[test]
+#[depth::large_test]
 fn watches_cost_an_idle_cluster_no_datagram_and_few_packets() {
     let cost = |nodes: Nodes| {
         let (mut nodes, writes) = (nodes.start(8), Rc::new(Cell::new(0)));
@@ -166,7 +166,7 @@ fn watches_cost_an_idle_cluster_no_datagram_and_few_packets() {
     assert!(writes > 0 && 2 * writes < without / 20, "{writes} writes beside {without} datagrams");
 }
 
-#[test]
+#[depth::large_test]
 fn a_watch_is_never_idle_for_the_four_minutes_of_azure_whatever_the_probe_interval() {
     for interval in [5, 10, 30] {
         let config = Config::wan().with(|config| config.probe_interval = SECOND * interval);

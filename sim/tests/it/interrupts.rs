@@ -27,7 +27,7 @@ fn interrupt((mut child, mut output): (Child, BufReader<ChildStdout>)) -> String
     text
 }
 
-#[test]
+#[depth::large_test]
 fn an_interrupted_sweep_prints_the_total_so_far() {
     let (sweep, mut output) = start("sweep --seeds 0..100000 --class s --json");
     let mut text = String::new();
@@ -81,7 +81,7 @@ fn a_replay_can_be_interrupted() {
     assert!(interrupt((child, output)).contains("interrupted at "));
 }
 
-#[test]
+#[depth::large_test]
 fn a_check_of_determinism_can_be_interrupted() {
     // A script that was just written cannot be executed while the child process of another test has inherited its file.
     sim("determinism --seeds 0..1 --class s --other tests/it/interrupt_parent").printed(130);

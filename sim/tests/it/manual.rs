@@ -13,7 +13,7 @@ fn block_with(line: &str) -> &'static str {
     blocks.find(|block| block.contains(line)).expect("a block with that line")
 }
 
-#[test]
+#[depth::large_test]
 fn each_command_succeeds() {
     let folder = folder("manual");
     fs::write(folder.join("mine.txt"), block_with("cluster 5\n")).unwrap();
@@ -35,14 +35,14 @@ fn each_command_succeeds() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn the_command_of_the_readme_succeeds() {
     let mut spans = include_str!("../../../README.md").split('`');
     let command = spans.find_map(|span| span.strip_prefix("cargo run -p sim -- ")).expect("a command");
     assert_ne!(Ended::of(program().args(command.split_whitespace())).printed(0), "", "{command}");
 }
 
-#[test]
+#[depth::large_test]
 fn the_output_of_the_crash_scenario_is_current() {
     let shown = block_with("crash last\n");
     let (transcript, _) = parse(include_str!("../../scenarios/crash.txt")).transcript(1);

@@ -29,7 +29,7 @@ fn is_alive_everywhere(cluster: &Cluster<Node>) -> bool {
     cluster.machines().iter().all(|(_, node)| state(node) == Some(State::Alive))
 }
 
-#[test]
+#[depth::large_test]
 fn a_paused_node_declares_no_member_dead_and_is_alive_again_within_ten_seconds() {
     for (seed, nodes) in [(1, 3), (2, 8), (3, 24)] {
         for millis in [500, 1_100, 1_900, 4_700, 15_000, 60_000, 3_600_000] {
@@ -49,7 +49,7 @@ fn a_paused_node_declares_no_member_dead_and_is_alive_again_within_ten_seconds()
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_paused_node_detects_members_that_crashed_during_the_pause() {
     let mut cluster = joined(7, 4);
     let soon = cluster.now() + SECOND * 3_599;
@@ -90,9 +90,9 @@ fn agrees(cluster: &mut Nodes, within: Duration) {
     assert_eq!(cluster.machines().iter().count(), NODES as usize);
 }
 
-#[test]
+#[depth::large_test]
 fn restarts_from_old_snapshots_violate_no_law() {
-    for seed in depth::cases(0..5) {
+    for seed in 0..5 {
         let (mut cluster, nodes) = with_registers(seed);
         let snapshots = snapshots(&cluster);
         let mut rng = Rng::new(Seed::from(seed).child(7));
@@ -106,9 +106,9 @@ fn restarts_from_old_snapshots_violate_no_law() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_cluster_recovers_from_a_power_failure_without_a_seed() {
-    for seed in depth::cases(0..5) {
+    for seed in 0..5 {
         let (mut cluster, nodes) = with_registers(seed);
         let snapshots = snapshots(&cluster);
         for &node in &nodes {
@@ -141,7 +141,7 @@ fn sent(cluster: &mut Cluster<Node>, pass: impl FnOnce(&mut Cluster<Node>)) -> (
     ((after.sent - before.sent) as f64 / node_seconds, (after.bytes - before.bytes) as f64 / node_seconds)
 }
 
-#[test]
+#[depth::large_test]
 fn packet_loss_without_streams_causes_no_storm_of_suspicions() {
     let mut cluster = agreed(64);
     cluster.run_for(SECOND * 20);
@@ -155,7 +155,7 @@ fn packet_loss_without_streams_causes_no_storm_of_suspicions() {
     assert!(datagrams < 12.0 && bytes < 1_000.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
 }
 
-#[test]
+#[depth::large_test]
 fn a_crash_causes_little_traffic() {
     let mut cluster = agreed(256);
     cluster.run_for(SECOND * 20);
@@ -169,7 +169,7 @@ fn a_crash_causes_little_traffic() {
     assert!(datagrams < 8.5 && bytes < 750.0, "{datagrams:.1} datagrams, {bytes:.0} bytes");
 }
 
-#[test]
+#[depth::large_test]
 fn a_new_cluster_is_quiet_soon_after_all_nodes_agree() {
     let mut cluster = agreed(256);
     let (datagrams, bytes) = sent(&mut cluster, |cluster| cluster.run_for(SECOND * 3));
@@ -198,7 +198,7 @@ fn grid() -> Nodes {
     cluster
 }
 
-#[test]
+#[depth::large_test]
 fn any_member_can_estimate_the_round_trip_between_any_two() {
     let mut cluster = grid();
     cluster.run_for(Duration::from_secs(600));

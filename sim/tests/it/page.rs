@@ -85,7 +85,7 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).expect("short")
 }
 
-#[test]
+#[depth::large_test]
 fn a_page_is_deterministic() {
     assert_eq!(crash(8, 3).0, crash(8, 3).0);
     assert_ne!(crash(8, 3).0, crash(8, 4).0);
@@ -97,7 +97,7 @@ fn a_recorder_does_not_change_the_run() {
     assert_eq!(crash(8, 3).1.hash, play_crash(8, 3, Vec::new()).hash);
 }
 
-#[test]
+#[depth::large_test]
 fn a_page_refers_to_nothing_outside() {
     let page = seed(3).replace("http://www.w3.org/2000/svg", "");
     for reference in ["http:", "https:", "//cdn", "src=", "href=", "@import", "url(", "<link", "import("] {

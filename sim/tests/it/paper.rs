@@ -84,7 +84,7 @@ fn every_crash_is_detected_by_every_live_member() {
 ///
 /// Here the predecessor probes in every other period. So a second period is needed only if it is not its turn, and the
 /// random probes of half of the nodes miss: 1/2 · e^(−1/2). A third one never is.
-#[test]
+#[depth::large_test]
 fn a_crashed_member_is_first_probed_sooner_than_after_e_over_e_minus_one_periods() {
     for nodes in [8, 32] {
         let mut cluster = group(2, nodes, &Config::lan());
@@ -115,7 +115,7 @@ fn a_crashed_member_is_first_probed_sooner_than_after_e_over_e_minus_one_periods
 }
 
 /// SWIM §3.1 and §5: the load per member is constant, whatever the size of the group: one ping and one ack per period.
-#[test]
+#[depth::large_test]
 fn the_load_per_member_does_not_depend_on_the_size_of_the_group() {
     for nodes in [4, 32, 128] {
         let mut cluster = group(3, nodes, &Config::lan());
@@ -129,7 +129,7 @@ fn the_load_per_member_does_not_depend_on_the_size_of_the_group() {
 /// SWIM §3.1: a probe fails if the direct way and the ways over all k helpers do. Losing each packet with probability p,
 /// that is (1 − (1 − p)²) · (1 − (1 − p)⁴)^k. A late member is pinged twice more, and its helpers are asked once more, so the
 /// first factor counts three times and the second twice. Being far better would be as suspicious as being worse.
-#[test]
+#[depth::large_test]
 fn the_rate_of_failed_probes_follows_from_the_packet_loss() {
     for (loss, time) in [(0.2, 20_000), (0.3, 2_000)] {
         let mut config = Config::lan();
@@ -171,7 +171,7 @@ fn every_member_learns_of_a_join_a_leave_and_a_crash() {
 }
 
 /// SWIM §4.1: infection-style dissemination reaches all of n members in O(log n) rounds.
-#[test]
+#[depth::large_test]
 fn gossip_reaches_all_members_in_a_logarithmic_number_of_rounds() {
     for nodes in [8, 32, 128] {
         let mut cluster = group(5, nodes, &Config::lan());
@@ -188,7 +188,7 @@ fn gossip_reaches_all_members_in_a_logarithmic_number_of_rounds() {
 }
 
 /// SWIM §4.2: with suspicion a process that is slow for a while, but refutes in time, is not declared failed.
-#[test]
+#[depth::large_test]
 fn a_member_that_is_unreachable_for_a_moment_is_suspected_but_not_declared_dead() {
     let about = |event: &Event, wanted: fn(&Fact) -> Option<&Name>| {
         wanted(&event.fact).is_some_and(|about| *about == name(5))
@@ -209,7 +209,7 @@ fn a_member_that_is_unreachable_for_a_moment_is_suspected_but_not_declared_dead(
 /// SWIM §4.3: with round-robin probing every failure is detected by every member within 2n − 1 periods at most, and
 /// each member is still probed once per n − 1 periods on average. Here both times double, because every other probe
 /// goes to the successor.
-#[test]
+#[depth::large_test]
 fn every_member_probes_every_other_one_within_two_rounds() {
     let nodes = 16;
     let mut cluster = group(7, nodes, &Config::lan());
@@ -244,7 +244,7 @@ fn failed(fact: &Fact) -> Option<&Name> {
 }
 
 /// SWIM §5: the time until the first member detects a failure is about the same in groups of all sizes.
-#[test]
+#[depth::large_test]
 fn the_time_to_the_first_detection_does_not_depend_on_the_size_of_the_group() {
     for (nodes, victims, seeds) in [(8, 1, 0..40), (32, 4, 0..10), (96, 12, 0..5)] {
         let mut times = vec![];
@@ -268,7 +268,7 @@ fn the_time_to_the_first_detection_does_not_depend_on_the_size_of_the_group() {
 
 /// SWIM §5: the longer the time-out of suspicions, the fewer members are falsely declared failed: here all that one does
 /// not hear of and is not heard by for a while.
-#[test]
+#[depth::large_test]
 fn a_longer_suspicion_time_causes_fewer_false_deaths() {
     let deaths = [1, 2, 4].map(|multiplier| {
         let mut config = Config::lan();
@@ -329,7 +329,7 @@ fn hold(cluster: &mut Cluster<Node>, slow: &[NodeId], all: &[NodeId], time: Dura
 
 /// Lifeguard §V: at least fifty times fewer healthy members are declared failed because others are slow, and true
 /// failures are found all the same.
-#[test]
+#[depth::large_test]
 fn slow_members_cause_fifty_times_fewer_false_deaths_with_lifeguard() {
     let mut off = Config::lan();
     (off.health_max, off.suspicion_max_multiplier) = (0, 1);

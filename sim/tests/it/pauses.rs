@@ -34,7 +34,7 @@ fn a_tolerated_pause_is_no_death_on_any_supported_network() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_only_streams_reach_refutes_a_suspicion_without_a_tolerated_pause_too() {
     for seed in crate::seeds(16) {
         let count = 3 + seed % 10;
@@ -48,7 +48,7 @@ fn a_member_that_only_streams_reach_refutes_a_suspicion_without_a_tolerated_paus
 }
 
 /// Without acks, the nodes reach each other only by streams. So they learn of suspicions there, and dial the suspects at once.
-#[test]
+#[depth::large_test]
 fn a_stream_to_a_suspect_ends_in_time_if_another_stream_has_brought_the_suspicion() {
     let text = "cluster 6 with links loss 1 %, latecomers 1, watches, tolerated_pause 8.141 s\nat 6 s ring 1\n\
                 at 0 s readdress n4 loopback\nat 14.773 s hold n2..n4 -> n1\nat 0 s mute ack 100 %\nrun 60 s";

@@ -81,7 +81,7 @@ fn a_command_behind_a_time_happens_if_it_can() {
     run(1, text, Vec::new());
 }
 
-#[test]
+#[depth::large_test]
 fn a_recovery_ends_the_faults_of_members_that_exchange_messages() {
     for (fault, messages) in [
         ("isolate n0", "broadcast n0 20 of 1 KB"),
@@ -109,7 +109,7 @@ fn the_laws_see_the_input_that_ends_the_last_job_of_a_leaving_member() {
 }
 
 /// n2 restarts, and the thief then repeats its response to a request that is still pending at n1.
-#[test]
+#[depth::large_test]
 fn a_recorded_response_of_a_member_that_has_restarted_changes_nothing() {
     run(61_280_375, &sim::thefts::text(61_280_375), Vec::new());
 }

@@ -7,7 +7,7 @@ fn hopeless() -> String {
     include_str!("../../src/deprecated/replay.toml").replace("[1, 20]", "[60000, 60000]")
 }
 
-#[test]
+#[depth::large_test]
 fn a_run_that_fails_is_saved_as_a_small_scenario_and_fails_alike_in_another_process() {
     let (folder, file) = (folder("replays"), file("hopeless.toml", hopeless()));
     let output = sim(&format!("replay {file} --save {}", folder.display()));
@@ -33,7 +33,7 @@ fn a_run_that_fails_is_saved_as_a_small_scenario_and_fails_alike_in_another_proc
     assert!(sim(&format!("replay {mended}")).printed(0).ends_with("good: L3 is no longer violated\n"));
 }
 
-#[test]
+#[depth::large_test]
 fn a_run_of_an_earlier_release_that_holds_is_good_and_nothing_is_saved() {
     let folder = folder("held");
     let text = include_str!("../../src/deprecated/replay.toml").replace("0.4.0", "0.0.7");

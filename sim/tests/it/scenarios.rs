@@ -66,7 +66,7 @@ fn a_command_is_reported_with_time_and_line_before_its_output() {
     assert!(told[4].starts_with("    in "), "{told:?}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_scenario_holds_with_other_sizes_and_seeds() {
     let (_, text) = LIBRARY.iter().find(|(name, _)| *name == "split_in_half").expect("it is there");
     for (nodes, seed) in [(5, 1), (16, 2), (24, 3)] {
@@ -106,12 +106,12 @@ fn a_node_may_restart_or_move_several_times_at_once() {
     holds("cluster 5\nrestart n1\nrestart n1\nmove n1\nmove n1\nexpect agreement within 1 min");
 }
 
-#[test]
+#[depth::large_test]
 fn very_short_probe_intervals_are_allowed() {
     holds("cluster 5 with probe_interval 10 ms, probe_timeout 1 ms\nrun 5 s");
 }
 
-#[test]
+#[depth::large_test]
 fn an_attacker_may_take_the_address_of_an_unreachable_member() {
     holds("cluster 5 lan sealed\nisolate n1\nlie thefts on streams for 1 min");
     holds("cluster 12 lan sealed\nrun 20 s\nmove n1\nlie thefts for 3 s\nrun 20 s");

@@ -86,7 +86,7 @@ fn a_tag_reaches_all_members_within_some_round_trips() {
     crate::seeds(8).for_each(|seed| Drawn::new(seed).assert_usually_soon(Drawn::spread_tag));
 }
 
-#[test]
+#[depth::large_test]
 fn a_channel_reaches_all_members_within_some_round_trips() {
     for seed in crate::seeds(8) {
         Drawn::new(seed).assert_usually_soon(|drawn, number| {
@@ -98,7 +98,7 @@ fn a_channel_reaches_all_members_within_some_round_trips() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_join_reaches_all_members_within_some_round_trips() {
     for seed in crate::seeds(8) {
         Drawn::new(seed).assert_usually_soon(|Drawn { nodes, prompt, .. }, _| {
@@ -117,7 +117,7 @@ fn a_join_reaches_all_members_within_some_round_trips() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn news_is_fast_again_soon_after_a_storm_of_writes() {
     for seed in crate::seeds(8) {
         Drawn::new(seed).assert_usually_soon(|drawn, number| {
@@ -132,14 +132,14 @@ fn news_is_fast_again_soon_after_a_storm_of_writes() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn gossip_that_a_slow_driver_has_held_back_is_bounded_by_the_fanout_of_its_time() {
     let text = "cluster 3 sealed\nat 2 s batch n1 within 3.889 s at most 1\nat 30 s replay 1\nat 0 s batch n2 within 2 s\n\
                 at 0 s restart n1\nat 100 s reconfigure n1 with gossip_fanout 1\nexpect recovery";
     crate::scenarios::run(1, text, Vec::new());
 }
 
-#[test]
+#[depth::large_test]
 fn two_nodes_that_have_missed_the_same_update_of_a_storm_get_it_in_time() {
     let text = "cluster 7 sealed with links 2 ms to 15 ms, watches, addresses mixed, name_bytes 215, gossip_interval 866 ms\n\
                 at 0 s attack many-ping-requests on streams with silence and other-names every 109 ms for 15.205 s\n\

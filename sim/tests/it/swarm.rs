@@ -28,7 +28,7 @@ fn an_attacker_with_the_key_violates_no_law_in_the_first_seeds() {
 }
 
 /// The canary: a rule that cannot hold must fail, or nothing that passes means anything.
-#[test]
+#[depth::large_test]
 fn a_rule_that_cannot_hold_is_broken_made_small_and_repeated_from_its_text() {
     let scenario = swarm::draw(3, Some(Class::S));
     let small = scenario.shrink(|smaller| run_with_canary(smaller).violation.is_some());

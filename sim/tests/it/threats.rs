@@ -29,7 +29,7 @@ fn dropped(cluster: &Cluster<Node>, reason: DropReason) -> u64 {
 }
 
 /// Each step visits the members in random order, with a random fault after each.
-#[test]
+#[depth::large_test]
 fn a_cluster_changes_its_key_under_crashes_and_partitions_without_losing_a_frame() {
     let no_frame_is_lost = |step: &Step<'_, Node>| {
         let lost = [DropReason::UnknownKey, DropReason::BadTag, DropReason::PlainRefused];
@@ -144,7 +144,7 @@ fn a_flood_of_registers_does_not_delay_the_detection_of_a_crash() {
 
 /// Nodes of the other cluster join through addresses of this one. Later some nodes move, and each cluster gets a former
 /// address of the other one.
-#[test]
+#[depth::large_test]
 fn two_clusters_with_the_same_key_stay_separate_when_their_addresses_are_mixed_up() {
     let text = "cluster 5 sealed\nforeigners 5\nrun 20 s\nmove n3\nreassign\nmove n1\nmove n2 reusing\n\
                 run 40 s\nexpect agreement\nexpect everyone remembers only everyone";
@@ -153,7 +153,7 @@ fn two_clusters_with_the_same_key_stay_separate_when_their_addresses_are_mixed_u
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_hundred_sealed_nodes_boot_within_four_seconds_and_detect_a_crash() {
     let text = "cluster 100 sealed\nexpect agreement within 3 s\nrun 20 s\ncrash n50\nexpect agreement within 20 s\n\
                 expect no false suspicions";

@@ -71,7 +71,7 @@ fn no_node_can_join_while_all_streams_are_reset() {
     assert!(transcript.contains("could not join through"), "{transcript}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_node_with_a_fast_clock_forgets_dead_members_earlier() {
     let dead = "crash n1\nexpect n0, n2 believe n1 dead within 30 s";
     holds(&format!(
@@ -89,7 +89,7 @@ fn a_clock_that_is_set_back_or_stops_harms_no_other_member() {
     matters("clock n2 rate 0 %", "run 30 s\nexpect no false deaths but n2");
 }
 
-#[test]
+#[depth::large_test]
 fn a_node_that_is_woken_late_or_too_often_stays_a_member() {
     matters("late n2 by 300 ms", "run 30 s\nexpect no false deaths\nexpect agreement");
     matters("batch n2 within 300 ms", "run 30 s\nexpect no false deaths\nexpect agreement");
@@ -164,14 +164,14 @@ fn a_node_without_the_new_key_is_declared_dead() {
     assert!(ending.failure.is_some_and(|failure| failure.starts_with("n2 refuses: ")), "{transcript}");
 }
 
-#[test]
+#[depth::large_test]
 fn a_node_with_a_wrong_advertised_address_returns_with_the_right_one() {
     matters("unreachable n2", "run 1 min");
     holds("unreachable n2\nrun 1 min\nrestart n2\nexpect agreement within 1 min");
     assert_ne!(play("add 1 unreachable").1.hash, play("add 1").1.hash);
 }
 
-#[test]
+#[depth::large_test]
 fn a_network_can_pass_only_streams_or_only_datagrams_until_a_repair() {
     let told = |story: &str| play(&format!("{story}\nrun 1 min\nevents of n0")).0;
     assert!(told("only streams").contains("DatagramsBlocked"));

@@ -34,6 +34,8 @@ fn a_channel_without_a_name_and_a_short_digest_are_malformed() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn a_record_within_the_limits_fits_the_smallest_datagram_and_arrives_equal(
         channel in "[a-z]{0,60}",

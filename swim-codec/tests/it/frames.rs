@@ -13,6 +13,8 @@ use crate::samples::{any_message, cluster, header, key, keyrings, member, open, 
 const NACK: Message<'static> = Message::Nack(Nack { nonce: Nonce::from_u64(7) });
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn epochs_increase_even_if_the_clock_goes_back(clock in prop::collection::vec(0..1u64 << 48, 1..50)) {
         let mut last = None;

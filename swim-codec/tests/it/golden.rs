@@ -68,7 +68,7 @@ fn every_golden_frame_decodes_to_its_messages() {
 #[test]
 fn a_flipped_bit_anywhere_is_rejected() {
     for_every_frame(|keyring, frame| {
-        for bit in 0..frame.len() * 8 {
+        for bit in (0..frame.len() * 8).step_by(depth::pick([31, 1])) {
             let mut flipped = frame.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert!(keyring.open(cluster(), &mut flipped).is_err(), "bit {bit}");
@@ -88,7 +88,7 @@ fn a_frame_cut_anywhere_is_rejected() {
 #[test]
 fn a_frame_with_a_trailing_byte_is_rejected() {
     for_every_frame(|keyring, frame| {
-        for byte in 0..=u8::MAX {
+        for byte in depth::cases(0..=u8::MAX) {
             assert!(keyring.open(cluster(), &mut [frame, &[byte]].concat()).is_err());
         }
     });

@@ -273,6 +273,8 @@ fn any_change() -> impl Strategy<Value = Change> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     /// The keys of two members change in any order.
     #[test]
     fn a_frame_opens_exactly_with_its_key(

@@ -17,6 +17,8 @@ const WANT: u8 = 34;
 const UNKNOWN: u8 = 200;
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn messages_have_the_encoding_of_postcard(message in any_message()) {
         let message = message.message();

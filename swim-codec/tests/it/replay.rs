@@ -105,6 +105,8 @@ fn the_capacity_is_at_least_one() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     /// Frames are lost, duplicated and reordered, and senders are evicted.
     #[test]
     fn no_frame_is_fresh_twice_between_two_admissions(
@@ -220,6 +222,8 @@ fn a_challenge_is_not_longer_than_a_ping() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn a_guessed_cookie_is_invalid(guess in any::<[u8; 8]>(), bit in 0..64usize) {
         let from = addr("192.0.2.1:1");

@@ -15,6 +15,8 @@ const NACK: Message<'static> = Message::Nack(Nack { nonce: Nonce::from_u64(7) })
 const NACK_BODY: [u8; 10] = [4, 8, 0, 0, 0, 0, 0, 0, 0, 7];
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn sealed_messages_survive_a_round_trip(
         messages in prop::collection::vec(any_message(), 0..8),

@@ -57,6 +57,8 @@ fn record(owned: &Owned) -> Option<Record<'_>> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn a_snapshot_survives_a_round_trip(known in prop::collection::vec(any_message(), 0..20)) {
         let records: Vec<_> = known.iter().filter_map(record).collect();

@@ -12,6 +12,8 @@ use crate::samples::{any_message, cluster, header, keyrings, sealed};
 const NACK: Message<'static> = Message::Nack(Nack { nonce: Nonce::from_u64(7) });
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn frames_do_not_depend_on_how_a_stream_is_chunked(
         messages in prop::collection::vec(any_message(), 0..5),
@@ -119,6 +121,8 @@ fn prefixed(frame: &[u8]) -> Vec<u8> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn a_payload_is_the_concatenation_of_its_parts(parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..4), left: u32) {
         let (parts, whole) = (parts.iter().map(Vec::as_slice).collect::<Vec<_>>(), parts.concat());

@@ -72,6 +72,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn a_write_outranks_any_plausible_stamp_and_is_plausible_a_moment_later(
             now in 0..10 * YEAR,

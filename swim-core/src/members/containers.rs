@@ -328,6 +328,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn pages_behave_like_a_map(operations in prop::collection::vec((0u32..300, any::<bool>()), 0..200)) {
             let (mut pages, mut model) = (Pages::default(), BTreeMap::new());
@@ -350,6 +352,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn an_index_set_behaves_like_a_set(operations in prop::collection::vec((0u32..40, any::<bool>()), 0..300)) {
             let (mut set, mut model) = (IndexSet::default(), BTreeSet::new());

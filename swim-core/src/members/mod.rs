@@ -539,6 +539,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn the_sums_of_the_buckets_depend_only_on_the_rows(
             operations in prop::collection::vec((0..400u32, 0..3u8, 0..5u64, 0..4u8, 0..4u8), 0..300),

@@ -563,6 +563,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(depth::property_cases(256)))]
+
         #[test]
         fn positions_are_correct_after_any_sequence_of_operations(
             operations in prop::collection::vec((0u32..12, 0u8..3), 0..200),

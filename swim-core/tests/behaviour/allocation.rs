@@ -28,7 +28,7 @@ fn probing_an_idle_cluster_allocates_nothing_with_a_key_or_without() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn indirect_probes_allocate_nothing_once_every_node_has_sent_and_served_one() {
     let mut group = at_rest(5, Keyring::plain());
     let mut sent = 0;
@@ -64,7 +64,7 @@ fn receiving_known_updates_allocates_nothing() {
     assert_eq!(allocated.count_total, 0, "{allocated:?}");
 }
 
-#[test]
+#[depth::large_test]
 fn restoring_allocates_no_more_than_a_node_and_the_remembered_addresses() {
     let config = Config::lan().with(|config| config.newcomers_per_minute = 1 << 20);
     let mut lab = Lab::with(config);

@@ -169,6 +169,8 @@ fn an_unreachable_address_is_refused() {
 }
 
 proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(depth::property_cases(256)))]
+
     /// Seeds of failing cases are kept in `proptest-regressions`.
     #[test]
     fn no_bytes_in_a_sealed_frame_make_a_node_panic_or_send_much(

@@ -313,7 +313,7 @@ fn a_thousand_channels_reach_a_new_member_without_streams() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(12)))]
 
     #[test]
     fn a_write_before_the_join_wins_whatever_the_clocks_say_and_arrives_before_the_leave(

@@ -512,7 +512,7 @@ fn receive_all(pair: &mut World, at: u16, records: &[Record]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(48)))]
 
     #[test]
     fn two_nodes_with_any_tables_agree_after_one_exchange(one in any_records(), two in any_records()) {

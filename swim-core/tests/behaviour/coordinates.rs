@@ -174,7 +174,7 @@ fn a_coordinate_on_a_stream_ends_it() {
     assert!(matches!(lab.sent.last(), Some(Sent::Abort { .. })));
 }
 
-#[test]
+#[depth::large_test]
 fn a_forgotten_member_leaves_no_coordinate() {
     let (mut lab, [bob]) = Lab::among(["bob"]);
     probe(&mut lab, bob, MS, at(0.01));
@@ -186,6 +186,8 @@ fn a_forgotten_member_leaves_no_coordinate() {
 }
 
 proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn any_received_coordinate_keeps_the_estimates_in_range(bits in any::<[u32; 11]>(), rtt in 0u64..490) {
         let (mut lab, [bob]) = Lab::among(["bob"]);

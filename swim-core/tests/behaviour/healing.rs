@@ -21,7 +21,7 @@ fn with_failed_members(live: u16) -> (Lab, Vec<Puppet>, Vec<Puppet>) {
     (lab, live, gone)
 }
 
-#[test]
+#[depth::large_test]
 fn the_live_nodes_together_ping_eight_failed_members_per_heal_interval() {
     for (live, per_interval) in [(1, 8.0), (2, 4.0), (8, 1.0), (32, 0.25)] {
         let (mut lab, others, gone) = with_failed_members(live);
@@ -31,7 +31,7 @@ fn the_live_nodes_together_ping_eight_failed_members_per_heal_interval() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn recently_failed_members_are_pinged_soon_however_many_departed_before() {
     let (live, old, last) = (many(100..107), many(1_000..8_000), many(200..208));
     let config = Config::lan().with(|config| config.newcomers_per_minute = 1 << 20);

@@ -116,6 +116,8 @@ fn fold(facts: &[Fact]) -> Table {
 }
 
 proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn any_order_and_repetition_of_updates_gives_the_same_table(
         (ordered, shuffled) in updates().prop_flat_map(|updates| {

@@ -190,7 +190,7 @@ fn a_node_whose_every_call_is_late_still_detects_a_death() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_node_whose_every_call_is_late_suspects_no_member_that_responds() {
     for (late, socket_first) in latenesses() {
         let (mut lab, all) = Lab::in_group(4);

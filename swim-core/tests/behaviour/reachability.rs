@@ -68,7 +68,7 @@ fn a_cluster_behind_a_firewall_that_drops_streams_knows_all_its_members_within_3
     assert_eq!(world.facts.iter().filter(|(_, _, fact)| has_joined(fact)).count(), 4);
 }
 
-#[test]
+#[depth::large_test]
 fn a_node_learns_of_more_members_than_fit_an_answer_where_no_stream_passes() {
     let mut world = World::joined(120);
     world.drops_streams = true;
@@ -108,7 +108,7 @@ fn a_node_joins_without_streams_whichever_members_have_more_registers_than_fit_a
 }
 
 /// The bucket of the new member then differs, too, and may be the only one that fits.
-#[test]
+#[depth::large_test]
 fn a_node_with_a_register_joins_without_streams_under_any_name() {
     for port in 4..24 {
         let mut world = World::joined(3);
@@ -165,7 +165,7 @@ fn with_wrong_address() -> World {
     world
 }
 
-#[test]
+#[depth::large_test]
 fn an_unreachable_member_rejoins_more_slowly_each_time() {
     let mut world = with_wrong_address();
     world.pass(SECOND * 1_800);

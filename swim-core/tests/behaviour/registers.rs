@@ -218,7 +218,7 @@ fn registers_of_m1(world: &World, at: u16) -> Vec<(&str, &[u8])> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(32)))]
 
     /// A new register takes the room of the tombstone before that is sent. With long values, the limit is that of bytes.
     #[test]
@@ -466,7 +466,7 @@ fn forged_registers_take_no_room_from_the_nodes_own() {
     assert_eq!(lab.node.set(lab.now, "own-9", &[1; 500]), Ok(()));
 }
 
-#[test]
+#[depth::large_test]
 fn a_new_member_is_seen_with_the_registers_that_it_has_set_before_it_joins() {
     let mut late = vec![];
     for size in [5, 30, 80] {

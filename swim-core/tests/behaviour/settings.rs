@@ -64,7 +64,7 @@ fn live_through_a_minute(config: Config) -> World {
     world
 }
 
-#[test]
+#[depth::large_test]
 fn nodes_run_for_a_minute_with_the_smallest_settings() {
     let world = live_through_a_minute(least());
     assert!(world.nodes.values().all(|node| node.members().count() + node.departed().count() <= 2));

@@ -290,7 +290,7 @@ fn comes_back(snapshot: Option<&[u8]>, history: History) -> (World, usize, Durat
     (world, suspicions, took)
 }
 
-#[test]
+#[depth::large_test]
 fn an_old_snapshot_is_never_worse_than_starting_empty() {
     let mut before = World::joined(5);
     before.set(3, "role", b"db");
@@ -392,6 +392,8 @@ fn a_snapshot_cut_anywhere_or_with_any_bit_flipped_is_refused() {
 }
 
 proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn no_bytes_make_a_restore_panic(bytes in prop::collection::vec(any::<u8>(), 0..500)) {
         prop_assert!(restore(0, &bytes).is_err());

@@ -22,7 +22,7 @@ fn times_of_register(lab: &Lab, key: &str) -> Vec<Instant> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(24)))]
 
     /// This network has no latency, so the time is only what the nodes wait.
     #[test]

@@ -37,7 +37,7 @@ fn a_request_may_arrive_byte_by_byte() {
     assert_eq!(lab.node.stats().syncs, 1);
 }
 
-#[test]
+#[depth::large_test]
 fn a_large_table_goes_in_writes_of_bounded_size_one_at_a_time() {
     let puppets: Vec<_> = (0..5_000).map(|i| Puppet::new(&format!("member-{i:05}"), 100)).collect();
     let asker = Puppet::new("asker", 2);

@@ -462,7 +462,7 @@ fn jumps() -> impl Strategy<Value = Vec<i64>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(64)))]
 
     #[test]
     fn clocks_that_jump_back_an_hour_or_ahead_ten_years_cause_no_death(jumps in jumps()) {

@@ -105,7 +105,7 @@ fn an_invalid_zone_counts_as_none() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_keeps_changing_its_zone_is_probed_as_usual() {
     let members = two_zones(10, "b");
     let mut lab = lab(&members);

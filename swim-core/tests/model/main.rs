@@ -26,7 +26,7 @@ mod tests {
     const STATES: [State; 4] = [State::Alive, State::Suspect, State::Dead, State::Left];
     const INCARNATIONS: u8 = 3;
 
-    #[test]
+    #[depth::large_test]
     fn every_law_holds_in_every_order_of_steps_of_three_nodes() {
         let incarnations = depth::pick([1, INCARNATIONS, 4, 5]);
         let found = Search::new(incarnations, real_step).run().unwrap_or_else(|broken| panic!("{broken}"));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(64)))]
 
         /// A step does not depend on how a node came to its belief.
         #[test]

@@ -381,6 +381,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
         /// Every queued datagram is received once and in order, by one handler at a time, within all limits.
         #[test]
         fn the_table_behaves_like_a_simple_model(steps in steps()) {

@@ -75,6 +75,8 @@ fn json_refuses_an_infinity_or_a_nan_wherever_it_is() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
+
     #[test]
     fn a_finite_number_arrives_in_json_with_all_its_bits(bits: u64, short_bits: u32) {
         let (long, short) = (f64::from_bits(bits), f32::from_bits(short_bits));

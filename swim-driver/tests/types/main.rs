@@ -108,7 +108,7 @@ impl Check for Members {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn values_arrive_and_changed_types_are_refused() {
     let mut members = Members::default();
     cases::all(&mut members);

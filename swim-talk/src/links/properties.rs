@@ -231,7 +231,10 @@ fn the_messages_to_one_inbox_arrive_in_their_order_whenever_its_groups_become_kn
         let positions = arrived.iter().filter_map(|message| sent.iter().position(|(_, it)| it == message));
         overtaken.set(overtaken.get() + u32::from(!positions.is_sorted()));
     });
-    assert!(overtaken.get() > 20, "messages to other inboxes overtake them in only {overtaken:?} seeds");
+    assert!(
+        overtaken.get() > 20 || depth::is_quick(),
+        "messages to other inboxes overtake them in only {overtaken:?} seeds"
+    );
 }
 
 #[test]

@@ -832,7 +832,7 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33).to_le_bytes()[0]
         };
-        for round in 0..200_000_u64 {
+        for round in 0..depth::pick([5_000, 200_000_u64]) {
             let mut bytes: Vec<u8> = (0..random() % 80).map(|_| random()).collect();
             // Half of them start with a known header, and contain an existing topic or member, or a large number.
             if round % 2 == 0 {
@@ -863,6 +863,6 @@ mod tests {
             let mut buf = Vec::new();
             while talk.poll_transmit(&mut buf).is_some() {}
         }
-        assert!(talk.stats().headers_unknown > 100, "{:?}", talk.stats());
+        assert!(talk.stats().headers_unknown > depth::pick([0, 100]), "{:?}", talk.stats());
     }
 }

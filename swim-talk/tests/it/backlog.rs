@@ -15,7 +15,7 @@ fn count_answered(cluster: &Cluster<App>, caller: NodeId, calls: &[CallId]) -> u
         .count()
 }
 
-#[test]
+#[depth::large_test]
 fn ten_thousand_calls_at_once_are_answered_and_others_are_not_delayed() {
     let (mut cluster, nodes, _) = cluster(300, 4);
     cluster.with(nodes[1], |app, _| app.handling = ms(1));
@@ -65,7 +65,7 @@ fn a_member_has_at_most_1024_calls_at_one_service_and_further_ones_end_as_busy()
     }
 }
 
-#[test]
+#[depth::large_test]
 fn large_calls_wait_for_the_connection() {
     let (mut cluster, nodes, _) = cluster(301, 2);
     let ask = CallOptions::new().timeout(Duration::from_secs(60));
@@ -76,7 +76,7 @@ fn large_calls_wait_for_the_connection() {
     assert_eq!(count_answered(&cluster, nodes[0], &calls), 12);
 }
 
-#[test]
+#[depth::large_test]
 fn large_responses_wait_for_the_connection() {
     // Many that fill the lane of short calls, and some that are each longer than a queue.
     for (count, len) in [(200, 50_000), (12, 8 << 20)] {
@@ -231,7 +231,7 @@ fn a_busy_topic_does_not_block_another_one_of_the_same_member() {
     assert!(matches!(cluster.app(nodes[0]).reply(call), Some(CallEvent::Answer { .. })));
 }
 
-#[test]
+#[depth::large_test]
 fn a_call_waits_for_the_only_server_while_that_restarts_in_order() {
     let only = swim_talk::TopicId::new("test/only", "raw");
     let is_m1 = |member: &swim_core::Member<'_>| member.name().as_str() == "m1";

@@ -8,7 +8,7 @@ use swim_talk::{CallEvent, CallOptions, Dest};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, Runs, addr, cluster, id, member, ms, run};
 
-#[test]
+#[depth::large_test]
 fn idle_members_are_preferred() {
     let (mut cluster, nodes, _) = cluster(21, 5);
     for &node in &nodes {
@@ -46,7 +46,7 @@ fn six_calls_to_three_handlers_take_as_long_as_two() {
     assert!((1..4).all(|number| cluster.app(nodes[number]).served == 2));
 }
 
-#[test]
+#[depth::large_test]
 fn rolling_restart_loses_no_call() {
     for seed in 0..1 {
         let (mut cluster, nodes, runs) = cluster(seed, 4);
@@ -83,7 +83,7 @@ fn rolling_restart_loses_no_call() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn calls_stay_in_the_region_from_the_first_minute_on() {
     let (mut cluster, runs) = (Cluster::new(24), Runs::default());
     let add = |number| {
@@ -144,7 +144,7 @@ fn calls_to_other_zones(cluster: &mut Cluster<App>, nodes: &[NodeId], calls: u32
     served(cluster) - before
 }
 
-#[test]
+#[depth::large_test]
 fn calls_stay_in_the_zone_from_the_first_one_on() {
     for apart in [2, 100] {
         let (mut cluster, nodes) = three_zones(25, apart);
@@ -156,7 +156,7 @@ fn calls_stay_in_the_zone_from_the_first_one_on() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn calls_leave_a_zone_whose_members_are_twice_as_slow() {
     let (mut cluster, nodes) = three_zones(26, 10);
     for number in (3..48).step_by(3) {

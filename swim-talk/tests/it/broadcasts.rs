@@ -66,7 +66,7 @@ fn a_long_broadcast_is_rejected() {
     assert_eq!(sent(&mut cluster, 1), Err(SendError::Leaving));
 }
 
-#[test]
+#[depth::large_test]
 fn broadcasts_cross_a_healed_partition() {
     let (mut cluster, nodes, _) = cluster(53, 7);
     cluster.network.partition(&[&nodes[..3], &nodes[3..]]);
@@ -92,9 +92,9 @@ fn broadcasts_cross_a_healed_partition() {
 }
 
 /// After an outage, TCP connections resume at different times, some as late as the outage was long.
-#[test]
+#[depth::large_test]
 fn an_isolated_member_misses_no_broadcast_however_late_its_links_resume() {
-    for seed in depth::cases(100..120) {
+    for seed in 100..120 {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.network.set_kernel(Kernel::Linux);
         let outage = 1_000 + (seed - 100) * 500;
@@ -238,10 +238,10 @@ fn a_member_learns_how_many_broadcasts_it_has_missed() {
 }
 
 /// The others evict their oldest broadcasts while the new member fetches them, so these leave gaps that nobody can fill.
-#[test]
+#[depth::large_test]
 fn a_member_that_joins_while_all_stores_are_full_misses_no_later_broadcast() {
     const SENDERS: usize = 6;
-    for seed in depth::cases(200..203) {
+    for seed in 200..203 {
         println!("seed {seed}");
         let mut rng = Rng::new(Seed::from(seed));
         let (mut cluster, nodes, runs) = cluster(seed, SENDERS);

@@ -30,7 +30,7 @@ fn a_call_takes_one_round_trip_and_the_first_one_three() {
     assert_eq!(duration_of_a_call(&mut cluster, nodes[0]), 20);
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_can_call_others_before_they_know_it() {
     for (seed, len) in (100..110).flat_map(|seed| [(seed, 8), (seed, 100_000)]) {
         let (mut cluster, nodes, runs) = cluster(seed, 6);

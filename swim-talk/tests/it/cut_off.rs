@@ -43,7 +43,7 @@ fn warning_of_leave(cluster: &mut Cluster<App>, node: NodeId) -> Option<String> 
     cluster.app(node).talk.leave_warning()
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_is_cut_off_neither_flushes_nor_leaves_with_success_in_any_order() {
     for_each_seed(36, |seed, rng| {
         let item = ITEMS[usize::try_from(seed).unwrap() % ITEMS.len()];
@@ -83,7 +83,7 @@ fn the_error_of_a_member_without_peers_comes_at_once_and_names_the_cause() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_write_does_not_grow_old_while_its_member_reaches_nobody() {
     for item in ITEMS {
         let (mut cluster, nodes, _) = with_stores(2, 48);
@@ -95,7 +95,7 @@ fn a_write_does_not_grow_old_while_its_member_reaches_nobody() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_stays_cut_off_after_it_has_forgotten_its_peers() {
     for item in ITEMS {
         let (mut cluster, nodes, _) = with_stores(3, 3);

@@ -112,7 +112,7 @@ fn a_presence_list_is_right_within_its_time_after_a_crash_and_a_leave() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn two_hundred_workers_replace_each_other_and_the_memory_of_their_reader_stays_level() {
     let (mut cluster, nodes, runs) = with_stores(3, 1);
     // A hundredth of the sizes of a real cluster, and of the default limits.
@@ -245,7 +245,7 @@ fn a_copy_that_was_refused_stays_marked_after_its_owner_has_left() {
     assert_eq!(status(&cluster, nodes[0], 1), StoreStatus::Refused);
 }
 
-#[test]
+#[depth::large_test]
 fn copies_agree_after_their_owner_has_restarted_in_a_partition_and_left() {
     let text = "cluster 5
 run 10 s
@@ -261,7 +261,7 @@ expect recovery
     play(text, 30);
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_has_missed_a_whole_run_without_values_drops_the_earlier_ones() {
     let text = "cluster 5 with latecomers 1
 run 10 s
@@ -279,7 +279,7 @@ expect recovery
     play(text, 20);
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_detects_a_failure_last_and_without_the_register_gets_the_newest_values() {
     let text = "cluster 7
 run 1 s
@@ -302,7 +302,7 @@ expect recovery
     play(text, 50);
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_is_pruned_while_it_leaves_keeps_its_own_values() {
     for delay in 0..20 {
         let (mut cluster, nodes, _) = with_config(delay, 3, StoreConfig::new());

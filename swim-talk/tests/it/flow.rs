@@ -70,7 +70,7 @@ fn with_slow_reader(seed: u64, size: usize) -> (Cluster<App>, Vec<NodeId>) {
     (cluster, nodes)
 }
 
-#[test]
+#[depth::large_test]
 fn every_message_is_delivered_or_reported_as_missed() {
     // With seed 19, the last messages of a sender are dropped in favour of those of others.
     for seed in [1, 2, 3, 4, 5, 19] {
@@ -78,7 +78,7 @@ fn every_message_is_delivered_or_reported_as_missed() {
         account_for_all(seed, cluster(seed, 4), policies);
     }
     // With forwarded messages, whose forwarder may fail.
-    for seed in depth::cases(6..12) {
+    for seed in 6..12 {
         let policies =
             [WhenFull::DropOldest, WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::DropNewest];
         account_for_all(seed, forwarding(seed, 4, 2), policies);
@@ -137,7 +137,7 @@ fn account_for_all(seed: u64, (mut cluster, nodes, _): Members, policies: [WhenF
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_slow_reader_does_not_delay_other_members() {
     let (mut cluster, nodes, _) = cluster(41, 4);
     cluster.with(nodes[3], |app, _| app.reads = false);
@@ -161,7 +161,7 @@ fn a_slow_reader_does_not_delay_other_members() {
     assert!(slow.bodies().len() > 5_000 && missed > 5_000);
 }
 
-#[test]
+#[depth::large_test]
 fn an_inbox_with_backpressure_loses_no_message() {
     let (mut cluster, nodes, _) = cluster(42, 3);
     cluster.with(nodes[1], |app, now| {
@@ -269,7 +269,7 @@ fn publishers_wait_for_a_program_that_confirms_that_it_reads_what_it_has_taken()
     assert_eq!(taken.len() as u64, sent);
 }
 
-#[test]
+#[depth::large_test]
 fn an_inbox_treats_a_burst_like_single_messages() {
     let inboxes = [
         SubscribeOptions::new(),
@@ -372,7 +372,7 @@ fn publish(cluster: &mut Cluster<App>, from: NodeId, topic: TopicId, body: &Byte
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_publisher_waits_for_each_limit_on_the_way_to_its_reader() {
     let topics = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| TopicId::new(name, "raw"));
     let (mut cluster, nodes, _) = cluster(44, 2);
@@ -390,7 +390,7 @@ fn a_publisher_waits_for_each_limit_on_the_way_to_its_reader() {
     assert_eq!((reader.delivered.len(), reader.bodies().len()), (1_161, 1_161));
 }
 
-#[test]
+#[depth::large_test]
 fn messages_to_some_members_arrive_in_order_or_are_counted() {
     for (seed, cut) in [(45, 3_000), (46, 7_000), (47, 8_000), (48, 20_000), (49, 40_000)] {
         let (mut cluster, nodes, _) = cluster(seed, 3);
@@ -566,7 +566,7 @@ fn backpressure_continues_after_the_last_messages_were_lost() {
     assert!((0..5).all(|_| tell(&mut cluster)), "the reader has read everything, and its sender waits");
 }
 
-#[test]
+#[depth::large_test]
 fn messages_sent_while_a_reader_was_down_do_not_block_their_sender() {
     for rounds in 0..50 {
         let (mut cluster, nodes, runs) = cluster(56, 3);
@@ -596,7 +596,7 @@ fn messages_sent_while_a_reader_was_down_do_not_block_their_sender() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn copies_for_one_relay_fit_its_queue_together() {
     let topics = ["a", "b", "c", "d", "e", "f"].map(|name| TopicId::new(name, "raw"));
     let (mut cluster, nodes, _) = cluster(55, 3);
@@ -648,7 +648,7 @@ fn a_reader_learns_that_a_relay_has_lost_the_first_message() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_reader_learns_what_it_missed_while_no_member_could_connect_to_it() {
     for (seed, blocked) in [(0, 5_000), (1, 20_000), (2, 60_000), (3, 120_000)] {
         let (mut cluster, nodes, _) = cluster(seed, 5);

@@ -179,7 +179,7 @@ fn without_a_missed_deadline_jobs_begin_in_their_order() {
     });
 }
 
-#[test]
+#[depth::large_test]
 fn a_member_that_keeps_failing_gets_at_most_its_share() {
     search(12, |seed, rng| {
         let (callers, workers, slots) = (1 + rng.index(3), 2 + rng.index(4), 1 + rng.index(3));
@@ -365,7 +365,7 @@ fn a_call_that_waits_for_a_busy_member_keeps_its_deadline() {
     });
 }
 
-#[test]
+#[depth::large_test]
 fn workers_stay_productive_although_each_caller_makes_too_few_calls_to_learn() {
     search(2, |seed, rng| {
         const CALLERS: usize = 60;

@@ -236,7 +236,7 @@ fn the_load_counts_the_calls_that_wait_and_the_handlers_that_run() {
     assert_eq!(loads(&queue), (0, 0, 0));
 }
 
-#[test]
+#[depth::large_test]
 fn quick_handlers_keep_their_pipeline() {
     for (callers, slots, latency) in [(1, 1, 1), (1, 1, 20), (1, 16, 20), (8, 1, 1), (8, 16, 1)] {
         let mut queue = Queue::new(5, callers, 1, slots);

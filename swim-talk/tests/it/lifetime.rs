@@ -118,7 +118,7 @@ fn slow_forwarders(seed: u64) -> Members {
     (cluster, nodes, runs)
 }
 
-#[test]
+#[depth::large_test]
 fn forwarded_messages_on_slow_links_are_not_reported_as_missed() {
     for (seed, count, len) in [(1, 1, 200_000), (2, 80, 3_000), (3, 4, 70_000)] {
         let (mut cluster, nodes, _) = slow_forwarders(seed);
@@ -133,7 +133,7 @@ fn forwarded_messages_on_slow_links_are_not_reported_as_missed() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn readers_behind_a_forwarder_count_the_messages_that_a_leave_has_cut() {
     for (seed, within) in [(1, 0), (2, 1_500), (3, 3_000)] {
         let (mut cluster, nodes, _) = slow_forwarders(seed);
@@ -149,7 +149,7 @@ fn readers_behind_a_forwarder_count_the_messages_that_a_leave_has_cut() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_leave_that_is_cut_short_tells_256_readers() {
     let (mut cluster, nodes, _) = cluster(4, 260);
     cluster.network.set_stream_bandwidth(Some(50_000));
@@ -265,7 +265,7 @@ fn a_receiver_that_has_failed_is_no_reason_to_allow_more_time_and_is_forgotten_a
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_flush_waits_until_all_members_have_the_key_values() {
     let (mut cluster, nodes, _) = with_stores(9, 6);
     cluster.network.set_stream_bandwidth(Some(TEN_MBIT));
@@ -580,7 +580,7 @@ fn copies_are_ready_beside_writers_that_never_pause() {
     assert!(time < ms(2_000), "{time:?}");
 }
 
-#[test]
+#[depth::large_test]
 fn the_values_of_departed_members_delay_a_new_one_by_a_second_at_most() {
     let (mut cluster, nodes, runs) = with_stores(17, 3);
     let large = (0..10).fold(StoreWrite::new(), |write, key| write.set(key.to_string(), body(1_000_000)));

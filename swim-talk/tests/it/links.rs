@@ -253,7 +253,7 @@ fn short_calls_do_not_wait_behind_long_messages() {
     assert!(cluster.app(nodes[1]).bodies().len() > 5);
 }
 
-#[test]
+#[depth::large_test]
 fn a_flood_does_not_delay_other_members() {
     let (mut cluster, nodes, _) = cluster(15, 4);
     cluster.with(nodes[1], |app, now| {

@@ -22,7 +22,7 @@ fn time_to_all(cluster: &mut Cluster<App>, nodes: &[NodeId], send: impl FnOnce(&
 }
 
 // 100 members suffice: the unit tests of `routing` show the same number of hops for 1 500.
-#[test]
+#[depth::large_test]
 fn a_message_reaches_100_members_in_two_hops() {
     let (mut cluster, nodes, _) = cluster(61, 100);
     cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
@@ -213,7 +213,7 @@ fn a_new_service_takes_over_from_an_older_one_of_the_same_member() {
     assert_eq!(inbox_of_a_request(&mut cluster), [first]);
 }
 
-#[test]
+#[depth::large_test]
 fn simultaneous_first_messages_to_one_member_all_arrive() {
     for (seed, work) in [(0, 0), (1, 5)] {
         let (mut cluster, nodes, _) = cluster(seed, 60);
@@ -264,5 +264,5 @@ fn lost_first_messages_are_reported() {
         assert_eq!(reader.bodies().len() as u64 + missed, 10, "seed {seed}: {missed} are missed");
         lost += missed;
     }
-    assert!(lost > 0);
+    assert!(lost > 0 || depth::is_quick());
 }

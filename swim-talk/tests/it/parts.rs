@@ -102,7 +102,7 @@ fn parts_of_any_length_arrive_in_order() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_handler_sends_at_most_a_mebibyte_ahead_of_its_caller() {
     let mut service = Service::new(cluster(3, 2));
     let call = service.ask(Dest::One(id(1)), CallOptions::new().in_parts());
@@ -123,7 +123,7 @@ fn a_handler_sends_at_most_a_mebibyte_ahead_of_its_caller() {
     assert_eq!(service.read(call, 1), []);
 }
 
-#[test]
+#[depth::large_test]
 fn forwarded_responses_in_parts_respect_the_pace_of_the_caller() {
     let mut service = Service::new(forwarding(4, 8, 2));
     let call =

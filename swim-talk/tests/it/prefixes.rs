@@ -97,7 +97,7 @@ fn a_subscriber_that_was_skipped_or_has_subscribed_again_gets_messages_at_once()
     }
 }
 
-#[test]
+#[depth::large_test]
 fn counts_stay_true_after_more_topics_than_a_member_remembers() {
     let (mut cluster, nodes, _) = cluster(2, 2);
     subscribe(&mut cluster, nodes[1], SubscribeOptions::new());

@@ -80,7 +80,7 @@ fn a_value_disappears_after_its_time_unless_it_is_set_again() {
     assert_eq!(keys(&cluster), "a");
 }
 
-#[test]
+#[depth::large_test]
 fn a_new_member_receives_everything_including_the_values_of_a_failed_one() {
     let (mut cluster, nodes, runs) = with_stores(3, 6);
     for &node in &nodes {
@@ -212,7 +212,7 @@ fn a_member_that_has_left_rejects_changes() {
     assert_eq!(written, Some(Err(StoreError::Register(RegisterError::Leaving))));
 }
 
-#[test]
+#[depth::large_test]
 fn a_store_of_many_parts_arrives_whole() {
     let (mut cluster, nodes, _) = with_stores(8, 3);
     let large = (0..60).fold(StoreWrite::new(), |write, key| write.set(format!("{key}"), vec![1; 200_000]));
@@ -234,7 +234,7 @@ fn traffic(cluster: &mut Cluster<App>, nodes: &[NodeId], act: impl FnOnce(&mut C
     sent(cluster) - before
 }
 
-#[test]
+#[depth::large_test]
 fn traffic_grows_with_the_changes_and_not_with_the_size_of_the_stores() {
     const MEMBERS: usize = 40;
     let (mut cluster, nodes, _) = with_stores(10, MEMBERS);
@@ -381,7 +381,7 @@ fn a_response_with_endless_removals_is_cancelled() {
     assert_eq!(rejected(&cluster, nodes[1]), 1);
 }
 
-#[test]
+#[depth::large_test]
 fn a_store_that_is_too_large_delays_no_other_and_is_requested_once_a_minute() {
     // Stores are sent in the order of their owners' ids, so each owner has the large one once.
     for large in 0..3 {
@@ -489,7 +489,7 @@ fn copies_never_go_back_and_are_equal_in_the_end() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_slow_reader_gets_the_values_of_each_member_in_turns() {
     let (mut cluster, nodes, _) = with_stores(19, 12);
     let watch = cluster.with(nodes[0], |app, _| app.talk.watch_store("").unwrap()).unwrap();
@@ -533,7 +533,7 @@ fn a_value_of_a_megabyte_arrives_over_a_slow_link_and_is_sent_once() {
     assert!(cluster.app(nodes[0]).bytes_sent < 1_100_000);
 }
 
-#[test]
+#[depth::large_test]
 fn short_lived_keys_do_not_make_members_fetch_the_values_that_stay() {
     let sent = |kept: usize| {
         let (mut cluster, nodes, _) = with_stores(21, 3);
@@ -554,9 +554,9 @@ fn short_lived_keys_do_not_make_members_fetch_the_values_that_stay() {
     assert!(beside_4_mb < alone * 11 / 10, "{beside_4_mb} bytes, and {alone} without the others");
 }
 
-#[test]
+#[depth::large_test]
 fn fifty_members_that_start_together_have_all_values_within_two_seconds() {
-    for seed in depth::cases(0..3) {
+    for seed in 0..3 {
         let (mut cluster, runs) = (Cluster::<App>::new(seed), crate::app::Runs::default());
         let start = |number: usize| {
             cluster.add(addr(number), |seed, now| {

@@ -115,7 +115,7 @@ fn the_rest_of_a_request_or_a_response_is_not_sent_after_its_call_has_ended() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn long_responses_of_twelve_members_wait_for_each_other() {
     let (mut cluster, nodes, _) = cluster(6, 13);
     let response = Bytes::from(vec![7; 15 * MB]);
@@ -129,7 +129,7 @@ fn long_responses_of_twelve_members_wait_for_each_other() {
     assert_eq!(replies.iter().filter(|(_, reply)| matches!(reply, CallEvent::Answer { .. })).count(), 12);
 }
 
-#[test]
+#[depth::large_test]
 fn a_reader_with_backpressure_misses_nothing_of_many_publishers_of_long_messages() {
     let mut config = TalkConfig::default();
     config.long_messages = true;

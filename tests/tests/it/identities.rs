@@ -18,7 +18,7 @@ fn identify(cluster: &mut Cluster, members: [NodeId; 2], is_required: bool) {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn members_that_begin_to_require_identities_declare_only_those_without_one_dead() {
     check(0..5, |cluster| {
         let [_, _, one, other] = ["first", "second", "db-1", "db-2"]

@@ -13,9 +13,10 @@ fn read(path: &Path) -> String {
 
 /// True if the test, scenario or step that a command of `threats.txt` runs exists.
 fn exists(command: &str) -> bool {
-    match command.split(' ').collect::<Vec<_>>()[..] {
+    let is_optimized = command.contains(" --profile search");
+    match command.replace(" --profile search", "").split(' ').collect::<Vec<_>>()[..] {
         ["cargo", "test", "-p", package, name] => {
-            sources(&root().join(package)).any(|path| has_test(&read(&path), name))
+            sources(&root().join(package)).any(|path| has_test(&read(&path), name, is_optimized))
         }
         ["cargo", "run", "-p", "sim", "--", "run", name] => {
             root().join(format!("sim/scenarios/{name}.txt")).is_file()
@@ -26,9 +27,12 @@ fn exists(command: &str) -> bool {
 }
 
 /// The attribute is on the line above.
-fn has_test(source: &str, name: &str) -> bool {
+fn has_test(source: &str, name: &str, is_optimized: bool) -> bool {
     let function = format!("fn {name}(");
-    source.match_indices(&function).any(|(at, _)| source[..at].trim_end().ends_with("#[test]"))
+    source.match_indices(&function).any(|(at, _)| {
+        let above = source[..at].trim_end();
+        above.ends_with("#[test]") || is_optimized && above.ends_with("#[depth::large_test]")
+    })
 }
 
 /// Rust files in a folder and its subfolders.

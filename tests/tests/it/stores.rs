@@ -71,7 +71,8 @@ async fn a_round_trip_is_known_once_a_member_was_probed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_thousand_keys_reach_all_members_and_a_new_one() {
     // Each pair of members has a link. The whole cluster needs about 200 descriptors, beside those of the other tests.
-    let owners = if *tests::DESCRIPTOR_LIMIT < 512 { 4 } else { MEMBERS };
+    let owners = depth::pick([4, MEMBERS]);
+    assert!(owners < MEMBERS || *tests::DESCRIPTOR_LIMIT >= 512, "this test needs `ulimit -n 512`");
     let first = start(0, None);
     let mut members = vec![first.clone()];
     members.extend((1..owners).map(|number| start(number, Some(&first))));

@@ -205,12 +205,12 @@ async fn write(cache: Cache, cluster: Handle<Talk>, number: usize) {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_cache_is_complete_after_any_faults() {
     adapter_sim::check(0..20, |cluster| caches_under_faults(cluster, Cache::default));
 }
 
-#[test]
+#[depth::large_test]
 fn a_loss_is_found_and_shrunk_and_its_seed_repeats_it() {
     let run = |cluster: &mut Cluster| caches_under_faults(cluster, Cache::forgetful);
     let failure = search(0..100, run).expect_err("without anti-entropy, missed changes are lost");

@@ -33,7 +33,7 @@ const BUGS: [(&str, Test); 10] = [
     ("two leaders", two_leaders),
 ];
 
-#[test]
+#[depth::large_test]
 fn each_bug_is_found_and_its_cure_passes() {
     search(&BUGS, 10);
 }

@@ -19,7 +19,7 @@ use super::{SECOND, search};
 /// Shorter than a typical test, to save processor time.
 const PERIOD: Duration = Duration::from_secs(20);
 
-#[test]
+#[depth::large_test]
 fn each_bug_of_storage_is_found_and_its_cure_passes() {
     search(
         &[

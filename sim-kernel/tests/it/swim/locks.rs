@@ -45,7 +45,7 @@ fn write_in_a_loop(name: &'static str, resource: &Mutex<Resource>) -> Result<(),
     }
 }
 
-#[test]
+#[depth::large_test]
 fn tokens_continue_from_the_files_after_power_failures_of_all() {
     search(2, |sim| {
         let resource = Arc::new(Mutex::new(Resource::default()));

@@ -294,7 +294,7 @@ fn wait_for_agreement(ledger: &SharedLedger) {
     });
 }
 
-#[test]
+#[depth::large_test]
 fn programs_on_all_adapters_call_each_other_and_agree_after_any_faults() {
     search(6, |sim| {
         let ledger = SharedLedger::default();

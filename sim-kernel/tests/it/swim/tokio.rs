@@ -21,7 +21,7 @@ async fn watch(name: &'static str, address: &'static str) -> Result<(), Error> {
     Ok(())
 }
 
-#[test]
+#[depth::large_test]
 fn members_notice_a_loss_of_power() {
     sim_kernel::run_twice(0..5, |sim| {
         let alice = sim.host("alice", || watch("alice", "10.0.0.1:7946"));

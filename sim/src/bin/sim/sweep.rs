@@ -341,7 +341,7 @@ impl fmt::Display for Coverage {
 mod tests {
     use super::*;
 
-    #[test]
+    #[depth::large_test]
     fn progress_shows_the_number_of_faults_so_far() {
         let mut total = Total::default();
         for seed in 0..3 {

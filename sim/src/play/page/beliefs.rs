@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(encode(&log, 1_000).0, [5, 1, 2, 7, 1 << 3 | 1, 8]);
     }
 
-    #[test]
+    #[depth::large_test]
     fn a_log_that_is_too_long_has_longer_steps() {
         let mut beliefs = Beliefs::default();
         let flip = |turn: u64| if turn.is_multiple_of(2) { Some(State::Alive) } else { Some(State::Suspect) };

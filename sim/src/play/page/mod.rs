@@ -297,7 +297,7 @@ mod tests {
     use super::*;
     use crate::{Network, Seed};
 
-    #[test]
+    #[depth::large_test]
     fn partitions_into_very_many_groups_are_described_in_words_only() {
         let mut network = Network::new(Seed::from(1));
         (0..200).for_each(|node| network.isolate(NodeId(node)));

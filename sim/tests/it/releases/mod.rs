@@ -111,14 +111,14 @@ fn run_plan(entry: &Entry) -> (String, Option<String>) {
     observe::plan(&entry.plan())
 }
 
-#[test]
+#[depth::large_test]
 fn four_hundred_replay_files_of_0_3_0_keep_their_faults() {
     let entries = entries(V0_3, "small");
     assert_eq!(entries.len(), 400);
     compare(&entries, 0, run_plan);
 }
 
-#[test]
+#[depth::large_test]
 fn replay_files_of_earlier_releases_keep_their_faults() {
     // A file names a preset, and the `datagram_limit` of the presets is lower now.
     let with_lower_limit = |observation: &str| observation.replace("] [1400, ", "] [1232, ");
@@ -134,12 +134,12 @@ fn replay_files_of_earlier_releases_keep_their_faults() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn replay_files_with_an_insider_keep_their_attacker() {
     compare(&entries(V0_3, "insider"), 0, run_plan);
 }
 
-#[test]
+#[depth::large_test]
 fn replay_files_of_members_that_exchange_messages_keep_their_steps() {
     for record in [V0_2, V0_3] {
         // Members that leave at the same moment do so 20 ms after each other.
@@ -147,17 +147,17 @@ fn replay_files_of_members_that_exchange_messages_keep_their_steps() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn scenarios_that_0_4_0_draws_keep_their_faults() {
     compare(&entries(V0_4, "scenario"), 0, |entry| observe_scenario::scenario(&entry.file));
 }
 
-#[test]
+#[depth::large_test]
 fn scenarios_that_0_5_0_draws_keep_their_faults() {
     compare(&entries(V0_5, "scenario"), 0, |entry| observe_scenario::scenario(&entry.file));
 }
 
-#[test]
+#[depth::large_test]
 fn every_file_of_every_release_is_read() {
     for record in [V0_1, V0_2, V0_3, V0_4, V0_5] {
         for entry in entries(record, "any") {
@@ -179,7 +179,7 @@ fn every_file_of_every_release_is_read() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_seed_is_the_plan_that_it_was() {
     for record in [V0_1, V0_2, V0_3] {
         for (kind, class) in [("small", Some(Class::S)), ("insider", Some(Class::Insider)), ("any", None)] {
@@ -220,7 +220,7 @@ fn a_seed_is_the_theft_that_it_was() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_plan_shrinks_to_the_plan_that_it_did() {
     for entry in entries(V0_3, "shrunk") {
         assert_eq!(sim::shrink(&Plan::draw(entry.seed(), Some(Class::S)), observe::has_bug), entry.plan());
@@ -231,7 +231,7 @@ fn a_plan_shrinks_to_the_plan_that_it_did() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn drawn_plans_recover_and_count_their_faults() {
     for (seed, class) in (0..4).map(|seed| (seed, Class::S)).chain([(0, Class::Insider)]) {
         let plan = Plan::draw(seed, Some(class));

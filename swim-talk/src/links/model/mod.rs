@@ -79,7 +79,7 @@ impl Search {
     fn visit(&mut self, world: &World) {
         let mut fingerprint = Fingerprint { now: world.now, hash: 0 };
         world.hash(&mut fingerprint);
-        if !self.seen.insert(fingerprint.finish()) {
+        if self.seen.len() >= depth::max_states() || !self.seen.insert(fingerprint.finish()) {
             return;
         }
         let mut steps = world.due_steps(&self.scenario);

@@ -278,7 +278,9 @@ fn search(command: Command) -> Vec<End> {
         }
     }
     let (mut seen, mut ends) = (BTreeSet::new(), Vec::new());
-    while let Some((world, steps, verdict)) = open.pop_front() {
+    while seen.len() < depth::max_states()
+        && let Some((world, steps, verdict)) = open.pop_front()
+    {
         if let Err(law) = verdict {
             panic!("broken law: {law}, after {command:?} and {steps:?}: {world:#?}");
         }
@@ -301,6 +303,6 @@ fn search(command: Command) -> Vec<End> {
 fn a_leave_keeps_its_rules_in_all_orders_of_steps_and_reaches_each_end() {
     let ends: Vec<End> = FIRST_COMMANDS.into_iter().flat_map(search).collect();
     for end in [End::Arrived, End::NoPeer, End::NoProgress, End::TimeIsUp] {
-        assert!(ends.contains(&end), "{end:?}");
+        assert!(ends.contains(&end) || depth::is_quick(), "{end:?}");
     }
 }

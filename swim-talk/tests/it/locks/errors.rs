@@ -66,7 +66,7 @@ fn a_claim_without_time_gets_a_free_lock_or_names_the_holder() {
     assert_eq!(world.state(4, second), ClaimState::Ended(LockError::Held { by: "m3".into() }));
 }
 
-#[test]
+#[depth::large_test]
 fn each_round_of_tries_in_the_same_instant_has_one_winner_at_any_distance() {
     for (latency, rounds) in [(1, 500), (20, 500), (300, 10)] {
         let settings = settings(0..3, 5 * LEASE);
@@ -81,7 +81,7 @@ fn each_round_of_tries_in_the_same_instant_has_one_winner_at_any_distance() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn tries_have_a_winner_while_a_voter_is_missing() {
     let mut world = world();
     world.cluster.vanish(world.nodes[0]);
@@ -143,7 +143,7 @@ fn a_claim_that_keeps_waiting_gets_no_grant_beside_a_voter_of_another_list() {
     assert_eq!(world.state(0, claim), ClaimState::Ended(LockError::Leaving));
 }
 
-#[test]
+#[depth::large_test]
 fn the_bytes_for_a_claim_do_not_grow_with_the_number_of_claims() {
     let bytes_for_each = |count: usize| {
         let mut world = world();
@@ -218,7 +218,7 @@ fn the_first_start_needs_all_voters() {
     assert!(error.contains("m1 has no saved counter") && error.ends_with("m7 does not respond"), "{error}");
 }
 
-#[test]
+#[depth::large_test]
 fn another_lease_or_list_is_an_error_that_shows_both() {
     let usual = settings(0..3, LEASE);
     for other in [settings(0..3, 2 * LEASE), settings(0..1, LEASE), settings(0..5, LEASE)] {
@@ -273,7 +273,7 @@ fn a_voter_that_cannot_write_grants_nothing_until_it_can() {
     world.token(1, claim);
 }
 
-#[test]
+#[depth::large_test]
 fn invalid_names_and_too_many_claims_are_refused() {
     let mut world = world();
     for name in ["", "two\nlines", &"x".repeat(129)] {
@@ -325,7 +325,7 @@ fn world_with_a_job() -> (World, ClaimId, RequestId) {
     (world, claim, job.request().unwrap().id())
 }
 
-#[test]
+#[depth::large_test]
 fn a_lease_lasts_while_the_leave_waits_for_a_request() {
     let (mut world, first, request) = world_with_a_job();
     let (second, own) = (world.claim(4, "job", None), world.claim(3, "job", None));
@@ -361,7 +361,7 @@ fn a_suspend_ends_the_lease() {
 }
 
 /// `swim lock` relies on the time that is left, too.
-#[test]
+#[depth::large_test]
 fn a_holder_survives_a_pause_of_half_a_lease_at_any_time() {
     let mut world = world();
     let claim = world.claim(3, "job", None);
@@ -382,7 +382,7 @@ fn a_holder_survives_a_pause_of_half_a_lease_at_any_time() {
     }
 }
 
-#[test]
+#[depth::large_test]
 fn a_shorter_lease_starts_after_the_longer_one_also_if_a_voter_has_lost_its_file() {
     let (long, short) = (settings(0..3, 5 * LEASE), settings(0..3, LEASE / 2));
     let mut world = world_of(&[&long; 4]);
@@ -452,7 +452,7 @@ fn a_member_without_claims_sends_nothing_to_the_voters() {
     assert!(voters.iter().all(|(_, state)| *state == VoterState::Unasked), "{voters:?}");
 }
 
-#[test]
+#[depth::large_test]
 fn the_laws_hold_while_the_list_and_the_lease_change() {
     let steps: [(&[usize], u32); 6] = [
         (&[0], 2),

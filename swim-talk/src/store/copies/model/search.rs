@@ -127,7 +127,9 @@ impl Search {
         let first = World { history: History { written: [0; 3], runs: 1 }, holders: [holder; 2] };
         self.seen.insert(first, None);
         let mut queue = alloc::collections::VecDeque::from([first]);
-        while let Some(world) = queue.pop_front() {
+        while self.seen.len() < depth::max_states()
+            && let Some(world) = queue.pop_front()
+        {
             let next = self.check_rest(world).and_then(|()| self.successors(world));
             for mut next in next.map_err(|broken| self.explain(world, broken))? {
                 next.holders.sort_unstable();
