@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, getpgrp, kill_process_group, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, kill_process_group, waitid};
 
 pub(super) struct Orphans {
     /// Children that are older than the command, such as the guard.
@@ -46,10 +46,22 @@ impl Orphans {
 
     fn groups(&self) -> Vec<Pid> {
         let adopted = children().into_iter().filter(|child| !self.foreign.contains(child));
-        let groups = adopted.filter_map(|child| getpgid(Some(child)).ok());
+        let groups = adopted.filter_map(|child| group_of(Some(child)));
+        let own = group_of(None);
         // The group 1 would mean all processes.
-        groups.filter(|&group| group != getpgrp() && !group.is_init()).collect()
+        groups.filter(|&group| Some(group) != own && !group.is_init()).collect()
     }
+}
+
+/// Returns the group of a child or of this process, unless that group was created outside of this PID namespace.
+fn group_of(child: Option<Pid>) -> Option<Pid> {
+    let folder = child.map_or("self".to_owned(), |child| child.to_string());
+    let status = fs::read(format!("/proc/{folder}/status")).unwrap_or_default();
+    // Linux gives such a group the number 0, which the result of `getpgid` cannot hold.
+    let is_outside = String::from_utf8_lossy(&status)
+        .lines()
+        .any(|line| line.starts_with("NSpgid:") && line.ends_with("\t0"));
+    if is_outside { None } else { getpgid(child).ok() }
 }
 
 fn children() -> Vec<Pid> {
