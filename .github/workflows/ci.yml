@@ -27,7 +27,7 @@ env:
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
-  # The gate for each change. The thorough steps too for the tag of a release, once a week, and on request.
+  # The gate for each change. The thorough steps too for the tag of a release and on request. All groups once a week.
   list:
     runs-on: ubuntu-latest
     timeout-minutes: 5
@@ -38,9 +38,13 @@ jobs:
       - id: list
         env:
           THOROUGH: ${{ github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+          WEEKLY: ${{ github.event_name == 'schedule' }}
         run: |
-          names=$(bash .ci/run --list gate && if [ "$THOROUGH" = true ]; then bash .ci/run --list thorough; fi)
-          echo "steps=$(jq -cRn '[inputs]' <<<"$names")" >>"$GITHUB_OUTPUT"
+          groups=(gate)
+          if [ "$THOROUGH" = true ]; then groups+=(thorough); fi
+          if [ "$WEEKLY" = true ]; then groups+=(weekly); fi
+          steps=$(for group in "${groups[@]}"; do bash .ci/run --list "$group" || exit; done | jq -cRn '[inputs] | unique')
+          echo "steps=$steps" >>"$GITHUB_OUTPUT"
 
   # The steps install packages of Debian 12, and create network namespaces as root.
   step:
@@ -84,9 +88,13 @@ jobs:
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 30
+    container: rust:1.95.0-bookworm
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: git config --global --add safe.directory '*'
       - run: bash .ci/run advisories
 
   # For the tag of a release. The files stay with the run; a person uploads them, as CONTRIBUTING.md says.
@@ -95,13 +103,11 @@ jobs:
     needs: [step, native, advisories]
     runs-on: ubuntu-latest
     timeout-minutes: 120
+    container: rust:1.95.0-bookworm
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.12"
-      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
-      - run: sudo apt-get update && sudo apt-get install -y musl-tools umoci busybox-static
+      - run: git config --global --add safe.directory '*'
+      - run: .ci/need - python3-venv musl-gcc musl-tools umoci umoci busybox busybox-static
       - name: Wheels and source archive
         run: python/wheels --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - name: Packages and image
