@@ -58,7 +58,7 @@ jobs:
     timeout-minutes: 190
     container:
       image: rust:1.95.0-bookworm
-      options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
+      options: --privileged --init
     steps:
       - uses: actions/checkout@v4
         with:
@@ -66,6 +66,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # A test needs a link-local address. Docker turns IPv6 off for the interface that it adds to a container.
+      - run: sysctl -w net.ipv6.conf.all.disable_ipv6=0
       # The step `readme` clones the repository, which git then knows by its .git folder.
       - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
       - run: bash .ci/run "$STEP"
