@@ -10,7 +10,9 @@ import pytest
 HERE = Path(__file__).parent
 
 
-@pytest.mark.parametrize("program", [HERE / "../../tests/tests/swim/originals/yoton_context.py", HERE / "moved_context.py"])
+@pytest.mark.parametrize(
+    "program", [HERE / "../../tests/tests/swim/originals/yoton_context.py", HERE / "moved_context.py"]
+)
 async def test_a_program_does_the_same_before_and_after(program, process):
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
