@@ -147,7 +147,7 @@ need_kernel() {
 
 # The programs that tests of the workspace start, except those that need_kernel brings.
 need_test_tools() {
-    .ci/need faketime faketime curl curl wget wget openssl openssl unshare util-linux ip iproute2
+    .ci/need faketime faketime curl curl wget wget openssl openssl unshare util-linux ip iproute2 pgrep procps
     need_released
     need_serf
     need_originals
