@@ -17,6 +17,8 @@ import uvloop
 
 import swim
 
+INTERRUPTED = "interrupting the cleanup"
+"""Start of a warning, which stands for its whole line."""
 SHAPES = {}
 """The function that plays each shape on an event loop, with its exit status and its sorted output."""
 
@@ -390,19 +392,19 @@ async def ending_after_grace(worker, wait):
         print("ended")
 
 
-@shape("ended")
+@shape("ended", INTERRUPTED)
 async def task_cancels_background_after_grace():
     spawn(ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait([worker], timeout=0.2)))
     await block()
 
 
-@shape("ended")
+@shape("ended", INTERRUPTED)
 async def task_limits_cleanup_with_wait_for():
     spawn(ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait_for(worker, 0.2)))
     await block()
 
 
-@shape("ended")
+@shape("ended", INTERRUPTED)
 async def main_cancels_background_after_grace():
     spawn(block())
     await ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait([worker], timeout=0.2))
@@ -619,7 +621,8 @@ def play_all(loop, seconds):
         name, output = running.pop(child)
         with output:
             output.seek(0)
-            ended[name] = [os.waitstatus_to_exitcode(status), sorted(output.read().splitlines())]
+            lines = [INTERRUPTED if line.startswith(INTERRUPTED) else line for line in output.read().splitlines()]
+            ended[name] = [os.waitstatus_to_exitcode(status), sorted(lines)]
     return {name: [ended[name], SHAPES[name][1]] for name in SHAPES}
 
 

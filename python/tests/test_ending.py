@@ -292,6 +292,58 @@ def test_at_sigterm_each_shape_of_program_completes_its_cleanup_and_exits_silent
     assert {name: ended for name, (ended, _) in shapes.items()} == {name: due for name, (_, due) in shapes.items()}
 
 
+CANCELS_WRITER = """
+import asyncio, math, signal, swim
+
+async def run_member():
+    async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0", {options}):
+        signal.raise_signal(signal.SIGTERM)
+        await asyncio.Event().wait()
+
+async def write():
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await is_cancelled.wait()
+        await asyncio.sleep({needs})
+        print("written")
+
+async def main():
+    writer = asyncio.create_task(write(), name="writer")
+    member = asyncio.create_task(run_member())
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.sleep(0.1)
+        writer.cancel()
+        is_cancelled.set()
+        await asyncio.wait([writer])
+        await asyncio.sleep({lingers})
+
+is_cancelled = asyncio.Event()
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize(("options", "seconds"), [("", 2), ("cleanup_within=0.1", 0.1)])
+def test_a_cleanup_that_outlasts_its_time_is_interrupted_with_a_warning(run_python, options, seconds):
+    output = run_python(CANCELS_WRITER.format(options=options, needs=1000, lingers=0), status=143)
+    assert output.startswith(f"interrupting the cleanup of task 'writer' (write) {seconds} s after")
+    assert "cleanup_within" in output
+
+
+@pytest.mark.parametrize(("seconds", "needs", "lingers"), [("math.inf", 2.2, 0), (0.5, 0, 0.6)])
+def test_a_cleanup_within_its_time_finishes_without_a_warning(run_python, seconds, needs, lingers):
+    program = CANCELS_WRITER.format(options=f"cleanup_within={seconds}", needs=needs, lingers=lingers)
+    assert run_python(program, status=143) == "written\n"
+
+
+@pytest.mark.parametrize("seconds", [-1, float("nan")])
+async def test_an_invalid_time_for_a_cleanup_is_refused(member, seconds):
+    with pytest.raises(ValueError, match="cleanup_within is"):
+        await member("alice", cleanup_within=seconds)
+
+
 async def test_closing_a_stream_ends_it_for_its_reader(member):
     async with member("alice") as alice:
         stream = alice.subscribe("news")

@@ -70,6 +70,7 @@ def member(
     watch_exits: bool = True,
     max_value: int = 1 << 30,
     leave_within: float | None = None,
+    cleanup_within: float = unwinding.CLEANUP_WITHIN,
     lock_voters: Names = (),
     lock_lease: float = 10,
     lock_file: str | os.PathLike[str] | None = None,
@@ -102,6 +103,8 @@ def member(
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
 
     `leave_within`: the seconds for a leave, also at SIGTERM. See `Cluster.leave` for the details.
+    `cleanup_within`: the seconds that a task may continue its cleanup after SIGTERM, once the program has cancelled it,
+    too. It is then interrupted with a warning; with `math.inf`, never. The largest value in an event loop applies.
 
     `lock_voters`: the names of the 1, 3 or 5 members that grant locks; see `Cluster.lock`. `lock_lease`: the seconds
     after which the lock of a crashed holder is free, from 1 to 60. Both must be equal in all members. `lock_file`: the
@@ -133,6 +136,8 @@ def member(
             raise ValueError(f"max_value is {max_value}: use a number of bytes from 1 MiB to 2 000 MiB")
         if leave_within is not None and not 0 <= leave_within < float("inf"):
             raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
+        if not cleanup_within >= 0:  # also a NaN
+            raise ValueError(f"cleanup_within is {cleanup_within}: use a number of seconds, at least 0")
         # A setting may be empty or missing for the first member.
         seeds = names_of([place for place in as_list(join) if place])
         try:
@@ -167,7 +172,7 @@ def member(
         except Exception:
             started.crash()  # a traceback would keep it running
             raise
-        return Cluster(name, started, int(max_value), leave_within, locks)
+        return Cluster(name, started, int(max_value), leave_within, locks, cleanup_within)
 
     return Start(start)
 
@@ -220,11 +225,13 @@ class Cluster(Running):
         max_value: int = 1 << 30,
         leave_within: float | None = None,
         locks: _swim.Locks | None = None,
+        cleanup_within: float = unwinding.CLEANUP_WITHIN,
     ) -> None:
         """Wrap a running member. Use `swim.member` instead."""
         super().__init__(name, started)
         self._max_value = max_value
         self._leave_within = leave_within
+        self._cleanup_within = cleanup_within
         self._locks = locks
         self._process = os.getpid()
         self._loop = asyncio.get_running_loop()
@@ -432,7 +439,8 @@ class Cluster(Running):
             await asyncio.gather(*(other.leave() for other in self._siblings() if other._block is not self._block))
 
     def _ending(self) -> unwinding.Ending:
-        return unwinding.ending(lambda: asyncio.gather(*(member.leave() for member in self._siblings())))
+        within = max(member._cleanup_within for member in (self, *self._siblings()))
+        return unwinding.ending(lambda: asyncio.gather(*(member.leave() for member in self._siblings())), within)
 
     def _siblings(self) -> list["Cluster"]:
         return [other for other in signals.running() if isinstance(other, Cluster) and other._loop is self._loop]

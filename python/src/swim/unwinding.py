@@ -12,6 +12,8 @@ stops the event loop. `asyncio.run` then cancels all tasks and waits for them, w
 
 import asyncio
 import inspect
+import logging
+import math
 import traceback
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator
@@ -25,8 +27,10 @@ _STOP_DELAY = 0.1
 """Seconds to wait whether the event loop stops by itself. It does so within two iterations."""
 _AT_ONCE = 0.05
 """Seconds within which a second request to cancel a task is a part of the same exit."""
-_POSTPONED = 2
-"""Seconds that a task gets after a later request, which may also come from an owner that has cleaned up first."""
+CLEANUP_WITHIN = 2
+"""Default seconds that a task gets after a later request, which may come from an owner that has cleaned up first."""
+
+_log = logging.getLogger("swim")
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -40,10 +44,11 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 class Ending:
     """The tasks of one event loop, from the signal to the exit."""
 
-    def __init__(self, leave_all: Callable[[], Awaitable[object]]) -> None:
+    def __init__(self, leave_all: Callable[[], Awaitable[object]], cleanup_within: float) -> None:
         """Begin in the running event loop. `leave_all` makes all its members leave."""
         self._loop = asyncio.get_running_loop()
         self._leave_all = leave_all
+        self._cleanup_within = cleanup_within
         self._blocks = set[Task]()
         """Tasks that were in the block of a member at the signal, until `_on_block_done`."""
         self._wrapped = weakref.WeakSet[Task]()
@@ -187,8 +192,9 @@ class Ending:
             return True
         # A timeout cancels from a callback, and must still interrupt a cleanup.
         if task in self._cancelled and asyncio.current_task() not in (None, task):
-            if self._loop.time() - self._cancelled.pop(task) > _AT_ONCE:
-                self._loop.call_later(_POSTPONED, _cancel_for, asyncio.current_task(), task, message)
+            delay = self._cleanup_within
+            if self._loop.time() - self._cancelled.pop(task) > _AT_ONCE and delay < math.inf:
+                self._loop.call_later(delay, _cancel_for, asyncio.current_task(), task, message, delay)
             self._owned.add(task)
             return True
         return type(task).cancel(task, message)
@@ -211,11 +217,11 @@ class Ending:
 _endings = dict[asyncio.AbstractEventLoop, Ending]()
 
 
-def ending(leave_all: Callable[[], Awaitable[object]]) -> Ending:
+def ending(leave_all: Callable[[], Awaitable[object]], cleanup_within: float) -> Ending:
     """Return the ending of the running event loop, and begin it if there is none."""
     loop = asyncio.get_running_loop()
     if loop not in _endings:
-        _endings[loop] = Ending(leave_all)
+        _endings[loop] = Ending(leave_all, cleanup_within)
     return _endings[loop]
 
 
@@ -225,11 +231,19 @@ def _cancel_again(task: Task) -> None:
         task.get_loop().call_soon_threadsafe(task.cancel)
 
 
-def _cancel_for(owner: Task | None, task: Task, message: Any) -> None:
+def _cancel_for(owner: Task | None, task: Task, message: Any, delay: float) -> None:
     """Carry out a request that was postponed, unless it was that of a task group, which gives no grace period."""
     group_exit = asyncio.TaskGroup.__aexit__.__code__
-    if owner is None or all(each.cr_code is not group_exit for each in _coroutines(owner)):
-        type(task).cancel(task, message)
+    if owner is not None and any(each.cr_code is group_exit for each in _coroutines(owner)):
+        return
+    if type(task).cancel(task, message):
+        _log.warning(
+            "interrupting the cleanup of task %r (%s) %g s after the program cancelled it; "
+            "if it needs longer, raise `cleanup_within` of `swim.member`",
+            task.get_name(),
+            getattr(task.get_coro(), "__qualname__", "unknown function"),
+            delay,
+        )
 
 
 def _coroutines(task: Task) -> Iterator[Any]:
