@@ -1,6 +1,7 @@
 """Fixtures: async tests, a key, and members in other processes."""
 
 import asyncio
+import importlib.metadata
 import inspect
 import os
 import secrets
@@ -8,6 +9,7 @@ import subprocess
 import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
@@ -89,6 +91,35 @@ def run_program():
         return ended.stdout
 
     return run
+
+
+@pytest.fixture(scope="session")
+def releases(tmp_path_factory):
+    """Return the class `Topic` of earlier releases, by version."""
+    commits = {"0.5.0": "56150805", "0.6.0": "8a46cbec", "0.7.0": "9f9b690c"}
+    return {name: topic_of_release(commit, tmp_path_factory.mktemp("release")) for name, commit in commits.items()}
+
+
+def topic_of_release(commit, folder):
+    """Return the class `Topic` of a release, from its source."""
+    package = ModuleType("swim")
+    package.__path__ = [str(folder)]
+    archive = subprocess.run(
+        ["git", "archive", f"{commit}:python/src/swim"], cwd=Path(__file__).parents[2], capture_output=True, check=True
+    )
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    current = {name: sys.modules.pop(name) for name in list(sys.modules) if name.split(".")[0] == "swim"}
+    try:
+        sys.modules["swim"] = package
+        topic = importlib.import_module("swim.topics").Topic
+        if importlib.metadata.version("pydantic") == "2.0":
+            # This function of earlier releases fails there for each topic, which would leave nothing to compare.
+            sys.modules["swim.libraries"].is_pydantic_dataclass = current["swim.libraries"].is_pydantic_dataclass
+        return topic
+    finally:
+        for name in [name for name in sys.modules if name.split(".")[0] == "swim"]:
+            del sys.modules[name]
+        sys.modules.update(current)
 
 
 class Peer:

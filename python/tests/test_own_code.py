@@ -2,17 +2,12 @@
 
 import dataclasses
 import enum
-import importlib
 import json
 import os
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Iterable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from pathlib import Path
-from types import ModuleType
 from typing import Annotated, Any
 from unittest import mock
 
@@ -23,6 +18,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 import swim
+from swim import libraries
 
 MASK = b"**********"
 drawn = settings(
@@ -32,24 +28,6 @@ drawn = settings(
     suppress_health_check=list(HealthCheck),
     max_examples=4 * int(os.environ.get("SWIM_EXAMPLES", "100")),
 )
-
-
-def topic_of_release(commit, folder):
-    """Return the class `Topic` of a release, from its source."""
-    package = ModuleType("swim")
-    package.__path__ = [str(folder)]
-    archive = subprocess.run(
-        ["git", "archive", f"{commit}:python/src/swim"], cwd=Path(__file__).parents[2], capture_output=True, check=True
-    )
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    current = {name: sys.modules.pop(name) for name in list(sys.modules) if name.split(".")[0] == "swim"}
-    try:
-        sys.modules["swim"] = package
-        return importlib.import_module("swim.topics").Topic
-    finally:
-        for name in [name for name in sys.modules if name.split(".")[0] == "swim"]:
-            del sys.modules[name]
-        sys.modules.update(current)
 
 
 class Colour(enum.Enum):
@@ -122,7 +100,7 @@ def values(draw):
     defaults = {"stamp": 0, "colour": Colour.RED}
     model = type("Model", (pydantic.BaseModel,), {"__annotations__": hints, **defaults, **config, **methods})
     value = model(a=draw(ones), b=draw(others))
-    outer = pydantic.create_model("Outer", inner=model | None)
+    outer = pydantic.create_model("Outer", inner=(model | None, ...))
     record = dataclasses.make_dataclass("Record", [("inner", model)])
     places = [(model, value), (list[model], [value]), (outer, outer(inner=value)), (record, record(value))]
     return draw(st.sampled_from([*places, (dict[str, Any], value.model_dump()), (model, value.model_dump())]))
@@ -140,15 +118,15 @@ def delivered(topic_class, kind, value):
 
 
 @pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
-def test_what_a_release_has_delivered_is_delivered_and_no_secret_is_masked(tmp_path_factory):
-    releases = [topic_of_release(commit, tmp_path_factory.mktemp("release")) for commit in ("56150805", "8a46cbec")]
+def test_what_a_release_has_delivered_is_delivered_and_no_secret_is_masked(releases):
+    topics = releases["0.5.0"], releases["0.6.0"]
     outcomes = Counter()
 
     @drawn
     @given(values())
     def check(pair):
         kind, value = pair
-        earlier = [body for topic in releases if (body := delivered(topic, kind, value)) and MASK not in body]
+        earlier = [body for topic in topics if (body := delivered(topic, kind, value)) and MASK not in body]
         try:
             topic = swim.Topic("t", kind)
             is_json, body = topic.encode(value)
@@ -219,9 +197,14 @@ class Checked(pydantic.BaseModel):
         return self
 
 
-class Salary(pydantic.Secret[int]):
-    def _display(self):
-        return "a lot"
+@pytest.mark.skipif(not hasattr(pydantic, "Secret"), reason="needs pydantic 2.7")
+def test_a_secret_with_its_own_mask_is_refused():
+    class Salary(pydantic.Secret[int]):
+        def _display(self):
+            return "a lot"
+
+    with pytest.raises(ValueError, match=r"value\[0\] would be masked"):
+        swim.Topic("t", Any).encode([Salary(1)])
 
 
 class Login(pydantic.BaseModel):
@@ -237,14 +220,14 @@ class Nested(pydantic.BaseModel):
 
 
 def model_of(kind, value):
-    model = pydantic.create_model("Model", field=kind)
+    model = pydantic.create_model("Model", field=(kind, ...))
     return model, model(field=value)
 
 
 @pytest.mark.parametrize(
     ("kind", "value", "reason"),
     [
-        (Account, Account(id=1, data=[pydantic.SecretBytes(b"a")]), r"value.data\[0\] would be masked"),
+        (Account, Account(id=1, data=[pydantic.SecretBytes(b"a")]), r"value.data\[0\] would be masked|unknown type"),
         (Account, {"id": 1, "data": pydantic.SecretStr("a")}, r"value\['data'\] would be masked"),
         (Account, Account(id=1, data={"a": float("inf")}), r"value.data\['a'\] is inf"),
         (Nested, Nested(login={"password": "a"}), "value.login.password would be masked"),
@@ -252,7 +235,6 @@ def model_of(kind, value):
         (*model_of(Annotated[float | None, pydantic.PlainSerializer(changed)], float("nan")), "is nan"),
         (*model_of(float, float("inf")), "value.field is inf"),
         (*model_of(bytes, b"\xff"), "base64"),
-        (Any, [Salary(1)], r"value\[0\] would be masked"),
         (Checked, Checked(when=date(2026, 1, 7)), "value.when would be decoded as another type"),
     ],
 )
@@ -305,6 +287,7 @@ class Row:
     data: Any
 
 
+@pytest.mark.skipif(not libraries.reads_by_name(Line), reason="needs pydantic 2.11")
 def test_an_ordinary_model_and_dates_in_any_are_not_decoded_by_their_sender():
     lines = [Line(name="tea", price=Decimal(1))] * 3
     order = Order(at=datetime.now(UTC), lines=lines, priced=Priced(price=1), extra={"day": date(2026, 1, 7)})

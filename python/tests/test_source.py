@@ -18,6 +18,7 @@ DOCUMENTED = {
     *("__bases__", "__eq__", "__getstate__", "__post_init__", "__set__"),
     *("__metadata__", "__module__", "__mro__", "__subclasses__", "__wrapped__", "__aexit__"),
     *("__get_pydantic_core_schema__", "__pydantic_complete__", "__pydantic_decorators__"),  # pydantic's `BaseModel`
+    *("__pydantic_config__", "__pydantic_fields__", "__pydantic_validator__"),  # its dataclasses
     "_typeshed",  # only for type checkers
 }
 OWN_OBJECTS = {"self", "cluster", "_cluster", "member", "_members", "other", "running", "_running", "stream"}

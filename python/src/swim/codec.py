@@ -1,8 +1,8 @@
 """Encodes the values of a type: as the program's own type writes them, unless a library would lose a part unasked.
 
 Most values have only parts that are known to arrive (`exact`). The sender decodes any other one as a receiver would,
-and compares (`difference`), except where the program has its own code (`own_code`). `losses` finds what a comparison
-cannot show.
+and compares (`difference`), except for the changes of the program's own code (`own_code`, `bare`). `losses` finds what
+a comparison cannot show.
 """
 
 from contextlib import suppress
@@ -40,12 +40,12 @@ class Codec:
         except ValueError as error:
             if not self._has_own_write:
                 with suppress(RecursionError):  # which may be the cause of the error
-                    self._refuse_if(_BINARY if isinstance(error, UnicodeDecodeError) else losses.find(value, None))
+                    self._refuse_if(_BINARY if isinstance(error, UnicodeDecodeError) else losses.find_number(value))
             raise
         if is_json and not self._has_own_write and losses.may_have_secret(body):
             self._refuse_if(losses.find_secret(value, body, lambda written: self._read(written, self._kind)))
         if not self._is_exact([value]):
-            self._refuse_if(losses.find(value, body))
+            self._refuse_if(losses.find(value, is_json, body, lambda written: self._read(written, self._kind)))
             is_json, body = self._checked(value, is_json, body)
         if is_json and self._has_models:
             body += unset.encode(value, len(body))
@@ -64,7 +64,7 @@ class Codec:
         problem = self._problem(value, arrived, Comparison(allows_iterators=True))
         if problem is None:
             return is_json, body
-        candidates = [(is_json, body, arrived)]
+        candidates = [(is_json, body, arrived, False)]
         if (again := self._with_round_trip(value)) is not None:
             arrived = self._arrived(*again)
             remaining = self._problem(value, arrived, Comparison(allows_iterators=False))
@@ -72,10 +72,10 @@ class Codec:
                 return again
             if remaining != ITERATOR:  # which says nothing about the value
                 problem = remaining
-                candidates.append((*again, arrived))
-        lenient = Comparison(allows_iterators=True, trusts_own_code=True)
+                candidates.append((*again, arrived, True))
         readable = [each for each in candidates if not isinstance(each[2], _Unreadable)]
-        for is_json, body, arrived in readable:
+        for is_json, body, arrived, round_trip in readable:
+            lenient = Comparison(allows_iterators=True, trusts_own_code=True, round_trip=round_trip)
             if (problem := self._problem(value, arrived, lenient)) is None:
                 return is_json, body
         # The program's serializer may write for another type than its own.

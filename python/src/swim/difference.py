@@ -1,7 +1,8 @@
 """Compares a value with the one that would arrive.
 
 Besides an equal value, the conversions of the manual pass: `Any` to JSON types, a subclass or a value of another type
-to the declared type, and the omission of excluded fields. So does what the program's own code changes, on request.
+to the declared type, and the omission of excluded fields. So does what the program's own code changes, on request:
+that is any change which does not also occur without that code (`bare`).
 """
 
 import dataclasses
@@ -13,7 +14,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal
 
-from swim import libraries, own_code, typed
+from swim import bare, libraries, own_code, typed
 from swim.hints import BYTES, JSON, fields_of, is_own, is_typed_dict, split, variants
 
 ITERATOR = "an iterator cannot be written twice"
@@ -32,6 +33,10 @@ class Comparison:
     """Whether the changes of the program's validators, serializers and constructors pass."""
     is_in_own_code: bool = False
     """Set inside a class that has such code. Only a change to another type of a union counts there."""
+    round_trip: bool = False
+    """Whether the value was written with this option of pydantic."""
+    model: Any = None
+    """Class of the innermost model around the values. Its options also apply to the dataclasses inside it."""
 
     def difference(self, sent: Any, arrived: Any, kinds: list[Any], path: str) -> str | None:
         """Describe the first difference. `kinds` are the declared types: several inside a union."""
@@ -50,8 +55,14 @@ class Comparison:
         made: Any = type(arrived)
         sent_class: Any = type(sent)
         inner = self
-        if self.trusts_own_code and (own_code.in_class(made) or own_code.in_class(sent_class)):
-            inner = dataclasses.replace(self, is_in_own_code=True)
+        if self.trusts_own_code:
+            if libraries.is_model(made):
+                inner = dataclasses.replace(inner, model=made)
+            # Inside own code, the outer record has been checked with all its parts.
+            if not self.is_in_own_code and (problem := inner.change_by_library(sent, arrived, kinds, path)):
+                return problem
+            if own_code.in_class(made) or own_code.in_class(sent_class):
+                inner = dataclasses.replace(inner, is_in_own_code=True)
         if (parts := _parts(sent, arrived, kinds, path)) is not None:
             names = own_code.in_fields(made) | own_code.in_fields(sent_class) if self.trusts_own_code else ()
             trusted = {f"{path}.{name}" for name in names}
@@ -61,6 +72,34 @@ class Comparison:
         if repr(sent) == repr(arrived):
             return f"{path} would lose what {type(sent).__name__} does not write"
         return f"{path} would arrive as {arrived!r:.80}, not as {sent!r:.80}"
+
+    def change_by_library(self, sent: Any, arrived: Any, kinds: list[Any], path: str) -> str | None:
+        """Describe a change of a field that own code could have made, but that also occurs without that code."""
+        made: Any = type(arrived)
+        classes: set[Any] = {made, type(sent)}
+        fields = {name: each for name, each in (_fields(arrived, kinds) or {}).items() if hasattr(sent, name)}
+        changed = []
+        for name in fields:
+            has_code = any(own_code.in_class(each) or name in own_code.in_fields(each) for each in classes)
+            # The code of the field's own class must not excuse that.
+            is_default = libraries.is_model(made) and name not in arrived.model_fields_set
+            if (has_code or is_default) and not _is_equal(getattr(sent, name), getattr(arrived, name, None)):
+                changed.append(name)
+        if not changed or _fields(sent, []) is None:
+            return None
+        given = {name: getattr(sent, name) for name in fields}
+        declared = {name: each[0] for name, each in fields.items()}
+        converted = bare.convert(made, given, declared, self.model, self.round_trip)
+        for name in changed:
+            if name not in converted:
+                continue
+            if converted[name] is not bare.MISSING:
+                problem = self.difference(given[name], converted[name], fields[name], f"{path}.{name}")
+            else:
+                problem = f"{path}.{name} would arrive as its default, because it is written and read by other names"
+            if problem and not _is_converted_by_program(sent, arrived, name, converted[name]):
+                return problem
+        return None
 
     def _is_converted(self, sent: Any, arrived: Any) -> bool:
         """Return whether a value arrives as another type without a loss."""
@@ -73,6 +112,32 @@ class Comparison:
         except Exception:  # of any kind, because validators run
             return False
         return type(restored) is type(sent) and not self.difference(sent, restored, [type(sent)], "")
+
+
+def _is_converted_by_program(sent: Any, arrived: Any, name: str, by_library: Any) -> bool:
+    """Return whether own code has replaced the conversion of a field, which a library turns into `by_library`."""
+    made: Any = type(sent)
+    field = getattr(arrived, name, None)
+    if by_library is bare.MISSING:
+        if libraries.is_model(type(arrived)):
+            return name in arrived.model_fields_set
+        info = libraries.field_info(type(arrived), name)
+        with suppress(TypeError, ValueError):  # a factory that needs the other fields
+            return info is None or not _is_equal(info.get_default(call_default_factory=True), field)
+        return True
+    is_same_model = libraries.is_model(made) and made is type(arrived)
+    if not _is_equal(by_library, field):
+        # A validator that runs afterwards only gets what the library has left of the value.
+        return not is_same_model or own_code.may_convert(made, name)
+    if not is_same_model or not (modes := own_code.serializer_modes(made, name)):
+        return False
+    # A serializer may ask for the same change, such as text for `str | Path`. Only the mode `python` shows that.
+    if any(mode.startswith("json") for mode in modes):
+        return True
+    written = sent.model_dump(mode="python")
+    if not isinstance(written, dict):
+        return _is_equal(written, field)
+    return _is_equal(written.get(name, written.get(made.model_fields[name].serialization_alias)), field)
 
 
 def _is_equal(sent: Any, arrived: Any) -> bool:

@@ -33,7 +33,7 @@ def is_plain(model: Any) -> bool:
     if not model.__pydantic_complete__ or not config.keys() <= _OPTIONS or config.get("extra") == "allow":
         return False
     # Reading such a field needs `round_trip`.
-    if model.model_computed_fields and (config.get("extra") == "forbid" or own_code.in_class(model)):
+    if libraries.computed_fields(model) and (config.get("extra") == "forbid" or own_code.in_class(model)):
         return False
     for name, field in fields.items():
         alias = field.validation_alias or name

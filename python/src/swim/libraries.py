@@ -1,5 +1,6 @@
 """Converts values with pydantic and msgspec. Both are optional, and imported only for a type that needs them."""
 
+import dataclasses
 import importlib
 import inspect
 import json
@@ -80,9 +81,11 @@ def is_model(kind: Any) -> bool:
 def is_pydantic_dataclass(kind: Any) -> bool:
     """Return whether a class is a dataclass of pydantic, or inherits from one."""
     module = sys.modules.get("pydantic.dataclasses")
-    return (
-        module is not None and isinstance(kind, type) and any(map(module.is_pydantic_dataclass, inspect.getmro(kind)))
-    )
+    if module is None or not isinstance(kind, type):
+        return False
+    if not hasattr(module, "is_pydantic_dataclass"):  # the first releases of pydantic 2
+        return dataclasses.is_dataclass(kind) and hasattr(kind, "__pydantic_validator__")
+    return any(map(module.is_pydantic_dataclass, inspect.getmro(kind)))
 
 
 @lru_cache(maxsize=1024)
@@ -93,6 +96,16 @@ def fields_of(kind: Any) -> dict[str, Any] | None:
     if is_struct(kind):
         return {field.name: field.type for field in sys.modules["msgspec"].structs.fields(kind)}
     return None
+
+
+def field_info(kind: Any, name: str) -> Any:
+    """Return the `FieldInfo` for a field of a model or a pydantic dataclass, or `None` for another class."""
+    return (kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})).get(name)
+
+
+def computed_fields(kind: Any) -> list[str]:
+    """Return the names of a model's computed fields. Before pydantic 2.6, only instances have an attribute for them."""
+    return list(kind.__pydantic_decorators__.computed_fields) if is_model(kind) else []
 
 
 @cache

@@ -4,11 +4,14 @@ It looks at the value itself, because a comparison would rely on the `__eq__` of
 """
 
 import dataclasses
+import enum
+import json
 import math
 import re
 import sys
 from collections import abc
 from collections.abc import Callable, Iterator
+from datetime import datetime
 from functools import cache
 from typing import Any
 
@@ -16,6 +19,7 @@ from swim import libraries, own_code, values
 from swim.hints import BYTES
 
 _MASK = "*" * 10
+_NUMBER = "{} is {}, for which JSON has no number; use None or text"
 
 _Children = list[tuple[Any, str]]
 """The values inside a value, each with the step of its path."""
@@ -70,14 +74,84 @@ def _is_revealed(value: Any, secret: Any, written: list[str]) -> bool:
     return written.count(_revealed(secret)) >= max(len(same), 1)
 
 
-def find(value: Any, body: bytes | None) -> str | None:
-    """Describe a lost number or key. `body` is `None` if the value could not be encoded."""
-    for part, path in _parts(value, _written_fields):
-        if isinstance(part, float) and not math.isfinite(part) and (body is None or b"null" in body):
-            return f"{path} is {part}, for which JSON has no number; use None or text"
-        if isinstance(part, abc.Mapping) and len(set(map(str, part))) < len(part):
-            return f"two keys of {path} would arrive as one, because JSON has only text for keys"
+def find_number(value: Any) -> str | None:
+    """Describe an infinity or a NaN in a value that could not be encoded."""
+    return next(
+        (_NUMBER.format(path, part) for part, path in _parts(value, _written_fields) if _is_special(part)), None
+    )
+
+
+def find(value: Any, is_json: bool, body: bytes, read: Callable[[Any], Any]) -> str | None:
+    """Describe a lost number or key. `read` converts JSON types as the receiver does."""
+    has_null = b"null" in body
+    suspects = [
+        (part, path)
+        for part, path in _parts(value, _written_fields)
+        if (has_null and _is_special(part)) or _has_equal_keys(part, str) or _has_equal_keys(part, _key_text)
+    ]
+    if not suspects:
+        return None
+    sent = _by_place(value, _written_fields)
+    written = _by_place(values.decode(is_json, body), _children)
+    try:
+        arrived = _by_place(read(values.decode(is_json, body)), _children)
+    except Exception:  # of any kind, because validators run
+        arrived = written
+    # A part that is not at its place was omitted or renamed. A renamed number leaves a `None` at another place.
+    writes_none = _has_further_none(written, sent)
+    reads_none = _has_further_none(arrived, sent)
+    for part, path in suspects:
+        place = _place(path)
+        if isinstance(part, float):
+            is_null = _count(written[place], None) > 0 if place in written else writes_none
+            is_changed = _count(arrived[place], part) < _count(sent[place], part) if place in arrived else reads_none
+            if is_null and is_changed:
+                return _NUMBER.format(path, part)
+        else:
+            found = written.get(place) or arrived.get(place, [])
+            lengths = [len(each) for each in found if isinstance(each, abc.Mapping)]
+            is_merged = min(lengths) < len(part) if lengths else _has_equal_keys(part, _key_text)
+            if is_merged:
+                return f"two keys of {path} would arrive as one, because JSON has only text for keys"
     return None
+
+
+def _is_special(value: Any) -> bool:
+    """Return whether a value is an infinity or a NaN."""
+    return isinstance(value, float) and not math.isfinite(value)
+
+
+def _has_equal_keys(value: Any, as_text: Callable[[Any], str]) -> bool:
+    return isinstance(value, abc.Mapping) and len(set(map(as_text, value))) < len(value)
+
+
+def _key_text(key: Any) -> str:
+    """Return the usual form of a key in JSON."""
+    match key:
+        case enum.Enum():
+            return _key_text(key.value)
+        case bool() | None:
+            return json.dumps(key)
+        case datetime():
+            return key.isoformat()
+    return _text(key)
+
+
+def _by_place(value: Any, children: Callable[[Any], _Children]) -> dict[str, list[Any]]:
+    """Return the parts of a value. A key shares its place with its item, and with keys that look alike."""
+    places: dict[str, list[Any]] = {}
+    for part, path in _parts(value, children):
+        places.setdefault(_place(path), []).append(part)
+    return places
+
+
+def _count(parts: list[Any], value: float | None) -> int:
+    """Count the parts that equal a value, also if it is a NaN."""
+    return sum(isinstance(part, float | None) and str(part) == str(value) for part in parts)
+
+
+def _has_further_none(places: dict[str, list[Any]], sent: dict[str, list[Any]]) -> bool:
+    return any(_count(parts, None) > _count(sent.get(place, []), None) for place, parts in places.items())
 
 
 def has_own_code(value: Any) -> bool:
@@ -99,7 +173,7 @@ def _children(value: Any) -> _Children:
     if isinstance(value, (str, *BYTES)):
         return []
     if (fields := libraries.fields_of(made)) is not None:
-        names = [*fields, *(getattr(value, "model_extra", None) or ()), *getattr(made, "model_computed_fields", ())]
+        names = [*fields, *(getattr(value, "model_extra", None) or ()), *libraries.computed_fields(made)]
         return [(getattr(value, name, None), f".{name}") for name in names]
     if dataclasses.is_dataclass(made):
         return [(getattr(value, field.name, None), f".{field.name}") for field in dataclasses.fields(made)]
@@ -117,7 +191,7 @@ def _fields_and_items(value: Any) -> _Children:
 
 def _arrived_fields(value: Any) -> _Children:
     """Return the parts that a receiver has read, which computed fields are not."""
-    computed = {f".{name}" for name in getattr(type(value), "model_computed_fields", ())}
+    computed = {f".{name}" for name in libraries.computed_fields(type(value))}
     children = _children(list(value) if isinstance(value, abc.Iterator) else value)
     return [child for child in children if child[1] not in computed]
 

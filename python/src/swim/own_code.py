@@ -5,9 +5,10 @@ import inspect
 import sys
 from functools import lru_cache
 from types import MemberDescriptorType
-from typing import Annotated, Any, get_args, get_origin
+from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
 from swim import libraries
+from swim.hints import field_names
 
 _SERIALIZERS = "PlainSerializer", "WrapSerializer"
 _FUNCTIONS = *_SERIALIZERS, "AfterValidator", "BeforeValidator", "PlainValidator", "WrapValidator", "StringConstraints"
@@ -80,6 +81,67 @@ def has_serializer_for_json(model: Any) -> bool:
     options = [method.info for method in methods] + marks
     is_for_json = any(getattr(each, "when_used", "").startswith("json") for each in options)
     return is_for_json or bool(model.model_config.get("json_encoders"))
+
+
+@lru_cache(maxsize=4096)
+def may_convert(model: Any, name: str) -> bool:
+    """Return whether code of a model sees the written form of a field, and so can replace pydantic's conversion."""
+    decorators = model.__pydantic_decorators__
+    of_fields = [*decorators.field_validators.values(), *decorators.validators.values()]
+    validators = [*decorators.model_validators.values(), *decorators.root_validators.values()]
+    validators += [each for each in of_fields if {name, "*"} & set(each.info.fields)]
+    marks = {type(mark).__name__ for mark in marks_of(model.model_fields[name]) if is_function(mark)}
+    return bool(
+        serializer_modes(model, name)
+        or marks - {"AfterValidator", "StringConstraints"}
+        or getattr(model.model_fields[name], "exclude_if", None)
+        or any(each.info.mode != "after" for each in validators)
+        or any(_overrides(model, method) for method in ("__init__", "model_validate"))
+    )
+
+
+@lru_cache(maxsize=4096)
+def serializer_modes(model: Any, name: str) -> frozenset[str]:
+    """Return `when_used` of each serializer that may write a field of a model."""
+    decorators = model.__pydantic_decorators__
+    options = [each.info for each in decorators.model_serializers.values()]
+    options += [each.info for each in decorators.field_serializers.values() if {name, "*"} & set(each.info.fields)]
+    options += [mark for mark in marks_of(model.model_fields[name]) if type(mark).__name__ in _SERIALIZERS]
+    modes = {each.when_used for each in options}
+    if model.model_config.get("json_encoders") or _overrides(model, "model_dump"):
+        modes.add("always")
+    return frozenset(modes)
+
+
+def is_hidden_in(kind: Any) -> bool:
+    """Return whether a type has code that `in_class` and `in_fields` miss, such as a serializer in a typed dict."""
+    seen: list[Any] = []
+    pending = [kind]
+    while pending:
+        kind = pending.pop()
+        if kind in seen:
+            continue
+        seen.append(kind)
+        made = get_origin(kind) or kind
+        pending += get_args(kind)
+        if (fields := libraries.fields_of(made) if isinstance(made, type) else None) is not None:
+            pending += fields.values()
+            continue
+        if field_names(made) is not None:
+            inner = list(get_type_hints(made, include_extras=True).values())
+            if in_class(made):
+                pending += inner
+                continue
+            # Decorated methods, and options.
+            attributes = [each for base in made.__mro__ for each in vars(base).values()]
+            if hasattr(made, "__pydantic_config__") or any("pydantic" in type(each).__module__ for each in attributes):
+                return True
+        else:  # an alias or a `NewType`
+            inner = [getattr(made, name) for name in ("__value__", "__supertype__") if hasattr(made, name)]
+        if any(is_function(mark) for each in inner for mark in _marks(each, [])):
+            return True
+        pending += inner
+    return False
 
 
 def marks_of(field: Any) -> list[Any]:

@@ -107,7 +107,10 @@ def _children(value: Any, names: tuple[str, ...] | None) -> list[tuple[str, Any]
     if names is not None:
         return [(name, getattr(value, name, None)) for name in names]
     if isinstance(value, abc.Mapping):
-        return [(str(key), each) for key, each in value.items()]
+        keys = list(map(str, value))
+        if len(set(keys)) < len(keys):  # members of an enum can print alike
+            keys = list(map(repr, value))
+        return list(zip(keys, value.values(), strict=True))
     if isinstance(value, abc.Set):
         return [(repr(each), each) for each in value if type(each) not in _LEAVES]
     return []
