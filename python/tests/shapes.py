@@ -398,7 +398,8 @@ async def task_cancels_background_after_grace():
     await block()
 
 
-@shape("ended", INTERRUPTED)
+# From Python 3.12 on, `wait_for` is a timeout inside the task, which interrupts at once and needs no warning.
+@shape("ended", *([INTERRUPTED] if sys.version_info < (3, 12) else []))
 async def task_limits_cleanup_with_wait_for():
     spawn(ending_after_grace(spawn(stuck_in_cleanup()), lambda worker: asyncio.wait_for(worker, 0.2)))
     await block()
