@@ -101,14 +101,12 @@ fn mixed() -> Trial {
     )
 }
 
-fn three() -> Trial {
-    tests::full_trial(
-        "released::the_last_two_releases_and_this_one_exchange_calls_messages_tags_and_channels",
-        || {
-            let [.., (older, ..), (last, ..)] = RELEASES;
-            three::exchange(&Release::find(older, None), &Release::find(last, None));
-        },
-    )
+/// A test with 0.5.0, a later release and this one.
+fn three((later, ..): TestedRelease) -> Trial {
+    let name = format!("released::{later}::three_releases_exchange_calls_messages_tags_and_channels");
+    tests::full_trial(name, move || {
+        three::exchange(&Release::find("56150805", None), &Release::find(later, None))
+    })
 }
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -119,5 +117,6 @@ pub(crate) fn trials() -> Vec<Trial> {
             })
         })
     });
-    trials.chain([mixed(), three()]).collect()
+    let [.., older, last] = RELEASES;
+    trials.chain([mixed(), three(older), three(last)]).collect()
 }

@@ -1,4 +1,4 @@
-//! The last two releases and this one in one cluster.
+//! Three releases in one cluster: 0.5.0, whose channels are tags, a later one, and this one.
 
 use adapter_std::Keyring;
 use adapter_std::talk::{Bytes, Dest, Raw, Topic, member};
@@ -66,7 +66,7 @@ pub(crate) fn exchange(older: &Release, last: &Release) {
     send_backlog(&mut nodes);
 }
 
-/// Messages on two topics make their sender ask for groups, which the earlier releases skip.
+/// Messages on two topics make their sender ask for groups, which releases before 0.7.0 skip.
 fn send_backlog(nodes: &mut [Swim]) {
     const TOPICS: [Topic<Bytes, (), Raw>; 2] = [Topic::new("job/part"), Topic::new("job/done")];
     let builder = member("swim", "sender", Keyring::plain()).bind("127.0.0.1:0").join(nodes[0].addr());
