@@ -105,7 +105,7 @@ fn mixed() -> Trial {
 fn three((later, ..): TestedRelease) -> Trial {
     let name = format!("released::{later}::three_releases_exchange_calls_messages_tags_and_channels");
     tests::full_trial(name, move || {
-        three::exchange(&Release::find("56150805", None), &Release::find(later, None))
+        three::exchange(&Release::find("56150805", None), &Release::find(later, None));
     })
 }
 
