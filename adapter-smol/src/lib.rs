@@ -53,7 +53,7 @@
 //! | identities and bans | [`Identity`], [`Ban`], [`BanOutcome`] |
 //! | commands and queries | [`Handle`], [`Member`], [`MemberId`], [`Peer`], [`Name`], [`Addr`], [`State`], [`Value`] |
 //! | calls, messages and key-values | [`talk`] |
-//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Watch`], [`Roster`], [`Entry`] |
+//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Contact`], [`Watch`], [`Roster`], [`Entry`] |
 //! | tasks and timers | [`Task`], [`Elapsed`] |
 //! | a port that the cluster shares with the program | [`Transport`], [`Builder::transport`](swim_driver::Builder::transport) |
 //! | counters | [`Stats`], [`DropReason`], [`IoStats`] |
@@ -131,7 +131,7 @@ pub mod talk;
 #[doc(hidden)]
 pub use runtime::Watched;
 pub use swim_core::{
-    Addr, BanOutcome, ClusterId, Config, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
+    Addr, BanOutcome, ClusterId, Config, Contact, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
     JoinFailure, JoinStatus, Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name,
     Node, Peer, Roster, SetRegisters, State, Stats,
 };

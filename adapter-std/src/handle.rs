@@ -216,6 +216,13 @@ impl<M: Membership> Handle<M> {
         self.owner.inner.join(seeds);
     }
 
+    /// Returns whether this member reaches others, and if not, whether any may be running. A missing value or member really
+    /// does not exist only if the state [knows the cluster](swim_core::Contact::knows_cluster).
+    #[must_use]
+    pub fn contact(&self) -> swim_core::Contact {
+        self.owner.inner.contact()
+    }
+
     /// Blocks until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
     /// seeds and no other one responds within 4 s.
     ///

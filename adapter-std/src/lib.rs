@@ -47,7 +47,7 @@
 //! | identities and bans | [`Identity`], [`Ban`], [`BanOutcome`] |
 //! | commands and queries | [`Handle`], [`Member`], [`MemberId`], [`Peer`], [`Name`], [`Addr`], [`State`], [`Value`] |
 //! | calls, messages and key-values | [`talk`] |
-//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Watch`], [`Roster`], [`Entry`] |
+//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Contact`], [`Watch`], [`Roster`], [`Entry`] |
 //! | counters | [`Stats`], [`DropReason`], [`IoStats`] |
 //! | running your own machine | [`spawn`], [`spawn_with`], [`spawn_for_tasks`], [`Sockets`], [`Options`], [`Limits`], [`Node`], [`Config`], [`Local`], [`ClusterId`], [`Keyring`], [`SuiteKey`], [`Epoch`], [`epoch_now`], [`seed`], [`Instant`] |
 //! | implementing a machine | [`Machine`], [`Membership`], [`SetRegisters`] |
@@ -143,7 +143,7 @@ mod wait;
 pub use driver::{Builder, member, spawn, spawn_for_tasks, spawn_with};
 pub use handle::{Events, Handle, StateChanges, Watch};
 pub use swim_core::{
-    Addr, BanOutcome, ClusterId, Config, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
+    Addr, BanOutcome, ClusterId, Config, Contact, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
     JoinFailure, JoinStatus, Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name,
     Node, Peer, Roster, SetRegisters, State, Stats,
 };

@@ -50,7 +50,7 @@
 //! | identities and bans | [`Identity`], [`Ban`], [`BanOutcome`] |
 //! | commands and queries | [`Handle`], [`Member`], [`MemberId`], [`Peer`], [`Name`], [`Addr`], [`State`], [`Value`] |
 //! | calls, messages and key-values | [`talk`] |
-//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Watch`], [`Roster`], [`Entry`] |
+//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Contact`], [`Watch`], [`Roster`], [`Entry`] |
 //! | tasks and timers | [`Task`], [`Elapsed`] |
 //! | a port that the cluster shares with the program | [`Transport`], [`Builder::transport`](swim_driver::Builder::transport) |
 //! | counters | [`Stats`], [`DropReason`], [`IoStats`] |
@@ -129,7 +129,7 @@ pub mod server;
 pub mod talk;
 
 pub use swim_core::{
-    Addr, BanOutcome, ClusterId, Config, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
+    Addr, BanOutcome, ClusterId, Config, Contact, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
     JoinFailure, JoinStatus, Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name,
     Node, Peer, Roster, SetRegisters, State, Stats,
 };

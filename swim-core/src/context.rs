@@ -10,6 +10,7 @@ use swim_codec::{
 
 use crate::buggify::{Site, Switches};
 use crate::config::Config;
+use crate::contact::ContactHistory;
 use crate::event::{Events, Fact};
 use crate::gossip::{FEW, Gossip, Relay, Update};
 use crate::machine::{Instant, StreamId};
@@ -50,10 +51,7 @@ pub(crate) struct Context {
     /// stamp.
     pub(crate) stamp: u64,
     pub(crate) lost_addresses: LostAddresses,
-    /// See [`Node::time_in_contact`](crate::Node::time_in_contact).
-    pub(crate) time_in_contact: Duration,
-    /// That time when a failed member was last forgotten.
-    pub(crate) forgot_failure_at: Option<Duration>,
+    pub(crate) contact: ContactHistory,
     pub(crate) gossip: Gossip,
     pub(crate) pace: Pace,
     pub(crate) health: Health,
@@ -113,8 +111,7 @@ impl Context {
             channels: ChannelTable::default(),
             stamp: 0,
             lost_addresses: LostAddresses::default(),
-            time_in_contact: Duration::ZERO,
-            forgot_failure_at: None,
+            contact: ContactHistory::default(),
             gossip: Gossip::default(),
             pace: Pace::default(),
             health: Health::new(config.health_max),
@@ -418,6 +415,7 @@ impl Context {
     pub(crate) fn announce_arrival(&mut self, index: MemberIndex) {
         self.table.set_announced(index);
         let Some(row) = self.table.row(index) else { return };
+        self.contact.missing.remove(&row.id);
         self.events.push_with(|| Fact::Joined { member: row.peer() });
         // Most members have neither, and a join brings thousands.
         if !row.registers().places().is_empty() || row.state() == State::Suspect {
@@ -611,6 +609,11 @@ impl Context {
     pub(crate) fn receives_datagrams(&self) -> bool {
         let recently = self.health.stretch(self.config.probe_interval * 2);
         self.last_datagram.is_some_and(|(_, at)| self.now.since(at) < recently)
+    }
+
+    /// Returns whether nothing has arrived for the shortest suspicion, the time after which a node can first declare a failure.
+    pub(crate) fn hears_nobody(&self) -> bool {
+        self.now.since(self.last_received) >= self.config.suspicion_time(self.table.live(), u8::MAX)
     }
 
     pub(crate) fn is_isolated(&self) -> bool {

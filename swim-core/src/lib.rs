@@ -145,6 +145,7 @@ macro_rules! violated {
 mod buggify;
 mod channels;
 mod config;
+mod contact;
 mod context;
 mod detector;
 mod earlier;
@@ -168,9 +169,11 @@ mod verify;
 #[cfg(buggify)]
 pub use buggify::{SWITCHES, fired};
 pub use config::{Bound, Config, ConfigError, Local};
+pub use contact::Contact;
 pub use event::{Event, Fact, JoinFailure};
 pub use machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 pub use members::channels::{CHANNELS_MAX, Channel};
+pub use members::missing::MissingMember;
 pub use members::registers::{
     IDENTITY, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, ZONE, ZONE_MAX, is_listed, is_reserved,
     read_zone,
@@ -182,7 +185,7 @@ pub use node::Node;
 pub use node::commands::JournalInput as Told;
 pub use node::commands::{Journal, JournalInput, Membership, SetRegisters};
 #[doc(hidden)]
-pub use node::handoff::LOST_PEERS;
+pub use node::contact::{ENDED_PEERS, LOST_PEERS};
 pub use node::links::{AcceptedLink, BrokenLink, Link};
 pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;

@@ -8,7 +8,7 @@ const LAYERS: &[&[&str]] = &[
     &["config", "machine", "rng"],
     &["buggify", "limits", "pace", "stats"],
     &["members"],
-    &["event", "gossip", "timers", "transport"],
+    &["contact", "event", "gossip", "timers", "transport"],
     &["context"],
     &["earlier"],
     &["channels"],

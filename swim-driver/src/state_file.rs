@@ -221,6 +221,7 @@ impl StateFile {
         // It differs from any state, because the first snapshot lacks the registers that were set since.
         let (mut saved, mut elapsed) = ((u64::MAX, Important::default()), Duration::ZERO);
         let run = move || {
+            let mut knew_cluster = true;
             let end = EndWaiter::new(&shared);
             while !end.wait(CHECK_INTERVAL) {
                 let mut guard = writer.file.lock().unwrap_or_else(PoisonError::into_inner);
@@ -228,8 +229,11 @@ impl StateFile {
                 let Some(file) = guard.as_mut() else { return };
                 elapsed = elapsed.saturating_add(CHECK_INTERVAL);
                 let has_changed = has_important_change(shared.lock().machine.node(), &mut saved);
+                // No event reports that an operator has dismissed the last silent member.
+                let knows_cluster = shared.lock().machine.node().contact().knows_cluster();
+                let has_learned = !mem::replace(&mut knew_cluster, knows_cluster) && knows_cluster;
                 // The change that a failed write was to save is still unsaved.
-                if has_changed || file.failure.is_some() || elapsed >= interval {
+                if has_changed || has_learned || file.failure.is_some() || elapsed >= interval {
                     elapsed = Duration::ZERO;
                     let snapshot = shared.lock().machine.node().snapshot();
                     let failure = file.write(&snapshot).err().map(|error| error.to_string());

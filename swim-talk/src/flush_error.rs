@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use swim_core::{JoinError, LOST_PEERS, MemberId, Name};
+use swim_core::{ENDED_PEERS, JoinError, LOST_PEERS, MemberId, Name};
 
 /// Maximum number of members that the text names.
 const NAMED_MAX: usize = 5;
@@ -23,6 +23,8 @@ pub struct FlushError {
     pub join: Option<JoinError>,
     /// Set if this member [has lost all others](swim_core::Node::has_lost_peers).
     pub has_lost_peers: bool,
+    /// Set if this member knows that it is the [last one](swim_core::Contact::Last).
+    pub is_last_member: bool,
 }
 
 /// What one member has not confirmed.
@@ -98,6 +100,7 @@ impl fmt::Display for FlushError {
         }
         match &self.join {
             Some(error) => error.fmt(f),
+            None if self.has_lost_peers && self.is_last_member => f.write_str(ENDED_PEERS),
             None if self.has_lost_peers => f.write_str(LOST_PEERS),
             None if self.members.is_empty() && self.channels == 0 => {
                 f.write_str("the join was late or found no receiver, or a subscriber reads too slowly")

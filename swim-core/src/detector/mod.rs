@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use swim_codec::{MemberId, State, Status};
 
+use crate::contact::Absence;
 use crate::context::{Before, Context};
 use crate::detector::exit::{ExitChecks, RecentExits};
 use crate::detector::order::ProbeOrder;
@@ -16,7 +17,9 @@ use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::coordinate::{Position, RoundTrips};
-use crate::members::row::Belief;
+use crate::members::missing::MissingMember;
+use crate::members::registers::message_of;
+use crate::members::row::{Belief, claim_of};
 use crate::stats::add;
 use crate::timers::Timer;
 use crate::transport::Recipient;
@@ -91,6 +94,9 @@ impl Detector {
         }
         cx.table.update(index, belief, cx.now, &mut cx.rng);
         add(&mut cx.stats.claims_adopted, 1);
+        if before.was_live {
+            record_departure(cx, index);
+        }
         self.record_false_alarm(cx, index, &before);
         if has_restarted {
             cx.clear_registers(index);
@@ -138,10 +144,18 @@ impl Detector {
             cx.events.push(Fact::Forgotten { member: row.name.clone() });
             if row.state() == State::Dead {
                 cx.lost_addresses.replace_oldest(row.addr());
-                if !cx.keyring.is_banned(row.id) {
-                    cx.forgot_failure_at = Some(cx.time_in_contact);
-                }
             }
+        }
+        let absence = Absence::of(&row, &cx.keyring);
+        cx.contact.has_forgotten_failure |= matches!(absence, Some(Absence::Ended | Absence::Silent));
+        if absence == Some(Absence::Silent) {
+            let was_live = cx.contact.doubts(&row, &cx.keyring);
+            let mut missing = MissingMember::new(row.name.clone(), &claim_of(&row), was_live);
+            let registers = row.registers().places().iter().filter_map(|&place| cx.registers.get(place));
+            for register in registers.filter_map(|register| message_of(register, &cx.table)) {
+                missing.add_register(&register);
+            }
+            cx.contact.add_missing(missing, cx.config.max_members);
         }
         cx.keyring.forget(row.id);
         cx.timers.clear(Timer::Member(index));
@@ -151,5 +165,14 @@ impl Detector {
         cx.gossip.forget_member(index);
         cx.stop_gossip_of_registers(index);
         cx.table.remove(index, &mut cx.registers);
+    }
+}
+
+/// Adds it to the evidence of the node's contact if a member that was live has departed.
+fn record_departure(cx: &mut Context, index: MemberIndex) {
+    let Some(absence) = cx.table.get(index).and_then(|row| Absence::of(&row, &cx.keyring)) else { return };
+    cx.contact.last_departure = Some(cx.now);
+    if absence == Absence::Silent && (cx.table.others().is_empty() || cx.hears_nobody()) {
+        cx.contact.on_failure_while_cut_off(cx.now);
     }
 }

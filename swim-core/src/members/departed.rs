@@ -1,6 +1,6 @@
 //! Members to find again: those that failed or left last, and addresses of forgotten ones.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use swim_codec::Addr;
@@ -11,7 +11,7 @@ use crate::rng::Rng;
 /// Maximum number of recently departed members, in a kilobyte.
 const RECENT_MAX: usize = 256;
 /// Maximum number of addresses of lost members.
-const ADDRESSES_MAX: usize = 256;
+pub(crate) const ADDRESSES_MAX: usize = 256;
 
 /// Members that failed or left, the latest first. Some may be back or forgotten. If thousands of dead members are
 /// remembered, those behind a new partition are among the latest.
@@ -67,11 +67,13 @@ impl LostAddresses {
         self.addrs.push_back(addr);
     }
 
-    /// Shuffles the list, so that nodes with similar snapshots do not all ping the same few addresses first.
-    pub(crate) fn shuffle(&mut self, rng: &mut Rng) {
+    /// Shuffles the list, so that nodes with similar snapshots do not all ping the same few addresses first. Those that are
+    /// `likely` to respond precede the others.
+    pub(crate) fn shuffle(&mut self, rng: &mut Rng, likely: &BTreeSet<Addr>) {
         for last in (1..self.addrs.len()).rev() {
             self.addrs.swap(last, rng.below(last + 1));
         }
+        self.addrs.make_contiguous().sort_by_key(|addr| !likely.contains(addr));
     }
 
     pub(crate) fn remove(&mut self, addr: &Addr) {

@@ -24,6 +24,7 @@ pub(crate) mod channels;
 pub(crate) mod containers;
 pub(crate) mod coordinate;
 pub(crate) mod departed;
+pub(crate) mod missing;
 pub(crate) mod registers;
 pub(crate) mod row;
 pub(crate) mod view;
@@ -287,6 +288,12 @@ impl Table {
     pub(crate) fn set_refusal(&mut self, index: MemberIndex, refusal: Refusal) {
         if let Some(extra) = self.extra_mut(index) {
             extra.refusal = Some(refusal);
+        }
+    }
+
+    pub(crate) fn dismiss(&mut self, index: MemberIndex) {
+        if let Some(extra) = self.extra_mut(index) {
+            extra.is_dismissed = true;
         }
     }
 

@@ -96,6 +96,7 @@ impl Row {
         if let Some(extra) = extras.get_mut(self.extra) {
             let is_back = extra.refusal == Some(Refusal::Exit) && is_live(belief.status.state());
             extra.refusal.take_if(|_| is_back || belief.epoch != self.epoch);
+            extra.is_dismissed &= (belief.epoch, belief.incarnation) == (self.epoch, self.incarnation);
         }
         self.epoch = belief.epoch;
         self.incarnation = belief.incarnation;
@@ -144,6 +145,8 @@ pub(super) struct Extra {
     /// Number of consecutive probes that were answered only through helpers.
     pub(super) detours: u8,
     pub(super) refusal: Option<Refusal>,
+    /// See [`Node::dismiss`](crate::Node::dismiss).
+    pub(super) is_dismissed: bool,
     pub(super) zone: ZoneIndex,
     pub(super) registers: Option<Box<Owned>>,
 }
@@ -165,6 +168,7 @@ impl Extra {
             datagrams_blocked: false,
             detours: 0,
             refusal: None,
+            is_dismissed: false,
             zone: ZoneIndex::NONE,
             registers: None,
         }
@@ -244,6 +248,10 @@ impl<'a> RowRef<'a> {
 
     pub(crate) fn refusal(&self) -> Option<Refusal> {
         self.extra?.refusal
+    }
+
+    pub(crate) fn is_dismissed(&self) -> bool {
+        self.extra.is_some_and(|extra| extra.is_dismissed)
     }
 
     pub(crate) fn detours(&self) -> u8 {

@@ -15,6 +15,7 @@ use crate::members::registers::{RegisterError, channel_of};
 use crate::members::view::Member;
 use crate::node::Node;
 use crate::node::commands::JournalInput;
+use crate::node::handoff::Receivers;
 use crate::stats::DropReason;
 use crate::transport::exchange::{AboutChannels, Opening, Phase, Purpose, Request, Writing};
 
@@ -122,7 +123,12 @@ impl Node {
     /// node is the first member, or all others have left.
     #[must_use]
     pub fn unconfirmed_channels_until(&self, time: Instant) -> usize {
-        if self.is_alone() { 0 } else { self.channels.count_unconfirmed_until(time) }
+        match self.receivers() {
+            Receivers::None => 0,
+            Receivers::Live | Receivers::Awaited(_) | Receivers::Unreachable => {
+                self.channels.count_unconfirmed_until(time)
+            }
+        }
     }
 }
 

@@ -56,13 +56,6 @@ impl Node {
         self.sync.join_status(&self.cx)
     }
 
-    /// Returns whether this node counts as the first member only because the other seeds do not respond, while it is a seed
-    /// itself. One of them has to begin, but the cluster may also be running out of its reach.
-    #[must_use]
-    pub fn is_presumed_first(&self) -> bool {
-        self.sync.is_presumed_first(&self.cx)
-    }
-
     /// Returns what is known so far about why no seed has responded.
     #[must_use]
     pub fn join_error(&self) -> JoinError {

@@ -12,18 +12,16 @@ use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 
+use crate::contact::Contact;
 use crate::context::Lifecycle;
 use crate::machine::Instant;
 use crate::node::Node;
+use crate::node::contact::{ENDED_PEERS, LOST_PEERS};
 use crate::sync::join_status::JoinStatus;
 use crate::timers::Timer;
 
 /// Maximum time for the handoff, unless the program has chosen one: that of a join, and a second for a stream.
 pub(super) const HANDOFF_TIME: Duration = Duration::from_secs(5);
-
-/// Cause and cure for a node that [has lost its peers](Node::has_lost_peers).
-pub const LOST_PEERS: &str =
-    "all other members have failed, or this one is cut off from them; check its network";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Handoff {
@@ -51,7 +49,7 @@ pub(super) enum End {
 
 /// The members that could take a write.
 #[derive(Clone, Copy)]
-enum Peers {
+pub(super) enum Receivers {
     Live,
     /// The wait for the join ends at this time; `None` while a seed is responding.
     Awaited(Option<Instant>),
@@ -73,21 +71,27 @@ enum Verdict {
 }
 
 impl Handoff {
-    fn next(self, now: Instant, until: Instant, has_unconfirmed: bool, peers: Peers) -> (Self, Verdict) {
+    fn next(
+        self,
+        now: Instant,
+        until: Instant,
+        has_unconfirmed: bool,
+        receivers: Receivers,
+    ) -> (Self, Verdict) {
         let end = |end| (Self::Ended(end), Verdict::Announce);
-        match (self, peers) {
+        match (self, receivers) {
             _ if !has_unconfirmed => end(End::Arrived),
-            (_, Peers::None) => end(End::Alone),
-            (_, Peers::Unreachable) => end(End::NoPeer),
+            (_, Receivers::None) => end(End::Alone),
+            (_, Receivers::Unreachable) => end(End::NoPeer),
             _ if until <= now => end(End::TimeIsUp),
-            (_, Peers::Awaited(join_ends)) => {
+            (_, Receivers::Awaited(join_ends)) => {
                 (self, Verdict::Wait { review_at: until.min(join_ends.unwrap_or(until)) })
             }
-            (Self::AwaitingJoin { .. }, Peers::Live) => {
+            (Self::AwaitingJoin { .. }, Receivers::Live) => {
                 (Self::AwaitingConfirmation { until }, Verdict::Send { review_at: until })
             }
             // The timer of the channels repeats the attempt.
-            (_, Peers::Live) => (self, Verdict::Wait { review_at: until }),
+            (_, Receivers::Live) => (self, Verdict::Wait { review_at: until }),
         }
     }
 }
@@ -127,7 +131,7 @@ impl Node {
     pub(super) fn continue_handoff(&mut self) {
         let Some(until) = self.handoff_deadline() else { return };
         let has_unconfirmed = self.channels.count_unconfirmed() > 0;
-        let (handoff, verdict) = self.handoff.next(self.cx.now, until, has_unconfirmed, self.peers());
+        let (handoff, verdict) = self.handoff.next(self.cx.now, until, has_unconfirmed, self.receivers());
         self.handoff = handoff;
         match verdict {
             Verdict::Wait { review_at } => self.cx.timers.set(Timer::Leave, review_at),
@@ -139,22 +143,20 @@ impl Node {
         }
     }
 
-    fn peers(&self) -> Peers {
+    pub(super) fn receivers(&self) -> Receivers {
         if !self.cx.table.others().is_empty() {
-            return Peers::Live;
+            return Receivers::Live;
         }
-        match self.join_status() {
-            JoinStatus::Joining { until } => Peers::Awaited(until),
-            JoinStatus::Failed(_) => Peers::Unreachable,
-            // Failed members may be running behind a partition.
-            _ if self.has_lost_peers() => Peers::Unreachable,
-            JoinStatus::First | JoinStatus::Joined => Peers::None,
+        if let JoinStatus::Joining { until } = self.join_status() {
+            return Receivers::Awaited(until);
         }
-    }
-
-    /// Returns whether no other member is there to miss a write, and no seed to wait for.
-    pub(super) fn is_alone(&self) -> bool {
-        matches!(self.peers(), Peers::None)
+        match self.contact() {
+            Contact::InContact => Receivers::Live,
+            Contact::Joining | Contact::CutOff => Receivers::Unreachable,
+            // A member that has failed is restarted, and this node would take the only copy away.
+            Contact::Last | Contact::PresumedFirst if self.has_lost_peers() => Receivers::Unreachable,
+            Contact::First | Contact::PresumedFirst | Contact::Last => Receivers::None,
+        }
     }
 
     pub(super) fn on_handoff_timeout(&mut self) {
@@ -169,7 +171,9 @@ impl Node {
             return None;
         }
         let channels = if count == 1 { "1 state channel".into() } else { format!("{count} state channels") };
-        let cure = if self.has_lost_peers() {
+        let cure = if self.contact() == Contact::Last {
+            ENDED_PEERS.into()
+        } else if self.has_lost_peers() {
             LOST_PEERS.into()
         } else if self.cx.table.others().is_empty() {
             format!("{}", self.join_error())

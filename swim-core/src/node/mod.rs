@@ -40,8 +40,9 @@ mod channels;
 mod claims;
 pub(crate) mod commands;
 mod compose;
+pub(crate) mod contact;
 mod exits;
-pub(crate) mod handoff;
+mod handoff;
 mod identities;
 mod leave;
 pub(crate) mod links;
@@ -503,26 +504,6 @@ impl Node {
     #[must_use]
     pub fn heard_deaths(&self) -> u64 {
         self.refutation.deaths()
-    }
-
-    /// Returns whether no other member is live, and one of them has failed. The node cannot know whether it is the last
-    /// member then, or cut off from the others. The first member of a cluster has lost none, and neither has one whose peers
-    /// have all left or were banned.
-    #[must_use]
-    pub fn has_lost_peers(&self) -> bool {
-        let has_failed = |member: Member<'_>| {
-            member.state() == swim_codec::State::Dead && !self.is_banned(member.name().id())
-        };
-        // A failure that is forgotten counts until a member responds again.
-        self.cx.table.others().is_empty()
-            && (self.cx.forgot_failure_at == Some(self.cx.time_in_contact) || self.departed().any(has_failed))
-    }
-
-    /// Returns a probe interval for each probe that a member has answered. This clock stands still while the node reaches
-    /// nobody, so it tells how long others have had to learn something.
-    #[must_use]
-    pub fn time_in_contact(&self) -> Duration {
-        self.cx.time_in_contact
     }
 
     /// Returns whether the node has ended: it has left, given up its name, or was banned.

@@ -1,23 +1,67 @@
 //! Snapshots: the state that a node keeps for its next start.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 
 use swim_codec::{
-    AddrRef, Epoch, Keyring, Origin, Proof, Record, Snapshot, SnapshotError, SnapshotWriter, State,
+    AddrRef, Claim, Epoch, Keyring, MemberId, Name, Origin, Proof, Record, Snapshot, SnapshotError,
+    SnapshotWriter, State, Status,
 };
 
 use crate::channels::Carrier;
 use crate::config::{Config, ConfigError, Local};
+use crate::contact::Absence;
 use crate::context::all_bans;
 use crate::earlier::mirror::{avoid_reserved_stamps, is_saved_mirror, publish_clock};
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
+use crate::members::departed::ADDRESSES_MAX;
+use crate::members::missing::MissingMember;
 use crate::members::registers::{Register, RegisterError, message_of};
 use crate::members::row::{STAMP_FOLLOWED_MAX, claim_of};
 use crate::node::Node;
 use crate::timers::Timer;
+
+/// What a node knows about a member of its snapshot.
+///
+/// For a dead member, it is stored as the accuser, which no release restores. So the format is the same for all of them, and each
+/// failure in the snapshot of an earlier release counts as silent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Saved {
+    /// It was live when the node last heard any member. If it is dead, its accuser is [`NOBODY`].
+    Live,
+    Silent,
+    /// It does not run. If it is dead, it is its own accuser.
+    Gone,
+}
+
+const NOBODY: MemberId = MemberId::from_bytes([0; 8]);
+
+impl Saved {
+    fn read(claim: &Claim<'_>, member: MemberId) -> Self {
+        match claim.status {
+            Status::Alive | Status::Suspect { .. } => Self::Live,
+            Status::Dead { by } if by == NOBODY => Self::Live,
+            Status::Dead { by } if by != member => Self::Silent,
+            Status::Dead { .. } | Status::Left => Self::Gone,
+        }
+    }
+
+    fn record(self, mut claim: Claim<'_>, member: MemberId, local: MemberId) -> Record<'_> {
+        // Any accuser can arrive in a claim, also one that has a meaning here.
+        if claim.status.state() == State::Dead && Self::read(&claim, member) != self {
+            let by = match self {
+                Self::Live => NOBODY,
+                Self::Silent => local,
+                Self::Gone => member,
+            };
+            claim.status = Status::Dead { by };
+        }
+        Record::Claim(claim)
+    }
+}
 
 /// Writing.
 impl Node {
@@ -55,12 +99,24 @@ impl Node {
             write(&Record::Seed(addr.as_ref()));
         }
         for row in self.cx.table.rows().filter(|row| row.announced) {
-            write(&Record::Claim(claim_of(&row)));
+            let saved = match Absence::of(&row, &self.cx.keyring) {
+                Some(Absence::Excused | Absence::Ended) => Saved::Gone,
+                Some(Absence::Silent) if !self.cx.contact.doubts(&row, &self.cx.keyring) => Saved::Silent,
+                Some(Absence::Silent) | None => Saved::Live,
+            };
+            write(&saved.record(claim_of(&row), row.id, local.id));
             for &place in row.registers().places() {
                 let register = self.cx.registers.get(place);
                 if let Some(message) = register.and_then(|register| message_of(register, &self.cx.table)) {
                     write(&Record::Register(message));
                 }
+            }
+        }
+        for member in self.missing() {
+            let saved = if member.was_live() { Saved::Live } else { Saved::Silent };
+            write(&saved.record(member.claim(), member.name().id(), local.id));
+            for message in member.register_messages() {
+                write(&Record::Register(message));
             }
         }
         // These are the oldest, so they come last: a restored node keeps the first 256 addresses.
@@ -83,9 +139,10 @@ impl Node {
     /// * Its own registers are set again. Removed ones stay removed.
     /// * It has the same state channels, until it learns of later writes.
     /// * Everything else is out of date, and is neither trusted nor gossiped. The node pings the seeds and the
-    ///   addresses of members, 256 in all and those of members that left last, and exchanges tables with those that
+    ///   addresses of members, 256 in all and those of live members first, and exchanges tables with those that
     ///   respond. Members that do not respond are not suspected. Call [`join`](Self::join) as without a snapshot;
     ///   [`Fact::HasJoined`](crate::Fact::HasJoined) reports only those seeds.
+    /// * Members that may still run are [missing](Self::missing), so the node does not take itself for the only one.
     ///
     /// Read other parts of a snapshot, such as the registers of other members, with [`Snapshot`].
     ///
@@ -139,12 +196,8 @@ impl Node {
         let mut node = Self::new(config, local, keyring, seed, now)?;
         node.cx.initial_epoch = initial_epoch;
         node.restore_registers(&snapshot)?;
-        for addr in known_addrs(&snapshot) {
-            if addr != node.cx.table.local().addr_ref() && !node.cx.lost_addresses.add(addr.to_addr()) {
-                break;
-            }
-        }
-        node.cx.lost_addresses.shuffle(&mut node.cx.rng);
+        node.restore_missing(&snapshot);
+        node.restore_addresses(&snapshot);
         if node.cx.lost_addresses.addrs().next().is_some() {
             node.sync.wait_for_join(&node.cx, node.cx.now);
         }
@@ -158,6 +211,46 @@ impl Node {
             }
         }
         Ok(node)
+    }
+
+    fn restore_missing(&mut self, snapshot: &Snapshot<'_>) {
+        let contact = &mut self.cx.contact;
+        for record in snapshot.records() {
+            match record {
+                Record::Claim(claim) if claim.name != snapshot.origin.name => {
+                    let Ok(name) = Name::new(claim.name) else { continue };
+                    let saved = Saved::read(&claim, name.id());
+                    if saved != Saved::Gone {
+                        let mut member = MissingMember::new(name, &claim, saved == Saved::Live);
+                        member.is_restored = true;
+                        contact.add_missing(member, self.cx.config.max_members);
+                    }
+                }
+                Record::Register(register) => {
+                    if let Ok(owner) = Name::new(register.owner)
+                        && let Some(member) = contact.missing.get_mut(&owner.id())
+                    {
+                        member.add_register(&register);
+                    }
+                }
+                Record::Claim(_) | Record::Seed(_) => {}
+            }
+        }
+    }
+
+    /// Chooses the addresses to ping. Where pods come and go, hundreds of departed members would hide the few live ones.
+    fn restore_addresses(&mut self, snapshot: &Snapshot<'_>) {
+        let live: BTreeSet<_> =
+            self.missing().filter(|it| it.was_live()).map(|it| it.addr().clone()).collect();
+        // The other half leaves room for the seeds.
+        let first = live.iter().take(ADDRESSES_MAX / 2).cloned();
+        let own = self.cx.table.local().addr();
+        for addr in first.chain(known_addrs(snapshot).map(|addr| addr.to_addr())) {
+            if addr != own && !self.cx.lost_addresses.add(addr) {
+                break;
+            }
+        }
+        self.cx.lost_addresses.shuffle(&mut self.cx.rng, &live);
     }
 
     /// Restores the state channels, and sets the node's own registers again, without the tombstones of its previous epoch.

@@ -108,9 +108,9 @@ impl Sync {
         }
     }
 
-    pub(crate) fn is_presumed_first(&self, cx: &Context) -> bool {
-        let FirstJoin { wait, has_seeds, .. } = self.first_join;
-        has_seeds && matches!(wait, Wait::Until(_)) && self.join_status(cx) == JoinStatus::First
+    /// Returns whether the program has named other seeds, and none of them has responded.
+    pub(crate) fn has_unanswered_seeds(&self) -> bool {
+        self.first_join.has_seeds && matches!(self.first_join.wait, Wait::Until(_))
     }
 
     /// Names a seed, preferably one whose attempt has ended with a reason.

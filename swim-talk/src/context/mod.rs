@@ -76,7 +76,7 @@ pub(crate) enum Lifecycle {
 /// A time, also on the clock that [stands still](Node::time_in_contact) while this member reaches nobody.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Moment {
-    at: Instant,
+    pub(crate) at: Instant,
     in_contact: Duration,
 }
 

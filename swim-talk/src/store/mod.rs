@@ -299,6 +299,10 @@ impl Store {
         failed.peek().is_none() || failed.any(|member| StoreView::is_published_by(&member))
     }
 
+    pub(crate) fn written_at(&self) -> Instant {
+        self.unpublished.written.at
+    }
+
     /// Returns whether another member has the last change, or none could.
     pub(crate) fn is_handed_off(&self, cx: &Context) -> bool {
         let last = self.own_version(cx).number;

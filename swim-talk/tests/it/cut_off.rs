@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use sim::{Cluster, NodeId};
-use swim_core::{Config, Membership as _, SeedList};
+use sim::{Cluster, Kernel, NodeId};
+use swim_core::{Config, Contact, Membership as _, SeedList};
 use swim_talk::{Bytes, StoreWrite};
 
-use crate::app::{App, Apps as _, NEWS, for_each_seed, ms, run, run_until_whole};
-use crate::lifetime::{flush, leave};
-use crate::stores::{with_stores, write};
+use crate::app::{App, Apps as _, NEWS, Runs, addr, for_each_seed, id, ms, run, run_until_whole};
+use crate::lifetime::{flush, leave, watching};
+use crate::stores::{open, with_stores, write};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Item {
@@ -164,5 +164,67 @@ fn the_first_member_and_the_last_one_flush_and_leave_at_once() {
         assert_eq!(flush(&mut cluster, nodes[0], ms(5_000)), (Duration::ZERO, Ok(())), "{size}");
         assert_eq!(leave(&mut cluster, nodes[0], None), (Duration::ZERO, None), "{size}");
         assert_eq!(cluster.app(nodes[0]).talk.leave_warning(), None, "{size}");
+    }
+}
+
+/// Starts two members with stores that see each other exit.
+fn watching_pair() -> (Cluster<App>, [NodeId; 2]) {
+    let (mut cluster, runs) = (Cluster::new(6), Runs::default());
+    cluster.network.set_kernel(Kernel::Linux);
+    let nodes =
+        [0, 1].map(|number| cluster.add(addr(number), |seed, now| watching(number, 1, &runs, seed, now)));
+    open(&mut cluster, &nodes, &StoreWrite::new());
+    run(&mut cluster, ms(10_000));
+    (cluster, nodes)
+}
+
+#[test]
+fn a_member_that_has_seen_its_only_peer_exit_flushes_its_later_writes_and_warns_at_its_leave() {
+    for item in ITEMS {
+        let (mut cluster, [survivor, peer]) = watching_pair();
+        make(&mut cluster, survivor, item);
+        run(&mut cluster, ms(5_000));
+        cluster.crash(peer);
+        run_until_alone(&mut cluster, survivor);
+        for _ in 0..2 {
+            make(&mut cluster, survivor, item);
+            assert_eq!(cluster.app(survivor).talk.undelivered(), None, "{item:?}");
+            assert_eq!(flush(&mut cluster, survivor, ms(5_000)), (Duration::ZERO, Ok(())), "{item:?}");
+        }
+        let warning = warning_of_leave(&mut cluster, survivor).unwrap();
+        assert!(warning.contains("this one is the last") && !warning.contains("network"), "{warning}");
+    }
+}
+
+#[test]
+fn a_write_fails_one_flush_if_the_only_peer_has_exited_before_it_got_it() {
+    for (item, is_open) in ITEMS.into_iter().flat_map(|item| [(item, true), (item, false)]) {
+        let (mut cluster, [survivor, peer]) = watching_pair();
+        cluster.crash(peer);
+        make(&mut cluster, survivor, item);
+        if !is_open {
+            run(&mut cluster, ms(5_000));
+        }
+        assert!(flush(&mut cluster, survivor, ms(5_000)).1.is_err(), "{item:?}, {is_open}");
+        run_until_alone(&mut cluster, survivor);
+        assert_eq!(flush(&mut cluster, survivor, ms(5_000)).1, Ok(()), "{item:?}, {is_open}");
+    }
+}
+
+#[test]
+fn a_silent_peer_fails_each_flush_until_an_operator_dismisses_it() {
+    for item in ITEMS {
+        let (mut cluster, [survivor, peer]) = watching_pair();
+        cluster.vanish(peer);
+        run_until_alone(&mut cluster, survivor);
+        for _ in 0..2 {
+            make(&mut cluster, survivor, item);
+            assert!(!flush(&mut cluster, survivor, ms(5_000)).1.unwrap_err().is_last_member, "{item:?}");
+        }
+        run(&mut cluster, ms(1_000));
+        cluster.with(survivor, |app, now| app.talk.dismiss(now, id(1)));
+        assert_eq!(cluster.app(survivor).talk.node().contact(), Contact::Last);
+        make(&mut cluster, survivor, item);
+        assert_eq!(flush(&mut cluster, survivor, ms(5_000)).1, Ok(()), "{item:?}");
     }
 }

@@ -612,7 +612,7 @@ fn a_refused_copy_is_requested_as_soon_as_there_is_room() {
 }
 
 /// Creates a member that watches for exits, as those of the adapters do.
-fn watching(number: usize, epoch: u64, runs: &Runs, seed: [u8; 32], now: Instant) -> App {
+pub(crate) fn watching(number: usize, epoch: u64, runs: &Runs, seed: [u8; 32], now: Instant) -> App {
     let mut node = node(number, epoch, sealed(), seed, now);
     node.watch_exits();
     let mut app = App::new(Talk::new(node, TalkConfig::default()).unwrap(), runs.clone());

@@ -1,8 +1,9 @@
 //! What a flush or a leave waits for, and how much of it has arrived.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
-use swim_core::{Instant, JoinError, JoinStatus, MemberId, State};
+use swim_core::{Contact, Instant, JoinError, JoinStatus, MemberId, State};
 
 use super::losses::{Lost, is_excused};
 use crate::flush_error::{FlushError, Unconfirmed};
@@ -77,8 +78,27 @@ impl Talk {
         members.filter(|&member| self.cx.node.member_by_id(member).is_none_or(|it| it.state() != State::Left))
     }
 
+    /// Returns the error of a flush. That of the last member answers only for what a member could still have received.
+    pub(in crate::talk) fn report_flush(&self, mut goal: Goal, lost: Lost) -> Option<FlushError> {
+        let Some(since) = self.cx.node.last_member_since() else { return self.report(goal, lost) };
+        let is_reported = self.flushes.reported_until == Some(since);
+        // The key-values have one version, so the last change stands for all.
+        if is_reported || self.store.as_ref().is_some_and(|store| store.written_at() >= since) {
+            goal.write = None;
+        }
+        // A write that reacts to the departure has the same time.
+        let before = since - Duration::from_nanos(1);
+        goal.channels = if is_reported { None } else { goal.channels.map(|time| time.min(before)) };
+        // The losses include the broadcasts that were in flight.
+        self.report_with(goal, lost, 0)
+    }
+
     /// Returns the losses together with what is missing for a goal; `None` if there is nothing.
     pub(in crate::talk) fn report(&self, goal: Goal, lost: Lost) -> Option<FlushError> {
+        self.report_with(goal, lost, self.own_broadcasts.count_stranded())
+    }
+
+    fn report_with(&self, goal: Goal, lost: Lost, stranded_broadcasts: u64) -> Option<FlushError> {
         let Lost { by_member: mut counts, sent_alone: mut unsent } = lost;
         for (member, tally) in self.cx.links.count_in_flight(goal.ticket.unwrap_or(Ticket::MAX)) {
             *counts.entry(member).or_default() += tally.total();
@@ -107,7 +127,7 @@ impl Talk {
         let join = self.join_problem();
         let has_lost_peers = self.cx.node.has_lost_peers();
         if members.is_empty() && has_lost_peers {
-            unsent = unsent.max(self.own_broadcasts.count_stranded());
+            unsent = unsent.max(stranded_broadcasts);
         }
         let is_stranded = |(store, number)| join.is_some() || Store::is_stranded(store, &self.cx, number);
         let has_unsent = unsent > 0 || self.store.as_deref().zip(goal.write).is_some_and(is_stranded);
@@ -115,7 +135,8 @@ impl Talk {
         if members.is_empty() && !has_unsent && channels == 0 {
             None
         } else {
-            Some(FlushError { members, unsent, channels, join, has_lost_peers })
+            let is_last_member = self.cx.node.contact() == Contact::Last;
+            Some(FlushError { members, unsent, channels, join, has_lost_peers, is_last_member })
         }
     }
 

@@ -9,8 +9,13 @@
 //! A flush waits for its [`Goal`] until [`Flush::end`] names a reason to stop. Whatever the reason, it succeeds only if
 //! nothing of the goal is missing then, and no message was [lost](losses). Members that leave in order are owed nothing.
 //!
-//! A member whose peers have all *failed* is not alone: they may be running behind a partition. It waits for none of them, but
-//! fails for each write and [broadcast](stranded) that none is known to have.
+//! A member whose peers have all *failed* waits for none of them. What happens to a write or a [broadcast](stranded) that none is
+//! known to have depends on its [`Contact`](swim_core::Contact):
+//!
+//! | | a flush | a leave |
+//! |---|---|---|
+//! | cut off | fails, because they may be running behind a partition | fails |
+//! | the last one | fails once for what was written while a peer could get it | fails, because it takes the only copy away |
 
 mod goal;
 mod losses;
@@ -20,7 +25,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::Instant;
+use swim_core::{Instant, MemberId};
 
 pub(super) use self::goal::{Arrival, Goal};
 pub(super) use self::losses::{Losses, Lost};
@@ -36,6 +41,8 @@ pub(super) struct Flushes {
     open: BTreeMap<u64, Flush>,
     /// Results that the program has not read.
     ended: BTreeMap<u64, Result<(), FlushError>>,
+    /// Time at which this member became the last one, once a flush has answered for the writes before it.
+    reported_until: Option<Instant>,
 }
 
 struct Flush {
@@ -97,8 +104,8 @@ impl Talk {
     }
 
     /// Returns the result of a flush, once; `None` while it waits. Each loss fails only the flushes that are open when
-    /// the first of them ends, so a later one can succeed. While all other members have failed, none succeeds for a write or a
-    /// broadcast that they may lack.
+    /// the first of them ends, so a later one can succeed. While this member is [cut off](swim_core::Contact::CutOff), none
+    /// succeeds for a write or a broadcast that the others may lack.
     pub fn poll_flush(&mut self, flush: FlushId) -> Option<Result<(), FlushError>> {
         self.flushes.ended.remove(&flush.0)
     }
@@ -107,6 +114,12 @@ impl Talk {
     pub fn cancel_flush(&mut self, now: Instant, flush: FlushId) {
         self.flushes.open.remove(&flush.0);
         self.flushes.ended.remove(&flush.0);
+        self.process(now);
+    }
+
+    /// [`Node::dismiss`](swim_core::Node::dismiss). Flushes succeed again once no silent member is left.
+    pub fn dismiss(&mut self, now: Instant, member: MemberId) {
+        self.cx.node.dismiss(now, member);
         self.process(now);
     }
 
@@ -130,6 +143,7 @@ impl Talk {
 
     /// Ends the flushes that have nothing more to wait for, or whose time is over.
     pub(super) fn review_flushes(&mut self) {
+        let open = self.flushes.open.len();
         for id in self.flushes.open.keys().copied().collect::<Vec<_>>() {
             let Some(mut flush) = self.flushes.open.remove(&id) else { continue };
             let arrival = self.arrival(&mut flush.goal);
@@ -145,12 +159,15 @@ impl Talk {
                 leaving.lost.add(&lost);
             }
             flush.lost.add(&lost);
-            let error = self.report(flush.goal, flush.lost);
+            let error = self.report_flush(flush.goal, flush.lost);
             if error.is_none() && self.awaited(Goal::default()).next().is_none() {
                 self.own_broadcasts.on_all_arrived();
             }
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push_back(id);
+        }
+        if self.flushes.open.len() < open {
+            self.flushes.reported_until = self.cx.node.last_member_since();
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Own broadcasts that no other member may have, because all of them have failed.
 //!
 //! The loss of a broadcast on a link is reported once, because its receiver fetches it from any member. That does not work if
-//! this member has the only copy. So these broadcasts fail each flush and the leave, and are sent again when a member is back.
+//! this member has the only copy. So these broadcasts fail the leave, and each flush of a member that is cut off. They are sent
+//! again when a member is back.
 
 use super::losses::RECENT;
 use crate::context::{Context, Moment};

@@ -207,7 +207,7 @@ impl Talk {
                 goal = Goal { ticket: Some(Ticket::default()), write: None, channels };
             }
         }
-        self.report(goal, lost)
+        if self.leaving.is_some() { self.report(goal, lost) } else { self.report_flush(goal, lost) }
     }
 
     pub(super) fn next_leave_deadline(&self) -> Option<Instant> {

@@ -1,0 +1,204 @@
+//! Whether a node is alone, and whether it can know that: have the others gone, or is it cut off from them?
+//!
+//! ```text
+//!            a member responds               each other member has left, exited, or was banned or dismissed
+//!  Joining ────────────────────► InContact ────────────────────────────────────────────────────────────────► Last
+//!   │   │                          │   ▲                                                                      ▲
+//!   │   │ nobody is expected       ▼   │ no member responds, and one of them has only fallen silent           │
+//!   │   └──► First                 CutOff ────────────────────────────────────────────────────────────────────┘
+//!   │ nobody responds                                    the silent members are banned or dismissed
+//!   └──────► PresumedFirst
+//! ```
+//!
+//! A member that responds leads from each state to `InContact`. [`Contact::of`] is the only transition. It derives the state
+//! from the evidence at each query, so the state cannot be out of date.
+//!
+//! * **Silence proves nothing.** A dead host and a partition look the same. So a single silent member keeps a node from being
+//!   the last one, however long ago it was declared dead. [`Absence::of`] says which members count as silent.
+//! * **Neither time nor a restart is evidence.** A silent member stays [missing](MissingMember) when its tombstone expires, and
+//!   so does each member of a snapshot that may still run. The next snapshot has them again.
+//! * **A cluster knows better than a memory.** Once a probe is answered, only the table counts. Members do not tell a new node
+//!   who has left, so it would otherwise miss those for ever.
+//! * **A node that hears nobody cannot judge.** It still declares members dead, so that nothing waits for them. But it doubts
+//!   those failures until the members have had the time to refute them.
+
+use alloc::collections::BTreeMap;
+use core::fmt;
+use core::ops::RangeInclusive;
+use core::time::Duration;
+
+use swim_codec::{Keyring, MemberId, State};
+
+use crate::machine::Instant;
+use crate::members::missing::MissingMember;
+use crate::members::row::{Refusal, RowRef};
+
+/// Time in contact for which failures from a cut stay in doubt. Members return one by one, within some heal intervals.
+const DOUBT_TIME: Duration = Duration::from_secs(60);
+
+/// Whether a node reaches other members, and if not, whether any may be running. See [`Node::contact`](crate::Node::contact).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Contact {
+    /// The node waits for its seeds, or for the members of its snapshot. Unless it is a seed itself or has none, that lasts
+    /// until one of them responds.
+    Joining,
+    /// The node has met no other member since its start, and expects none.
+    First,
+    /// The other seeds and the members of the snapshot do not respond. Some node has to begin, so this one does, but the
+    /// cluster may be running out of its reach.
+    PresumedFirst,
+    /// Other members respond.
+    InContact,
+    /// No member responds, and at least one has only fallen silent. They may have failed, or be running behind a partition.
+    CutOff,
+    /// Each other member has left, was seen to [exit](crate::Fact::Exited), or was banned or
+    /// [dismissed](crate::Node::dismiss).
+    Last,
+}
+
+/// All that decides the state.
+pub(crate) struct Evidence {
+    pub(crate) join: Join,
+    pub(crate) peers: Peers,
+}
+
+pub(crate) enum Join {
+    Pending,
+    /// The node has stopped waiting for other seeds or for members of its snapshot, which may be running.
+    Unanswered,
+    /// The node expects no further member.
+    Complete,
+}
+
+/// The members that a node has met since its start.
+pub(crate) enum Peers {
+    Responding,
+    /// Some still count as live, but none was heard for a whole suspicion. In a large cluster, a node that is cut off needs
+    /// minutes to declare all of them dead.
+    Unheard,
+    /// None is live. This is the least certain of their absences.
+    Absent(Absence),
+    NeverMet,
+}
+
+/// Why a member is not live, from the most certain reason to the least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Absence {
+    /// It has left or was banned, so it is owed nothing.
+    Excused,
+    /// It has failed, and is known not to run.
+    Ended,
+    Silent,
+}
+
+impl Contact {
+    /// Returns whether a value, member or instance that the node does not know really does not exist, as far as gossip goes.
+    #[must_use]
+    pub const fn knows_cluster(self) -> bool {
+        match self {
+            Self::InContact | Self::First | Self::Last => true,
+            Self::Joining | Self::PresumedFirst | Self::CutOff => false,
+        }
+    }
+
+    /// Returns the name of the state in snake case, such as `cut_off`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Joining => "joining",
+            Self::First => "first",
+            Self::PresumedFirst => "presumed_first",
+            Self::InContact => "in_contact",
+            Self::CutOff => "cut_off",
+            Self::Last => "last",
+        }
+    }
+
+    pub(crate) fn of(evidence: &Evidence) -> Self {
+        match (&evidence.join, &evidence.peers) {
+            (_, Peers::Unheard | Peers::Absent(Absence::Silent)) => Self::CutOff,
+            // Members that have found this node may be only a few of the cluster.
+            (Join::Pending, _) => Self::Joining,
+            (_, Peers::Responding) => Self::InContact,
+            (Join::Unanswered, Peers::NeverMet | Peers::Absent(_)) => Self::PresumedFirst,
+            (Join::Complete, Peers::NeverMet) => Self::First,
+            (Join::Complete, Peers::Absent(Absence::Excused | Absence::Ended)) => Self::Last,
+        }
+    }
+}
+
+impl fmt::Display for Contact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl Absence {
+    /// Returns `None` for a live member, and for one that had departed before this node learned of it.
+    pub(crate) fn of(row: &RowRef<'_>, keyring: &Keyring) -> Option<Self> {
+        if row.is_live() || !row.announced {
+            None
+        } else if row.state() == State::Left || keyring.is_banned(row.id) {
+            Some(Self::Excused)
+        } else if row.refusal() == Some(Refusal::Exit) || row.is_dismissed() {
+            Some(Self::Ended)
+        } else {
+            Some(Self::Silent)
+        }
+    }
+}
+
+/// The part of the evidence that the table does not have.
+#[derive(Default)]
+pub(crate) struct ContactHistory {
+    /// See [`Node::time_in_contact`](crate::Node::time_in_contact).
+    pub(crate) time_in_contact: Duration,
+    /// Time at which a member last departed, or a silent one was dismissed.
+    pub(crate) last_departure: Option<Instant>,
+    /// Set if the tombstone of a failed member has expired since a probe was last answered.
+    pub(crate) has_forgotten_failure: bool,
+    pub(crate) missing: BTreeMap<MemberId, MissingMember>,
+    doubt: Option<Doubt>,
+}
+
+/// The failures that a node has declared while it heard nobody.
+struct Doubt {
+    declared: RangeInclusive<Instant>,
+    /// Time in contact at which the doubt ends.
+    until: Duration,
+}
+
+impl ContactHistory {
+    pub(crate) fn on_probe_answered(&mut self, probe_interval: Duration) {
+        self.time_in_contact = self.time_in_contact.saturating_add(probe_interval);
+        self.has_forgotten_failure = false;
+        if !self.missing.is_empty() {
+            self.missing.clear();
+        }
+        self.doubt.take_if(|doubt| doubt.until <= self.time_in_contact);
+    }
+
+    pub(crate) fn on_failure_while_cut_off(&mut self, now: Instant) {
+        let first = self.doubt.as_ref().map_or(now, |doubt| *doubt.declared.start());
+        let until = self.time_in_contact.saturating_add(DOUBT_TIME);
+        self.doubt = Some(Doubt { declared: first..=now, until });
+    }
+
+    /// Remembers a member, unless there are `max` already. Those suffice to keep the node from being the last one.
+    pub(crate) fn add_missing(&mut self, member: MissingMember, max: u32) {
+        if self.missing.len() < max as usize {
+            self.missing.insert(member.name().id(), member);
+        }
+    }
+
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    /// Returns whether a member is dead only because it was silent while this node heard nobody.
+    pub(crate) fn doubts(&self, row: &RowRef<'_>, keyring: &Keyring) -> bool {
+        self.doubt.as_ref().is_some_and(|doubt| doubt.declared.contains(&row.since))
+            && Absence::of(row, keyring) == Some(Absence::Silent)
+    }
+}

@@ -1,0 +1,78 @@
+//! Members that may be running, and are not in the table: those of a snapshot, and silent ones whose tombstones have expired.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use swim_codec::{Addr, Claim, Name, Register};
+
+use crate::members::row::{Belief, belief_of};
+
+/// The last record of a member that may be running out of this node's reach, from [`Node::missing`](crate::Node::missing).
+#[derive(Clone)]
+pub struct MissingMember {
+    name: Name,
+    belief: Belief,
+    /// Key, stamp and value.
+    registers: Vec<(Box<str>, u64, Box<[u8]>)>,
+    was_live: bool,
+    /// Set if only an earlier run of this node has met it.
+    pub(crate) is_restored: bool,
+}
+
+impl MissingMember {
+    /// Returns the name.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// Returns the last known address.
+    #[must_use]
+    pub fn addr(&self) -> &Addr {
+        &self.belief.addr
+    }
+
+    /// Returns whether the member was live when this node last heard any member. If not, it had failed before.
+    #[must_use]
+    pub fn was_live(&self) -> bool {
+        self.was_live
+    }
+
+    /// Returns the last known registers of a member that [was live](Self::was_live).
+    pub fn registers(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.registers.iter().map(|(key, _, value)| (&**key, &**value))
+    }
+
+    pub(crate) fn new(name: Name, claim: &Claim<'_>, was_live: bool) -> Self {
+        Self { name, belief: belief_of(claim), registers: Vec::new(), was_live, is_restored: false }
+    }
+
+    pub(crate) fn add_register(&mut self, register: &Register<'_>) {
+        if self.was_live
+            && let Some(value) = register.value
+        {
+            self.registers.push((register.key.into(), register.stamp, value.into()));
+        }
+    }
+
+    pub(crate) fn claim(&self) -> Claim<'_> {
+        let Belief { ref addr, epoch, incarnation, status } = self.belief;
+        Claim { name: self.name.as_str(), addr: addr.as_ref(), epoch, incarnation, status }
+    }
+
+    pub(crate) fn register_messages(&self) -> impl Iterator<Item = Register<'_>> {
+        self.registers.iter().map(|(key, stamp, value)| Register {
+            owner: self.name.as_str(),
+            epoch: self.belief.epoch,
+            key,
+            stamp: *stamp,
+            value: Some(value),
+        })
+    }
+}
+
+impl core::fmt::Debug for MissingMember {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        self.claim().fmt(f)
+    }
+}
