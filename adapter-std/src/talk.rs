@@ -36,13 +36,13 @@ pub use swim_driver::talk::{
     Incoming, LockConfig, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent,
     TypedDelivery, options,
 };
-#[cfg(feature = "json")]
-pub use swim_talk::Json;
 pub use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
     Raw, Request, Schema, Stamp, StoreChange, StoreConfig, StoreError, StoreWrite, SubscribeOptions, Talk,
     TalkConfig, Topic, WhenFull,
 };
+#[cfg(feature = "json")]
+pub use swim_talk::{Json, LossyJson};
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]
 pub use swim_talk::*;

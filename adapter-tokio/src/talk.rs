@@ -32,13 +32,13 @@ pub use swim_driver::talk::{
     Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
     ResponseSender, Responses, StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
 };
-#[cfg(feature = "json")]
-pub use swim_talk::Json;
 pub use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
     Raw, Request, Schema, Stamp, StoreChange, StoreConfig, StoreError, StoreWrite, SubscribeOptions, Talk,
     TalkConfig, Topic, WhenFull,
 };
+#[cfg(feature = "json")]
+pub use swim_talk::{Json, LossyJson};
 // Hidden, because only programs that use the state machine directly need the rest.
 #[doc(hidden)]
 pub use {swim_driver::talk::*, swim_talk::*};

@@ -54,6 +54,8 @@ mod flush_error;
 mod groups;
 mod header;
 mod inbox;
+#[cfg(feature = "json")]
+mod json;
 mod links;
 mod locks;
 mod message;
@@ -82,6 +84,8 @@ pub use deprecated::OwnedKey;
 pub use dest::{Dest, Matching, OwnedDest, SendError};
 pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
+#[cfg(feature = "json")]
+pub use json::{Json, LossyJson};
 pub use locks::{
     ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, VoterRecord, VoterState,
 };
@@ -98,8 +102,6 @@ pub use store::{
 };
 pub use swim_core::is_reserved;
 pub use talk::Talk;
-#[cfg(feature = "json")]
-pub use topic::Json;
 #[cfg(feature = "postcard")]
 pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};

@@ -428,38 +428,6 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     }
 }
 
-/// JSON, for programs in other languages, for types that change, and for those that need a self-describing format. A number
-/// arrives exactly, and an infinity or a NaN is refused.
-#[cfg(feature = "json")]
-#[derive(Clone, Copy, Debug)]
-pub enum Json {}
-
-#[cfg(feature = "json")]
-impl FormatName for Json {
-    const NAME: &'static str = "json";
-}
-
-#[cfg(feature = "json")]
-impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Json {
-    fn encode(value: &T) -> Result<Bytes, CodecError> {
-        let text = serde_json::to_vec(value).map_err(|error| CodecError::new(&error))?;
-        // `serde_json` writes `null` in place of such a number.
-        if text.windows(4).any(|word| word == b"null")
-            && let Some(number) = crate::schema::find_non_finite(value)
-        {
-            return Err(CodecError::new(&format_args!(
-                "JSON has no text for the number {number} in this {}; send an Option, or use the format Postcard",
-                core::any::type_name::<T>()
-            )));
-        }
-        Ok(text.into())
-    }
-
-    fn decode(bytes: Bytes) -> Result<T, CodecError> {
-        serde_json::from_slice(&bytes).map_err(|error| CodecError::new(&error))
-    }
-}
-
 /// The error when encoding or decoding a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CodecError(String);

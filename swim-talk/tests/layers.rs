@@ -11,7 +11,7 @@ const LAYERS: &[&[&str]] = &[
     &["call_error"],
     &["schema"],
     &["topic"],
-    &["groups", "message"],
+    &["groups", "json", "message"],
     &["header", "requests"],
     &["earlier"],
     &["subscriptions"],

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swim_talk::{Dest, Format, Json, Topic};
+use swim_talk::{Dest, Format, Json, LossyJson, Topic};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind")]
@@ -72,6 +72,27 @@ fn json_refuses_an_infinity_or_a_nan_wherever_it_is() {
             "{errors:?}"
         );
     }
+}
+
+#[test]
+fn json_sends_a_nan_that_its_type_reads_back_but_no_infinity_in_its_place() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Reading(#[serde(deserialize_with = "or_nan")] f64);
+
+    fn or_nan<'de, D: serde::Deserializer<'de>>(input: D) -> Result<f64, D::Error> {
+        Ok(Option::deserialize(input)?.unwrap_or(f64::NAN))
+    }
+
+    assert!(through_json(&Reading(f64::NAN)).unwrap().0.is_nan());
+    let error = through_json(&[Reading(f64::NAN), Reading(f64::INFINITY)]).unwrap_err();
+    assert!(error.contains("the number inf") && error.contains("LossyJson"), "{error}");
+    assert!(through_json(&Some(Reading(f64::NAN))).is_err());
+}
+
+#[test]
+fn lossy_json_sends_null_for_a_nan_to_a_reader_of_json() {
+    assert_eq!(Topic::<f64, (), LossyJson>::new("a").id(), Topic::<f64, (), Json>::new("a").id());
+    assert_eq!(LossyJson::encode(&Some(f64::NAN)).and_then(Json::decode), Ok(None::<f64>));
 }
 
 proptest! {

@@ -27,27 +27,36 @@ pub(super) fn follows<T: Serialize>(value: &T, guide: Guide<'_>) -> bool {
     !follower.has_left
 }
 
-/// Returns an infinity or a NaN in a value, for which JSON has no text.
+/// Returns the infinities and NaNs in a value, for which JSON has no text, each with a hash of the fields and variants that lead
+/// to it. They are sorted, so the order of a hash map does not matter.
 #[cfg(feature = "json")]
-pub(crate) fn find_non_finite<T: Serialize>(value: &T) -> Option<f64> {
-    struct NonFinite(Option<f64>);
+pub(crate) fn find_non_finite<T: Serialize>(value: &T) -> Vec<(u64, &'static str)> {
+    struct NonFinite(Vec<(u64, &'static str)>);
 
     impl Observer for NonFinite {
-        type At = ();
+        type At = u64;
         const IS_TEXT: bool = true;
 
-        fn step(&mut self, (): (), _: Step) -> Result<()> {
-            Ok(())
+        fn step(&mut self, path: u64, step: Step) -> Result<u64> {
+            Ok(match step {
+                Step::Field(index, _) | Step::Variant(index, _) => roll(!path, index as u64),
+                _ => path,
+            })
         }
 
-        fn on_float(&mut self, value: f64) {
-            self.0 = self.0.or((!value.is_finite()).then_some(value));
+        fn on_float(&mut self, path: u64, value: f64) {
+            if value.is_nan() {
+                self.0.push((path, "NaN"));
+            } else if value.is_infinite() {
+                self.0.push((path, if value > 0.0 { "inf" } else { "-inf" }));
+            }
         }
     }
 
-    let mut found = NonFinite(None);
+    let mut found = NonFinite(Vec::new());
     // The encoding reports an error of the value itself.
-    let _error = observe(value, &mut found, ());
+    let _error = observe(value, &mut found, 0);
+    found.0.sort_unstable();
     found.0
 }
 

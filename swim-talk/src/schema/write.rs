@@ -31,7 +31,7 @@ pub(super) trait Observer {
 
     fn skip(&mut self, _field: &'static str) {}
 
-    fn on_float(&mut self, _value: f64) {}
+    fn on_float(&mut self, _at: Self::At, _value: f64) {}
 }
 
 /// Serializer of one value.
@@ -134,13 +134,13 @@ impl<'o, O: Observer> Serializer for Writer<'o, O> {
 
     #[inline]
     fn serialize_f32(self, value: f32) -> Result<()> {
-        self.observer.on_float(value.into());
+        self.observer.on_float(self.at, value.into());
         self.enter(Step::Plain(Plain::F32, "f32"), &value).map(drop)
     }
 
     #[inline]
     fn serialize_f64(self, value: f64) -> Result<()> {
-        self.observer.on_float(value);
+        self.observer.on_float(self.at, value);
         self.enter(Step::Plain(Plain::F64, "f64"), &value).map(drop)
     }
 
