@@ -115,6 +115,7 @@ impl Messages {
         idempotent: bool,
         keep_trying: bool,
         wait_for_handler: Option<f64>,
+        queue: (Option<u64>, bool, bool),
     ) -> PyResult<Awaitable> {
         let (topic, body) = (called(name, is_json), shared(body));
         // The next owner is known only after a while.
@@ -126,6 +127,10 @@ impl Messages {
             Some(wait) => ask.wait_for_handler(duration(wait)?),
             None => ask,
         };
+        let (max_crashes, keeps_order, ignores_failures) = queue;
+        let ask = ask.max_crashes(max_crashes.and_then(|count| count.try_into().ok()).unwrap_or(u32::MAX));
+        let ask = if keeps_order { ask.keep_order() } else { ask };
+        let ask = if ignores_failures { ask.ignore_failures() } else { ask };
         let handle = self.handle.get()?;
         let call = match (owner, to.as_deref()) {
             (Some(key), _) => handle.ask_with(Dest::owner(key), &topic, &body, ask),

@@ -74,3 +74,48 @@ async def test_a_call_can_wait_for_its_first_worker_and_still_runs_at_most_once(
             await call
         assert lost.value.may_have_run
         assert begun.empty()
+
+
+async def test_a_call_without_a_bound_on_crashes_outlasts_three():
+    begun, may_end = asyncio.Queue(), asyncio.Event()
+
+    async def work(name, _):
+        begun.put_nowait(name)
+        await may_end.wait()
+        return name
+
+    async with swim.testing.Network() as network:
+        caller, *workers = await network.start("caller", "one", "two", "three", "four")
+        for worker in workers:
+            worker.serve("job", partial(work, worker.name))
+        with pytest.raises(ValueError, match="None for no bound"):
+            await caller.ask("job", max_crashes=0)
+        call = asyncio.create_task(caller.ask("job", timeout=100, keep_trying=True, max_crashes=None))
+        async with asyncio.timeout(100):
+            for _ in range(3):
+                await network.crash(await begun.get())
+            last = await begun.get()
+        may_end.set()
+        assert await call == last
+
+
+async def test_calls_that_ignore_failures_keep_going_to_a_free_member_that_refuses_them():
+    begun = asyncio.Event()
+
+    async def hang(_):
+        begun.set()
+        await asyncio.Event().wait()
+
+    async def refuse(_):
+        raise KeyError
+
+    async with swim.testing.Network() as network:
+        caller, busy, free = await network.start("caller", "busy", "free")
+        busy.serve("job", hang, at_once=1)
+        long = asyncio.create_task(caller.ask("job", timeout=300, wait_for_handler=100))
+        await asyncio.wait_for(begun.wait(), 100)
+        free.serve("job", refuse)
+        for _ in range(20):
+            with pytest.raises(swim.Refused):
+                await caller.ask("job", timeout=30, ignore_failures=True, keep_order=True)
+        long.cancel()

@@ -1,51 +1,86 @@
 //! Recognizes an overloaded job queue, and estimates the time that a job needs.
 //!
 //! A queue that keeps its order under overload begins each job just before its deadline, and finishes none. So once a call has
-//! missed its deadline, both sides prefer calls that have time for the longest recent job: the caller among its own calls,
-//! and the member among its callers. Without a miss, nothing is reordered.
+//! missed its deadline, both sides prefer calls that have enough time: the caller among its own calls, and the member among
+//! its callers. Without a miss, nothing is reordered.
+//!
+//! | overload | enough is | because |
+//! |---|---|---|
+//! | a burst | the time of a usual job | the members will catch up, and a call that loses its place would expire meanwhile |
+//! | lasting | the time of the longest job | some calls fail anyway, and those should not have begun |
+//!
+//! Only jobs that have finished show what is enough. One that was cut off may have hung.
 
 use core::time::Duration;
 
+use swim_core::Instant;
+
 /// Number of jobs in a window. Lengths and misses are remembered for one to two windows.
 const WINDOW: u8 = 64;
+/// Number of jobs whose median is the usual time. They are few, so that it follows jobs that have become slower.
+const LATEST: usize = 16;
+/// Number of timeouts without an idle member after which an overload is no longer a burst. A queue just below its capacity is
+/// often busy for two.
+const BURST_TIMEOUTS: u32 = 4;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RecentJobs {
     current: Window,
     previous: Window,
+    /// Times of the latest finished jobs, in a ring.
+    latest: [Option<Duration>; LATEST],
+    next: usize,
+    last_miss: Instant,
+    /// A later miss shows a lasting overload.
+    burst_until: Instant,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Window {
     jobs: u8,
-    /// Of the jobs that have finished.
     shortest: Option<Duration>,
-    /// Also of those that were cut off, which would have taken even longer.
     longest: Duration,
     has_miss: bool,
 }
 
 impl RecentJobs {
     pub(crate) fn on_finished(&mut self, taken: Duration) {
-        self.add(taken);
+        self.count_job();
+        self.latest[self.next] = Some(taken);
+        self.next = (self.next + 1) % LATEST;
+        self.current.longest = self.current.longest.max(taken);
         self.current.shortest = Some(self.current.shortest.map_or(taken, |shortest| shortest.min(taken)));
     }
 
-    pub(crate) fn on_cut_off(&mut self, taken: Duration) {
-        self.add(taken);
+    pub(crate) fn on_cut_off(&mut self) {
+        self.count_job();
     }
 
-    fn add(&mut self, taken: Duration) {
+    fn count_job(&mut self) {
         if self.current.jobs == WINDOW {
             self.previous = core::mem::take(&mut self.current);
         }
         self.current.jobs += 1;
-        self.current.longest = self.current.longest.max(taken);
     }
 
     /// Records that a call has missed its deadline because of its wait.
-    pub(crate) fn on_missed(&mut self) {
+    pub(crate) fn on_missed(&mut self, now: Instant) {
         self.current.has_miss = true;
+        self.last_miss = now;
+    }
+
+    /// Records that a member was idle, with the timeout of a call from that time.
+    pub(crate) fn on_idle(&mut self, at: Instant, timeout: Duration) {
+        self.burst_until = at + timeout * BURST_TIMEOUTS;
+    }
+
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.last_miss > self.burst_until
+    }
+
+    /// Returns the time that is enough for a call under overload.
+    pub(crate) fn time_needed(&self) -> Duration {
+        if self.is_lasting() { self.longest() } else { self.usual() }
     }
 
     pub(crate) fn is_overloaded(&self) -> bool {
@@ -57,6 +92,17 @@ impl RecentJobs {
         match self.shortest() {
             Some(_) => self.current.longest.max(self.previous.longest),
             None => Duration::MAX,
+        }
+    }
+
+    /// Returns a time that suffices for most jobs: a little more than the median.
+    fn usual(&self) -> Duration {
+        let mut latest = self.latest;
+        latest.sort_unstable();
+        let unused = latest.partition_point(Option::is_none);
+        match (latest.get(unused.midpoint(LATEST)), self.shortest()) {
+            (Some(&Some(median)), Some(_)) => self.longest().min(median + median / 4),
+            _ => Duration::MAX,
         }
     }
 
@@ -72,13 +118,17 @@ mod tests {
     #[test]
     fn a_miss_and_a_long_job_are_forgotten_after_two_windows() {
         let (mut jobs, ms) = (RecentJobs::default(), Duration::from_millis);
-        jobs.on_cut_off(ms(900));
-        jobs.on_missed();
+        jobs.on_cut_off();
+        jobs.on_missed(Instant::ZERO);
         assert_eq!((jobs.longest(), jobs.shortest()), (Duration::MAX, None));
-        for _ in 1..2 * WINDOW {
+        assert_eq!(jobs.usual(), Duration::MAX);
+        jobs.on_finished(ms(900));
+        assert_eq!(jobs.usual(), ms(900));
+        for _ in 2..2 * WINDOW {
             jobs.on_finished(ms(5));
             assert_eq!((jobs.is_overloaded(), jobs.longest()), (true, ms(900)));
         }
+        assert_eq!(jobs.usual(), ms(5) * 5 / 4);
         jobs.on_finished(ms(7));
         assert_eq!((jobs.is_overloaded(), jobs.longest(), jobs.shortest()), (false, ms(7), Some(ms(5))));
     }

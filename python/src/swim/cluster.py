@@ -457,6 +457,9 @@ class Cluster(Running):
         idempotent: bool = False,
         keep_trying: bool = False,
         wait_for_handler: float | None = None,
+        max_crashes: int | None = 3,
+        keep_order: bool = False,
+        ignore_failures: bool = False,
         may_repeat: bool = False,
     ) -> A: ...
 
@@ -472,6 +475,9 @@ class Cluster(Running):
         idempotent: bool = False,
         keep_trying: bool = False,
         wait_for_handler: float | None = None,
+        max_crashes: int | None = 3,
+        keep_order: bool = False,
+        ignore_failures: bool = False,
         may_repeat: bool = False,
     ) -> Any: ...
 
@@ -486,6 +492,9 @@ class Cluster(Running):
         idempotent: bool = False,
         keep_trying: bool = False,
         wait_for_handler: float | None = None,
+        max_crashes: int | None = 3,
+        keep_order: bool = False,
+        ignore_failures: bool = False,
         may_repeat: bool = False,
     ) -> Any:
         """Call one member and return its response: the one expected to respond first, of those in `to` if given.
@@ -495,7 +504,11 @@ class Cluster(Running):
         Cancelling the task also cancels the handler. With `idempotent`, the request is sent again if the member fails,
         or to the next owner of the key. Use it only for requests that may be executed twice. `keep_trying` does
         the same, and also waits for the whole `timeout` while no member serves the topic. `may_repeat` is the earlier
-        name of `idempotent`. Repetitions end once three members have failed with the request, which may be their cause.
+        name of `idempotent`. Repetitions end once `max_crashes` processes have ended with the request, which may be
+        their cause; `None` sets no bound.
+
+        With `keep_order`, the call keeps its place among this member's calls under overload, however little time it has
+        left. With `ignore_failures`, it goes to a member that keeps failing as to any other.
 
         `wait_for_handler` is the number of seconds to wait for a member that serves the topic, within `timeout`. It
         does not allow a second execution. By default it is 1, or the whole `timeout` with `keep_trying` or while a
@@ -516,6 +529,9 @@ class Cluster(Running):
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
         check_timeout(timeout)
+        if max_crashes is not None and (not isinstance(max_crashes, int) or max_crashes < 1):
+            raise ValueError(f"max_crashes is {max_crashes!r}; use a whole number from 1, or None for no bound")
+        queue = (max_crashes, keep_order, ignore_failures)
         topic, names, idempotent = topic_of(topic), some_of(to), idempotent or may_repeat
         is_json, body = self._encode(topic, value, names, is_shared=idempotent or keep_trying)
         body = as_request(is_json, body)
@@ -524,7 +540,7 @@ class Cluster(Running):
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
             is_json, answer = await self._messages.ask(
-                topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler
+                topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler, queue
             )
         except Refused as refused:
             if (reference := reference_in(refused)) is None:

@@ -75,6 +75,13 @@ impl Calls {
         match choice {
             Choice::Member(member, binding) => self.request(cx, id, member, binding),
             Choice::AllBusy => self.table.unbind(cx.now, id),
+            // The others have gone since some have rejected it, and those may accept it by now.
+            Choice::None if !may_wait && call.options.is_idempotent => {
+                if let Some(call) = self.table.get_mut(id) {
+                    call.tried.clear();
+                }
+                return self.request_any(cx, id);
+            }
             Choice::None if may_wait && self.wait(cx, id) => {
                 if let Some(call) = self.table.get_mut(id) {
                     call.tried.clear();
@@ -89,7 +96,7 @@ impl Calls {
         let (topic, random) = (call.topic.raw(), cx.node.random());
         let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
         let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
-        if candidates.len() > 1 {
+        if candidates.len() > 1 && !call.options.ignores_failures {
             self.spare_failing(cx, call, &mut candidates);
         }
         // A member with a backlog is chosen only if there is no other.
@@ -148,7 +155,8 @@ impl Calls {
         let left = call.deadline.since(cx.now);
         let is_over = left < TIME_LEFT_MIN.min(call.options.timeout / 10);
         // It keeps its deadline until it would take a slot.
-        let is_hopeless = left < self.history.least_time(call.topic.raw())
+        let is_hopeless = !call.options.keeps_order
+            && left < self.history.least_time(call.topic.raw())
             && matches!(self.choose(cx, call), Choice::Member(..));
         call.caller.is_none() && (is_over || is_hopeless)
     }

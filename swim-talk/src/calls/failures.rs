@@ -26,6 +26,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Number of trials that a member can get ahead of its turn, while calls wait. Otherwise a member that has recovered could
 /// idle beside a queue of long jobs.
 const TRIALS_AHEAD: u64 = 3;
+/// Time after a failure that earns a trial out of turn, with a call that has waited for the others. Few calls bring no turn, and
+/// would expire beside a member that has only refused some bad requests. Each failed trial quadruples it, so that a broken
+/// member keeps within its share beside long jobs, too.
+const OUT_OF_TURN: Duration = Duration::from_millis(250);
 /// Number of failed trials after which the member is reported.
 const TRIALS_REPORTED: u32 = 2;
 
@@ -50,7 +54,7 @@ struct Trial {
     since: Instant,
     /// Number of calls that have failed since then, and were sent after it.
     failed: u32,
-    paused_until: Instant,
+    last_failure: Instant,
     /// Number of the call on the topic with which the member has its next turn.
     turn: u64,
     /// Number of calls between two turns.
@@ -76,11 +80,14 @@ impl Failures {
     }
 
     /// Returns whether a member on trial may get this call.
-    pub(super) fn has_turn(&self, now: Instant, member: MemberId, place: Place) -> bool {
-        self.members.get(&member).and_then(|record| record.trial).is_some_and(|trial| {
-            trial.paused_until <= now
-                && trial.turn <= place.last.min(place.number + TRIALS_AHEAD * trial.interval)
-        })
+    pub(super) fn has_turn(&self, now: Instant, member: MemberId, place: Place, has_waited: bool) -> bool {
+        let Some(trial) = self.members.get(&member).and_then(|record| record.trial) else { return false };
+        let pause = now.since(trial.last_failure);
+        if trial.turn <= place.last.min(place.number + TRIALS_AHEAD * trial.interval) {
+            pause >= PAUSE.saturating_mul(2_u32.saturating_pow(trial.failed)).min(PAUSE_MAX)
+        } else {
+            has_waited && pause >= OUT_OF_TURN.saturating_mul(4_u32.saturating_pow(trial.failed))
+        }
     }
 
     pub(super) fn on_response(&mut self, now: Instant, member: MemberId) {
@@ -123,13 +130,13 @@ impl Failures {
         let trial = record.trial.get_or_insert(Trial {
             since: now,
             failed: 0,
-            paused_until: now,
+            last_failure: now,
             turn: 0,
             interval: 0,
             is_reported: false,
         });
         trial.failed = trial.failed.saturating_add(u32::from(sent > trial.since));
-        trial.paused_until = now + PAUSE.saturating_mul(2_u32.saturating_pow(trial.failed)).min(PAUSE_MAX);
+        trial.last_failure = now;
         trial.interval = 2 * serving.len() as u64;
         trial.turn = trial.turn.max(place.number).min(place.last) + trial.interval;
         let is_proven = trial.failed >= TRIALS_REPORTED && self.last_response > trial.since;

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::MemberId;
+use swim_core::{Instant, MemberId};
 
 use super::balance::Candidate;
 use super::failures::{Failures, Place};
@@ -40,30 +40,30 @@ struct TopicHistory {
 
 impl History {
     /// Returns the number of a new call among those on its topic.
-    pub(super) fn on_call(&mut self, topic: TopicKey) -> u64 {
+    pub(super) fn on_call(&mut self, now: Instant, topic: TopicKey, timeout: Duration) -> u64 {
         if self.topics.len() >= TOPICS_MAX && !self.topics.contains_key(&topic) {
             self.topics.clear();
         }
         let history = self.topics.entry(topic).or_default();
+        if history.calls == 0 {
+            history.jobs.on_idle(now, timeout);
+        }
         history.calls += 1;
         history.calls
-    }
-
-    pub(super) fn on_response(&mut self, cx: &Context, sent: &SentRequest, member: MemberId) {
-        if let Some(history) = self.topics.get_mut(&sent.topic) {
-            history.jobs.on_finished(cx.now.since(sent.sent));
-            history.failures.on_response(cx.now, member);
-        }
     }
 
     fn overloaded(&self, topic: TopicKey) -> Option<&RecentJobs> {
         self.topics.get(&topic).map(|history| &history.jobs).filter(|jobs| jobs.is_overloaded())
     }
 
-    /// Returns the time that a call needs to keep its place in the order; zero without overload. It is twice the longest job,
-    /// because a caller may have seen only a few, and more time than needed does no harm.
+    /// Returns the time that a call needs to keep its place in the order; zero without overload.
     pub(super) fn time_needed(&self, topic: TopicKey) -> Duration {
-        self.overloaded(topic).map_or(Duration::ZERO, |jobs| jobs.longest().saturating_mul(2))
+        match self.overloaded(topic) {
+            // A caller may have seen only a few jobs, and more time than needed does no harm then.
+            Some(jobs) if jobs.is_lasting() => jobs.time_needed().saturating_mul(2),
+            Some(jobs) => jobs.time_needed(),
+            None => Duration::ZERO,
+        }
     }
 
     /// Returns the time below which a call is not worth beginning; zero without overload.
@@ -73,6 +73,19 @@ impl History {
 }
 
 impl Calls {
+    pub(super) fn record_response(&mut self, cx: &Context, sent: &SentRequest, member: MemberId) {
+        let Some(history) = self.history.topics.get_mut(&sent.topic) else { return };
+        history.jobs.on_finished(cx.now.since(sent.sent));
+        history.failures.on_response(cx.now, member);
+        // Only now is it certain that the member has not returned the request.
+        if let Some(call) = self.table.get(sent.call)
+            && call.to == Callee::Any
+            && !call.has_waited_for_room
+        {
+            history.jobs.on_idle(sent.sent, call.options.timeout);
+        }
+    }
+
     /// Removes the candidates that are on trial and have no turn, unless there are no others.
     pub(super) fn spare_failing(&self, cx: &Context, call: &Call, candidates: &mut Vec<Candidate>) {
         let topic = call.topic.raw();
@@ -83,7 +96,8 @@ impl Calls {
         let place = Place { number: call.number, last: *calls };
         candidates.retain(|it| {
             !failures.is_on_trial(it.id)
-                || failures.has_turn(cx.now, it.id, place) && self.balance.is_idle(topic, it.id)
+                || failures.has_turn(cx.now, it.id, place, call.has_waited_for_room)
+                    && self.balance.is_idle(topic, it.id)
         });
     }
 
@@ -96,6 +110,9 @@ impl Calls {
         error: &CallError,
     ) {
         let Some(call) = self.table.get(sent.call).filter(|call| call.to == Callee::Any) else { return };
+        if call.options.ignores_failures {
+            return;
+        }
         let Some(history) = self.history.topics.get_mut(&sent.topic) else { return };
         let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
         let candidates = any::candidates(cx, &receivers, call.among.as_deref(), &[]);
@@ -122,15 +139,15 @@ impl Calls {
         let Some(call) = self.table.get(id).filter(|call| call.to == Callee::Any) else { return };
         let Some(history) = self.history.topics.get_mut(&call.topic.raw()) else { return };
         if self.table.is_unbound(id) {
-            return history.jobs.on_missed();
+            return history.jobs.on_missed(cx.now);
         }
         let requests = self.table.requests_of(id);
         let Some((_, sent)) = requests.into_iter().find(|(_, sent)| sent.waits_for.is_none()) else { return };
         let taken = cx.now.since(sent.sent);
-        history.jobs.on_cut_off(taken);
-        // A job that has had almost all of its time is too long, which is no overload.
-        if taken < call.options.timeout * 3 / 4 {
-            history.jobs.on_missed();
+        history.jobs.on_cut_off();
+        // A job that has had almost all of its time, or more than any other has needed, is too long. That is no overload.
+        if taken < history.jobs.longest().min(call.options.timeout * 3 / 4) {
+            history.jobs.on_missed(cx.now);
         }
         for &member in &sent.to {
             self.record_failure(cx, &sent, member, &CallErrorKind::TimedOut.into());

@@ -116,7 +116,7 @@ impl Calls {
         let mut call = Call::new(cx.now, callee, topic, body, options);
         call.selection = selection;
         if callee == Callee::Any {
-            call.number = self.history.on_call(topic.raw());
+            call.number = self.history.on_call(cx.now, topic.raw(), options.timeout);
         }
         // A borrowed condition selects the members now, and a selection does at each attempt.
         if let Dest::Where(matches) | Dest::AnyWhere(matches) = to {
@@ -358,7 +358,7 @@ impl Calls {
             return violated!("an open request belongs to an open call");
         };
         if call.options.is_idempotent {
-            call.epochs.extend(sent.to.iter().filter_map(|&member| Some((member, cx.epoch_of(member)?))));
+            call.repeats.on_request(cx, &sent);
         }
         let is_direct = sent.to == [sent.peer];
         let topic = call.topic.raw();
@@ -489,7 +489,7 @@ impl Calls {
         });
         self.balance.on_end(sent.topic, member, sent.binding, response);
         if response.is_some() {
-            self.history.on_response(cx, sent, member);
+            self.record_response(cx, sent, member);
         }
         self.table.unbound.mark_changed(sent.topic);
     }

@@ -18,6 +18,10 @@ pub struct CallOptions {
     pub(crate) waits_for_restart: bool,
     pub(crate) acks: bool,
     pub(crate) is_idempotent: bool,
+    /// At least 1.
+    pub(crate) max_crashes: u32,
+    pub(crate) keeps_order: bool,
+    pub(crate) ignores_failures: bool,
     pub(crate) in_parts: bool,
     pub(crate) runs_to_end: bool,
     pub(crate) trace: Option<TraceContext>,
@@ -31,6 +35,9 @@ impl Default for CallOptions {
             waits_for_restart: true,
             acks: false,
             is_idempotent: false,
+            max_crashes: 3,
+            keeps_order: false,
+            ignores_failures: false,
             in_parts: false,
             runs_to_end: false,
             trace: None,
@@ -84,10 +91,31 @@ impl CallOptions {
 
     /// Declares the request idempotent: it is sent again if a connection breaks before the response, so it may run more
     /// than once. Once three processes have failed with it, the call ends with [`Lost`](crate::CallErrorKind::Lost),
-    /// because the request may be the cause.
+    /// because the request may be the cause; see [`max_crashes`](Self::max_crashes).
     #[must_use]
     pub fn idempotent(self) -> Self {
         Self { is_idempotent: true, ..self }
+    }
+
+    /// Sets the number of processes that may end with an idempotent request before the call does. The default is 3, and 0
+    /// counts as 1. With `u32::MAX` it is repeated until its timeout, so a request that crashes its member crashes them all.
+    #[must_use]
+    pub fn max_crashes(self, count: u32) -> Self {
+        Self { max_crashes: count.max(1), ..self }
+    }
+
+    /// Lets a call to any member keep its place among this caller's calls under overload, however little time it has left.
+    /// If all calls do, a lasting overload begins each job just before its deadline, and finishes hardly any.
+    #[must_use]
+    pub fn keep_order(self) -> Self {
+        Self { keeps_order: true, ..self }
+    }
+
+    /// Lets a call to any member go to one that keeps failing as to any other, and does not count its own failure. That suits
+    /// a topic on which errors are ordinary responses. A broken member is always free, so it then gets most calls.
+    #[must_use]
+    pub fn ignore_failures(self) -> Self {
+        Self { ignores_failures: true, ..self }
     }
 
     /// Returns options that repeat the call until `limit`: while no member serves the topic, such as the next owner of

@@ -1,7 +1,7 @@
 //! Repeats an idempotent call after a broken link, and bounds the number of members that it can crash.
 //!
 //! A request may crash its member, and would then crash one after the other. A broken link does not tell a crash from a fault of
-//! the network, so each counts as a *loss*, unless the member is leaving.
+//! the network, so each process whose link broke counts as one *loss*, until it turns out to run.
 //!
 //! ```text
 //!            the third loss              all three processes have ended
@@ -9,7 +9,10 @@
 //!      ▲                       │ dials those that may still run
 //!      └───────────────────────┘ a link to one of them: that loss was no crash
 //! ```
+//!
+//! A process has ended if it has exited or restarted, or stays silent while the caller reaches others.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -17,54 +20,123 @@ use core::time::Duration;
 
 use swim_core::{Epoch, Instant, MemberId, State};
 
-use super::Calls;
-use super::table::{Binding, Call, Callee};
+use super::table::{Binding, Call, Callee, SentRequest};
+use super::{CallEvent, Calls};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::links::Lane;
 use crate::subscriptions::is_leaving;
 
-const LOSSES_MAX: usize = 3;
 /// Interval at which a paused call looks at its losses. By then, the other link to a crashed process has broken, too.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A broken link to a member that had the request.
-pub(super) struct Loss {
+/// What an idempotent call remembers of its requests.
+#[derive(Default)]
+pub(super) struct Repeats {
+    /// What was known of each member at its last request. At a break, its next process may be known already.
+    asked: BTreeMap<MemberId, (Epoch, State)>,
+    /// Members to which a connection broke after they had the request. It may have run there, whatever others respond.
+    lost: Vec<MemberId>,
+    /// Those of their processes that the request may have crashed.
+    losses: Vec<Loss>,
+}
+
+impl Repeats {
+    pub(super) fn on_request(&mut self, cx: &Context, sent: &SentRequest) {
+        for &id in &sent.to {
+            self.asked.extend(cx.node.member_by_id(id).map(|member| (id, (member.epoch(), member.state()))));
+        }
+    }
+
+    fn on_lost(&mut self, cx: &Context, sent: &SentRequest, member: MemberId, link_epoch: Option<Epoch>) {
+        if !self.lost.contains(&member) {
+            self.lost.push(member);
+        }
+        let Some(known) = cx.node.member_by_id(member) else { return };
+        let (epoch, state) = self.asked.get(&member).copied().unzip();
+        // A link may have reached a process that the node does not know yet.
+        let epoch = if member == sent.peer { epoch.max(link_epoch) } else { epoch };
+        let was_relayed = !sent.to.contains(&sent.peer);
+        let was_silent_before =
+            state == Some(State::Suspect) && known.state() == State::Dead && !known.has_exited();
+        if is_leaving(&known) || was_relayed || was_silent_before {
+            return;
+        }
+        self.losses.retain(|loss| (loss.member, loss.epoch) != (member, epoch));
+        self.losses.push(Loss { member, name: known.name().to_string(), epoch });
+    }
+}
+
+/// A process whose link broke while it had the request.
+struct Loss {
     member: MemberId,
     name: String,
-    /// As it was known at the time of the request. At the break, that of the next process may be known already.
     epoch: Option<Epoch>,
 }
 
-impl Loss {
-    fn may_still_run(&self, cx: &Context) -> bool {
-        // A link may show a restart before the node knows it.
-        cx.is_live(self.member) && self.epoch == cx.epoch_of(self.member).max(cx.links.epoch_of(self.member))
-    }
+/// What is known of the process of a loss.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Runs,
+    Unknown,
+    Ended,
+}
 
-    fn still_runs(&self, cx: &Context) -> bool {
-        self.may_still_run(cx) && cx.links.epoch_of(self.member) == self.epoch
+impl Loss {
+    fn fate(&self, cx: &Context) -> Fate {
+        let linked = cx.links.epoch_of(self.member);
+        let has_restarted = cx.epoch_of(self.member).max(linked) > self.epoch;
+        if has_restarted {
+            Fate::Ended
+        } else if cx.is_live(self.member) {
+            if linked == self.epoch { Fate::Runs } else { Fate::Unknown }
+        } else if cx.node.doubts_failure_of(self.member) {
+            Fate::Unknown
+        } else {
+            Fate::Ended
+        }
     }
 }
 
 impl Call {
     /// Returns the losses that count for the request to a member. A call to many has one request for each.
     fn losses_for(&self, member: Option<MemberId>) -> impl Iterator<Item = &Loss> {
-        self.losses.iter().filter(move |loss| self.to != Callee::Many || member == Some(loss.member))
+        self.repeats.losses.iter().filter(move |loss| self.to != Callee::Many || member == Some(loss.member))
     }
 
     /// Returns the last member and the error that names them all, once the call has had all its losses.
-    pub(super) fn exhaustion(&self, member: Option<MemberId>) -> Option<(MemberId, CallError)> {
-        let last = self.losses_for(member).nth(LOSSES_MAX - 1)?;
+    fn exhaustion(&self, member: Option<MemberId>) -> Option<(MemberId, CallError)> {
+        let last = self.losses_for(member).nth(self.options.max_crashes as usize - 1)?;
         let names: Vec<&str> = self.losses_for(member).map(|loss| loss.name.as_str()).collect();
         let why = format!("it is not repeated again, because it may have crashed {}", names.join(", "));
         Some((last.member, CallError::new(CallErrorKind::Lost, &why)))
+    }
+
+    /// Replaces an error that says the request did not run, if an earlier attempt may have run.
+    pub(super) fn correct_if_lost(&self, reply: CallEvent) -> CallEvent {
+        let CallEvent::Fault(member, error) = &reply else { return reply };
+        let mut lost =
+            self.repeats.lost.iter().filter(|&&lost| self.to != Callee::Many || *member == Some(lost));
+        match lost.next() {
+            Some(&lost) if !error.kind().may_have_run() => {
+                let (member, error) = self.exhaustion(*member).unwrap_or((lost, CallErrorKind::Lost.into()));
+                CallEvent::error(Some(member), error)
+            }
+            _ => reply,
+        }
     }
 }
 
 impl Calls {
     /// Repeats a request that may have run, if the call allows that.
-    pub(super) fn on_lost(&mut self, cx: &mut Context, id: u64, member: MemberId) {
+    pub(super) fn on_lost(
+        &mut self,
+        cx: &mut Context,
+        sent: &SentRequest,
+        member: MemberId,
+        link_epoch: Option<Epoch>,
+    ) {
+        let id = sent.call;
         let known = cx.node.member_by_id(member);
         let is_known = known.is_some_and(|member| member.state() < State::Dead);
         let Some(call) = self.table.get_mut(id) else {
@@ -75,15 +147,9 @@ impl Calls {
         if !call.options.is_idempotent || call.parts.contains_key(&member) || !has_callee {
             return self.fail(cx, id, Some(member), CallErrorKind::Lost.into());
         }
-        if !call.lost.contains(&member) {
-            call.lost.push(member);
-        }
+        call.repeats.on_lost(cx, sent, member, link_epoch);
         // The others may accept it by now.
         call.tried.clear();
-        if let Some(known) = known.filter(|known| !is_leaving(known)) {
-            let epoch = call.epochs.get(&member).copied();
-            call.losses.push(Loss { member, name: known.name().to_string(), epoch });
-        }
         if call.exhaustion(Some(member)).is_some() {
             let number = self.table.add_waiting(cx.now, id, member, CallErrorKind::Unreachable.into());
             return self.pause(cx, number);
@@ -104,7 +170,7 @@ impl Calls {
         let member = request.peer;
         let undecided: Vec<MemberId> = call
             .losses_for(Some(member))
-            .filter(|loss| loss.may_still_run(cx))
+            .filter(|loss| loss.fate(cx) != Fate::Ended)
             .map(|loss| loss.member)
             .collect();
         if let Some((last, error)) = call.exhaustion(Some(member)).filter(|_| undecided.is_empty()) {
@@ -112,8 +178,10 @@ impl Calls {
             return self.fail(cx, request.call, Some(last), error);
         }
         for member in undecided {
-            let (links, cx) = cx.split_links();
-            links.try_dial(cx, member, Lane::Quick);
+            if cx.is_live(member) {
+                let (links, cx) = cx.split_links();
+                links.try_dial(cx, member, Lane::Quick);
+            }
         }
         self.paused.push_back((cx.now + PAUSE, number));
     }
@@ -128,7 +196,7 @@ impl Calls {
             self.paused.pop_front();
             let Some(request) = self.table.request(number) else { continue };
             let Some(call) = self.table.get_mut(request.call) else { continue };
-            call.losses.retain(|loss| !loss.still_runs(cx));
+            call.repeats.losses.retain(|loss| loss.fate(cx) != Fate::Runs);
             if call.exhaustion(Some(request.peer)).is_some() {
                 self.pause(cx, number);
             } else {

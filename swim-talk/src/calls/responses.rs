@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::MemberId;
+use swim_core::{Epoch, MemberId};
 
 use super::Calls;
 use super::balance::Choice;
@@ -245,7 +245,7 @@ impl Calls {
     }
 
     /// Handles the failure of a link: no response follows to the requests that were sent over it.
-    pub(crate) fn on_broken(&mut self, cx: &mut Context, peer: MemberId) {
+    pub(crate) fn on_broken(&mut self, cx: &mut Context, peer: MemberId, epoch: Option<Epoch>) {
         for id in self.table.forwarded_for(peer) {
             self.cancel(cx, id);
         }
@@ -258,7 +258,7 @@ impl Calls {
             self.cancel_lost(cx, number, &sent);
             for &member in &sent.to {
                 self.end_request(cx, number, peer, member, None);
-                self.on_lost(cx, sent.call, member);
+                self.on_lost(cx, &sent, member, epoch);
             }
         }
     }

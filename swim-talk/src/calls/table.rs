@@ -9,7 +9,7 @@ use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
 use super::options::{CallEvent, CallOptions};
-use super::repeats::Loss;
+use super::repeats::Repeats;
 use super::unbound::{Group, Unbound};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::dest::OwnedDest;
@@ -38,12 +38,8 @@ pub(crate) struct Call {
     pub(crate) among: Option<Vec<MemberId>>,
     /// The destination that selects them, unless its condition was borrowed.
     pub(crate) selection: Option<OwnedDest>,
-    /// Members to which a connection broke after they had the request. It may have run there, whatever others respond.
-    pub(crate) lost: Vec<MemberId>,
-    /// Those breaks, as far as they count towards the bound on repetitions.
-    pub(super) losses: Vec<Loss>,
-    /// The epoch of each member at its last request, if the call is idempotent.
-    pub(super) epochs: BTreeMap<MemberId, Epoch>,
+    /// Empty unless the call is idempotent.
+    pub(super) repeats: Repeats,
     /// Of a call to any member, among those on its topic.
     pub(crate) number: u64,
     /// Set once the call has waited for a busy member. It then waits until its deadline, whatever happens to that member.
@@ -111,9 +107,7 @@ impl Call {
             tries: 0,
             among: None,
             selection: None,
-            lost: Vec::new(),
-            losses: Vec::new(),
-            epochs: BTreeMap::new(),
+            repeats: Repeats::default(),
             number: 0,
             has_waited_for_room: false,
             rejection: None,
@@ -175,19 +169,6 @@ impl Call {
             }
         };
         self.replies.push_back(self.correct_if_lost(reply));
-    }
-
-    /// Replaces an error that says the request did not run, if an earlier attempt may have run.
-    fn correct_if_lost(&self, reply: CallEvent) -> CallEvent {
-        let CallEvent::Fault(member, error) = &reply else { return reply };
-        let mut lost = self.lost.iter().filter(|&&lost| self.to != Callee::Many || *member == Some(lost));
-        match lost.next() {
-            Some(&lost) if !error.kind().may_have_run() => {
-                let (member, error) = self.exhaustion(*member).unwrap_or((lost, CallErrorKind::Lost.into()));
-                CallEvent::error(Some(member), error)
-            }
-            _ => reply,
-        }
     }
 }
 
@@ -312,7 +293,7 @@ impl CallTable {
         let Some(call) = self.all.get_mut(&id) else { return violated!("only an open call waits") };
         call.is_unbound = true;
         call.has_waited_for_room = true;
-        self.unbound.insert(now, call.group(), id, call.deadline);
+        self.unbound.insert(now, call.group(), id, (!call.options.keeps_order).then_some(call.deadline));
     }
 
     /// Ends the wait of a call for room, if it waits.

@@ -27,8 +27,8 @@ pub(super) struct Group {
 /// The calls of one group.
 #[derive(Default)]
 struct Line {
-    /// Their deadlines by their ids.
-    in_order: BTreeMap<u64, Instant>,
+    /// Their deadlines by their ids; `None` for a call that keeps its place with any time.
+    in_order: BTreeMap<u64, Option<Instant>>,
     passed_over: BTreeSet<(Reverse<Instant>, u64)>,
 }
 
@@ -54,7 +54,7 @@ impl Unbound {
         self.groups.is_empty()
     }
 
-    pub(super) fn insert(&mut self, now: Instant, group: Group, id: u64, deadline: Instant) {
+    pub(super) fn insert(&mut self, now: Instant, group: Group, id: u64, deadline: Option<Instant>) {
         if self.is_empty() {
             self.next_retry = now + RETRY;
         }
@@ -86,10 +86,10 @@ impl Unbound {
     pub(super) fn next_of(&mut self, now: Instant, group: &Group, needed: Duration) -> Option<(Rank, u64)> {
         let line = self.groups.get_mut(group)?;
         while let Some(first) = line.in_order.first_entry() {
-            if first.get().since(now) >= needed {
+            let Some(deadline) = first.get().filter(|deadline| deadline.since(now) < needed) else {
                 return Some((Rank::InOrder, *first.key()));
-            }
-            let (id, deadline) = first.remove_entry();
+            };
+            let (id, _) = first.remove_entry();
             line.passed_over.insert((Reverse(deadline), id));
         }
         line.passed_over.first().map(|&(deadline, id)| (Rank::PassedOver(deadline), id))

@@ -347,7 +347,9 @@ impl InboxQueue {
 
     /// Returns whether the inbox is overloaded, and a request that is still open would have too little time.
     pub(crate) fn lacks_time(&self, now: Instant, deadline: Instant) -> bool {
-        self.recent_jobs.is_overloaded() && now < deadline && deadline.since(now) < self.recent_jobs.longest()
+        self.recent_jobs.is_overloaded()
+            && now < deadline
+            && deadline.since(now) < self.recent_jobs.time_needed()
     }
 
     pub(crate) fn is_blocking(&self) -> bool {

@@ -170,7 +170,13 @@ impl<T: Transport> Links<T> {
 /// Failures.
 impl<T: Transport> Links<T> {
     /// Reports the loss of a link that has ended, and dials again if its lane needs that.
-    pub(super) fn on_ended(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, ending: Ending) {
+    pub(super) fn on_ended(
+        &mut self,
+        cx: &mut LinkContext<'_, T>,
+        key: LaneKey,
+        epoch: Epoch,
+        ending: Ending,
+    ) {
         if let Some(handover) = ending.handover {
             self.fail_handover(cx, key, &handover);
         }
@@ -182,7 +188,7 @@ impl<T: Transport> Links<T> {
             Loss::MaybeLost => self.events.push_back(LinkEvent::MaybeLost(key.0)),
             Loss::Broken => {
                 count(&mut cx.stats.links_broken);
-                self.events.push_back(LinkEvent::Broken(key.0));
+                self.events.push_back(LinkEvent::Broken(key.0, Some(epoch)));
                 // Rule "at most once": a request that was partly sent is reported as lost, so it must not be sent again.
                 for cargo in self.lanes.drop_partials(key) {
                     self.schedule_lane(key);
@@ -231,6 +237,6 @@ impl<T: Transport> Links<T> {
             }
         }
         // Rule "no silent loss": one event for all of its links.
-        self.events.push_back(LinkEvent::Broken(member));
+        self.events.push_back(LinkEvent::Broken(member, None));
     }
 }

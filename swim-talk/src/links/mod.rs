@@ -112,7 +112,8 @@ pub(crate) enum LinkEvent {
     /// Messages sent to the member may not have arrived.
     MaybeLost(MemberId),
     /// A link to the member broke. Messages may be lost, and no response follows to requests that were sent.
-    Broken(MemberId),
+    /// It has the epoch at the other end, if it is about one link.
+    Broken(MemberId, Option<swim_core::Epoch>),
 }
 
 /// Parts of the [`Context`](crate::context::Context) that links use.
@@ -232,7 +233,7 @@ impl<T: Transport> Links<T> {
         let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         let (state, verdict) = mem::replace(&mut link.state, LinkState::Closed).next(input);
         link.state = state;
-        let key = link.lane_key();
+        let (key, epoch) = (link.lane_key(), link.wire.epoch());
         match verdict {
             Verdict::Wait => {}
             Verdict::AwaitHandshake => link.times.used = cx.now,
@@ -265,11 +266,11 @@ impl<T: Transport> Links<T> {
             Verdict::Abort(ending) => {
                 self.commands.push_back(Command::Abort(stream));
                 self.detach(stream, key);
-                self.on_ended(cx, key, ending);
+                self.on_ended(cx, key, epoch, ending);
             }
             Verdict::Remove(ending) => {
                 self.remove(cx, stream);
-                self.on_ended(cx, key, ending);
+                self.on_ended(cx, key, epoch, ending);
             }
         }
     }

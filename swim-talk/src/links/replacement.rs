@@ -330,7 +330,7 @@ impl<T: Transport> Links<T> {
 
     /// Rule "no silent loss": the unconfirmed messages of the retired link are not sent again.
     pub(super) fn fail_handover(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, handover: &Handover) {
-        self.events.push_back(LinkEvent::Broken(key.0));
+        self.events.push_back(LinkEvent::Broken(key.0, None));
         self.lose(key.0, handover.outbound.tally());
         self.abort_retired(cx, handover);
     }

@@ -98,12 +98,12 @@ impl Callers {
         let Some(Late { received, patience }) = request.late else { return };
         // The caller cancels it at about that time.
         let has_expired = request.deadline <= now + patience / 2;
-        // A job that has had as much time as any other is too long, which is no overload.
-        if has_expired
-            && request.deadline.since(received) < queue.recent_jobs.longest()
-            && self.lines.contains_key(&request.inbox)
-        {
-            queue.recent_jobs.on_missed();
+        let allowed = request.deadline.since(received);
+        if !self.lines.contains_key(&request.inbox) {
+            queue.recent_jobs.on_idle(now, allowed);
+        } else if has_expired && allowed < queue.recent_jobs.longest() {
+            // A job that has had as much time as any other is too long, which is no overload.
+            queue.recent_jobs.on_missed(now);
         }
         if !has_expired || queue.is_blocking() {
             queue.recent_jobs.on_finished(now.since(received));

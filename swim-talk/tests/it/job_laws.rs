@@ -382,3 +382,160 @@ fn workers_stay_productive_although_each_caller_makes_too_few_calls_to_learn() {
         assert!(useful >= 0.8, "broken law: productive, seed {seed}");
     });
 }
+
+#[test]
+fn jobs_that_hang_make_no_healthy_one_expire() {
+    search(6, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 1, 4);
+        let mut healthy = Vec::new();
+        // Each batch fits its timeout, but the job that hangs has waited for a good part of it.
+        for _ in 0..4 {
+            let hung = 20 + rng.index(10);
+            for number in 0..50 {
+                healthy.push(number != hung);
+                queue.submit_within(0, Dest::Any, ms(if number == hung { 60_000 } else { 100 }), ms(1_800));
+                queue.run(if number < 36 { 0 } else { 10 });
+            }
+            for _ in 0..60 {
+                healthy.push(true);
+                queue.submit_within(0, Dest::Any, ms(100), ms(1_800));
+                queue.run(if healthy.len() % 110 == 0 { 1_800 } else { 35 });
+            }
+        }
+        let answered: Vec<bool> = queue.answered().iter().map(Option::is_some).collect();
+        assert!(answered == healthy, "broken law: order, seed {seed}");
+    });
+}
+
+#[test]
+fn calls_that_keep_their_order_begin_in_it_under_overload() {
+    search(4, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 1, 1);
+        for _ in 0..100 {
+            queue.submit_with(0, Dest::Any, ms(200), CallOptions::new().timeout(ms(1_000)).keep_order());
+            queue.run(rng.number(50..=100));
+        }
+        queue.run(1_100);
+        let ends: Vec<Instant> = (0..100).map(|call| queue.reply(call).expect("a reply").0).collect();
+        assert!(ends.is_sorted() && queue.begun().len() == 100 && queue.error(99).is_some());
+    });
+}
+
+/// Returns a queue in which all workers but one have a long job, and that one has just refused so many requests.
+fn after_refusals(seed: u64, workers: usize, refusals: usize, options: CallOptions) -> Queue {
+    let mut queue = Queue::new(seed, 1, workers, 1);
+    for &worker in &queue.nodes[1..] {
+        queue.cluster.with(worker, |app, _| app.is_refused = Some(|body| length_of(body) == ms(1)));
+    }
+    queue.submit(0, workers - 1, ms(100_000));
+    queue.run(1_000);
+    queue.calls.clear();
+    for call in 0..refusals {
+        queue.submit_with(0, Dest::Any, ms(1), options);
+        queue.run(150);
+        assert_eq!(queue.error(call).map(CallError::kind), Some(CallErrorKind::Refused));
+    }
+    queue.calls.clear();
+    queue
+}
+
+#[test]
+fn a_member_that_has_refused_bad_requests_gets_the_few_good_ones_that_follow() {
+    search(6, |seed, rng| {
+        let mut queue = after_refusals(seed, 2 + rng.index(5), 3, CallOptions::new());
+        for _ in 0..6 {
+            queue.submit_within(0, Dest::Any, ms(100), ms(1_000));
+            queue.run(rng.number(1_100..=3_000));
+        }
+        assert!(queue.answered().iter().all(Option::is_some), "broken law: share, seed {seed}");
+    });
+}
+
+#[test]
+fn calls_that_ignore_failures_neither_cause_a_trial_nor_wait_for_one() {
+    let (usual, ignoring) = (CallOptions::new(), CallOptions::new().ignore_failures());
+    for (refusals, before, after) in [(20, ignoring, usual), (3, usual, ignoring)] {
+        let mut queue = after_refusals(1, 3, refusals, before);
+        queue.submit_with(0, Dest::Any, ms(2), after);
+        queue.run(50);
+        assert!(queue.answered()[0].is_some());
+    }
+}
+
+#[test]
+fn a_broken_member_gets_at_most_its_share_beside_long_jobs() {
+    search(8, |seed, rng| {
+        let (workers, job) = (2 + rng.index(3), rng.scaled(1_000..=depth::pick([2_000, 60_000])));
+        let mut queue = Queue::new(seed, 1, workers, 1);
+        queue.cluster.with(queue.nodes[1], |app, _| app.failure = Some(CallErrorKind::Refused));
+        let (count, serial, is_burst) = (12 * workers, job / (workers as u64 - 1), rng.chance(0.5));
+        for _ in 0..count {
+            queue.submit_within(0, Dest::Any, ms(job), ms(3_600_000));
+            queue.run(if is_burst { 0 } else { serial / 2 });
+        }
+        queue.run(serial * count as u64);
+        let failed = queue.answered().iter().filter(|at| at.is_none()).count();
+        assert!(failed <= count / workers, "broken law: share, {failed} of {count}, seed {seed}");
+    });
+}
+
+#[test]
+fn a_call_keeps_trying_through_an_outage_of_its_caller_or_of_half_the_members() {
+    search(24, |seed, rng| {
+        let workers = 2 + rng.index(depth::pick([3, 8]));
+        let mut queue = Queue::new(seed, 1, workers, 4);
+        queue.cluster.network.set_kernel([Kernel::Linux, Kernel::Kind][rng.index(2)]);
+        let near = [1, 1, 1 + workers / 2][rng.index(3)];
+        for number in 0..40 {
+            if number == 20 {
+                queue.cluster.network.partition(&[&queue.nodes[..near], &queue.nodes[near..]]);
+            }
+            let key = format!("{number}");
+            let to = [Dest::Any, Dest::owner(&key)][rng.index(2)];
+            queue.submit_with(0, to, ms(1_000), CallOptions::keep_trying(ms(300_000)));
+            queue.run(rng.number(0..=1_000));
+        }
+        queue.run(rng.number(5_000..=60_000));
+        queue.cluster.network.repair();
+        // A connection can stall for as long again.
+        for _ in 0..100 {
+            queue.run(if queue.answered().contains(&None) { 1_000 } else { 0 });
+        }
+        let errors: Vec<_> = (0..40).filter_map(|call| queue.error(call)).collect();
+        assert!(queue.answered().iter().all(Option::is_some), "seed {seed}: {errors:?}");
+    });
+}
+
+#[test]
+fn a_process_whose_links_have_broken_before_it_ends_counts_once() {
+    let mut queue = Queue::new(1, 1, 1, 1);
+    queue.cluster.network.set_kernel(Kernel::Linux);
+    queue.submit_with(0, Dest::Any, ms(3_000), CallOptions::keep_trying(ms(60_000)));
+    for _ in 0..2 {
+        queue.run(2_000);
+        queue.cluster.reset_streams(queue.nodes[0]);
+    }
+    queue.run(2_000);
+    queue.cluster.crash(queue.nodes[1]);
+    queue.run(1_000);
+    queue.restart_worker(1, 2);
+    queue.run(20_000);
+    assert!(queue.answered()[0].is_some(), "{:?}", queue.reply(0));
+}
+
+#[test]
+fn a_caller_sets_the_number_of_crashes_that_end_its_call() {
+    for (max, runs) in [(0, 1), (1, 1), (4, 4), (u32::MAX, 6)] {
+        let mut queue = Queue::new(1, 1, 1, 1);
+        queue.cluster.network.set_kernel(Kernel::Linux);
+        queue.submit_with(0, Dest::Any, ms(6_000), CallOptions::keep_trying(ms(60_000)).max_crashes(max));
+        for epoch in 2..7 {
+            queue.run(4_000);
+            queue.cluster.crash(queue.nodes[1]);
+            queue.restart_worker(1, epoch);
+        }
+        queue.run(10_000);
+        assert_eq!(queue.runs.borrow().values().sum::<u32>(), runs);
+        assert_eq!(queue.answered()[0].is_some(), max == u32::MAX);
+    }
+}

@@ -596,8 +596,8 @@ impl World {
                     assert!(!self.is_lossless, "a stall loses nothing: a message is returned");
                     message.is_returned = true;
                 }
-                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Broken(_)) => {
-                    let is_broken = matches!(event, LinkEvent::Broken(_));
+                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Broken(..)) => {
+                    let is_broken = matches!(event, LinkEvent::Broken(..));
                     assert!(
                         !(is_broken && self.is_lossless),
                         "a stall loses nothing: a link of {side} breaks"
