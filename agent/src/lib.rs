@@ -34,6 +34,7 @@ mod files;
 pub mod fuzz;
 mod handlers;
 mod http;
+mod instances;
 mod json;
 mod log;
 mod losses;

@@ -21,7 +21,7 @@ const LAYERS: &[&[&str]] = &[
     &["log", "serf_events"],
     &["demo", "handlers", "ports"],
     &["discovery", "services"],
-    &["control"],
+    &["control", "instances"],
     &["commands", "dns", "http"],
     &["run"],
     &["bridge"],

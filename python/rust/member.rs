@@ -255,6 +255,11 @@ impl Member {
         self.event_loop.wait(py, async move { handle.joined().await.map_err(error) })
     }
 
+    /// Returns whether this member reaches others, and if not, whether any may be running.
+    fn contact(&self) -> PyResult<&'static str> {
+        Ok(self.handle.get()?.contact().as_str())
+    }
+
     /// Returns why this member has not joined, or `None` if it has or is the first one.
     fn join_problem(&self) -> PyResult<Option<String>> {
         Ok(match self.handle.get()?.with_node(|node| node.join_status()) {

@@ -1,14 +1,16 @@
 //! State channels, for clients. They are read and written with internal queries, which this node answers itself.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serf_rpc::{Query, Record, to_msgpack};
 use smol::Timer;
 use smol::stream::{self, Boxed, StreamExt};
-use swim_core::{LOST_PEERS, Node};
+use swim_core::{Contact, ENDED_PEERS, LOST_PEERS, Node};
 use swim_driver::ChannelState;
 
 use crate::adapter::Handle;
+use crate::text::abbreviate;
 
 /// Query for the channels with a prefix, which is its payload. The payload of a response is a [`ChannelWrite`].
 /// A failure precedes them if this node cannot know all channels.
@@ -58,9 +60,7 @@ fn list(handle: Handle, prefix: String) -> Boxed<Record> {
     let records = async move {
         let why = match handle.joined().await {
             Err(error) => Some(error.to_string()),
-            Ok(()) => lost_peers(&handle).or_else(|| {
-                handle.with_node(|node| node.is_presumed_first().then(|| node.join_error().to_string()))
-            }),
+            Ok(()) => handle.with_node(explain_ignorance),
         };
         let failure = why.map(|why| failed(&handle, format!("values may be missing: {why}")));
         let states = handle.states(&prefix);
@@ -74,8 +74,12 @@ fn confirmation(handle: Handle) -> Boxed<Record> {
     let outcome = async move {
         let (written, joined) = (handle.now(), handle.joined().await);
         let deadline = written + CONFIRM_TIMEOUT;
-        let is_awaited =
-            || joined.is_ok() && handle.with_node(|node| node.unconfirmed_channels_until(written) > 0);
+        // The last member owes its write to nobody.
+        let is_owed = |node: &Node| node.last_member_since().is_none_or(|since| written < since);
+        let is_awaited = || {
+            joined.is_ok()
+                && handle.with_node(|node| is_owed(node) && node.unconfirmed_channels_until(written) > 0)
+        };
         while is_awaited() && lost_peers(&handle).is_none() && handle.now() < deadline {
             Timer::after(CONFIRM_INTERVAL).await;
         }
@@ -90,7 +94,23 @@ fn confirmation(handle: Handle) -> Boxed<Record> {
 }
 
 fn lost_peers(handle: &Handle) -> Option<String> {
-    handle.with_node(Node::has_lost_peers).then(|| LOST_PEERS.into())
+    let why = if handle.contact() == Contact::Last { ENDED_PEERS } else { LOST_PEERS };
+    handle.with_node(Node::has_lost_peers).then(|| why.into())
+}
+
+/// Returns why the node cannot know all channels, or `None` if it does.
+fn explain_ignorance(node: &Node) -> Option<String> {
+    let missing: BTreeSet<_> = node.missing().map(|member| member.name().as_str()).collect();
+    match node.contact() {
+        contact if contact.knows_cluster() => None,
+        // No list shows them.
+        _ if !missing.is_empty() => Some(format!(
+            "earlier members do not respond ({}); if one will not return, run `swim force-leave NAME --prune`",
+            abbreviate(missing.into_iter())
+        )),
+        Contact::CutOff => Some(LOST_PEERS.into()),
+        _ => Some(node.join_error().to_string()),
+    }
 }
 
 fn record(state: &ChannelState) -> Option<Record> {

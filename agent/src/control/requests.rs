@@ -352,6 +352,9 @@ impl Agent {
 
     /// Handles the event that `swim force-leave` sends to all members: to subscribers, the member leaves.
     pub(super) fn force_leave(&self, name: &str, prune: bool) {
+        if let Ok(member) = swim_core::Name::new(name) {
+            self.handle.with(|talk, now| talk.dismiss(now, member.id()));
+        }
         let membership = self.handle.with_node(|node| {
             let fact = self.troubles.departures().remove(node, name, prune)?;
             Some(Membership { fact, member: entry(node, name) })

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use swim_core::{Member, Name, Node, State};
+use swim_core::{Contact, Member, Name, Node, State};
 
 use crate::adapter::{Handle, own_name, read_members};
+use crate::discovery::ExpectedPeers;
 use crate::endpoint::to_ascii;
-use crate::registers::{Maintenance, SERVICE_PREFIX, ServiceStatus};
+use crate::instances::{self, Presence};
+use crate::registers::SERVICE_PREFIX;
 use crate::sync::Mutex;
 use crate::trouble::Troubles;
 
@@ -22,30 +25,62 @@ pub(crate) struct MemberIndex {
     handle: Handle,
     troubles: Troubles,
     cluster: String,
-    cached: Mutex<Option<(IndexVersion, Arc<Index>)>>,
+    peers: ExpectedPeers,
+    cached: Mutex<Option<Cached>>,
 }
 
-/// Version of the node, and number of members that operators have removed.
-type IndexVersion = (u64, u64);
+struct Cached {
+    index: Arc<Index>,
+    version: IndexVersion,
+    /// The node's time in contact, if an instance is in doubt. That ends without an event.
+    in_doubt_at: Option<Duration>,
+}
+
+#[derive(PartialEq, Eq)]
+struct IndexVersion {
+    node: u64,
+    departures: u64,
+    contact: Contact,
+    missing: usize,
+    is_partial: bool,
+}
 
 impl MemberIndex {
-    pub(crate) fn new(handle: Handle, troubles: Troubles, cluster: String) -> Self {
-        Self { handle, troubles, cluster, cached: Mutex::default() }
+    pub(crate) fn new(handle: Handle, troubles: Troubles, cluster: String, peers: ExpectedPeers) -> Self {
+        Self { handle, troubles, cluster, peers, cached: Mutex::default() }
     }
 
     pub(crate) fn current(&self) -> Arc<Index> {
         let mut cached = self.cached.lock();
-        let version = (self.handle.with_node(Node::version), self.troubles.departures().changes());
-        match &*cached {
-            Some((known, index)) if *known == version => Arc::clone(index),
-            _ => {
-                let own = own_name(&self.handle);
-                let index = Arc::new(Index::new(&self.cluster, &self.members(), own.as_str()));
-                Arc::clone(&cached.insert((version, index)).1)
-            }
+        let in_contact = self.handle.with_node(Node::time_in_contact);
+        let version = self.handle.with_node(|node| IndexVersion {
+            node: node.version(),
+            departures: self.troubles.departures().changes(),
+            contact: node.contact(),
+            missing: node.missing().count(),
+            is_partial: instances::are_unknown(node, &self.peers),
+        });
+        if let Some(known) = &*cached
+            && known.version == version
+            && known.in_doubt_at.is_none_or(|time| time == in_contact)
+        {
+            return Arc::clone(&known.index);
         }
+        let mut routed = instances::list(&self.handle, self.troubles.departures());
+        routed.retain(|instance| instance.is_routed);
+        let in_doubt_at = routed.iter().any(|it| it.presence == Presence::Doubted).then_some(in_contact);
+        let mut members = self.members();
+        members.extend(routed.into_iter().map(|instance| DnsMember {
+            name: instance.member.to_string(),
+            ip: Some(instance.addr.ip()),
+            services: vec![(instance.service, Some(instance.addr.port()))],
+        }));
+        let mut index = Index::new(&self.cluster, &members, own_name(&self.handle).as_str());
+        index.is_partial = version.is_partial;
+        Arc::clone(&cached.insert(Cached { index: Arc::new(index), version, in_doubt_at }).index)
     }
 
+    /// Returns the members with the names of their services, which exist also without a healthy instance.
     fn members(&self) -> Vec<DnsMember> {
         let names: Vec<Name> = self.handle.with_node(|node| {
             node.members().chain(node.departed()).map(|member| member.name().clone()).collect()
@@ -59,13 +94,9 @@ impl MemberIndex {
         // A failed member keeps its address, so that operators can find its host. The address of a banned one may be an
         // attacker's.
         let has_address = is_alive || self.troubles.departures().has_failed(member) && !is_banned;
-        let is_available = is_alive && Maintenance::of(member).is_none();
-        let services = member.registers().filter_map(|(key, value)| {
-            let name = key.strip_prefix(SERVICE_PREFIX)?;
-            let healthy =
-                ServiceStatus::parse(value).filter(|service| is_available && service.failing.is_none());
-            Some((name.to_owned(), healthy.map(|service| service.port)))
-        });
+        let services = member
+            .registers()
+            .filter_map(|(key, _)| Some((key.strip_prefix(SERVICE_PREFIX)?.to_owned(), None)));
         DnsMember {
             name: member.name().to_string(),
             ip: member.addr().as_ip().filter(|_| has_address).map(|addr| addr.ip().to_canonical()),
@@ -89,6 +120,8 @@ pub(crate) struct Index {
     pub(crate) domains: [String; 2],
     /// The node that serves this index.
     pub(crate) server: Option<DnsServer>,
+    /// Set while the node cannot know whether other names exist.
+    pub(crate) is_partial: bool,
 }
 
 pub(crate) struct DnsServer {
@@ -120,6 +153,7 @@ impl Index {
             names: BTreeMap::new(),
             domains: [DOMAIN.into(), format!("{cluster}.{DOMAIN}")],
             server: None,
+            is_partial: false,
         };
         index.records("");
         index.records(&cluster);

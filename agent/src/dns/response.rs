@@ -162,6 +162,10 @@ fn answer_question<'a>(
             );
             found.add_to(&question.qname, domain, reply)?;
         }
+        None if index.is_partial => {
+            *reply.rcode_mut() = RCODE::ServerFailure;
+            return Ok(());
+        }
         None => *reply.rcode_mut() = RCODE::NameError,
     }
     if reply.answers.is_empty() {

@@ -169,11 +169,8 @@ impl Site {
         }
     }
 
-    /// Whether the node expects other members, and knows none yet.
     fn is_joining(&self) -> bool {
-        let peers = &self.awaited.peers;
-        let is_alone = self.handle.with_node(|node| node.members().len() == 1);
-        is_alone && peers.exist() && !peers.was_last_member && !self.journal.read().has_joined
+        self.handle.with_node(|node| crate::instances::are_unknown(node, &self.awaited.peers))
     }
 
     /// The node is ready once it has joined its cluster, or if there is no other member to join. A rollout then stops the next

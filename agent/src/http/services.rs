@@ -1,39 +1,17 @@
 //! `/services`: the instances of services, in the formats in which Prometheus and Traefik discover them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde_json::{Map, Value, json};
-use swim_core::{Member, Name, Node, State, ZONE};
 
-use crate::adapter::read_members;
 use crate::http::Site;
 use crate::http::request::{Request, Response, StatusCode};
+use crate::instances::{Instance, list};
 use crate::json;
-use crate::registers::{SERVICE_PREFIX, ServiceStatus, in_maintenance, is_maintenance, is_tag};
 
 /// Prefix of all labels. Prometheus keeps only those that its user relabels, so a change of the health starts no new series.
 const LABEL: &str = "__meta_swim_";
-
-/// A service on one member.
-struct Instance {
-    service: String,
-    member: Name,
-    addr: SocketAddr,
-    health: Health,
-    is_in_maintenance: bool,
-    zone: Option<String>,
-    tags: Vec<(String, String)>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Health {
-    Healthy,
-    /// The check of the service fails.
-    Unhealthy,
-    /// The member has been declared dead.
-    Failed,
-}
 
 /// Lists all instances, also the sick ones: Prometheus can only alert on a target that it still scrapes.
 pub(super) fn for_prometheus(site: &Site, request: &Request) -> Response {
@@ -66,60 +44,19 @@ fn instances(site: &Site, request: &Request) -> Result<Vec<Instance>, Response> 
         }
         wanted.push(value);
     }
-    let (names, maintained): (Vec<Name>, _) = site.handle.with_node(|node| {
-        (
-            node.members().chain(node.departed()).map(|member| member.name().clone()).collect(),
-            in_maintenance(node),
-        )
-    });
-    let by_member =
-        read_members(&site.handle, &names, |node, member| instances_of(site, node, member, &maintained));
-    let mut all: Vec<Instance> = by_member.into_iter().flatten().collect();
+    let mut all = list(&site.handle, site.troubles.departures());
     // As in DNS, case does not matter.
     all.retain(|it| wanted.is_empty() || wanted.iter().any(|name| name.eq_ignore_ascii_case(&it.service)));
-    all.sort_by(|a, b| (&a.service, &a.member).cmp(&(&b.service, &b.member)));
     Ok(all)
 }
 
-/// Returns `None` for a member that has left or has no IP address, and for a banned one, whose address may be an attacker's.
-fn instances_of(
-    site: &Site,
-    node: &Node,
-    member: &Member<'_>,
-    maintained: &BTreeSet<String>,
-) -> Option<Vec<Instance>> {
-    let is_live = matches!(member.state(), State::Alive | State::Suspect);
-    let has_failed =
-        site.troubles.departures().has_failed(member) && !node.keyring().is_banned(member.name().id());
-    let ip = member.addr().as_ip().filter(|_| is_live || has_failed)?.ip().to_canonical();
-    // The others have labels of their own.
-    let is_plain_tag =
-        |key: &str| is_tag(key) && key != ZONE && !key.starts_with(SERVICE_PREFIX) && !is_maintenance(key);
-    let instances = member.registers().filter_map(|(key, value)| {
-        let (service, status) = (key.strip_prefix(SERVICE_PREFIX)?, ServiceStatus::parse(value)?);
-        let tags = member.listed_registers().filter(|(key, _)| is_plain_tag(key));
-        Some(Instance {
-            service: service.into(),
-            member: member.name().clone(),
-            addr: SocketAddr::new(ip, status.port),
-            health: match status.failing {
-                _ if !is_live => Health::Failed,
-                Some(_) => Health::Unhealthy,
-                None => Health::Healthy,
-            },
-            is_in_maintenance: maintained.contains(member.name().as_str()),
-            zone: member.zone().map(Into::into),
-            tags: tags.map(|(key, value)| (key.into(), String::from_utf8_lossy(value).into())).collect(),
-        })
-    });
-    Some(instances.collect())
-}
-
 fn target_group(cluster: &str, instance: &Instance) -> Value {
-    let health = match instance.health {
-        Health::Healthy => "healthy",
-        Health::Unhealthy => "unhealthy",
-        Health::Failed => "failed",
+    let health = if !instance.presence.is_live() {
+        "failed"
+    } else if instance.is_healthy {
+        "healthy"
+    } else {
+        "unhealthy"
     };
     let mut labels = Map::new();
     for (name, value) in [
@@ -149,7 +86,7 @@ fn traefik_config(instances: &[Instance]) -> Value {
     for instance in instances.iter().filter(|instance| is_plain(&instance.service)) {
         // A service without servers stays, so that its router responds with 503 instead of vanishing.
         let servers = services.entry(instance.service.to_ascii_lowercase()).or_default();
-        if instance.health == Health::Healthy && !instance.is_in_maintenance {
+        if instance.is_routed {
             servers.push(instance.addr);
         }
     }

@@ -35,6 +35,11 @@ pub(super) fn watch(
 ) {
     let mut changes = handle.watch_states("");
     tasks::spawn(async move {
+        if !restored.is_empty() {
+            // The cluster may have later values. If it does not respond, the saved ones are the best there are.
+            let _joined = handle.joined().await;
+            changes = handle.watch_states("");
+        }
         let mut batch = Vec::new();
         add_ready(&mut changes, &mut batch).await;
         // The node may have joined by now, and a watch reports no removal from before its start.

@@ -3,27 +3,31 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use swim_core::Contact;
+
 use crate::files::{follow_links, replace, with_suffix};
 
-/// A file beside the state that exists while this node is the last member of its cluster. The next start is then ready
-/// without waiting for other members.
+/// A file beside the state that exists while this node has lost all other members. The next start is then ready without
+/// waiting for them, also if they were only silent: otherwise a load balancer might have no host left.
 pub(super) struct LastMemberMark {
     file: PathBuf,
     pub(super) is_set: bool,
-    /// There have been other members, in this run or before the mark was set.
-    had_others: bool,
 }
 
 impl LastMemberMark {
     pub(super) fn open(state: &Path) -> Self {
         let file = with_suffix(&follow_links(state), ".survivor");
         let is_set = file.exists();
-        Self { file, is_set, had_others: is_set }
+        Self { file, is_set }
     }
 
-    pub(super) fn update(&mut self, has_others: bool) {
-        self.had_others |= has_others;
-        let is_last = self.had_others && !has_others;
+    pub(super) fn update(&mut self, contact: Contact) {
+        let is_last = match contact {
+            Contact::Last | Contact::CutOff => true,
+            Contact::InContact => false,
+            // This run has learned nothing yet.
+            _ => return,
+        };
         if is_last == self.is_set {
             return;
         }
@@ -37,6 +41,8 @@ impl LastMemberMark {
 
 #[cfg(test)]
 mod tests {
+    use swim_core::Contact::{CutOff, First, InContact, Joining, Last, PresumedFirst};
+
     use super::*;
 
     #[test]
@@ -44,16 +50,21 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("swim-last-member-{}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder");
         let state = folder.join("state");
-        let run = |seen: &[bool]| {
+        let run = |seen: &[Contact]| {
             let mut mark = LastMemberMark::open(&state);
-            seen.iter().for_each(|&has_others| mark.update(has_others));
+            seen.iter().for_each(|&contact| mark.update(contact));
             LastMemberMark::open(&state).is_set
         };
-        assert!(!run(&[]) && !run(&[false]), "it has never had others");
-        assert!(!run(&[false, true]), "there are others");
-        assert!(!run(&[false]), "it has not found them again");
-        assert!(run(&[true, false]) && run(&[]) && run(&[false]), "they are gone, also after a restart");
-        assert!(!run(&[false, true]), "they are back");
+        assert!(!run(&[]) && !run(&[First]), "it has never had others");
+        assert!(!run(&[First, InContact]), "there are others");
+        assert!(!run(&[Joining, PresumedFirst]), "it has not found them again");
+        for gone in [Last, CutOff] {
+            assert!(
+                run(&[InContact, gone]) && run(&[]) && run(&[Joining]),
+                "they are gone, also after a restart"
+            );
+            assert!(!run(&[Joining, InContact]), "they are back");
+        }
         fs::remove_dir_all(&folder).expect("it is there");
     }
 }

@@ -213,10 +213,10 @@ impl Parts {
         let troubles = self.troubles.clone();
         let writer = state.keep(&self.handle, self.settings.state_interval, move |failure| {
             troubles.report(TroubleKind::State, "", failure.map(Into::into));
-            if let Some(has_others) =
-                troubles.handle().with_node(|node| (!node.has_left()).then(|| node.members().len() > 1))
+            if let Some(contact) =
+                troubles.handle().with_node(|node| (!node.has_left()).then(|| node.contact()))
             {
-                mark.update(has_others);
+                mark.update(contact);
             }
         });
         writer.map_err(|error| thread_error(&error))
@@ -258,7 +258,12 @@ impl Parts {
     ) {
         let Self { settings, output, handle, clock, feed, troubles, .. } = self;
         if let Some(port) = dns {
-            let index = MemberIndex::new(handle.clone(), troubles.clone(), settings.cluster.clone());
+            let index = MemberIndex::new(
+                handle.clone(),
+                troubles.clone(),
+                settings.cluster.clone(),
+                awaited.peers.clone(),
+            );
             let output = output.clone();
             port.serve(troubles, move |sockets| dns::serve(sockets, index, &output));
         }

@@ -66,6 +66,14 @@ class Running:
         """Return the names of the members that were declared dead, until they return or are forgotten."""
         return sorted(self._member.failed())
 
+    def contact(self) -> str:
+        """Return whether this member reaches others, and if not, whether any may be running.
+
+        With "in_contact", "first" or "last", a missing value or member does not exist. With "joining",
+        "presumed_first" or "cut_off", this member cannot know.
+        """
+        return self._member.contact()
+
     def metrics(self) -> str:
         """Return the counters of this member, in the text format of Prometheus."""
         return self._member.metrics()

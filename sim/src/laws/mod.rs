@@ -13,6 +13,7 @@ mod bounds;
 #[cfg(feature = "scenarios")]
 pub(crate) mod channels;
 mod claims;
+mod contact;
 mod datagrams;
 mod events;
 mod exits;
@@ -40,6 +41,7 @@ use swim_core::{ClusterId, Event, Keyring, Machine, Membership as _, Name, Node,
 #[cfg(feature = "scenarios")]
 use crate::Program;
 use crate::{Broken, Call, Checker, Flush, NodeId, Step};
+use contact::KnownMembers;
 pub use marks::Marks;
 use step::{Attacker, Input, Law, NodeStep, all_nodes, each_change, each_run};
 pub use step::{Lies, Quiet, Steady};
@@ -55,6 +57,7 @@ pub struct Judge {
     steady: Steady,
     lies: Lies,
     views: BTreeMap<NodeId, View>,
+    known: BTreeMap<NodeId, KnownMembers>,
     truth: GroundTruth,
     laws: Vec<Law>,
     marks: Marks,
@@ -77,6 +80,7 @@ impl Judge {
             steady: Steady::default(),
             lies: Lies::default(),
             views: BTreeMap::new(),
+            known: BTreeMap::new(),
             truth: GroundTruth::default(),
             laws: laws(),
             marks: Marks::default(),
@@ -175,6 +179,8 @@ fn laws() -> Vec<Law> {
         law("L11", WITHOUT_ATTACKER, all_nodes(events::flapping_slows_down)),
         law("S22", ALWAYS, each_run(pace::gossip_rounds_are_bounded)),
         law("B12", ALWAYS, each_run(probes::all_members_are_probed)),
+        law("S23", WITHOUT_ATTACKER, contact::the_last_member_is_alone),
+        law("L15", ALWAYS, contact::the_last_member_knows_it),
     ]
 }
 
@@ -241,6 +247,9 @@ impl<M: HasNode> Checker<M> for Judge {
         let received_on_stream = self.reader.receive(step.node, step.call, &mut self.keyring, cluster);
 
         let exits = exits::find(node, view.changes(), step.machines, &self.lies.0.borrow());
+        let known = self.known.entry(step.node).or_default();
+        known.update(node, input, view.changes());
+        let contact = known.facts(node, step.machines);
 
         let step = NodeStep {
             now,
@@ -284,6 +293,7 @@ impl<M: HasNode> Checker<M> for Judge {
             quiet_since: self.quiet.0.get(),
             steady_since: self.steady.0.get(),
             exits: &exits,
+            contact: &contact,
             is_watch: &|stream| {
                 node.dials_for_watch(stream) || node.watches().any(|(open, _)| open == stream)
             },

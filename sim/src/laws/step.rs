@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use swim_core::{Addr, ClusterId, Config, Event, Instant, Load, Local, Name, State, Stats, StreamId};
 
+use super::contact::ContactFacts;
 use super::exits::Exit;
 use super::view::{Change, GroundTruth, Row, Table};
 use super::wire::WireMessage;
@@ -76,6 +77,7 @@ pub(super) struct NodeStep<'a> {
     pub(super) steady_since: Option<Instant>,
     /// Members that the node has declared dead in this call because their processes have ended.
     pub(super) exits: &'a [Exit],
+    pub(super) contact: &'a ContactFacts,
     /// Whether a stream is a watch, or is being connected for one or for the check of an exit.
     pub(super) is_watch: &'a dyn Fn(StreamId) -> bool,
     /// Number of open watches.

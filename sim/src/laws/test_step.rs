@@ -2,10 +2,11 @@
 
 use swim_codec::{Fingerprint, FrameWriter, Header, Keyring, Message, Nonce, Ping, Sequence};
 use swim_core::{
-    Addr, ClusterId, Config, Epoch, Event, Fact, Incarnation, Instant, Load, Name, Peer, State, Stats,
-    StreamId, Transmit,
+    Addr, ClusterId, Config, Contact, Epoch, Event, Fact, Incarnation, Instant, Load, Name, Peer, State,
+    Stats, StreamId, Transmit,
 };
 
+use super::contact::ContactFacts;
 use super::exits::Exit;
 use super::step::{Attacker, Input, NodeStep};
 use super::view::{Change, GroundTruth, Row, Table, Version};
@@ -43,6 +44,7 @@ pub(super) struct TestStep {
     pub(super) load: Load,
     pub(super) attacker: Attacker,
     pub(super) exits: Vec<Exit>,
+    pub(super) contact: ContactFacts,
     pub(super) streams_are_watches: bool,
     pub(super) me: Name,
 }
@@ -82,6 +84,7 @@ impl TestStep {
             load: Load::default(),
             attacker: Attacker::None,
             exits: Vec::new(),
+            contact: ContactFacts { believed: Contact::InContact, running: None, has_seen_all_go: false },
             streams_are_watches: false,
             me,
         }
@@ -168,6 +171,7 @@ impl TestStep {
             steady_since: self.steady_since,
             attacker: self.attacker,
             exits: &self.exits,
+            contact: &self.contact,
             is_watch: &|_| self.streams_are_watches,
             watches: 0,
         })

@@ -4,6 +4,7 @@ mod attack;
 mod channels;
 mod cluster;
 mod command_line;
+mod contact;
 mod exemptions;
 mod exits;
 mod hosts;

@@ -89,6 +89,12 @@ impl<'a> Member<'a> {
         self.state() == State::Dead && self.row.refusal() == Some(Refusal::Exit)
     }
 
+    /// Returns whether the member is dead, and an operator has [dismissed](crate::Node::dismiss) it.
+    #[must_use]
+    pub fn is_dismissed(&self) -> bool {
+        self.state() == State::Dead && self.row.is_dismissed()
+    }
+
     /// Returns the value of a register.
     #[must_use]
     pub fn register(&self, key: &str) -> Option<&'a [u8]> {

@@ -115,6 +115,21 @@ fn members_that_left_are_pinged_after_all_others() {
 }
 
 #[test]
+fn live_members_are_pinged_before_hundreds_that_have_departed() {
+    let (mut lab, all) = Lab::in_group(303);
+    let (departed, live) = all.split_at(300);
+    for puppet in departed {
+        lab.receive_leave(*puppet, 0);
+    }
+    // The second snapshot also has the addresses that the first restart has remembered.
+    for epoch in [20, 30] {
+        lab = restored(epoch, &lab.node.snapshot());
+        lab.pass(Duration::ZERO);
+        assert!(live.iter().all(|puppet| !lab.messages_to(*puppet).is_empty()));
+    }
+}
+
+#[test]
 fn seeds_are_tried_at_once_also_with_remembered_addresses() {
     let many: Vec<_> = (100..400).map(addr).collect();
     let mut lab = Lab::new();

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use sim::{Cluster, Kernel, NodeId};
-use swim_core::{Config, Contact, Membership as _, SeedList};
+use swim_core::{Config, Contact, JoinStatus, Membership as _, SeedList};
 use swim_talk::{Bytes, StoreWrite};
 
-use crate::app::{App, Apps as _, NEWS, Runs, addr, for_each_seed, id, ms, run, run_until_whole};
+use crate::app::{App, Apps as _, NEWS, Runs, addr, for_each_seed, id, member, ms, run, run_until_whole};
 use crate::lifetime::{flush, leave, watching};
 use crate::stores::{open, with_stores, write};
 
@@ -226,5 +226,52 @@ fn a_silent_peer_fails_each_flush_until_an_operator_dismisses_it() {
         assert_eq!(cluster.app(survivor).talk.node().contact(), Contact::Last);
         make(&mut cluster, survivor, item);
         assert_eq!(flush(&mut cluster, survivor, ms(5_000)).1, Ok(()), "{item:?}");
+    }
+}
+
+fn member_in(state: Contact) -> (Cluster<App>, NodeId) {
+    if matches!(state, Contact::InContact | Contact::CutOff | Contact::Last) {
+        let (mut cluster, [node, peer]) = watching_pair();
+        if state == Contact::CutOff {
+            cluster.network.isolate(node);
+        } else if state == Contact::Last {
+            leave(&mut cluster, peer, None);
+        }
+        return (cluster, node);
+    }
+    // The first two members are the seeds.
+    let number = if state == Contact::Joining { 2 } else { 0 };
+    let mut cluster = Cluster::new(7);
+    let node = cluster.add(addr(number), |seed, now| member(number, 1, false, &Runs::default(), seed, now));
+    if state == Contact::First {
+        cluster.with(node, |app, now| app.talk.describe_seeds(now, SeedList::OnlySelf));
+    }
+    open(&mut cluster, &[node], &StoreWrite::new());
+    (cluster, node)
+}
+
+#[test]
+fn a_member_answers_in_each_state_as_the_reference_says() {
+    use Contact::{CutOff, First, InContact, Joining, Last, PresumedFirst};
+
+    let page = include_str!("../../../docs/contact.md");
+    for (column, state) in [Joining, First, PresumedFirst, InContact, CutOff, Last].into_iter().enumerate() {
+        let cell = |row| {
+            page.lines().find(|line| line.starts_with(row)).unwrap().split('|').nth(column + 2).unwrap()
+        };
+        let says_yes = |row| cell(row).contains("true") || cell(row).contains("succeeds");
+        assert_eq!(cell("| answer"), format!(" `{state:?}` "));
+        assert_eq!(state.knows_cluster(), says_yes("| `contact()"), "{state}");
+        for item in ITEMS {
+            let (mut cluster, node) = member_in(state);
+            run(&mut cluster, ms(30_000));
+            assert_eq!(cluster.app(node).talk.node().contact(), state);
+            let has_joined = !matches!(cluster.app(node).talk.node().join_status(), JoinStatus::Failed(_));
+            make(&mut cluster, node, item);
+            let is_flushed = flush(&mut cluster, node, ms(5_000)).1.is_ok();
+            make(&mut cluster, node, item);
+            let answers = [has_joined, is_flushed, warning_of_leave(&mut cluster, node).is_none()];
+            assert_eq!(answers, ["| `joined", "| `flush", "| `leave"].map(says_yes), "{state}, {item:?}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use adapter_std::{Keyring, member};
+use rustix::process::Signal;
 
 use crate::process::{Swim, TIMEOUT, eventually};
 use crate::scratch::Scratch;
@@ -67,11 +68,11 @@ fn a_seed_cannot_know_a_channel_while_the_other_seeds_are_silent_unless_there_is
 }
 
 #[test]
-fn a_node_whose_peer_has_failed_warns_of_its_write_and_one_whose_peer_has_left_does_not() {
+fn a_node_whose_peer_is_silent_warns_of_its_write_and_one_whose_peer_has_left_does_not() {
     for has_failed in [true, false] {
         let [mut alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
         if has_failed {
-            bob.crash();
+            bob.signal(Signal::STOP);
             alice.wait_for_member("failed", "bob");
         } else {
             bob.leave().success();

@@ -13,6 +13,7 @@ mod channel_reports;
 mod channels;
 mod clocks;
 mod configuration;
+mod contact;
 mod control;
 mod debug;
 mod demo;

@@ -30,7 +30,7 @@ fn read(answer: &[u8]) -> (RCODE, usize) {
     (answer.rcode(), answer.answers.iter().filter(|record| !matches!(record.rdata, RData::SOA(_))).count())
 }
 
-fn ask(server: SocketAddr, name: &str, kind: TYPE) -> (RCODE, usize) {
+pub(crate) fn ask(server: SocketAddr, name: &str, kind: TYPE) -> (RCODE, usize) {
     let (answer, _) = udp::request(server, &question(name, kind), TIMEOUT).expect("an answer");
     read(&answer)
 }

@@ -196,7 +196,7 @@ exemptions! {
         reason: "A write that has lost against another one is never read.",
     }
     Alone = "alone" {
-        cause: "The member is the first one, or all its peers have left.",
+        cause: "The member is the first one, or all its peers have left. For a flush, they may also have exited.",
         end: "It covers only what the member has sent or written without a peer that stays.",
         reason: "No member is there to receive it.",
     }

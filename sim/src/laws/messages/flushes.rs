@@ -288,8 +288,24 @@ impl Handoffs {
     }
 }
 
+/// Returns why a flush of the last member may succeed without an item. Its last write of key-values stands for all of them.
+fn exemption_of_last_member(
+    step: &MessageStep<'_>,
+    item: Item,
+    last_write: Option<Instant>,
+) -> Option<Exemption> {
+    let since = step.views.last_member_since(step.by.member)?;
+    let at = if item.kind == Kind::Write { last_write.unwrap_or(item.at) } else { item.at };
+    match step.note {
+        Note::Flushed(_) if since <= at => Some(Exemption::Alone),
+        Note::Flushed(_) if item.is_reported => Some(Exemption::Reported),
+        _ => None,
+    }
+}
+
 /// If a flush or a leave succeeds, another member has each broadcast, and the last write of the key-values and of each state
-/// channel, whatever the faults are. Only a first member, or one whose peers have left, is rightly alone.
+/// channel, whatever the faults are. Only a first member, or one whose peers have left, is rightly alone; for a flush, also one
+/// that has seen them exit.
 pub(super) fn handoff(handoffs: &mut Handoffs, step: &MessageStep<'_>) -> Result<(), String> {
     let by = step.by;
     match *step.note {
@@ -335,8 +351,12 @@ pub(super) fn handoff(handoffs: &mut Handoffs, step: &MessageStep<'_>) -> Result
         Note::Flushed(Done { last, error: None, .. }) | Note::Left(Done { last, error: None, .. }) => {
             let mut covered = handoffs.all.remove(&by).unwrap_or_default();
             handoffs.all.insert(by, covered.split_off(&(last + 1)));
+            let last_write = covered.values().rfind(|it| it.item.kind == Kind::Write).map(|it| it.item.at);
             for (number, handoff) in &covered {
-                step.demand(handoff.has_arrived, handoffs.exemption(step, handoff), || {
+                let exemption = handoffs
+                    .exemption(step, handoff)
+                    .or_else(|| exemption_of_last_member(step, handoff.item, last_write));
+                step.demand(handoff.has_arrived, exemption, || {
                     format!(
                         "finds that all has arrived, but no other member has {} {number}",
                         handoff.item.kind

@@ -283,6 +283,7 @@ impl Checker<Program> for MessageJudge {
                 self.views.record(step.now, by.member, subject, state);
             }
         }
+        self.views.record_contact(step.now, by.member, crate::laws::HasNode::node(step.machine).contact());
         self.notes.unread(step.machine).iter().try_for_each(|note| self.check_note(step.now, by, note))
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swim_core::{Instant, State};
+use swim_core::{Contact, Instant, State};
 
 use super::{MemberRun, Parties};
 
@@ -12,7 +12,11 @@ const TOPICS_KNOWN: Duration = Duration::from_secs(3);
 
 /// The view that each running member has of each other one, by observer and subject.
 #[derive(Default)]
-pub(super) struct Views(BTreeMap<(u32, u32), View>);
+pub(super) struct Views {
+    all: BTreeMap<(u32, u32), View>,
+    /// The members that believe to be the last one, and since when. The laws of membership compare that with the truth.
+    last_since: BTreeMap<u32, Instant>,
+}
 
 struct View {
     run: u32,
@@ -27,17 +31,29 @@ impl Views {
     pub(super) fn record(&mut self, now: Instant, observer: u32, subject: MemberRun, state: State) {
         let state = if state == State::Suspect { State::Alive } else { state };
         let new = View { run: subject.run, state, since: now, dead_until: None };
-        match self.0.get_mut(&(observer, subject.member)) {
+        match self.all.get_mut(&(observer, subject.member)) {
             Some(view) if (view.run, view.state) == (subject.run, state) => {}
             Some(view) if view.state == State::Dead => *view = View { dead_until: Some(now), ..new },
             Some(view) => *view = View { dead_until: view.dead_until, ..new },
-            None => drop(self.0.insert((observer, subject.member), new)),
+            None => drop(self.all.insert((observer, subject.member), new)),
         }
+    }
+
+    pub(super) fn record_contact(&mut self, now: Instant, observer: u32, contact: Contact) {
+        if contact == Contact::Last {
+            self.last_since.entry(observer).or_insert(now);
+        } else {
+            self.last_since.remove(&observer);
+        }
+    }
+
+    pub(super) fn last_member_since(&self, observer: u32) -> Option<Instant> {
+        self.last_since.get(&observer).copied()
     }
 
     /// Removes the views of a member whose process has ended.
     pub(super) fn forget(&mut self, observer: u32) {
-        self.0.retain(|&(other, _), _| other != observer);
+        self.all.retain(|&(other, _), _| other != observer);
     }
 
     /// Whether these members have had a wrong view of each other at any time from `since` on.
@@ -54,13 +70,13 @@ impl Views {
 
     /// Whether the observer has considered the subject dead at any time from `since` on.
     pub(super) fn was_dead(&self, observer: u32, subject: u32, since: Instant) -> bool {
-        let Some(view) = self.0.get(&(observer, subject)) else { return false };
+        let Some(view) = self.all.get(&(observer, subject)) else { return false };
         view.state == State::Dead || view.dead_until.is_some_and(|until| since <= until)
     }
 
     /// Returns the time since which the observer considers this run alive.
     pub(super) fn alive_since(&self, observer: u32, subject: MemberRun) -> Option<Instant> {
-        let view = self.0.get(&(observer, subject.member))?;
+        let view = self.all.get(&(observer, subject.member))?;
         (view.run == subject.run && view.state == State::Alive).then_some(view.since)
     }
 
@@ -77,7 +93,7 @@ impl Views {
     }
 
     fn of(&self, observer: u32) -> impl Iterator<Item = (MemberRun, &View)> {
-        let views = self.0.range((observer, 0)..=(observer, u32::MAX));
+        let views = self.all.range((observer, 0)..=(observer, u32::MAX));
         views.map(|(&(_, member), view)| (MemberRun { member, run: view.run }, view))
     }
 
@@ -85,7 +101,9 @@ impl Views {
         if observer == subject || run_of(observer, running).is_none() {
             return false;
         }
-        let Some(view) = self.0.get(&(observer, subject)) else { return run_of(subject, running).is_some() };
+        let Some(view) = self.all.get(&(observer, subject)) else {
+            return run_of(subject, running).is_some();
+        };
         let believed = (view.state == State::Alive).then_some(view.run);
         believed != run_of(subject, running) || since < view.since + TOPICS_KNOWN
     }

@@ -1,0 +1,126 @@
+//! Whether a node knows that it is alone, also across restarts, which the laws of a single run cannot follow.
+
+use std::time::Duration;
+
+use sim::{NodeId, Nodes, Rng, Seed};
+use swim_core::{Config, Contact, MemberId, Name, Node};
+
+const SECOND: Duration = Duration::from_secs(1);
+const OBSERVER: NodeId = NodeId(0);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fate {
+    Leaves,
+    IsKilled,
+    LosesPower,
+    IsCutOff,
+}
+
+fn observer(nodes: &Nodes) -> &Node {
+    nodes.machines().get(OBSERVER).unwrap()
+}
+
+fn id(node: NodeId) -> MemberId {
+    Name::new(&node.to_string()).unwrap().id()
+}
+
+fn restart(nodes: &mut Nodes) {
+    let saved = observer(nodes).snapshot();
+    nodes.recover(OBSERVER, &saved);
+    assert_eq!(observer(nodes).contact(), Contact::Joining);
+    nodes.run_for(SECOND * 10);
+}
+
+#[test]
+fn a_node_knows_that_it_is_alone_exactly_if_no_member_has_only_fallen_silent() {
+    for seed in depth::seeds([8, 100, 300, 5_000]) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let count = [2, 2, 3, 4][rng.index(4)];
+        let config = Config::lan().with(|config| config.tombstone = SECOND * 200);
+        let mut nodes = Nodes::new(seed).config(config).watching().judged().start(count);
+        let mut silent = Vec::new();
+        nodes.run_for(SECOND * 10);
+        for node in (1..count).map(NodeId) {
+            assert_eq!(observer(&nodes).contact(), Contact::InContact, "seed {seed}");
+            let fate = [Fate::Leaves, Fate::IsKilled, Fate::LosesPower, Fate::IsCutOff][rng.index(4)];
+            println!("seed {seed}: {node} {fate:?}");
+            match fate {
+                Fate::Leaves => nodes.with(node, Node::leave).unwrap(),
+                Fate::IsKilled => drop(nodes.crash(node)),
+                Fate::LosesPower => drop(nodes.vanish(node)),
+                Fate::IsCutOff => nodes.network.isolate(node),
+            }
+            if matches!(fate, Fate::LosesPower | Fate::IsCutOff) {
+                silent.push(node);
+            }
+            nodes.run_for(SECOND * 40);
+        }
+        if rng.chance(0.3) {
+            nodes.run_for(SECOND * 200);
+            assert_eq!(observer(&nodes).departed().count(), 0, "seed {seed}");
+        }
+        let (mut unsure, mut sure) = (Contact::CutOff, Contact::Last);
+        loop {
+            let expected = if silent.is_empty() { sure } else { unsure };
+            assert_eq!(observer(&nodes).contact(), expected, "seed {seed}: {silent:?} are silent");
+            if rng.chance(0.5) {
+                restart(&mut nodes);
+                (unsure, sure) = (Contact::PresumedFirst, Contact::First);
+            } else if let Some(member) = silent.pop() {
+                nodes.with(OBSERVER, |node, now| node.dismiss(now, id(member)));
+            } else {
+                break;
+            }
+        }
+        assert_eq!(nodes.explain(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_node_doubts_the_failures_that_it_declares_while_it_is_cut_off_and_no_others() {
+    for seed in crate::seeds(30) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let count = [4, 5, 9][rng.index(3)];
+        let pause = rng.chance(0.5).then_some(SECOND * 3);
+        let config = Config::lan().with(|config| config.tolerated_pause = pause);
+        let mut nodes = Nodes::new(seed).config(config).watching().start(count);
+        let doubted = |nodes: &Nodes| -> Vec<u32> {
+            (1..count).filter(|&node| observer(nodes).doubts_failure_of(id(NodeId(node)))).collect()
+        };
+        nodes.run_for(SECOND * 10);
+        nodes.vanish(NodeId(1));
+        nodes.run_for(SECOND * 30);
+        nodes.network.isolate(OBSERVER);
+        nodes.vanish(NodeId(2));
+        for _ in 0..600 {
+            nodes.run_for(SECOND / 10);
+            if observer(&nodes).departed().count() > 1 {
+                assert_eq!(observer(&nodes).contact(), Contact::CutOff, "seed {seed}");
+            }
+        }
+        assert_eq!(doubted(&nodes), (2..count).collect::<Vec<_>>(), "seed {seed}");
+        nodes.network.rejoin(OBSERVER);
+        nodes.run_for(SECOND * 40);
+        assert_eq!(
+            (observer(&nodes).contact(), doubted(&nodes)),
+            (Contact::InContact, vec![2]),
+            "seed {seed}"
+        );
+        nodes.run_for(SECOND * 60);
+        assert!(doubted(&nodes).is_empty(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_restored_node_does_not_miss_a_member_that_has_left_its_cluster_meanwhile() {
+    let mut nodes = Nodes::new(1).judged().start(3);
+    nodes.run_for(SECOND * 5);
+    let saved = nodes.crash(OBSERVER).unwrap().snapshot();
+    nodes.with(NodeId(1), Node::leave);
+    nodes.run_for(SECOND * 20);
+    nodes.recover(OBSERVER, &saved);
+    nodes.run_for(SECOND * 5);
+    nodes.with(NodeId(2), Node::leave);
+    nodes.run_for(SECOND * 5);
+    assert_eq!((observer(&nodes).contact(), nodes.explain()), (Contact::Last, None));
+}
