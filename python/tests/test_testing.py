@@ -31,6 +31,16 @@ async def test_a_network_splits_and_heals():
         assert await alice.ask("who", to="carol", timeout=100) == "carol"
 
 
+async def test_a_member_knows_that_it_is_the_last_one():
+    async with swim.testing.Network() as network:
+        alice, bob = await network.start("alice", "bob")
+        assert alice.contact() == "in_contact"
+        await bob.leave()
+        async with asyncio.timeout(60):
+            while alice.contact() != "last":
+                await asyncio.sleep(0.05)
+
+
 async def test_members_start_after_others_have_left_or_crashed():
     async with swim.testing.Network() as network:
         alice, bob, _ = await network.start("alice", "bob", "carol")

@@ -325,6 +325,12 @@ impl<M: Membership> Handle<M> {
     /// does not exist only if the state [knows the cluster](swim_core::Contact::knows_cluster).
     #[must_use]
     pub fn contact(&self) -> swim_core::Contact {
+        // A node has no timer for the end of its join, so it may not have noticed that.
+        if let JoinStatus::Joining { until: Some(until) } = self.with_node(Node::join_status)
+            && until <= self.now()
+        {
+            self.owner.shared.while_running(M::handle_timeout);
+        }
         self.with_node(Node::contact)
     }
 

@@ -28,7 +28,8 @@ fn restart(nodes: &mut Nodes) {
     let saved = observer(nodes).snapshot();
     nodes.recover(OBSERVER, &saved);
     assert_eq!(observer(nodes).contact(), Contact::Joining);
-    nodes.run_for(SECOND * 10);
+    // The state is that of the last call, and a lone node has one in each heal interval.
+    nodes.run_for(SECOND * 20);
 }
 
 #[test]

@@ -245,6 +245,8 @@ struct Handoff {
     item: Item,
     /// The members that the sender knew then, or at its join.
     peers: Vec<MemberRun>,
+    /// Those that it considered alive.
+    live_peers: Vec<MemberRun>,
     /// Name and value of a state channel.
     channel: Option<(String, Vec<u8>)>,
     has_arrived: bool,
@@ -257,7 +259,13 @@ impl Handoffs {
             others.any(|&other| self.channels.get(&(other, name.clone())) == Some(value))
         });
         let peers = step.views.peers(step.by.member);
-        let handoff = Handoff { item: Item::new(kind, step.now), peers, channel, has_arrived };
+        let handoff = Handoff {
+            item: Item::new(kind, step.now),
+            peers,
+            live_peers: step.views.live_peers(step.by.member),
+            channel,
+            has_arrived,
+        };
         self.all.entry(step.by).or_default().insert(number, handoff);
     }
 
@@ -291,13 +299,15 @@ impl Handoffs {
 /// Returns why a flush of the last member may succeed without an item. Its last write of key-values stands for all of them.
 fn exemption_of_last_member(
     step: &MessageStep<'_>,
-    item: Item,
-    last_write: Option<Instant>,
+    handoff: &Handoff,
+    last_write: Option<&Handoff>,
 ) -> Option<Exemption> {
     let since = step.views.last_member_since(step.by.member)?;
-    let at = if item.kind == Kind::Write { last_write.unwrap_or(item.at) } else { item.at };
+    let Handoff { item, live_peers, .. } =
+        if handoff.item.kind == Kind::Write { last_write.unwrap_or(handoff) } else { handoff };
+    let had_receiver = item.at < since && live_peers.iter().any(|peer| !step.leavers.contains(peer));
     match step.note {
-        Note::Flushed(_) if since <= at => Some(Exemption::Alone),
+        Note::Flushed(_) if !had_receiver => Some(Exemption::Alone),
         Note::Flushed(_) if item.is_reported => Some(Exemption::Reported),
         _ => None,
     }
@@ -323,6 +333,7 @@ pub(super) fn handoff(handoffs: &mut Handoffs, step: &MessageStep<'_>) -> Result
         Note::Joined => {
             for (_, handoff) in handoffs.of(by) {
                 handoff.peers = step.views.peers(by.member);
+                handoff.live_peers = step.views.live_peers(by.member);
             }
         }
         Note::Heard { from, number } if from != by => {
@@ -351,11 +362,11 @@ pub(super) fn handoff(handoffs: &mut Handoffs, step: &MessageStep<'_>) -> Result
         Note::Flushed(Done { last, error: None, .. }) | Note::Left(Done { last, error: None, .. }) => {
             let mut covered = handoffs.all.remove(&by).unwrap_or_default();
             handoffs.all.insert(by, covered.split_off(&(last + 1)));
-            let last_write = covered.values().rfind(|it| it.item.kind == Kind::Write).map(|it| it.item.at);
+            let last_write = covered.values().rfind(|it| it.item.kind == Kind::Write);
             for (number, handoff) in &covered {
                 let exemption = handoffs
                     .exemption(step, handoff)
-                    .or_else(|| exemption_of_last_member(step, handoff.item, last_write));
+                    .or_else(|| exemption_of_last_member(step, handoff, last_write));
                 step.demand(handoff.has_arrived, exemption, || {
                     format!(
                         "finds that all has arrived, but no other member has {} {number}",

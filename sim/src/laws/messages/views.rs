@@ -85,6 +85,10 @@ impl Views {
         self.of(observer).filter(|(_, view)| view.state != State::Left).map(|(subject, _)| subject).collect()
     }
 
+    pub(super) fn live_peers(&self, observer: u32) -> Vec<MemberRun> {
+        self.of(observer).filter(|(_, view)| view.state == State::Alive).map(|(subject, _)| subject).collect()
+    }
+
     /// Returns whether a member has declared another one dead, and knows no live one.
     pub(super) fn has_lost_peers(&self, observer: u32) -> bool {
         let has =
