@@ -86,7 +86,7 @@ impl Broadcasts {
         if body.len() > BODY_MAX {
             return Err(SendError::TooLong { len: body.len(), max: BODY_MAX });
         }
-        if !cx.is_running() {
+        if !cx.accepts_messages() {
             return Err(SendError::Leaving);
         }
         let epoch = cx.node.local().epoch().get();

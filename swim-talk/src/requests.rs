@@ -135,6 +135,11 @@ impl Requests {
         self.all.values().map(AsRef::as_ref).filter(|request| request.call.is_none())
     }
 
+    /// Returns the ids of all requests, the oldest first.
+    pub(crate) fn ids(&self) -> impl DoubleEndedIterator<Item = u64> {
+        self.all.keys().copied()
+    }
+
     /// Returns the number of open requests, as reported to callers: at most 255.
     pub(crate) fn load(&self) -> u8 {
         u8::try_from(self.all.len()).unwrap_or(u8::MAX)

@@ -265,6 +265,7 @@ impl Holder {
             }
             Input::EndLeases => {
                 for id in self.ids() {
+                    self.fail(now, id, Failure::Leaving, &mut step);
                     self.lose(id, &mut step);
                 }
             }
@@ -517,6 +518,14 @@ impl Holder {
 
     pub(super) fn states(&self) -> impl ExactSizeIterator<Item = &State> {
         self.claims.values().map(|claim| &claim.state)
+    }
+
+    /// Returns the id and the name of each claim that waits or is paused.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (u64, &str)> {
+        self.claims.iter().filter_map(|(&id, claim)| match claim.state {
+            State::Waiting { .. } | State::Paused { .. } => Some((id, claim.name.as_str())),
+            State::Held { .. } | State::Lost { .. } | State::Failed(_) => None,
+        })
     }
 
     pub(super) fn voter_states(&self, now: Instant) -> Vec<VoterState> {

@@ -98,6 +98,10 @@ impl Holders {
         self.all().flat_map(Holder::states)
     }
 
+    pub(super) fn pending(&self) -> impl Iterator<Item = (u64, &str)> {
+        self.all().flat_map(Holder::pending)
+    }
+
     pub(super) fn voter_states(&self, now: Instant) -> Vec<VoterState> {
         self.all().find(|holder| holder.is_asking()).unwrap_or(&self.groups[0].holder).voter_states(now)
     }

@@ -15,7 +15,7 @@
 //! their messages, and keeps those of members with other settings from them. Failure detection has no part in a
 //! decision: a member that counts as failed or exited may still be writing.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -27,6 +27,7 @@ use swim_core::{Instant, MemberId, Name};
 use crate::context::Context;
 use crate::header::{LOCK_TOPIC as TOPIC, Payload, SeqNo};
 use crate::links::lane_for;
+use crate::message::RequestId;
 use crate::stats::count;
 use crate::subscriptions::{Usage, has_topic};
 
@@ -64,6 +65,7 @@ pub(crate) struct Locks {
     voters: Vec<(MemberId, bool)>,
     run: u64,
     holders: Holders,
+    admission: Admission,
     /// Whether claims without a timeout outlast other settings.
     pub(crate) keeps_waiting: bool,
     /// Set if this member is in the list.
@@ -79,6 +81,17 @@ pub(crate) struct Locks {
     /// Other settings are not logged again before this time.
     next_mismatch_warning: Instant,
     pub(crate) warnings: VecDeque<String>,
+}
+
+/// Which new claims are accepted.
+enum Admission {
+    Open,
+    /// The leave waits for requests, whose handlers may need locks. It refuses these, for which a candidate has waited: one
+    /// that tries again after each error would become the leader just before its end.
+    Leaving {
+        refused: BTreeSet<String>,
+    },
+    Closed,
 }
 
 /// The program's side.
@@ -108,6 +121,7 @@ impl Locks {
             settings,
             run,
             holders: Holders::new(cx.now, run, voters.len(), lease, voter.is_some()),
+            admission: Admission::Open,
             keeps_waiting: false,
             voters,
             voter,
@@ -128,6 +142,11 @@ impl Locks {
         name: &str,
         timeout: Option<Duration>,
     ) -> Result<ClaimId, LockError> {
+        match &self.admission {
+            Admission::Open => {}
+            Admission::Leaving { refused } if !refused.contains(name) => {}
+            Admission::Leaving { .. } | Admission::Closed => return Err(LockError::Leaving),
+        }
         LockSettings::check_name(name)?;
         // A listing has them in one message.
         let max = CLAIMS_MAX.min(cx.config.max_message / CLAIM_BYTES - 1);
@@ -183,11 +202,16 @@ impl Locks {
         self.step_holder(cx, holder::Input::Suspended);
     }
 
-    pub(crate) fn on_leave(&mut self, cx: &mut Context) {
+    pub(crate) fn on_leave(&mut self, cx: &mut Context, oldest_request: Option<RequestId>) {
+        // Claims and requests take their ids from one counter, so no handler has made these claims.
+        let older =
+            self.holders.pending().filter(|&(id, _)| oldest_request.is_none_or(|oldest| id < oldest.0));
+        self.admission = Admission::Leaving { refused: older.map(|(_, name)| name.into()).collect() };
         self.step_holder(cx, holder::Input::Leave);
     }
 
     pub(crate) fn end_leases(&mut self, cx: &mut Context) {
+        self.admission = Admission::Closed;
         self.step_holder(cx, holder::Input::EndLeases);
     }
 

@@ -64,6 +64,8 @@ pub(crate) struct Responder {
     unsent: BTreeMap<(MemberId, Lane, TopicKey, u64), Payload>,
     /// Cancelled requests whose [blocking handlers](crate::SubscribeOptions::blocking_handlers) still run. Each has a slot.
     abandoned: BTreeMap<u64, Box<OpenRequest>>,
+    /// The told messages up to this id were [counted as dropped](Self::report_unfinished), however their handlers end.
+    last_reported: Option<u64>,
 }
 
 /// The program's side.
@@ -155,7 +157,9 @@ impl Responder {
             }
             return Err(ResponseError::Closed);
         };
-        if let RawResponse::Fault(error) = &answer {
+        if let RawResponse::Fault(error) = &answer
+            && (call.is_some() || !self.was_reported(request.0))
+        {
             if error.kind() == CallErrorKind::CodecError {
                 cx.discard(Discard::Unreadable(inbox), from, 1, &error.message());
             } else if call.is_none() {
@@ -291,12 +295,17 @@ impl Responder {
 
     /// Reports the told messages whose handlers still run when the leave is announced. No caller would notice their loss. It
     /// cannot wait for the end of the member, after which nothing is logged.
-    pub(crate) fn report_unfinished(&self, cx: &mut Context) {
+    pub(crate) fn report_unfinished(&mut self, cx: &mut Context) {
+        self.last_reported = self.requests.ids().next_back();
         for &OpenRequest { inbox, from, .. } in self.requests.running_messages() {
             let cause =
                 "this member has left before their handlers ended; give them time with `leave_within`";
             cx.discard(Discard::JobDropped(inbox), from, 1, &cause);
         }
+    }
+
+    fn was_reported(&self, id: u64) -> bool {
+        self.last_reported.is_some_and(|last| id <= last)
     }
 
     /// Ends the requests that were not delivered, in the inboxes that match. Returns their peers and numbers.
@@ -314,6 +323,10 @@ impl Responder {
     /// Returns whether no request is open.
     pub(crate) fn is_idle(&self) -> bool {
         self.requests.is_empty()
+    }
+
+    pub(crate) fn oldest_request(&self) -> Option<RequestId> {
+        self.requests.ids().next().map(RequestId)
     }
 
     /// Returns the number of requests that wait for a handler.
@@ -445,7 +458,9 @@ impl Responder {
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
         while let Some(id) = self.requests.next_expired(cx.now) {
-            if let Some(&OpenRequest { call: None, inbox, from, .. }) = self.requests.get(id) {
+            if let Some(&OpenRequest { call: None, inbox, from, .. }) = self.requests.get(id)
+                && !self.was_reported(id)
+            {
                 cx.discard(Discard::JobDropped(inbox), from, 1, &"a handler is cancelled after an hour");
             }
             self.cancel_request(cx, id);

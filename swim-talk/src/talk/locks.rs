@@ -64,6 +64,8 @@ impl Talk {
     /// With a timeout, the claim fails when that has passed. The voters get at least 1 s to respond. A timeout of zero is a
     /// *try*: while most voters respond, it waits until it has the lock or knows its holder, for at most two leases more.
     ///
+    /// A member that [leaves](Self::leave) accepts claims as long as it waits for open requests, whose handlers may need locks.
+    ///
     /// # Errors
     ///
     /// [`LockError::NotOpen`], [`LockError::InvalidName`], [`LockError::TooManyClaims`] and [`LockError::Leaving`].
@@ -73,7 +75,7 @@ impl Talk {
         name: &str,
         timeout: Option<Duration>,
     ) -> Result<ClaimId, LockError> {
-        if !self.cx.is_running() {
+        if self.locks.is_none() && !self.cx.is_running() {
             return Err(LockError::Leaving);
         }
         self.with_locks(now, |locks, cx| locks.claim(cx, name, timeout)).ok_or(LockError::NotOpen)?

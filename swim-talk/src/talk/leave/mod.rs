@@ -74,7 +74,7 @@ impl Talk {
             self.cx.subscriptions.clear(&mut self.cx.node, self.cx.now);
             self.cx.links.start_flushing();
             if let Some(locks) = &mut self.locks {
-                locks.on_leave(&mut self.cx);
+                locks.on_leave(&mut self.cx, self.responder.oldest_request());
             }
         }
         self.process(now);

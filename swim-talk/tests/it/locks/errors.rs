@@ -5,11 +5,11 @@ use std::time::Duration;
 use sim::Link;
 use swim_talk::{
     Bytes, CallOptions, ClaimId, ClaimState, Delivery, Dest, LockError, LockSettings, RawResponse, RequestId,
-    SubscribeOptions, Talk, VoterState,
+    SendError, SubscribeOptions, Talk, VoterState,
 };
 
 use super::{World, host, settings};
-use crate::app::{ECHO, ms};
+use crate::app::{ECHO, NEWS, ms};
 
 const LEASE: Duration = Duration::from_secs(2);
 
@@ -313,7 +313,10 @@ fn a_leave_ends_the_lease_and_waits_for_its_release() {
 
 /// Returns a world in which host 3 holds a lock, and has begun a request of host 4.
 fn world_with_a_job() -> (World, ClaimId, RequestId) {
-    let mut world = world();
+    with_a_job(world())
+}
+
+fn with_a_job(mut world: World) -> (World, ClaimId, RequestId) {
     let inbox = world.with(3, |talk, now| talk.open(now, &[ECHO], SubscribeOptions::new())).unwrap();
     world.run(ms(2_000));
     let options = CallOptions::new().timeout(ms(60_000));
@@ -349,6 +352,79 @@ fn a_lease_ends_with_the_time_for_requests() {
     world.token(3, claim);
     world.run(ms(20));
     assert_eq!(world.state(3, claim), ClaimState::Ended(LockError::Lost));
+}
+
+#[test]
+fn a_job_can_take_a_lock_while_the_leave_waits_for_it() {
+    let (mut world, _, request) = world_with_a_job();
+    world.claim(4, "taken", None);
+    world.with(3, |talk, now| talk.leave_within(now, ms(30_000)));
+    world.run(LEASE);
+    let [held, waiting] = ["free", "taken"].map(|name| world.claim(3, name, None));
+    world.token(3, held);
+    assert_eq!(world.state(3, waiting), ClaimState::Waiting);
+
+    world.with(3, |talk, now| talk.answer(now, request, RawResponse::Last(Bytes::new()))).unwrap();
+    assert_eq!(world.state(3, held), ClaimState::Ended(LockError::Lost));
+    assert_eq!(world.state(3, waiting), ClaimState::Ended(LockError::Leaving));
+    assert_eq!(world.with(3, |talk, now| talk.claim_lock(now, "late", None)), Err(LockError::Leaving));
+}
+
+#[test]
+fn a_job_can_repeat_a_claim_that_the_leave_has_ended() {
+    let (mut world, ..) = world_with_a_job();
+    let [other, first] = [4, 3].map(|number| world.claim(number, "ledger", None));
+    world.with(3, |talk, now| talk.leave_within(now, ms(30_000)));
+    assert_eq!(world.state(3, first), ClaimState::Ended(LockError::Leaving));
+    world.with(4, |talk, now| talk.release_claim(now, other));
+    let second = world.claim(3, "ledger", None);
+    world.token(3, second);
+}
+
+#[test]
+fn a_waiting_candidate_does_not_become_leader_during_a_leave_even_if_it_tries_again() {
+    let mut world = world();
+    let [leader, candidate] = [4, 3].map(|number| world.claim(number, "leader", None));
+    let (mut world, ..) = with_a_job(world);
+    world.with(3, |talk, now| talk.leave_within(now, ms(30_000)));
+    world.with(4, |talk, now| talk.release_claim(now, leader));
+    world.run(ms(50));
+    assert_eq!(world.state(3, candidate), ClaimState::Ended(LockError::Leaving));
+    assert_eq!(world.with(3, |talk, now| talk.claim_lock(now, "leader", None)), Err(LockError::Leaving));
+}
+
+#[test]
+fn a_job_can_broadcast_while_the_leave_waits_for_it() {
+    let (mut world, _, request) = world_with_a_job();
+    let inbox = world.with(0, |talk, now| talk.open(now, &[NEWS], SubscribeOptions::new())).unwrap();
+    world.with(3, |talk, now| talk.leave_within(now, ms(30_000)));
+    world.run(LEASE);
+    world.with(3, |talk, now| {
+        talk.broadcast(now, NEWS, Bytes::new()).unwrap();
+        talk.answer(now, request, RawResponse::Last(Bytes::new())).unwrap();
+        assert_eq!(talk.broadcast(now, NEWS, Bytes::new()), Err(SendError::Leaving));
+    });
+    world.run(ms(100));
+    assert!(matches!(world.with(0, |talk, now| talk.next_delivery(now, inbox)), Some(Delivery::Message(_))));
+}
+
+#[test]
+fn a_job_that_fails_during_a_leave_is_counted_once() {
+    for (time, dropped_and_failed) in [(ms(0), (1, 0)), (ms(30_000), (0, 1))] {
+        let mut world = world();
+        let options = SubscribeOptions::new().messages_as_requests();
+        let inbox = world.with(3, |talk, now| talk.open(now, &[ECHO], options)).unwrap();
+        world.run(ms(500));
+        world.with(4, |talk, now| talk.tell(now, Dest::Any, ECHO, Bytes::new())).unwrap();
+        world.run(ms(50));
+        world.with(3, |talk, now| {
+            let Some(Delivery::Message(job)) = talk.next_delivery(now, inbox) else { panic!("no job") };
+            talk.leave_within(now, time);
+            let fault = RawResponse::Fault(swim_talk::CallError::refused("the lock was lost"));
+            talk.answer(now, job.request().unwrap().id(), fault).unwrap();
+            assert_eq!((talk.stats().jobs_dropped, talk.stats().jobs_failed), dropped_and_failed);
+        });
+    }
 }
 
 #[test]
