@@ -43,11 +43,13 @@ pub(crate) struct Shared<M: Machine> {
     /// Number of the current discovery. Earlier ones end.
     pub(crate) discovery: AtomicU64,
     /// Set if the member has a state file; see [`close_state_file`](Self::close_state_file).
-    pub(crate) state_file_closer: OnceLock<Closer<M>>,
+    pub(crate) state_file_closer: OnceLock<StateWrite<M>>,
+    /// Set with it; see `StateFile::save_now`.
+    pub(crate) state_file_saver: OnceLock<StateWrite<M>>,
     pub(crate) process: Process,
 }
 
-type Closer<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
+type StateWrite<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
 type ClockCheck<M> = Box<dyn FnMut(&mut M, Instant) -> Option<Instant> + Send + Sync>;
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
@@ -166,6 +168,7 @@ impl<M: Machine> Shared<M> {
             address: Mutex::default(),
             discovery: AtomicU64::default(),
             state_file_closer: OnceLock::new(),
+            state_file_saver: OnceLock::new(),
             process: Process::default(),
         }
     }

@@ -218,6 +218,8 @@ impl StateFile {
         let writer = Arc::new(Writer { lock: Arc::clone(&self.lock), file: Mutex::new(Some(self)) });
         let closer = Arc::clone(&writer);
         let _first = shared.state_file_closer.set(Box::new(move |shared| closer.close(shared)));
+        let saver = Arc::clone(&writer);
+        let _first = shared.state_file_saver.set(Box::new(move |shared| saver.save(shared)));
         // It differs from any state, because the first snapshot lacks the registers that were set since.
         let (mut saved, mut elapsed) = ((u64::MAX, Important::default()), Duration::ZERO);
         let run = move || {
@@ -254,6 +256,13 @@ impl StateFile {
         started.inspect_err(|_| handle.shared().close_state_file())
     }
 
+    /// Writes the state that is [kept](Self::keep) for a member, if any, and blocks until it is on the disk.
+    pub fn save_now<M: Membership + Send + 'static>(handle: &Handle<M>) {
+        if let Some(save) = handle.shared().state_file_saver.get() {
+            save(handle.shared());
+        }
+    }
+
     fn write(&mut self, snapshot: &[u8]) -> Result<(), StateError> {
         if let Some(name) = &self.pending_lock {
             self.try_lock(name)?;
@@ -284,6 +293,14 @@ struct Writer {
 }
 
 impl Writer {
+    fn save<M: Membership>(&self, shared: &Shared<M>) {
+        if let Some(file) = &mut *self.file.lock().unwrap_or_else(PoisonError::into_inner) {
+            let snapshot = shared.lock().machine.node().snapshot();
+            // The thread saves the same change within a second, and reports a failure.
+            let _written = file.write(&snapshot);
+        }
+    }
+
     /// See [`Shared::close_state_file`].
     fn close<M: Membership>(&self, shared: &Shared<M>) {
         if shared.process.is_forked() {

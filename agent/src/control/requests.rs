@@ -11,6 +11,7 @@ use std::time::Duration;
 use serf_rpc::{Coordinate, ForceLeave, Join, Query, Reply, Request, Status, Tags};
 use smol::Timer;
 use swim_core::{Addr, Ban, BanOutcome, Entry, Fact, JoinFailure, Member, Node, Suite};
+use swim_driver::internal::StateFile;
 
 use super::Agent;
 use super::client::{OpenQuery, stamp};
@@ -123,6 +124,10 @@ impl Agent {
             check_zone(key, value).map_err(|why| format!("{key}: {why}"))?;
         }
         self.handle.with(|member, now| registers::update(member, now, &tags.delete_tags, &tags.tags))?;
+        // Only the state has a maintenance, and the host may be switched off right after the reply.
+        if tags.delete_tags.iter().chain(tags.tags.keys()).any(|key| is_maintenance(key)) {
+            StateFile::save_now(&self.handle);
+        }
         let removed = tags.delete_tags.iter().map(|key| (key, None));
         self.overrides.tags.record(removed.chain(tags.tags.iter().map(|(key, value)| (key, Some(value)))))
     }
