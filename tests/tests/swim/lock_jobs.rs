@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::locks::{ALONE, alice, lock};
 use crate::process::{PATIENT, PROGRAM, Swim, eventually};
@@ -178,7 +178,7 @@ fn a_process_in_another_session_ends_before_a_terminated_or_lost_lock_is_free() 
     let mut command = lock(&node, "", &format!("{DAEMON}; exec sleep 600"));
     let daemon = daemon_of(&mut command);
     command.signal(Signal::TERM);
-    assert_eq!(command.end().code(), Some(143));
+    assert!(command.end().refused(143).contains("--keep-daemons"));
     assert!(!Path::new(&daemon).exists());
 
     let mut command = lock(&node, "", &format!("trap '' TERM; {DAEMON}; exec sleep 600"));
@@ -186,4 +186,34 @@ fn a_process_in_another_session_ends_before_a_terminated_or_lost_lock_is_free() 
     node.signal(Signal::KILL);
     assert!(command.end().refused(75).contains("the lock job was lost, so the command was ended"));
     assert!(!Path::new(&daemon).exists());
+}
+
+#[test]
+fn a_daemon_outlives_a_signal_and_the_loss_of_the_lock_on_request() {
+    require_linux();
+    let node = alice("");
+    for code in [143, 75] {
+        let mut command = lock(&node, "--keep-daemons", &format!("{DAEMON}; exec sleep 600"));
+        let daemon = daemon_of(&mut command);
+        if code == 143 { &command } else { &node }.signal(Signal::TERM);
+        assert_eq!(command.end().code(), Some(code));
+        // A zombie has no command line.
+        assert!(eventually(
+            || fs::read(format!("{daemon}/cmdline")).is_ok_and(|line| line.starts_with(b"sleep"))
+        ));
+        let id = daemon["/proc/".len()..].parse().ok().and_then(Pid::from_raw).expect("an id");
+        kill_process(id, Signal::KILL).expect("it runs");
+    }
+}
+
+#[test]
+fn the_unit_of_the_manual_takes_a_stop_for_a_success() {
+    let node = alice("");
+    let mut command = lock(&node, "--keep-waiting", "echo started; exec sleep 600");
+    command.wait_for_text("started");
+    command.signal(Signal::TERM);
+    let ended = command.end();
+    let line = format!("\nSuccessExitStatus={}\n", ended.code().expect("an exit"));
+    assert!(include_str!("../../../docs/guides/cron.md").contains(&line), "{line}");
+    assert_eq!(ended.stderr, "");
 }

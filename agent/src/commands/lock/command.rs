@@ -102,8 +102,7 @@ pub(super) fn run(
         if until < since_boot() + notice(lease) {
             return Err(has_ended_early());
         }
-        let mut group = Group::start(program, arguments, token, until)?;
-        group.awaits_orphans = options.wait_for_daemons;
+        let mut group = Group::start(program, arguments, options, token, until)?;
         Ok((supervise(&mut group, &events, lease, until), group))
     });
     // A process that cannot be killed may go on working. Without a release, it at least keeps the rest of the lease.
@@ -115,6 +114,9 @@ pub(super) fn run(
         let deadline = since_boot() + END_TIMEOUT;
         let next = || events.recv_timeout(deadline.saturating_sub(since_boot()));
         while let Ok(Event::Signal(_) | Event::Renewed { .. }) = next() {}
+    }
+    if !options.wait_for_daemons && outcome.as_ref().is_ok_and(|(_, group)| group.orphans.were_terminated()) {
+        warn("processes that had left the command's group were ended, too; --keep-daemons lets them run");
     }
     match outcome? {
         (Phase::Running, Group { status: Some(0), .. }) => Ok(()),
@@ -384,9 +386,15 @@ struct Group {
 }
 
 impl Group {
-    fn start(program: &OsStr, arguments: &[OsString], token: u64, until: Duration) -> Result<Self, Problem> {
+    fn start(
+        program: &OsStr,
+        arguments: &[OsString],
+        options: Options,
+        token: u64,
+        until: Duration,
+    ) -> Result<Self, Problem> {
         let mut guard = Guard::start();
-        let orphans = Orphans::adopt();
+        let orphans = Orphans::adopt(options.keep_daemons);
         let mut command = guard.command(program, until);
         command.args(arguments).env("SWIM_LOCK_TOKEN", token.to_string()).process_group(0);
         // A group in the background would be stopped at its first read.
@@ -404,7 +412,7 @@ impl Group {
             has_used_terminal: false,
             is_empty: false,
             is_gone: false,
-            awaits_orphans: false,
+            awaits_orphans: options.wait_for_daemons,
             ending: Ending::Nothing,
             orphans,
             guard,

@@ -49,7 +49,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
     /// List the locks that are held or awaited
-    #[arg(long, conflicts_with_all = ["name", "wait", "skip_code", "quiet", "keep_waiting", "wait_for_daemons", "command"])]
+    #[arg(long, conflicts_with_all = ["name", "wait", "skip_code", "quiet", "keep_waiting", "wait_for_daemons", "keep_daemons", "command"])]
     list: bool,
     /// The program and its arguments
     #[arg(last = true)]
@@ -60,6 +60,7 @@ pub(crate) struct Args {
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[cfg_attr(windows, allow(dead_code, reason = "Windows runs no commands"))]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 struct Options {
     /// Give up after this time, such as 5s; with 0s, take the lock only if it is free. Without it, wait forever
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -76,6 +77,9 @@ struct Options {
     /// Keep the lock until the processes that have left the command's group have ended, too; Linux only
     #[arg(long)]
     wait_for_daemons: bool,
+    /// Never end the processes that have left the command's group, even after a signal or the loss of the lock
+    #[arg(long, conflicts_with = "wait_for_daemons")]
+    keep_daemons: bool,
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Problem> {

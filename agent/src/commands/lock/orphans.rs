@@ -11,19 +11,25 @@ pub(super) struct Orphans {
     foreign: Vec<Pid>,
     /// Groups that have got SIGTERM.
     terminated: Vec<Pid>,
+    /// Set if they are neither signalled nor awaited.
+    are_kept: bool,
 }
 
 impl Orphans {
     /// Call it before the command starts.
-    pub(super) fn adopt() -> Self {
+    pub(super) fn adopt(are_kept: bool) -> Self {
         // The first process of a container may never reap orphans, which would also stay in the command's group.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
-        Self { foreign: children(), terminated: Vec::new() }
+        Self { foreign: children(), terminated: Vec::new(), are_kept }
     }
 
     pub(super) fn exist(&self) -> bool {
         !self.groups().is_empty()
+    }
+
+    pub(super) fn were_terminated(&self) -> bool {
+        !self.terminated.is_empty()
     }
 
     /// Sends SIGTERM once to each group.
@@ -45,6 +51,9 @@ impl Orphans {
     }
 
     fn groups(&self) -> Vec<Pid> {
+        if self.are_kept {
+            return Vec::new();
+        }
         let adopted = children().into_iter().filter(|child| !self.foreign.contains(child));
         let groups = adopted.filter_map(|child| group_of(Some(child)));
         let own = group_of(None);
