@@ -19,7 +19,7 @@ use crate::text::{printable, readable};
 
 /// Time after which the command is killed. The CLIs of clouds need some seconds to start and to get credentials.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum time between two successful runs while the node has other members. The APIs of clouds limit the rate of
+/// Minimum time between two runs while the node has other members. The APIs of clouds limit the rate of
 /// requests, and the runs only serve to merge clusters that have formed separately.
 const SELDOM: Duration = Duration::from_secs(300);
 /// Maximum size of the output: more than the addresses of the largest cluster.
@@ -65,7 +65,19 @@ pub(crate) struct SeedCommand {
 struct LastRun {
     /// Time from which the command runs again, even if the node has other members.
     expires: Duration,
-    addrs: Vec<SocketAddr>,
+    result: LookupResult,
+}
+
+impl LastRun {
+    fn new(now: Duration, was_alone: bool, result: LookupResult) -> Self {
+        let pause = match result {
+            // A member may join this node before the command has ever listed the rest of the cluster.
+            Err(_) if was_alone => Duration::ZERO,
+            // The random part keeps hosts that have started together from asking together.
+            Ok(_) | Err(_) => SELDOM.mul_f64(1.0 + fastrand::f64()),
+        };
+        Self { expires: now + pause, result }
+    }
 }
 
 impl SeedCommand {
@@ -82,14 +94,18 @@ impl SeedCommand {
             && !is_alone
             && self.clock.now() < last.expires
         {
-            return Ok(last.addrs.clone());
+            return last.result.clone();
         }
-        let addrs =
-            run(&self.command, self.port, TIMEOUT, self.clock, &self.runs).map_err(LookupError::NoAnswer)?;
-        // The random part keeps hosts that have started together from asking together.
-        let expires = self.clock.now() + SELDOM.mul_f64(1.0 + fastrand::f64());
-        *self.last.lock() = Some(LastRun { expires, addrs: addrs.clone() });
-        Ok(addrs)
+        let result =
+            run(&self.command, self.port, TIMEOUT, self.clock, &self.runs).map_err(LookupError::NoAnswer);
+        *self.last.lock() = Some(LastRun::new(self.clock.now(), is_alone, result.clone()));
+        result
+    }
+
+    /// Returns the time for which the command does not run while the node has other members.
+    pub(super) fn pause(&self) -> Duration {
+        let expires = self.last.lock().as_ref().map_or(Duration::ZERO, |last| last.expires);
+        Duration::from_secs(expires.saturating_sub(self.clock.now()).as_secs())
     }
 }
 
@@ -215,6 +231,13 @@ mod tests {
                 prop_assert!(!why.contains(char::is_control) && why.chars().count() < 300, "{}", why);
             }
         }
+    }
+
+    #[test]
+    fn a_failed_command_is_repeated_soon_only_if_the_node_was_alone() {
+        let pause = |was_alone| LastRun::new(Duration::ZERO, was_alone, Err(LookupError::NoAddress)).expires;
+        assert!((SELDOM..=2 * SELDOM).contains(&pause(false)));
+        assert_eq!(pause(true), Duration::ZERO);
     }
 
     #[cfg(unix)]

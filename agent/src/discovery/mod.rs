@@ -119,7 +119,7 @@ pub(crate) fn discover(
         .discover_command
         .as_ref()
         .map(|command| SeedCommand::new(command, port, handle.clone(), runs.clone()));
-    let names = names.into_iter().map(Source::Name).chain(command.map(Source::Command)).collect();
+    let names = names.into_iter().map(Source::Name).chain(command.clone().map(Source::Command)).collect();
     let seeds = Discovery { addrs, names, advertise: advertise.map(Source::Name) };
     let expects_others = !seeds.names.is_empty() || seeds.addrs.iter().any(|addr| !is_own(handle, addr));
     expected.exist.store(expects_others, Ordering::Relaxed);
@@ -144,6 +144,10 @@ pub(crate) fn discover(
             troubles.record(TroubleKind::Alone, &format!("{}: {why}", failure.target));
         }
         failures.retain(|failure| is_alone || failure.is_new);
+        if let Some(command) = command.as_ref().filter(|_| !is_alone) {
+            let own: Vec<_> = failures.extract_if(.., |failure| failure.target == COMMAND).collect();
+            print_lookup_failures(&output, &own, command.pause().max(pause));
+        }
         print_lookup_failures(&output, &failures, pause);
     };
     seeds.start(handle, report).map_err(|error| thread_error(&error))
