@@ -30,6 +30,7 @@ use crate::files::{self, follow_links, remove, replace, with_suffix};
 use crate::problem::{Problem, warn};
 use crate::registers::is_maintenance;
 use crate::sync::Mutex;
+use crate::text::assignment;
 
 /// Extensions of the files, which follow the name of the state file.
 const KEYS: &str = ".keys";
@@ -273,6 +274,24 @@ impl TagOverrides {
             };
         }
         tags
+    }
+
+    /// Names the changes that a node keeps although it has restored no state. They are right for a renamed host, and wrong
+    /// for one that has started from the image of another.
+    pub(crate) fn warn_of_changes_without_state(&self) {
+        let record = self.0.lock();
+        let Some(file) = record.file.as_ref().filter(|_| !record.changes.is_empty()) else { return };
+        let changes: Vec<_> = record
+            .changes
+            .iter()
+            .map(|(key, [_, value])| assignment(key, value.as_deref().map(str::as_bytes)))
+            .collect();
+        warn(&format!(
+            "this node has no state, but takes tags from {}: {}. If they belong to another host, delete that file, \
+             and restart the node",
+            file.display(),
+            changes.join(", ")
+        ));
     }
 
     /// Saves registers that a command has set, or removed if the value is `None`.

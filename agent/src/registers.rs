@@ -15,8 +15,9 @@ use std::time::{Duration, SystemTime};
 use adapter_std::epoch_now;
 use swim_core::{
     ClusterId, Config, Entry, Fact, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node,
-    REGISTER_BYTES_MAX, RegisterError, SetRegisters, State, ZONE, read_zone,
+    REGISTER_BYTES_MAX, Record, RegisterError, SetRegisters, Snapshot, State, ZONE, read_zone,
 };
+use swim_driver::internal::copy_snapshot;
 
 use crate::clock::today;
 use crate::text::printable;
@@ -242,6 +243,29 @@ where
     write(node, now, &outdated, wanted.iter().collect())?;
     publish_version(node, now);
     Ok(())
+}
+
+/// Returns the snapshot of a restored node without the tags `state/…` that are no longer wanted, and whose channels have had a
+/// later write. Returns `None` if it has no such tag.
+///
+/// [`apply`] would remove those channels for all members. Writing them again would give them a new date, which could replace a
+/// value from the time in which this node was down.
+pub(crate) fn without_superseded_tags(snapshot: &[u8], node: &Node, wanted: &Registers) -> Option<Vec<u8>> {
+    let snapshot = Snapshot::open(snapshot).ok()?;
+    let is_superseded = |record: &Record<'_>| match record {
+        Record::Register(tag) if tag.owner == snapshot.origin.name && tag.value.is_some() => {
+            let is_dropped = !wanted.contains_key(tag.key) && !node.is_mirror(tag.key);
+            is_dropped
+                && snapshot
+                    .channels()
+                    .any(|write| channel_of(tag.key) == Some(write.channel) && write.stamp > tag.stamp)
+        }
+        _ => false,
+    };
+    if !snapshot.records().any(|record| is_superseded(&record)) {
+        return None;
+    }
+    copy_snapshot(&snapshot, &snapshot.origin, |record| !is_superseded(record))
 }
 
 /// Applies the differences between old and new settings. Keeps registers that commands have set.

@@ -109,6 +109,8 @@ fn create_node(
 ) -> Result<(Talk, Recording), Problem> {
     // First without the state, so that wrong settings are not blamed on the file.
     let mut node = initial.node().map_err(|error| Problem::usage(error.to_string()))?;
+    let configured = settings.all_registers();
+    let wanted = tags.apply(configured.clone());
     if let Some(state) = state {
         let restored = state.restore(|saved| {
             let saved =
@@ -127,6 +129,14 @@ fn create_node(
             Ok((attempt.node().map_err(|error| error.to_string())?, attempt))
         })?;
         (node, initial) = restored.unwrap_or((node, initial));
+        if let Some(saved) = &initial.snapshot {
+            if let Some(snapshot) = registers::without_superseded_tags(saved, &node, &wanted) {
+                initial.snapshot = Some(snapshot);
+                node = initial.node().map_err(|error| Problem::failed(error.to_string()))?;
+            }
+        } else {
+            tags.warn_of_changes_without_state();
+        }
         // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
         state.write_initial(&node)?;
     }
@@ -146,8 +156,7 @@ fn create_node(
     };
     node.watch_exits();
     let (mut talk, now) = (Talk::without_messages(node), Instant::ZERO);
-    let configured = settings.all_registers();
-    if let Err(error) = registers::apply(&mut talk, now, &tags.apply(configured.clone())) {
+    if let Err(error) = registers::apply(&mut talk, now, &wanted) {
         registers::apply(&mut talk, now, &configured).map_err(Problem::usage)?;
         warn(&format!("tags that commands have set were not restored: {error}"));
     }
@@ -311,7 +320,7 @@ impl AddressResolver<'_> {
             };
             let why = match lookups.next().map(|(_, found)| found.and_then(first_usable)) {
                 Some(Ok(addr)) => return Ok(addr),
-                Some(Err(LookupError::NoAnswer(why))) => why,
+                Some(Err(LookupError::NoAnswer(why))) => explain_unanswered(host, &why),
                 // A link-local address, whose interface may come up later.
                 Some(Err(_)) if host.name.contains('%') => "this host has no such interface".into(),
                 Some(Err(_)) if may_become_interface(&host.name) => {
@@ -328,7 +337,7 @@ impl AddressResolver<'_> {
                     }
                     return Err(Problem::failed(format!("cannot resolve {host}: {why}. {advice}")).into());
                 }
-                None => "no name server responds".into(),
+                None => explain_unanswered(host, "no name server responds"),
             };
             self.report_and_wait(&host.to_string(), why, &mut backoff)?;
         }
@@ -371,4 +380,15 @@ fn explain_bind_error(error: &BindError, endpoint: &Endpoint) -> String {
         _ => "",
     };
     format!("{error}{cause}{advice}")
+}
+
+/// Adds the interfaces of this host to the failure of a lookup, if the name may be a mistyped one.
+fn explain_unanswered(host: &Host, why: &str) -> String {
+    if host.name.contains('.') {
+        return why.into();
+    }
+    format!(
+        "this host has no such interface, only: {}. As a host name: {why}",
+        list_addresses(&host_addresses())
+    )
 }

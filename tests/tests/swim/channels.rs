@@ -184,3 +184,25 @@ fn a_watch_of_a_prefix_ends_on_what_the_list_has_however_slowly_it_is_read() {
         assert_eq!(read.into_values().collect::<Vec<_>>(), node.states("in/"));
     }
 }
+
+#[test]
+fn a_restart_without_a_tag_removes_its_channel_only_if_the_tag_has_written_it_last() {
+    let scratch = Scratch::new();
+    let mut bob = Swim::node("bob", "--plain");
+    let options =
+        format!("--plain --state {} --join {} --set state/rack=7", scratch.path("state"), bob.addr());
+    let dropped = "--set state/mode=normal --set state/same=1 --set state/only=tag";
+    let mut alice = Swim::node("alice", &format!("{options} {dropped}"));
+    alice.wait_for_member("joined", "bob");
+    alice.output("state set mode drain");
+    alice.output("state set same 1");
+    alice.leave();
+
+    let mut alice = Swim::node("alice", &options);
+    alice.wait_for_member("joined", "bob");
+    let expected = "mode\talice\tdrain\nrack\talice\t7\nsame\talice\t1";
+    assert_eq!(alice.output("state list"), expected);
+    assert!(eventually(|| bob.output("state list") == expected));
+    let tags = || bob.command("members --json --name alice").json()["members"][0]["tags"].to_string();
+    assert!(eventually(|| tags() == r#"{"state/rack":"7"}"#), "{}", tags());
+}

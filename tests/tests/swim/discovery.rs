@@ -220,6 +220,17 @@ fn a_name_server_that_does_not_respond_does_not_end_a_node() {
 }
 
 #[test]
+fn a_name_that_may_be_a_mistyped_interface_is_reported_with_the_interfaces() {
+    let silent = free_addr();
+    for (name, may_be_interface) in [("eht0", true), ("db.example.org", false)] {
+        let mut node = Swim::node("alice", &format!("--plain --advertise {name}:0 --dns {silent}"));
+        let reason = node.wait_for("not_found", |_| true)["reason"].to_string();
+        assert!(reason.contains("no name server responds"), "{reason}");
+        assert_eq!(reason.contains("no such interface, only: "), may_be_interface, "{reason}");
+    }
+}
+
+#[test]
 fn binding_to_an_unknown_name_is_refused_in_one_line() {
     let dns = Dns::start();
     dns.hosts("empty.example.org", &[]);

@@ -46,19 +46,34 @@ fn a_maintenance_survives_a_crash_and_ends_at_its_time() {
     let more = format!("--plain --state {state} --state-interval 1day --set role=db");
     let [alice] = Swim::cluster([("alice", &more)]);
     alice.output("maintenance 1day new disk");
-    let is_written = || {
-        let state = std::fs::read(&state).expect("the state");
-        state.windows(8).any(|window| window == b"new disk")
-    };
-    assert!(eventually(is_written));
     alice.crash();
 
     let [alice] = Swim::cluster([("alice", &more)]);
     let listed = alice.output("maintenance");
     assert!(listed.ends_with("\tnew disk"), "{listed}");
+    alice.output("maintenance off");
+    alice.crash();
+
+    let [alice] = Swim::cluster([("alice", &more)]);
+    assert_eq!(alice.output("maintenance"), "no member is in maintenance");
     alice.output("maintenance 1s");
     assert!(eventually(|| !alice.output("info").contains("maintenance")));
     assert!(alice.output("members").contains("role=db"));
+}
+
+#[test]
+fn a_renamed_host_keeps_the_tags_of_commands_and_names_them_once() {
+    let scratch = Scratch::new();
+    let options = format!("--plain --state {}", scratch.path("state"));
+    let [image] = Swim::cluster([("image", &options)]);
+    image.output("set role=primary");
+    image.leave();
+    for is_first_start in [true, false] {
+        let [clone] = Swim::cluster([("clone", &options)]);
+        assert!(clone.output("members").contains("role=primary"));
+        let log = clone.leave().stderr;
+        assert_eq!(log.contains("state.tags: role = primary"), is_first_start, "{log}");
+    }
 }
 
 #[test]
