@@ -311,3 +311,30 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: shop, severity: critical }
             exp_annotations: { summary: "Nodes of shop reach no majority of the lock voters, and get no lock" }
+  - name: the nodes of two clusters die one after the other
+    interval: 1m
+    input_series:
+      - { series: 'swim_info{job="swim",instance="a",name="db-1",cluster="shop"}', values: "1x5 stale" }
+      - { series: 'swim_info{job="swim",instance="b",name="db-2",cluster="shop"}', values: "1x10 stale 1x8 stale" }
+      - { series: 'swim_info{job="swim",instance="c",name="db-1",cluster="mail"}', values: "1x30 stale" }
+    alert_rule_test:
+      # The last node restarts.
+      - { eval_time: 11m, alertname: SwimClusterDown, exp_alerts: [] }
+      - { eval_time: 19m, alertname: SwimClusterDown, exp_alerts: [] }
+      - eval_time: 25m
+        alertname: SwimClusterDown
+        exp_alerts:
+          - &shop
+            exp_labels: { cluster: shop, severity: critical }
+            exp_annotations: { summary: Prometheus reaches no node of shop }
+      - eval_time: 23h
+        alertname: SwimClusterDown
+        exp_alerts:
+          - *shop
+          - exp_labels: { cluster: mail, severity: critical }
+            exp_annotations: { summary: Prometheus reaches no node of mail }
+      - eval_time: 25h
+        alertname: SwimClusterDown
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations: { summary: Prometheus reaches no node of any cluster }

@@ -7,6 +7,10 @@ metadata:
   labels: { app: web }
 spec:
   replicas: 2
+  # An old pod stops only once the node has checked the new program, and a proxy has fetched that result: Traefik needs up to 5 s.
+  minReadySeconds: 10
+  strategy:
+    rollingUpdate: { maxUnavailable: 0 }
   selector:
     matchLabels: { app: web }
   template:
@@ -47,6 +51,8 @@ spec:
             - { name: SWIM_DEFAULT_HTTP, value: "[::]:7980" }
             - { name: SWIM_DEFAULT_LOCK_VOTERS, value: "swim-0,swim-1,swim-2" }
             - { name: SWIM_DEFAULT_SERVICE, value: "web:8080=tcp://localhost:8080" }
+            # The first check fails, because the node starts before the program. The default would repeat it only after 10 s.
+            - { name: SWIM_DEFAULT_CHECK_INTERVAL, value: 2s }
             - { name: XDG_RUNTIME_DIR, value: /run/swim }
           ports:
             - { name: swim-tcp, containerPort: 7946, protocol: TCP }
@@ -77,6 +83,10 @@ spec:
             - { name: XDG_RUNTIME_DIR, value: /run/swim }
           ports:
             - { name: http, containerPort: 8080 }
+          # The same check as that of the node. Without it, the pod would be ready before the program listens.
+          readinessProbe:
+            tcpSocket: { port: http }
+            periodSeconds: 2
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }

@@ -20,6 +20,16 @@ groups:
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.cluster }} has failed"
           description: "If it is gone for good, `swim force-leave {{ $labels.member }}` ends this alert"
+      # All other rules need a node that reports. The name of a cluster is remembered for a day; after that, the alert
+      # continues without a name, unless another cluster reports.
+      - alert: SwimClusterDown
+        expr: >-
+          (group by (cluster) (last_over_time(swim_info[1d])) unless on (cluster) swim_info)
+          or on () absent(swim_info)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus reaches no node of {{ with $labels.cluster }}{{ . }}{{ else }}any cluster{{ end }}"
       - alert: SwimCrashLoop
         expr: max by (cluster, member) (swim_trouble{kind="crash-loop"})
         labels: { severity: warning }
@@ -120,7 +130,7 @@ groups:
       - alert: SwimMisconfigured
         expr: >-
           max by (cluster, kind, member, what) (
-          swim_trouble{kind=~"slow|cluster|identity|clock|key-file|state|port|busy|foreign|lock-settings|handler"})
+          swim_trouble{kind=~"slow|cluster|identity|clock|key-file|reload|state|port|busy|foreign|lock-settings|handler"})
         for: 15s
         labels: { severity: warning }
         annotations:

@@ -87,11 +87,14 @@ pub(crate) fn run_with<B>(
     let bans = read_bans(&settings.bans)?;
     let output = Output::new(args.json, clock)?;
     on_output_closed(signals.leave_trigger())?;
+    let mut has_refused_reload = false;
     let PreparedNode { node, sockets, http, dns, state, overrides, recording } = loop {
         match PreparedNode::new(&settings, &output, &signals) {
             Ok(prepared) => break prepared,
             Err(StartError::Problem(problem)) => return Err(problem),
-            Err(StartError::ReloadRequested) => reload_before_start(&mut settings, &source, &output),
+            Err(StartError::ReloadRequested) => {
+                has_refused_reload = !reload_before_start(&mut settings, &source, &output);
+            }
         }
     };
 
@@ -99,6 +102,7 @@ pub(crate) fn run_with<B>(
     let (handle, events) = spawn(&settings, node, sockets)?;
     let parts = Parts::new(settings, output, handle, clock);
     let Parts { settings, output, handle, services, feed, serf_events, troubles, .. } = &parts;
+    troubles.report(TroubleKind::Reload, "", has_refused_reload.then(String::new));
     let mut running = parts.start_reports(&signals, recording)?;
     let mark = settings.state.as_deref().map(LastMemberMark::open);
     let was_last_member = mark.as_ref().is_some_and(|mark| mark.is_set);

@@ -26,13 +26,13 @@ use crate::services::Services;
 use crate::system;
 use crate::tasks::spawn_thread;
 use crate::text::{Label, Line, show};
-use crate::trouble::Troubles;
+use crate::trouble::{TroubleKind, Troubles};
 
 /// Interval for comparing the date with the end of the period in which the node accepts plain frames.
 const DATE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Reloads the settings of a node that has not started yet, so that all of them can change.
-pub(crate) fn reload_before_start(settings: &mut Settings, source: &Source, output: &Output) {
+/// Reloads the settings of a node that has not started yet, so that all of them can change. Returns whether they were valid.
+pub(crate) fn reload_before_start(settings: &mut Settings, source: &Source, output: &Output) -> bool {
     let read = || {
         let settings = source.load_node()?;
         validate(&settings)?;
@@ -43,10 +43,15 @@ pub(crate) fn reload_before_start(settings: &mut Settings, source: &Source, outp
             let changed = describe_changes(settings, &new, |_| true);
             print_reloaded(output, &ReloadOutcome { changed, needs_restart: Vec::new() });
             *settings = new;
+            true
         }
-        Err(problem) => print_refused(output, &problem),
+        Err(problem) => {
+            print_refused(output, &problem);
+            false
+        }
     }
 }
+
 pub(crate) struct Reloader {
     pub(crate) source: Source,
     pub(crate) handle: Handle,
@@ -102,7 +107,10 @@ impl Reloader {
 
     fn reload(&mut self) {
         system::notify_reloading();
-        match self.try_reload() {
+        let result = self.try_reload();
+        // Without the reason, which may quote the file: all members and the clients of the page read troubles.
+        self.troubles.report(TroubleKind::Reload, "", result.is_err().then(String::new));
+        match result {
             Ok(outcome) => print_reloaded(&self.output, &outcome),
             Err(problem) => print_refused(&self.output, &problem),
         }

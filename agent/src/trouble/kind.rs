@@ -22,6 +22,7 @@ pub(crate) enum TroubleKind {
     Conflict,
     Clock,
     KeyFile,
+    Reload,
     State,
     Port,
     Busy,
@@ -65,7 +66,7 @@ const fn with_drops(drops: &'static [DropReason], info: TroubleInfo) -> TroubleI
 }
 
 /// All kinds, in the order of the enum.
-pub(crate) const ALL: [TroubleInfo; 25] = [
+pub(crate) const ALL: [TroubleInfo; 26] = [
     info(
         TroubleKind::Zone,
         "zone",
@@ -171,6 +172,12 @@ pub(crate) const ALL: [TroubleInfo; 25] = [
         "its key_file does not contain the key in use",
         "add that key to the file, and send SIGHUP",
     )),
+    info(
+        TroubleKind::Reload,
+        "reload",
+        "has refused its new settings, so its next start may fail",
+        "correct the error that its log names, and send SIGHUP",
+    ),
     info(
         TroubleKind::State,
         "state",

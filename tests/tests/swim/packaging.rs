@@ -8,7 +8,7 @@ use std::os::unix::net::UnixDatagram;
 use rustix::process::Signal;
 
 use crate::http::{get, site};
-use crate::process::{Swim, TIMEOUT};
+use crate::process::{PROGRAM, Swim, TIMEOUT};
 use crate::scratch::Scratch;
 
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
@@ -168,4 +168,39 @@ fn service_managers_restart_a_node_without_a_limit() {
         let text = fs::read_to_string(format!("{PACKAGING}/{file}")).expect(file);
         assert!(text.contains(limit), "{file}");
     }
+}
+
+#[test]
+fn the_reload_of_the_unit_reaches_the_node_and_fails_if_the_settings_are_wrong() {
+    let scratch = Scratch::new();
+    let valid = "name = 'alice'\nbind = '127.0.0.1:0'\nplain = true\n";
+    let mut node = scratch.start(valid);
+    node.addr();
+    let unit = fs::read_to_string(format!("{PACKAGING}/systemd/swim.service")).expect("a file");
+    let commands: Vec<_> = unit.lines().filter_map(|line| line.strip_prefix("ExecReload=")).collect();
+    let script = commands.join(" && ").replace("/bin/kill", "kill").replace("/usr/bin/swim", "\"$0\"");
+    for (more, code, event) in [("bans = ['/no/such/file']", 1, "reload_refused"), ("", 0, "reloaded")] {
+        let script =
+            script.replace("/etc/swim/swim.toml", &scratch.file("swim.toml", &format!("{valid}{more}")));
+        let reload =
+            Swim::start_other("sh", &[("MAINPID", &node.id().to_string())], ["-c", &script, PROGRAM]);
+        assert_eq!(reload.end().code(), Some(code));
+        node.wait_for(event, |_| true);
+    }
+}
+
+/// Kubernetes stops an old pod once a new one has been ready for `minReadySeconds`.
+#[test]
+fn a_pod_with_a_sidecar_is_checked_and_routed_before_it_replaces_another_one() {
+    const TRAEFIK_POLL: u64 = 5;
+    let text = fs::read_to_string(format!("{PACKAGING}/kubernetes-app/sidecar.yaml")).expect("a file");
+    let number_after = |key: &str| -> u64 {
+        let (_, rest) = text.split_once(key).expect(key);
+        rest.chars().take_while(char::is_ascii_digit).collect::<String>().parse().expect(key)
+    };
+    let (_, program) = text.split_once("\n      containers:").expect("a program");
+    assert!(program.contains("readinessProbe:\n            tcpSocket: { port: http }"));
+    let interval = number_after("SWIM_DEFAULT_CHECK_INTERVAL, value: ");
+    assert!(interval + TRAEFIK_POLL < number_after("minReadySeconds: "));
+    assert_eq!(number_after("maxUnavailable: "), 0);
 }

@@ -220,3 +220,19 @@ fn a_reload_and_its_errors_are_reported_in_one_line() {
         assert!(line.ends_with(ends), "{line}");
     }
 }
+
+#[test]
+fn a_refused_reload_is_a_trouble_until_one_succeeds_and_the_node_runs_on() {
+    let scratch = Scratch::new();
+    let socket = scratch.path("alice.sock");
+    let valid = format!("{BASE}rpc = '{socket}'\n");
+    let mut alice = start(&scratch, &valid);
+    let check = || Swim::run(["check", "--json", "--rpc", &socket]);
+    scratch.reload(&mut alice, &format!("{valid}bans = ['/no/such/secret']"));
+    let refused = check();
+    let report = &refused.events()[0];
+    assert_eq!((refused.code(), &report["findings"][0]["kind"]), (Some(1), &json!("reload")));
+    assert!(report["answered"] == 1 && !report.to_string().contains("secret"), "{report}");
+    scratch.reload(&mut alice, &valid);
+    check().success();
+}
