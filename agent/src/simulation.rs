@@ -2,14 +2,17 @@
 //!
 //! A failure names its seed.
 
+mod rollouts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed};
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Keyring, Local, Name, Node, State};
 
-use crate::commands::findings::{ClusterView, Finding};
+use crate::commands::check::cluster::ClusterView;
+use crate::commands::check::findings::{Finding, findings};
 use crate::control::{View, members};
 use crate::departures::Departures;
 use crate::trouble::{Evidence, Series, Trouble, TroubleKind, diagnose};
@@ -146,10 +149,9 @@ impl Hosts {
 
     /// Returns the findings of `swim check` on a host, to which the members respond that it considers alive.
     fn check(&self, host: usize) -> Vec<Finding> {
-        let (node, mut cluster) = (self.node(host).expect("it runs"), ClusterView::default());
-        for member in members::all(node, &self.evidence[&self.ids[host]].1, self.cluster.now()) {
-            cluster.members.insert(member.name.clone(), member);
-        }
+        let node = self.node(host).expect("it runs");
+        let members = members::all(node, &self.evidence[&self.ids[host]].1, self.cluster.now());
+        let mut cluster = ClusterView::new(members, UNIX_EPOCH);
         for (other, troubles) in &self.troubles {
             if node.members().any(|member| member.name().as_str() == name(*other)) {
                 let shown = troubles.iter().filter(|trouble| !trouble.is_symptom);
@@ -157,7 +159,7 @@ impl Hosts {
                 cluster.views.insert(name(*other), Some(view));
             }
         }
-        cluster.findings()
+        findings(&cluster)
     }
 
     /// The law that each failed host is named, and no other: in troubles, in metrics and by `swim check`.

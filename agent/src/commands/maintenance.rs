@@ -1,17 +1,17 @@
 //! `swim maintenance`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::json;
 use serf_rpc::{Member, MembersFiltered, Status};
 
-use super::check::query_views;
+use super::check::cluster::ClusterView;
+use super::check::collect::ConnectedNode as _;
 use super::{ClientArgs, Connection, failed, members, table, unknown_member};
 use crate::clock::{self, Skew, skew};
 use crate::control::View;
 use crate::problem::{Problem, warn};
-use crate::registers::{MAINTENANCE, Maintenance, maintained_member, maintenance_of};
+use crate::registers::{MAINTENANCE, Maintenance, maintenance_of};
 use crate::text::printable;
 
 pub(super) const EXAMPLES: &str = "\
@@ -104,7 +104,7 @@ fn clock_difference(node: &mut Connection) -> Result<Option<Skew>, Problem> {
     let stats = node.stats().map_err(failed)?;
     let own = stats.get("agent").and_then(|agent| agent.get("name"));
     // An agent of Serf does not support the query.
-    let views = query_views(node, "", Vec::new()).unwrap_or_default();
+    let views = node.query_views("", Vec::new()).unwrap_or_default();
     let others = views.iter().filter(|(from, _)| Some(from) != own);
     let mut clocks: Vec<_> = others.filter_map(|(_, view)| View::read(view)?.time).collect();
     clocks.sort_unstable();
@@ -136,7 +136,8 @@ fn end(args: &Args) -> Result<(), Problem> {
 
 fn list(args: &Args) -> Result<(), Problem> {
     let members = members::list(&mut args.client.connect()?, &MembersFiltered::default())?;
-    let found = in_maintenance(&members.iter().collect::<Vec<_>>());
+    let cluster = ClusterView::new(members, clock::today());
+    let found = cluster.in_maintenance();
     let text = || {
         let row = |(name, maintenance): (&&str, &Maintenance)| {
             vec![printable(name), maintenance.end(), printable(&maintenance.reason)]
@@ -148,20 +149,6 @@ fn list(args: &Args) -> Result<(), Problem> {
     };
     let object = |(name, maintenance): (&&str, &Maintenance)| json!({"member": name, "until": maintenance.end(), "reason": maintenance.reason});
     args.client.print(text, || json!({"maintenance": found.iter().map(object).collect::<Vec<_>>()}))
-}
-
-/// Returns the members in maintenance. Registers of other members count only for one that has failed.
-pub(super) fn in_maintenance<'a>(members: &[&'a Member]) -> BTreeMap<&'a str, Maintenance> {
-    let with = |status| members.iter().copied().filter(move |member| member.status == status);
-    let failed: BTreeSet<_> = with(Status::Failed).map(|member| &*member.name).collect();
-    let by_others = with(Status::Alive).flat_map(|member| &member.tags).filter_map(|(key, value)| {
-        Some((*failed.get(maintained_member(key)?)?, Maintenance::in_force(value)?))
-    });
-    let own = members
-        .iter()
-        .copied()
-        .filter_map(|member| Some((&*member.name, Maintenance::in_force(member.tags.get(MAINTENANCE)?)?)));
-    by_others.chain(own).collect()
 }
 
 #[cfg(test)]

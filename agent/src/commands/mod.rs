@@ -2,14 +2,15 @@
 //! are clients of `control`, and use only the RPC protocol of Serf's agents, so they also work with those.
 
 mod ban;
-mod check;
-pub(crate) mod findings;
+pub(crate) mod check;
+mod debug;
 mod internal;
 mod keys;
 pub(crate) mod lock;
 mod maintenance;
 mod members;
 mod messages;
+mod reachability;
 mod state;
 mod store;
 mod sync;
@@ -51,7 +52,7 @@ pub(crate) enum AgentCommand {
     #[command(after_help = check::EXAMPLES)]
     Check(check::Args),
     /// Check whether all members respond
-    #[command(after_help = check::REACHABILITY_EXAMPLES)]
+    #[command(after_help = reachability::EXAMPLES)]
     Reachability(ClientArgs),
     /// Send an event to all members
     #[command(after_help = messages::EVENT_EXAMPLES)]
@@ -96,7 +97,7 @@ pub(crate) enum AgentCommand {
     #[command(after_help = messages::MONITOR_EXAMPLES)]
     Monitor(messages::MonitorArgs),
     /// Print information for a bug report, without keys and commands
-    #[command(after_help = check::DEBUG_EXAMPLES)]
+    #[command(after_help = debug::EXAMPLES)]
     Debug(ClientArgs),
     /// Write the members to a directory, for templates and scripts
     #[command(after_help = sync::EXAMPLES)]
@@ -112,7 +113,7 @@ pub(crate) fn run(command: &AgentCommand) -> Result<(), Problem> {
         AgentCommand::Info(client) => members::info(client),
         AgentCommand::Rtt(args) => members::rtt(args),
         AgentCommand::Check(args) => check::run(args),
-        AgentCommand::Reachability(client) => check::reachability(client),
+        AgentCommand::Reachability(client) => reachability::run(client),
         AgentCommand::Event(args) => messages::event(args),
         AgentCommand::Query(args) => messages::query(args),
         AgentCommand::Set(args) => members::set(args),
@@ -127,7 +128,7 @@ pub(crate) fn run(command: &AgentCommand) -> Result<(), Problem> {
         AgentCommand::Ban(args) => ban::run(args),
         AgentCommand::Keys(args) => keys::run(args),
         AgentCommand::Monitor(args) => messages::monitor(args),
-        AgentCommand::Debug(client) => check::debug(client),
+        AgentCommand::Debug(client) => debug::run(client),
         AgentCommand::Sync(args) => sync::run(args),
     }
 }

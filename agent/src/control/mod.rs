@@ -11,7 +11,7 @@ pub(crate) mod members;
 mod requests;
 pub(crate) mod stores;
 mod view;
-mod voters;
+pub(crate) mod voters;
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -46,7 +46,7 @@ use crate::trouble::{TroubleKind, Troubles};
 pub(crate) use keys::NO_KEY;
 pub(crate) use members::SUSPECT;
 pub(crate) use requests::{KEEPS_STATE, SEALING_KEY, TEXTS};
-pub(crate) use view::{NAMES, RemoteTrouble, VIEW, View, read_names};
+pub(crate) use view::{NAMES, RemoteTrouble, RemoteVoter, VIEW, View, read_names};
 pub(crate) use voters::NodeLocks;
 
 /// Time for the replies to clients that have requested the leave.

@@ -2,15 +2,16 @@
 //! few others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use serde_json::{Value, json};
 use smol::Timer;
 use smol::io::AsyncReadExt;
 use smol::net::TcpStream;
 use swim_core::{Member, Name, Node};
+use swim_talk::{LockSettings, VoterState};
 
 use super::Agent;
 use super::keys::response_text;
@@ -20,7 +21,7 @@ use crate::clock::{self, Skew, skew};
 use crate::registers::VERSION;
 use crate::reports::messages::QueryReply;
 use crate::tasks::{self, timeout};
-use crate::trouble::{Silence, SilentMembers, Trouble, TroubleKind};
+use crate::trouble::{EXITED, Silence, SilentMembers, Trouble, TroubleKind};
 
 /// Internal query for the [`View`] of a member, or with the payload [`NAMES`] for the names of the members that it
 /// considers alive.
@@ -55,12 +56,37 @@ pub(crate) struct View {
     /// Its date in milliseconds since 1970. Early releases do not send it.
     pub(crate) time: Option<u64>,
     pub(crate) troubles: Vec<RemoteTrouble>,
-    /// State of its lock voter in words, while holders cannot count on it.
-    pub(crate) voter: Option<String>,
+    /// State of its lock voter, while holders cannot count on it.
+    pub(crate) voter: Option<RemoteVoter>,
     /// Names of all lock voters in its settings.
     pub(crate) voters: Vec<String>,
     /// The lease in its settings, in milliseconds, if it has voters. Release 0.6 does not send it.
     pub(crate) lease: Option<u64>,
+}
+
+/// The state that a lock voter reports. It travels in words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RemoteVoter {
+    Known(VoterState),
+    /// The words of another release.
+    Unknown(String),
+}
+
+impl RemoteVoter {
+    fn read(words: String) -> Self {
+        use VoterState::{Mismatch, Recovering, Silent, Starting, Unwritable, WithoutLocks};
+        let states = [Starting, Recovering, Unwritable, Mismatch, WithoutLocks, Silent];
+        states.into_iter().find(|state| state.to_string() == words).map_or(Self::Unknown(words), Self::Known)
+    }
+}
+
+impl fmt::Display for RemoteVoter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Known(state) => state.fmt(f),
+            Self::Unknown(words) => f.write_str(words),
+        }
+    }
 }
 
 /// A trouble that another member reports.
@@ -73,6 +99,17 @@ pub(crate) struct RemoteTrouble {
     pub(crate) cause: String,
 }
 
+impl RemoteTrouble {
+    pub(crate) fn known_kind(&self) -> Option<TroubleKind> {
+        TroubleKind::find(&self.kind)
+    }
+
+    /// Whether the process of its member was seen to end. That travels in words.
+    pub(crate) fn is_exit(&self) -> bool {
+        self.cause == EXITED && self.known_kind() == Some(TroubleKind::Failed)
+    }
+}
+
 impl From<Trouble> for RemoteTrouble {
     fn from(Trouble { kind, member, what, cause, .. }: Trouble) -> Self {
         Self { kind: kind.as_str().into(), member, what, cause }
@@ -80,6 +117,28 @@ impl From<Trouble> for RemoteTrouble {
 }
 
 impl View {
+    /// Returns the view of a node, without its key and its date.
+    pub(crate) fn new(
+        node: &Node,
+        mut troubles: Vec<Trouble>,
+        locks: Option<&LockSettings>,
+        unready_voter: Option<VoterState>,
+    ) -> Self {
+        // The space is limited, and the member that asks usually knows the failed members.
+        troubles.sort_by_key(|trouble| trouble.kind == TroubleKind::Failed);
+        let operator = node.keyring().identity().map(|identity| identity.operator().to_string());
+        Self {
+            key: None,
+            operator: operator.map(|key| key.chars().take(OPERATOR_DIGITS).collect()),
+            alive: hash_of_members(node),
+            time: None,
+            troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
+            voter: unready_voter.map(RemoteVoter::Known),
+            voters: locks.map(voter_names).unwrap_or_default(),
+            lease: locks.map(lease_in_millis),
+        }
+    }
+
     /// Returns `None` if the member does not support the query.
     pub(crate) fn read(response: &[u8]) -> Option<Self> {
         let view: Value = serde_json::from_str(response_text(response)?).ok()?;
@@ -99,13 +158,13 @@ impl View {
             alive: view["alive"].as_u64()?,
             time: view["time"].as_u64(),
             troubles: view["troubles"].as_array()?.iter().filter_map(trouble).collect(),
-            voter: text(&view["voter"]),
+            voter: text(&view["voter"]).map(RemoteVoter::read),
             voters: view["voters"].as_array().into_iter().flatten().filter_map(text).collect(),
             lease: view["lease"].as_u64(),
         })
     }
 
-    fn to_json(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         let mut bytes_left = TROUBLES_MAX;
         let mut troubles = Vec::new();
         for RemoteTrouble { kind, member, what, cause } in &self.troubles {
@@ -122,7 +181,7 @@ impl View {
             "alive": alive,
             "time": time,
             "troubles": troubles,
-            "voter": voter,
+            "voter": voter.as_ref().map(RemoteVoter::to_string),
             "voters": voters,
             "lease": lease,
         });
@@ -147,34 +206,20 @@ impl Agent {
             let now = self.handle.now();
             return self.handle.with_node(|node| self.troubles.departures().export(node, now)).to_string();
         }
-        let mut troubles = self.troubles.now();
-        // The space is limited, and the member that asks usually knows the failed members.
-        troubles.sort_by_key(|trouble| trouble.kind == TroubleKind::Failed);
-        let operator = |node: &Node| {
-            let key = node.keyring().identity()?.operator().to_string();
-            Some(key.chars().take(OPERATOR_DIGITS).collect())
-        };
+        let troubles = self.troubles.now();
+        let settings = self.locks.as_ref().map(|node| node.locks.settings());
         let voter = self.locks.as_ref().and_then(NodeLocks::unready_voter);
-        let view = View {
-            key: self.fingerprints().into_iter().next(),
-            operator: self.handle.with_node(operator),
-            alive: self.handle.with_node(hash_of_members),
-            time: Some(clock::now()),
-            troubles: troubles.into_iter().map(RemoteTrouble::from).collect(),
-            voter: voter.map(|state| state.to_string()),
-            voters: self.locks.as_ref().map(NodeLocks::voters).unwrap_or_default(),
-            lease: self.locks.as_ref().map(lease_in_millis),
-        };
-        view.to_json()
+        let view = self.handle.with_node(|node| View::new(node, troubles, settings, voter));
+        View { key: self.fingerprints().into_iter().next(), time: Some(clock::now()), ..view }.to_json()
     }
 
     /// Returns the members among these whose settings of locks differ from this node's, or this node if most of them do.
     async fn lock_strays(&self, mut views: BTreeMap<Name, View>) -> Vec<Trouble> {
-        let Some(locks) = &self.locks else { return Vec::new() };
-        let (own, voters) = (own_name(&self.handle), locks.voters());
+        let Some(locks) = self.locks.as_ref().map(|node| node.locks.settings()) else { return Vec::new() };
+        let (own, voters) = (own_name(&self.handle), voter_names(locks));
         views.retain(|_, view| !view.voters.is_empty());
         // One other member does not tell who strays. The voters are not always asked, because all nodes would load them.
-        let mut others = locks.locks.settings().voters().to_vec();
+        let mut others = locks.voters().to_vec();
         others.retain(|voter| views.len() < 2 && *voter != own && !views.contains_key(voter));
         if !others.is_empty()
             && let Ok(answers) = self.messages.ask(VIEW, b"", COMPARE_TIMEOUT, is_one_of(&others))
@@ -196,8 +241,12 @@ impl Agent {
     }
 }
 
-fn lease_in_millis(node: &NodeLocks) -> u64 {
-    u64::try_from(node.locks.settings().lease().as_millis()).unwrap_or(u64::MAX)
+fn voter_names(locks: &LockSettings) -> Vec<String> {
+    locks.voters().iter().map(Name::to_string).collect()
+}
+
+fn lease_in_millis(locks: &LockSettings) -> u64 {
+    u64::try_from(locks.lease().as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the value for [`View::alive`].
@@ -392,6 +441,13 @@ mod tests {
         view.troubles = troubles(1_000);
         assert!(view.to_json().len() < 1_000);
         assert!(read(&view).is_some_and(|read| view.troubles.starts_with(&read.troubles)));
+    }
+
+    #[test]
+    fn the_words_that_released_voters_send_are_understood() {
+        let read = RemoteVoter::read("has no saved counter and waits for the other voters".into());
+        assert_eq!(read, RemoteVoter::Known(VoterState::Recovering));
+        assert_eq!(RemoteVoter::read("is resting".into()).to_string(), "is resting");
     }
 
     #[test]

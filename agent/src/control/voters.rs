@@ -1,16 +1,19 @@
 //! The lock voters as a node sees them: whether its own one has caught up after the start, and the troubles of the others.
+//!
+//! [`VoterWatch`] decides both without a clock or a socket, so the simulator can run it. `/ready` and `swim check` take the state
+//! of a voter from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use smol::Timer;
-use swim_core::{Instant, Name};
+use swim_core::{Instant, Name, Node};
 use swim_driver::internal::with_suffix;
 use swim_driver::talk::{LockConfig, Locks};
 use swim_talk::{LockSettings, LockStatus, VoterState};
 
-use crate::adapter::{Handle, own_name};
+use crate::adapter::Handle;
 use crate::config::Settings;
 use crate::problem::{Problem, warn};
 use crate::sync::Mutex;
@@ -33,9 +36,21 @@ const ABSENCE: Duration = Duration::from_secs(10);
 pub(crate) struct NodeLocks {
     pub(crate) locks: Locks,
     handle: Handle,
+    watch: Arc<Mutex<VoterWatch>>,
+}
+
+pub(crate) struct VoterWatch {
     /// Before then, holders cannot have renewed their leases with this node's voter.
     renewed_at: Instant,
-    start: Arc<Mutex<Start>>,
+    start: Start,
+    /// How each missing voter is missing, and since when.
+    absences: BTreeMap<Name, (Absence, Instant)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Absence {
+    NotLive,
+    WithoutLocks,
 }
 
 /// The start of this node's voter. Until holders have its grants, they lose their locks if another voter stops.
@@ -104,21 +119,64 @@ impl NodeLocks {
         }
         let handle = troubles.handle().clone();
         let locks = handle.locks(config).map_err(|error| Problem::failed(error.to_string()))?;
-        let renewed_at = handle.now() + settings.lock_lease + RENEWAL;
-        let node = Self { locks, handle, renewed_at, start: Arc::new(Mutex::new(Start::Behind)) };
-        node.advance_start(&node.locks.status());
-        tasks::spawn(node.clone().watch(troubles.clone())).detach();
+        let watch = Arc::new(Mutex::new(VoterWatch::new(handle.now(), settings.lock_lease)));
+        let node = Self { locks, handle, watch };
+        node.with_watch(VoterWatch::advance_start);
+        tasks::spawn(node.clone().run(troubles.clone())).detach();
         Ok(Some(node))
     }
 
-    pub(super) fn voters(&self) -> Vec<String> {
-        self.locks.settings().voters().iter().map(Name::to_string).collect()
+    pub(super) fn unready_voter(&self) -> Option<VoterState> {
+        self.with_watch(|watch, now, node, status| watch.unready_voter(now, node, status))
+    }
+
+    pub(crate) fn voter_that_holders_await(&self) -> Option<VoterState> {
+        self.with_watch(|watch, now, node, status| watch.voter_that_holders_await(now, node, status))
+    }
+
+    async fn run(self, troubles: Troubles) {
+        loop {
+            let interval = self.watch.lock().interval();
+            Timer::after(interval).await;
+            troubles.set_of_voters(self.with_watch(VoterWatch::step));
+        }
+    }
+
+    fn with_watch<T>(&self, call: impl FnOnce(&mut VoterWatch, Instant, &Node, &LockStatus) -> T) -> T {
+        let status = self.locks.status();
+        let now = self.handle.now();
+        self.handle.with_node(|node| call(&mut self.watch.lock(), now, node, &status))
+    }
+}
+
+impl VoterWatch {
+    pub(crate) fn new(now: Instant, lease: Duration) -> Self {
+        Self { renewed_at: now + lease + RENEWAL, start: Start::Behind, absences: BTreeMap::new() }
+    }
+
+    /// Returns the time until the next step.
+    pub(crate) fn interval(&self) -> Duration {
+        if self.start.endangers_leases() { START_INTERVAL } else { CHECK_INTERVAL }
+    }
+
+    /// Advances the start of this node's voter, and returns the troubles of all voters.
+    pub(crate) fn step(&mut self, now: Instant, node: &Node, status: &LockStatus) -> Vec<Trouble> {
+        self.advance_start(now, node, status);
+        let own = node.local().name().as_str();
+        let mut troubles = self.missing_voters(now, node, status);
+        troubles.extend(voters_with_other_settings(own, status));
+        if status.lacks_majority {
+            let silent = status.voters.iter().filter(|(_, state)| *state != VoterState::Ready);
+            let causes: Vec<String> = silent.map(|(name, state)| format!("{name} {state}")).collect();
+            troubles.push(Trouble::new(TroubleKind::LockVoters, own).because(causes.join(", ")));
+        }
+        troubles
     }
 
     /// Returns the state of this node's voter, if it has one and holders cannot count on it.
-    pub(super) fn unready_voter(&self) -> Option<VoterState> {
-        let has_caught_up = self.handle.now() >= self.renewed_at && !self.start.lock().endangers_leases();
-        match self.own_state(&self.locks.status())? {
+    pub(crate) fn unready_voter(&self, now: Instant, node: &Node, status: &LockStatus) -> Option<VoterState> {
+        let has_caught_up = now >= self.renewed_at && !self.start.endangers_leases();
+        match own_state(node, status)? {
             VoterState::Ready | VoterState::Unasked if has_caught_up => None,
             VoterState::Ready | VoterState::Unasked => Some(VoterState::Starting),
             state => Some(state),
@@ -126,70 +184,64 @@ impl NodeLocks {
     }
 
     /// Returns that state only while the stop of another voter would end leases.
-    pub(crate) fn voter_that_holders_await(&self) -> Option<VoterState> {
-        let is_awaited = self.start.lock().endangers_leases();
-        self.unready_voter().filter(|_| is_awaited)
+    pub(crate) fn voter_that_holders_await(
+        &self,
+        now: Instant,
+        node: &Node,
+        status: &LockStatus,
+    ) -> Option<VoterState> {
+        self.unready_voter(now, node, status).filter(|_| self.start.endangers_leases())
     }
 
-    async fn watch(self, troubles: Troubles) {
-        let mut missing_since = BTreeMap::new();
-        loop {
-            let is_starting = self.start.lock().endangers_leases();
-            Timer::after(if is_starting { START_INTERVAL } else { CHECK_INTERVAL }).await;
-            let status = self.locks.status();
-            self.advance_start(&status);
-            let silent = status.voters.iter().filter(|(_, state)| *state != VoterState::Ready);
-            let causes: Vec<String> = silent.map(|(name, state)| format!("{name} {state}")).collect();
-            troubles.report(TroubleKind::LockVoters, "", status.lacks_majority.then(|| causes.join(", ")));
-            let mut found = self.missing_voters(&status, &mut missing_since);
-            found.extend(self.voters_with_other_settings(&status));
-            troubles.set_of_voters(found);
-        }
-    }
-
-    fn advance_start(&self, status: &LockStatus) {
-        let (now, own) = (self.handle.now(), own_name(&self.handle));
-        let others = status.voters.iter().filter(|(name, _)| *name != own);
-        let others = others.map(|(name, state)| other(*state, self.is_live(name), now < self.renewed_at));
-        let (others, own): (Vec<_>, _) = (others.collect(), self.own_state(status));
-        let mut start = self.start.lock();
-        *start = own.map_or(Start::Over, |own| start.next(now, own, &others));
+    fn advance_start(&mut self, now: Instant, node: &Node, status: &LockStatus) {
+        let others = status.voters.iter().filter(|(name, _)| name != node.local().name());
+        let others: Vec<_> =
+            others.map(|(name, state)| other(*state, is_live(node, name), now < self.renewed_at)).collect();
+        self.start = own_state(node, status).map_or(Start::Over, |own| self.start.next(now, own, &others));
     }
 
     /// Returns the voters that have been no live members for a while, or run without locks.
-    fn missing_voters(&self, status: &LockStatus, since: &mut BTreeMap<Name, Instant>) -> Vec<Trouble> {
-        let (now, mut troubles) = (self.handle.now(), Vec::new());
+    fn missing_voters(&mut self, now: Instant, node: &Node, status: &LockStatus) -> Vec<Trouble> {
+        let earlier = std::mem::take(&mut self.absences);
+        let mut troubles = Vec::new();
         // A node that is alone has a trouble of its own.
-        let is_alone = self.handle.with_node(|node| node.members().len() <= 1);
+        if node.members().len() <= 1 {
+            return troubles;
+        }
         for (name, state) in &status.voters {
-            let lacks_locks = *state == VoterState::WithoutLocks;
-            if is_alone || self.is_live(name) && !lacks_locks {
-                since.remove(name);
-            } else if *since.entry(name.clone()).or_insert(now) + ABSENCE <= now {
-                let cause = if lacks_locks { format!("it {state}") } else { String::new() };
+            let (absence, cause) = match state {
+                VoterState::WithoutLocks => (Absence::WithoutLocks, format!("it {state}")),
+                _ if !is_live(node, name) => (Absence::NotLive, String::new()),
+                _ => continue,
+            };
+            // A voter that returns seems to run without locks until its topics arrive, so that time counts separately.
+            let since = match earlier.get(name) {
+                Some(&(before, since)) if before == absence => since,
+                Some(_) | None => now,
+            };
+            self.absences.insert(name.clone(), (absence, since));
+            if since + ABSENCE <= now {
                 troubles.push(Trouble::new(TroubleKind::VoterMissing, name.as_str()).because(cause));
             }
         }
         troubles
     }
+}
 
-    fn voters_with_other_settings(&self, status: &LockStatus) -> Vec<Trouble> {
-        let listed = status.voters.iter().filter(|(_, state)| *state == VoterState::Mismatch);
-        let mut differing: Vec<_> = listed.map(|(name, _)| name.to_string()).collect();
-        let agreeing = status.voters.len() - differing.len();
-        differing.extend(status.unlisted_voters.iter().cloned());
-        strays(own_name(&self.handle).as_str(), differing, agreeing)
-    }
+fn voters_with_other_settings(own: &str, status: &LockStatus) -> Vec<Trouble> {
+    let listed = status.voters.iter().filter(|(_, state)| *state == VoterState::Mismatch);
+    let mut differing: Vec<_> = listed.map(|(name, _)| name.to_string()).collect();
+    let agreeing = status.voters.len() - differing.len();
+    differing.extend(status.unlisted_voters.iter().cloned());
+    strays(own, differing, agreeing)
+}
 
-    fn own_state(&self, status: &LockStatus) -> Option<VoterState> {
-        let own = own_name(&self.handle);
-        status.voters.iter().find(|(name, _)| *name == own).map(|&(_, state)| state)
-    }
+fn own_state(node: &Node, status: &LockStatus) -> Option<VoterState> {
+    status.voters.iter().find(|(name, _)| name == node.local().name()).map(|&(_, state)| state)
+}
 
-    fn is_live(&self, name: &Name) -> bool {
-        let state = self.handle.with_node(|node| node.member(name.as_str()).map(|member| member.state()));
-        state.is_some_and(|state| state <= swim_core::State::Suspect)
-    }
+fn is_live(node: &Node, name: &Name) -> bool {
+    node.member(name.as_str()).is_some_and(|member| member.state() <= swim_core::State::Suspect)
 }
 
 /// Returns a trouble for each member whose settings of locks differ from this node's, or for this node if those are most.

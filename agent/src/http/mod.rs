@@ -160,7 +160,7 @@ impl Site {
                 false => Response::text(StatusCode::Ok, "running"),
                 true => Response::text(StatusCode::Unavailable, "left"),
             },
-            "/ready" => self.readiness(),
+            "/ready" => self.readiness(request),
             _ => Response::text(
                 StatusCode::NotFound,
                 "not found; the paths are /, /members, /services, /services/traefik, /channels, /locks, /state, \
@@ -175,7 +175,7 @@ impl Site {
 
     /// The node is ready once it has joined its cluster, or if there is no other member to join. A rollout then stops the next
     /// node, so a lock voter must also have caught up.
-    fn readiness(&self) -> Response {
+    fn readiness(&self, request: &Request) -> Response {
         let (members, has_left) = self.handle.with_node(|node| (node.members().len(), node.has_left()));
         let has_joined = self.journal.read().has_joined;
         let Awaited { peers, locks } = &self.awaited;
@@ -196,8 +196,11 @@ impl Site {
             None => return Response::text(StatusCode::Unavailable, "joining"),
         };
         match locks.as_ref().and_then(NodeLocks::voter_that_holders_await) {
-            Some(state) => Response::text(StatusCode::Unavailable, &format!("its lock voter {state}")),
-            None => Response::text(StatusCode::Ok, why_ready),
+            Some(state) if !request.pairs().any(|(key, value)| key == "locks" && value == "false") => {
+                let why = format!("its lock voter {state}; /ready?locks=false does not wait for it");
+                Response::text(StatusCode::Unavailable, &why)
+            }
+            Some(_) | None => Response::text(StatusCode::Ok, why_ready),
         }
     }
 

@@ -92,7 +92,9 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     if others > 0 || node.departed().next().is_some() {
         add_drops(&mut troubles, evidence, seen);
     }
-    troubles.extend(evidence.comparison.iter().chain(&evidence.of_voters).cloned());
+    troubles.extend(evidence.comparison.iter().cloned());
+    troubles
+        .extend(evidence.of_voters.iter().filter(|trouble| !is_of_returned_voter(node, trouble)).cloned());
     add_failures(&mut troubles, evidence, seen);
     add_crash_loops(&mut troubles, evidence, seen);
     add_paths(&mut troubles, evidence, seen);
@@ -320,6 +322,12 @@ fn explain(troubles: &mut Vec<Trouble>) {
         *is_symptom |= is_explained;
         !is_explained || *kind == TroubleKind::Failed
     });
+}
+
+/// The troubles of voters are up to a second old, while the failure that has explained an absence ends at once. A voter that is
+/// missing although it is alive has a cause.
+fn is_of_returned_voter(node: &Node, trouble: &Trouble) -> bool {
+    trouble.kind == TroubleKind::VoterMissing && trouble.cause.is_empty() && is_alive(node, &trouble.member)
 }
 
 fn is_alive(node: &Node, name: &str) -> bool {

@@ -45,7 +45,7 @@ pub(crate) struct Evidence {
     /// Result of the last comparison with other members.
     pub(super) comparison: Vec<Trouble>,
     /// Result of the last check of the lock voters.
-    pub(super) of_voters: Vec<Trouble>,
+    pub(crate) of_voters: Vec<Trouble>,
     pub(super) drops: Drops,
     pub(super) connectivity: Connectivity,
     pub(super) outages: Outages,

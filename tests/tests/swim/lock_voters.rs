@@ -111,3 +111,23 @@ fn a_stray_member_and_a_voter_that_has_left_are_troubles() {
         );
     }
 }
+
+#[test]
+fn readiness_ignores_a_starting_voter_only_on_request() {
+    let options = "--plain --http 0 --lock-voters alice,bob,carol --lock-lease 1m";
+    let mut alice = Swim::node("alice", options);
+    let addr = site(&mut alice);
+    assert_eq!(["/ready", "/ready?locks=false"].map(|path| get(addr, path).0), [503, 200]);
+    let mut joining = Swim::node("bob", &format!("{options} --join {}", free_addr()));
+    assert_eq!(get(site(&mut joining), "/ready?locks=false").0, 503);
+}
+
+#[test]
+fn a_voter_that_starts_in_maintenance_fails_only_a_check_that_waits() {
+    let [alice] = Swim::cluster([("alice", "--plain --lock-voters alice --lock-lease 1m")]);
+    alice.output("maintenance 2h");
+    alice.output("check");
+    let check = alice.command("check --wait 0s --json");
+    assert!(check.refused(1).contains("do not stop another voter"), "{}", check.stderr);
+    assert_eq!(check.events()[0]["well"], false);
+}

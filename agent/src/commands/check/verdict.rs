@@ -1,0 +1,157 @@
+//! May the next member stop, and when does `swim check` return?
+//!
+//! The command works in rounds, with 2 s between them. A round queries all members, and [`may_stop`] gives the first of these
+//! answers that applies. The time is *over* for a round that begins after that of `--wait`; without that option, for each round.
+//!
+//! | [`Answer`] | condition | while time is left | once it is over |
+//! |---|---|---|---|
+//! | `Unhealthy` | a finding is a fault, or `--expect` is not met | next round | exit code 1, if confirmed |
+//! | `VotersBehind` | a lock voter is not ready, even in maintenance | next round | 1 with `--wait`, and 0 without |
+//! | `Unasked` | a member could not be queried, as just after its restart | 0 after 5 s without `Unhealthy` | 0 |
+//! | `Yes` | otherwise | 0 | 0 |
+//! | none | the connected node does not respond | next round | 1 |
+//!
+//! **Confirmed.** Views differ while an update is gossiped, so one unhealthy round is always followed by another. If that is
+//! unhealthy too, it is judged again with only its failed members, and its findings about members that had one before.
+//!
+//! **Ready.** A voter is ready once it grants locks, and holders have had 2 s to renew their leases with it: one lease and 2 s
+//! after its start at the earliest. Its own node decides that, in `control/voters.rs`, for `/ready` too. Three kinds of voters
+//! are not awaited:
+//!
+//! * One that has failed in maintenance, or is banned, may be away for days. `--expect` waits for it.
+//! * One in an application does not report its state.
+//! * The first voters of a cluster grant nothing until the last of them has been restarted.
+//!
+//! `simulation/rollouts.rs` tests the law: after exit code 0 of `--wait`, stopping the next member loses no lease of another
+//! one; and in a healthy cluster that exit code comes.
+
+use std::mem;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::cluster::{ClusterView, Voter};
+use super::findings::{Finding, Kind, findings};
+use crate::problem::Problem;
+use crate::trouble::TroubleKind;
+
+/// Pause between two rounds. Updates reach all members in this time, so remaining differences are problems.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
+/// Time in which the topics of a member arrive after its restart.
+const ARRIVAL: Duration = Duration::from_secs(5);
+
+pub(super) enum Answer {
+    Unhealthy,
+    /// With their names.
+    VotersBehind(Vec<String>),
+    Unasked,
+    Yes,
+}
+
+fn may_stop(cluster: &ClusterView, findings: &[Finding], expected: Option<u32>) -> Answer {
+    let is_as_expected = expected.is_none_or(|count| cluster.has_alive(count));
+    if !is_as_expected || findings.iter().any(|finding| finding.is_fault) {
+        return Answer::Unhealthy;
+    }
+    let behind: Vec<_> = cluster
+        .voters()
+        .into_iter()
+        .filter(|name| is_awaited(cluster.voter(name)))
+        .map(String::from)
+        .collect();
+    if !behind.is_empty() && !cluster.is_getting_first_voters() {
+        return Answer::VotersBehind(behind);
+    }
+    if cluster.alive().any(|member| member.without_topics && !cluster.views.contains_key(&member.name)) {
+        return Answer::Unasked;
+    }
+    Answer::Yes
+}
+
+fn is_awaited(voter: Voter) -> bool {
+    match voter {
+        Voter::Ready | Voter::Embedded | Voter::Down => false,
+        Voter::Recovering | Voter::Unready | Voter::WithoutLocks | Voter::Unconfirmed | Voter::Absent => true,
+    }
+}
+
+/// One run of the command.
+pub(crate) struct Rounds {
+    expected: Option<u32>,
+    wait: Option<Duration>,
+    previous: Previous,
+}
+
+/// The result of the previous round.
+enum Previous {
+    Unknown,
+    Healthy { since: Duration },
+    Unhealthy(Vec<Finding>),
+}
+
+/// The result of the last round.
+pub(crate) struct Report {
+    pub(super) cluster: ClusterView,
+    pub(super) expected: Option<u32>,
+    pub(super) findings: Vec<Finding>,
+    pub(super) answer: Answer,
+    /// Whether the exit code is 0.
+    pub(crate) has_passed: bool,
+}
+
+impl Rounds {
+    pub(crate) fn new(expected: Option<u32>, wait: Option<Duration>) -> Self {
+        Self { expected, wait, previous: Previous::Unknown }
+    }
+
+    /// Judges a round, whose times count from the start of the command. Returns `None` if another one must follow.
+    pub(crate) fn step(
+        &mut self,
+        round: Range<Duration>,
+        cluster: Result<ClusterView, Problem>,
+    ) -> Result<Option<Report>, Problem> {
+        let is_over = round.start >= self.wait.unwrap_or_default();
+        let cluster = match cluster {
+            Ok(cluster) => cluster,
+            // The upgrade may have restarted the connected node.
+            Err(Problem::Failed(_)) if !is_over => {
+                if let Previous::Healthy { .. } = self.previous {
+                    self.previous = Previous::Unknown;
+                }
+                return Ok(None);
+            }
+            Err(problem) => return Err(problem),
+        };
+        let since = match self.previous {
+            Previous::Healthy { since } => since,
+            Previous::Unknown | Previous::Unhealthy(_) => round.end,
+        };
+        let mut findings = findings(&cluster);
+        let mut answer = may_stop(&cluster, &findings, self.expected);
+        match (&answer, mem::replace(&mut self.previous, Previous::Healthy { since })) {
+            (Answer::Unhealthy, Previous::Unhealthy(earlier)) if is_over => {
+                findings.retain(|finding| is_confirmed(finding, &earlier));
+                answer = may_stop(&cluster, &findings, self.expected);
+            }
+            (Answer::Unhealthy, _) => {
+                self.previous = Previous::Unhealthy(findings);
+                return Ok(None);
+            }
+            (Answer::VotersBehind(_), _) if !is_over => return Ok(None),
+            (Answer::Unasked, _) if !is_over && round.end < since + ARRIVAL => return Ok(None),
+            (Answer::VotersBehind(_) | Answer::Unasked | Answer::Yes, _) => {}
+        }
+        let has_passed = match answer {
+            Answer::Unhealthy => false,
+            // Without `--wait` the command only asks what is wrong, and a maintenance must raise no alarm.
+            Answer::VotersBehind(_) => self.wait.is_none(),
+            Answer::Unasked | Answer::Yes => true,
+        };
+        Ok(Some(Report { cluster, expected: self.expected, findings, answer, has_passed }))
+    }
+}
+
+/// The earlier finding may be of another kind: a member that was silent then may be missing now.
+fn is_confirmed(finding: &Finding, earlier: &[Finding]) -> bool {
+    matches!(finding.kind, Kind::Trouble(TroubleKind::Failed) | Kind::Banned)
+        || earlier.iter().any(|other| other.member == finding.member)
+}
