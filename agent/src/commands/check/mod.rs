@@ -2,10 +2,10 @@
 //!
 //! | part | subject |
 //! |---|---|
-//! | [`cluster`] | the responses of the members, and the state of each member and lock voter |
-//! | [`collect`] | the queries for those responses |
-//! | [`findings`] | what is wrong? |
-//! | [`verdict`] | may the next member stop, and when does the command return? |
+//! | `cluster` | the responses of the members, and the state of each member and lock voter |
+//! | `collect` | the queries for those responses |
+//! | `findings` | what is wrong? |
+//! | `verdict` | may the next member stop, and when does the command return? |
 //! | this file | the options and the output |
 
 pub(crate) mod cluster;

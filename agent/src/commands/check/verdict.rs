@@ -11,7 +11,7 @@
 //! | `Yes` | otherwise | 0 | 0 |
 //! | none | the connected node does not respond | next round | 1 |
 //!
-//! **Confirmed.** Views differ while an update is gossiped, so one unhealthy round is always followed by another. If that is
+//! **Confirmed.** Views differ while an update is gossiped, so a first unhealthy round is followed by another. If the last one is
 //! unhealthy too, it is judged again with only its failed members, and its findings about members that had one before.
 //!
 //! **Ready.** A voter is ready once it grants locks, and holders have had 2 s to renew their leases with it: one lease and 2 s
