@@ -101,7 +101,7 @@ pub use store::{
     StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
 pub use swim_core::is_reserved;
-pub use talk::Talk;
+pub use talk::{Notice, Talk};
 #[cfg(feature = "postcard")]
 pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};

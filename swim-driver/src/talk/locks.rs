@@ -11,7 +11,6 @@ use std::time::Duration;
 use swim_core::Instant;
 use swim_talk::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, Talk};
 
-use super::next_warning;
 use super::voter_file::VoterFile;
 use crate::clock::{SuspendDetector, Time};
 use crate::handle::Handle;
@@ -95,7 +94,7 @@ impl Handle<Talk> {
             file.keep(Arc::clone(shared))?;
         }
         let mut state = shared.lock();
-        state.next_warning = Some(next_warning);
+        state.next_warning = Some(Talk::next_warning);
         if config.keeps_waiting {
             state.machine.keep_waiting_for_locks();
         }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use swim_core::{Fact, Instant, Machine, MemberId, Name, RegisterError};
+use swim_core::{Fact, Instant, Machine, MemberId, RegisterError};
 use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, CodecError, Dest, FlushError, FlushId, Format, FormatName,
     InboxId, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
@@ -422,7 +422,7 @@ impl Handle<Talk> {
         names: impl Iterator<Item = &'a str>,
         rules: SubscribeOptions,
     ) -> Result<InboxId, RegisterError> {
-        self.shared().lock().next_warning = Some(next_warning);
+        self.shared().lock().next_warning = Some(Talk::next_warning);
         let opened = self.shared().while_running(|talk, now| {
             let before = talk.stats().topics_hidden;
             let opened = talk.open(now, topics, rules);
@@ -451,22 +451,13 @@ impl Shared<Talk> {
             return None;
         }
         let now = self.clock.now();
-        state.next_warning = Some(next_warning);
+        state.next_warning = Some(Talk::next_warning);
         let result = command(&mut state, now);
         let is_blocked = matches!(&state.phase, Phase::Running { io, .. } if !io.streams.blocked.is_empty());
         if state.batching.should_delay(is_blocked) {
             state.wake_driver_by(Instant::ZERO);
         } else if let Some(deadline) = state.settle_after_command(now) {
             state.wake_driver_by(deadline);
-        }
-        let mismatch = state.machine.next_schema_mismatch().map(|(reader, _, reason)| {
-            let known = state.machine.node().member_by_id(reader);
-            (known.map(|member| member.name().clone()), reason)
-        });
-        drop(state);
-        if let Some((reader, reason)) = mismatch {
-            let reader = reader.as_ref().map_or("a member", Name::as_str);
-            tracing::warn!("{reader:?} cannot read what this program sends: {reason}");
         }
         Some(result)
     }
@@ -484,7 +475,7 @@ impl Shared<Talk> {
         if let Some(next) = next(&mut state.machine, now) {
             state.batching.taken += 1;
             // Now, because the program may end after this item.
-            while let Some(warning) = state.machine.next_discard_warning() {
+            while let Some(warning) = state.machine.next_warning() {
                 state.deferred.warn([warning]);
             }
             // The item may have been sent by this member, and a task may wait to send more.
@@ -582,11 +573,6 @@ impl From<Elapsed> for CallError {
     fn from(error: Elapsed) -> Self {
         Self::because(error)
     }
-}
-
-/// Returns the next line of discards, key-values or locks for the log.
-fn next_warning(talk: &mut Talk) -> Option<String> {
-    talk.next_discard_warning().or_else(|| talk.next_store_warning()).or_else(|| talk.next_lock_warning())
 }
 
 /// Logs that a message is sent. The simulator compares these logs, and reports the first message that differs between

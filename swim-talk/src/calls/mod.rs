@@ -33,7 +33,7 @@ use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
 use crate::calls::history::History;
 use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::dest::{Dest, OwnedDest, SendError};
 use crate::header::{Header, LateBinding, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
@@ -163,6 +163,10 @@ impl Calls {
             self.send_credit(cx, number, Lane::Quick, &[*from], credit);
         }
         Some(reply)
+    }
+
+    pub(crate) fn has_reply_for_program(&self, id: u64) -> bool {
+        self.table.unread(id).is_some_and(|call| call.topic != crate::header::STORE_TOPIC)
     }
 
     pub(crate) fn cancel(&mut self, cx: &mut Context, id: u64) {
@@ -474,7 +478,7 @@ impl Calls {
         if let Some(caller) = self.table.get(id).and_then(|call| call.caller) {
             self.forward_reply(cx, id, caller, reply);
         } else if self.table.add_reply(id, reply) {
-            cx.ready.push_back(id);
+            cx.ready.push(Ready::Call(id));
         }
     }
 
@@ -535,7 +539,7 @@ impl Calls {
             self.cancel_request(cx, *number, sent);
         }
         if self.table.time_out(id, error, &open) {
-            cx.ready.push_back(id);
+            cx.ready.push(Ready::Call(id));
         }
     }
 

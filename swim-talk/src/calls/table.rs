@@ -53,7 +53,7 @@ pub(crate) struct Call {
     replies: VecDeque<CallEvent>,
     /// Members that have responded in parts.
     pub(crate) parts: BTreeMap<MemberId, ReceivedParts>,
-    /// Set after the program has found no reply: the next one must wake it.
+    /// Set at first, and after the program has found no reply: the next one must wake it.
     is_awaited: bool,
     /// Set while the call is in [`Unbound`]. Its [group](Self::group) must not change meanwhile.
     is_unbound: bool,
@@ -115,7 +115,7 @@ impl Call {
             open: Vec::new(),
             replies: VecDeque::new(),
             parts: BTreeMap::new(),
-            is_awaited: false,
+            is_awaited: true,
             is_unbound: false,
             has_ended: false,
         }
@@ -344,6 +344,12 @@ impl CallTable {
             self.end(id);
         }
         is_awaited
+    }
+
+    /// Returns a call that has an unread reply, also if it has ended.
+    pub(crate) fn unread(&self, id: u64) -> Option<&Call> {
+        let call = self.all.get(&id)?;
+        if call.replies.is_empty() { None } else { Some(call) }
     }
 
     pub(crate) fn next_reply(&mut self, id: u64) -> Option<CallEvent> {

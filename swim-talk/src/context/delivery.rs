@@ -7,7 +7,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId, RegisterError};
 
-use crate::context::{Context, Discard};
+use crate::context::{Context, Discard, Ready};
 use crate::header::{Header, Payload, Received, STORE_TOPIC, SeqNo};
 use crate::inbox::{Audience, Incoming, Series, SubscribeOptions};
 use crate::links::Lane;
@@ -125,7 +125,7 @@ impl Context {
             if let Some(inbox) = self.inboxes.get_mut(id)
                 && inbox.on_last_seq_no(series, last)
             {
-                self.ready.push_back(id);
+                self.ready.push(Ready::Inbox(id));
             }
         }
         // If the whole series was lost, there is nothing to read, and the sender must not wait for that.
@@ -151,7 +151,7 @@ impl Context {
         if let Some(inbox) = self.inboxes.get_mut(id)
             && inbox.push_message(message, &mut self.stats)
         {
-            self.ready.push_back(id);
+            self.ready.push(Ready::Inbox(id));
         }
     }
 }

@@ -36,6 +36,8 @@ pub(crate) enum Discard {
     Unwanted(TopicKey),
     /// This member has sent it, and knows that it may not have arrived.
     Undelivered,
+    /// This member has sent it, and its receiver has another type for this topic.
+    Misfit(TopicKey),
 }
 
 #[derive(Default)]
@@ -57,16 +59,13 @@ impl Context {
             Discard::JobFailed(_) => Some(&mut self.stats.jobs_failed),
             Discard::JobDropped(_) => Some(&mut self.stats.jobs_dropped),
             // Their counters include messages that deserve no warning.
-            Discard::Unwanted(_) | Discard::Undelivered => None,
+            Discard::Unwanted(_) | Discard::Undelivered | Discard::Misfit(_) => None,
         };
         if let Some(counter) = counter {
             *counter = counter.saturating_add(count);
         }
         let Some(total) = self.discards.add(self.now, (discard, member), count) else { return };
-        let member = match self.node.member_by_id(member) {
-            Some(known) => format!("{:?}", known.name().as_str()),
-            None => format!("the member {member:?}"),
-        };
+        let member = self.quoted_name(member);
         let mut topic = |inbox| self.inboxes.get_mut(inbox).map_or_else(String::new, |inbox| inbox.name());
         let what = match discard {
             Discard::Missed(inbox) => format!("messages of {member} to {} were lost", topic(inbox)),
@@ -80,11 +79,33 @@ impl Context {
             Discard::Unwanted(topic) => {
                 format!("messages of {member} to the topic {topic:016x} were dropped")
             }
-            Discard::Undelivered => format!("messages to {member} may not have arrived"),
+            Discard::Undelivered | Discard::Misfit(_) => format!("messages to {member} may not have arrived"),
         };
         // A cause may have text of a peer.
         let cause: String = cause.to_string().replace(char::is_control, " ");
         self.discards.warnings.push_back(format!("{what}, {total} so far: {cause}"));
+    }
+
+    /// Logs that a member has another type for a topic. The limits of all discards apply, because a peer causes it.
+    pub(crate) fn warn_of_mismatch(&mut self, reader: MemberId, topic: TopicKey, why: &str) {
+        if self.discards.add(self.now, (Discard::Misfit(topic), reader), 1).is_some() {
+            let why = why.replace(char::is_control, " ");
+            self.warn(format!("{} cannot read what this program sends: {why}", self.quoted_name(reader)));
+        }
+    }
+
+    /// Queues a line for the log, unless too many wait.
+    pub(crate) fn warn(&mut self, warning: String) {
+        if self.warnings.len() < WARNINGS_MAX {
+            self.warnings.push_back(warning);
+        }
+    }
+
+    pub(crate) fn quoted_name(&self, member: MemberId) -> String {
+        match self.node.member_by_id(member) {
+            Some(known) => format!("{:?}", known.name().as_str()),
+            None => format!("the member {member:?}"),
+        }
     }
 
     /// Records a message to one member that has waited for the join, and has no receiver now.

@@ -1,6 +1,7 @@
 //! State shared by all parts of messaging: the node, the settings, the inboxes, and the links.
 
 use alloc::collections::VecDeque;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -22,11 +23,14 @@ use crate::topic::TopicId;
 
 mod delivery;
 mod discards;
+mod ready;
 mod routing;
 mod schemas;
 
 pub(crate) use self::discards::Discard;
 use self::discards::Discards;
+pub(crate) use self::ready::Ready;
+use self::ready::ReadyQueue;
 
 pub(crate) use self::schemas::Compatibility;
 
@@ -55,8 +59,9 @@ pub(crate) struct Context {
     /// Relays to members that cannot be reached directly.
     pub(crate) relays: Relays,
     late_reads: LateReads,
-    /// Numbers for [`poll_ready`](swim_core::Machine::poll_ready).
-    pub(crate) ready: VecDeque<u64>,
+    pub(crate) ready: ReadyQueue,
+    /// Lines for the log, except for those of discards, key-values, locks and the join.
+    pub(crate) warnings: VecDeque<String>,
     /// The last number given to an inbox, a call, a request or a waiting sender.
     last_id: u64,
 }
@@ -98,7 +103,8 @@ impl Context {
             schemas: Schemas::default(),
             relays: Relays::default(),
             late_reads: LateReads::default(),
-            ready: VecDeque::new(),
+            ready: ReadyQueue::default(),
+            warnings: VecDeque::new(),
             last_id: 0,
         }
     }

@@ -18,7 +18,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::header::{Header, Payload};
 use crate::links::Lane;
 use crate::message::Message;
@@ -139,7 +139,7 @@ impl Context {
         }
         // An invalid text becomes an empty one, which is compatible with no type.
         self.schemas.remote.insert(schema, text.unwrap_or_default().into());
-        self.ready.extend(self.schemas.held.keys());
+        self.ready.extend(self.schemas.held.keys().copied().map(Ready::Inbox));
     }
 
     /// Repeats requests for schemas. After the last one, the messages held back are delivered as incompatible.
@@ -151,7 +151,7 @@ impl Context {
         let before = self.schemas.requested.len();
         self.schemas.requested.retain(|_, request| request.due > now || request.count < REQUESTS_MAX);
         if self.schemas.requested.len() < before {
-            self.ready.extend(self.schemas.held.keys());
+            self.ready.extend(self.schemas.held.keys().copied().map(Ready::Inbox));
         }
         let mut due = Vec::new();
         for (&hash, request) in &mut self.schemas.requested {
@@ -218,8 +218,9 @@ impl Context {
     }
 
     pub(crate) fn on_schema_mismatch(&mut self, from: MemberId, topic: TopicKey, why: &[u8]) {
+        let why = String::from_utf8_lossy(&why[..why.len().min(MISMATCH_LEN_MAX)]);
+        self.warn_of_mismatch(from, topic, &why);
         if self.schemas.mismatches.len() < MISMATCHES_MAX {
-            let why = String::from_utf8_lossy(&why[..why.len().min(MISMATCH_LEN_MAX)]);
             self.schemas.mismatches.push_back((from, TopicId::from_raw(topic), CodecError::new(&why)));
         }
     }

@@ -295,6 +295,11 @@ impl Inboxes {
         self.all.get_mut(&id)
     }
 
+    /// Returns whether an inbox is open, and was not found empty since it has become ready.
+    pub(crate) fn is_unread(&self, id: u64) -> bool {
+        self.all.get(&id).is_some_and(|inbox| !inbox.is_awaited)
+    }
+
     /// Returns the number of messages that wait for a handler.
     pub(crate) fn count_jobs(&self) -> usize {
         self.all.values().map(InboxQueue::count_jobs).sum()

@@ -62,8 +62,8 @@ pub(crate) struct InboxQueue {
     untracked_losses: BTreeMap<(MemberId, TopicKey), u64>,
     pub(super) reads: Vec<Read>,
     last_periodic_reads: Instant,
-    /// Set after the program has found the inbox empty: the next item must wake it.
-    is_awaited: bool,
+    /// Set at first, and after the program has found the inbox empty: the next item must wake it.
+    pub(super) is_awaited: bool,
 }
 
 /// Messages of a sender that may wait were read, up to this number.
@@ -108,7 +108,7 @@ impl InboxQueue {
             untracked_losses: BTreeMap::new(),
             reads: Vec::new(),
             last_periodic_reads: Instant::ZERO,
-            is_awaited: false,
+            is_awaited: true,
         }
     }
 

@@ -24,7 +24,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId, Name};
 
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::header::{LOCK_TOPIC as TOPIC, Payload, SeqNo};
 use crate::links::lane_for;
 use crate::message::RequestId;
@@ -355,7 +355,7 @@ impl Locks {
             (Message::List { run, listing: number, rows }, Some(index)) if run == self.run => {
                 if let Some(listing) = self.listings.get_mut(&number) {
                     listing.add(index, rows);
-                    cx.ready.push_back(number);
+                    cx.ready.push(Ready::Listing(number));
                 }
             }
             // Not from a voter, or for an earlier run.
@@ -385,7 +385,7 @@ impl Locks {
             self.step_voter(cx, voter::Input::Review);
         }
         if self.listing_review.is_some_and(|at| at <= now) {
-            cx.ready.extend(self.listings.keys());
+            cx.ready.extend(self.listings.keys().copied().map(Ready::Listing));
             self.listing_review =
                 self.listings.values().map(|listing| listing.until).filter(|&at| now < at).min();
         }
@@ -428,7 +428,7 @@ impl Locks {
     fn step_holder(&mut self, cx: &mut Context, input: holder::Input) {
         let lacked_majority = self.holders.lacks_majority();
         for step in self.holders.step(cx.now, input) {
-            cx.ready.extend(step.changed);
+            cx.ready.extend(step.changed.into_iter().map(Ready::Claim));
             let Some((claims, voters)) = step.request else { continue };
             let body = self.encode(&Message::Claims(claims));
             for index in voters {
@@ -447,7 +447,7 @@ impl Locks {
         let was_saved = voter.unsaved().is_none();
         let step = voter.step(cx.now, input);
         if was_saved && voter.unsaved().is_some() {
-            cx.ready.push_back(self.record_number);
+            cx.ready.push(Ready::VoterRecord(self.record_number));
         }
         for (member, verdicts) in step.verdicts {
             self.send(cx, member, &Message::Verdicts(verdicts));

@@ -30,7 +30,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::dest::SendError;
 use crate::earlier::ids::TOLD;
 use crate::earlier::names;
@@ -534,7 +534,8 @@ impl Publisher {
     /// Lets one waiting program try again, after a frame was written.
     pub(crate) fn on_written(&mut self, cx: &mut Context) {
         if !self.waiting.is_empty() {
-            cx.ready.push_back(self.waiting.remove(0).1);
+            let (topic, id) = self.waiting.remove(0);
+            cx.ready.push(Ready::RoomToSend(id, topic));
         }
     }
 
@@ -544,7 +545,7 @@ impl Publisher {
             Opened::None => {}
             Opened::Topic => {
                 let ready = self.waiting.extract_if(.., |&mut (waiting, _)| waiting == topic);
-                cx.ready.extend(ready.map(|(_, id)| id));
+                cx.ready.extend(ready.map(|(topic, id)| Ready::RoomToSend(id, topic)));
             }
             Opened::Parent => self.wake_all(cx),
         }
@@ -552,7 +553,7 @@ impl Publisher {
 
     /// Lets all waiting programs try again.
     pub(crate) fn wake_all(&mut self, cx: &mut Context) {
-        cx.ready.extend(self.waiting.drain(..).map(|(_, id)| id));
+        cx.ready.extend(self.waiting.drain(..).map(|(topic, id)| Ready::RoomToSend(id, topic)));
     }
 
     fn schedule_retry(&mut self, at: Instant) {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
 use super::Responder;
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::header::{Header, LateBinding, Payload};
 use crate::inbox::InboxQueue;
 use crate::links::Lane;
@@ -122,7 +122,7 @@ impl Callers {
         line.offers.retain(|offer| !matches(offer.caller, offer.until));
         let kept = line.offers.iter().filter(|offer| offer.keeps_slot).count();
         if cx.inboxes.get_mut(inbox).is_some_and(|queue| queue.keep_slots(kept)) {
-            cx.ready.push_back(inbox);
+            cx.ready.push(Ready::Inbox(inbox));
         }
         line.offers.len() < before
     }

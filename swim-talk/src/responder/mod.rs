@@ -16,7 +16,7 @@ use swim_core::{Instant, MemberId};
 
 use self::callers::Callers;
 use crate::call_error::{CallError, CallErrorKind};
-use crate::context::{Compatibility, Context, Discard};
+use crate::context::{Compatibility, Context, Discard, Ready};
 use crate::dest::SendError;
 use crate::header::{Cargo, Header, Payload, Received, STORE_TOPIC};
 use crate::links::{Lane, lane_for};
@@ -57,8 +57,8 @@ pub(crate) struct Responder {
     callers: Callers,
     /// Traces that were received ahead of their requests.
     traces: BTreeMap<(MemberId, u32), TraceContext>,
-    /// Numbers for `poll_ready`, of parts that wait for room in a queue.
-    waiting: VecDeque<u64>,
+    /// Parts that wait for room in a queue.
+    waiting: VecDeque<Ready>,
     /// Whole responses that wait for room in a queue, by caller, lane, topic and request. Their requests stay active, so
     /// [`max_active`](crate::SubscribeOptions::max_active) bounds their number.
     unsent: BTreeMap<(MemberId, Lane, TopicKey, u64), Payload>,
@@ -253,14 +253,15 @@ impl Responder {
     /// Returns the number that `poll_ready` returns when the next part may fit, or the request has ended.
     pub(crate) fn wait_to_answer(&mut self, cx: &mut Context, request: RequestId) -> u64 {
         let number = cx.next_id();
-        let Some(request) = self.requests.get_mut(request.0) else {
-            cx.ready.push_back(number);
+        let RequestId(id) = request;
+        let Some(request) = self.requests.get_mut(id) else {
+            cx.ready.push(Ready::RoomToAnswer(number, id));
             return number;
         };
         let number = *request.parts.waiting.get_or_insert(number);
         // The caller accepts more, so the part waits for the queue instead.
-        if request.parts.has_credit() && !self.waiting.contains(&number) {
-            self.waiting.push_back(number);
+        if request.parts.has_credit() && !self.waiting.contains(&Ready::RoomToAnswer(number, id)) {
+            self.waiting.push_back(Ready::RoomToAnswer(number, id));
         }
         number
     }
@@ -415,7 +416,7 @@ impl Responder {
         self.requests.add(id, request);
         self.offer_free_slots(cx, inbox);
         if is_awaited {
-            cx.ready.push_back(inbox);
+            cx.ready.push(Ready::Inbox(inbox));
         }
         if acks {
             let ack = Payload::new(Header::Ack { call }, Bytes::new()).on_topic(topic);
@@ -436,7 +437,7 @@ impl Responder {
         if let Some(id) = self.requests.find(peer, call)
             && let Some(request) = self.requests.get_mut(id)
         {
-            cx.ready.extend(request.parts.on_credit(credit));
+            cx.ready.extend(request.parts.on_credit(credit).map(|number| Ready::RoomToAnswer(number, id)));
         }
     }
 
@@ -472,7 +473,7 @@ impl Responder {
     fn cancel_request(&mut self, cx: &mut Context, id: u64) {
         let Some(request) = self.remove_request(cx, id) else { return };
         if request.is_active {
-            cx.ready.push_back(id);
+            cx.ready.push(Ready::Cancelled(id));
         }
         let is_running = request.is_active && !request.has_response;
         if is_running && cx.inboxes.get_mut(request.inbox).is_some_and(|queue| queue.is_blocking()) {
@@ -490,7 +491,7 @@ impl Responder {
 
     fn remove_request(&mut self, cx: &mut Context, id: u64) -> Option<Box<OpenRequest>> {
         let mut request = self.requests.remove(id)?;
-        cx.ready.extend(request.parts.waiting.take());
+        cx.ready.extend(request.parts.waiting.take().map(|number| Ready::RoomToAnswer(number, id)));
         if request.has_response {
             for lane in Lane::ALL {
                 self.unsent.remove(&(request.peer, lane, request.topic.raw(), id));
@@ -507,7 +508,7 @@ impl Responder {
         } else {
             self.callers.record_job(cx.now, inbox, request);
             if inbox.on_answered(request.from) {
-                cx.ready.push_back(request.inbox);
+                cx.ready.push(Ready::Inbox(request.inbox));
             }
             self.pass_slot_on(cx, request);
         }

@@ -257,6 +257,10 @@ impl Store {
         self.watches.add(id, prefix, &self.copies);
     }
 
+    pub(crate) fn has_watch(&self, id: u64) -> bool {
+        self.watches.contains(id)
+    }
+
     pub(crate) fn unwatch(&mut self, id: u64) {
         self.watches.remove(id);
     }

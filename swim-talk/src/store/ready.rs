@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use swim_core::{Instant, JoinStatus, MemberId};
 
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::store::replica::Version;
 use crate::store::{Store, StoreError, StoreStatus, carriers, is_due};
 
@@ -98,7 +98,7 @@ impl Store {
     fn wait(&mut self, cx: &mut Context) -> u64 {
         if self.waiting.numbers.len() >= WAITING_MAX {
             // Those that still wait ask again.
-            cx.ready.extend(self.waiting.numbers.drain(..));
+            cx.ready.extend(self.waiting.numbers.drain(..).map(Ready::Stores));
         }
         self.wake_waiting(cx);
         self.waiting.seen = self.progress(cx);
@@ -110,7 +110,7 @@ impl Store {
     /// Lets the programs that wait ask again, if anything has changed for them.
     pub(super) fn wake_waiting(&mut self, cx: &mut Context) {
         if !self.waiting.numbers.is_empty() && self.waiting.seen != self.progress(cx) {
-            cx.ready.extend(mem::take(&mut self.waiting.numbers));
+            cx.ready.extend(mem::take(&mut self.waiting.numbers).into_iter().map(Ready::Stores));
         }
     }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_core::{MemberId, Name};
 
-use crate::context::Context;
+use crate::context::{Context, Ready};
 use crate::store::copies::Copies;
 use crate::store::replica::{Changed, Key, Replica};
 use crate::store::types::StoreChange;
@@ -58,6 +58,10 @@ impl Watches {
             }
         }
         self.0.insert(id, watch);
+    }
+
+    pub(super) fn contains(&self, id: u64) -> bool {
+        self.0.contains_key(&id)
     }
 
     pub(super) fn remove(&mut self, id: u64) {
@@ -113,7 +117,7 @@ impl Watches {
                 watch.unread.remove(&oldest);
             }
             if core::mem::take(&mut watch.is_awaited) {
-                cx.ready.push_back(id);
+                cx.ready.push(Ready::Watch(id));
             }
         }
     }

@@ -78,7 +78,10 @@ impl Talk {
         if self.locks.is_none() && !self.cx.is_running() {
             return Err(LockError::Leaving);
         }
-        self.with_locks(now, |locks, cx| locks.claim(cx, name, timeout)).ok_or(LockError::NotOpen)?
+        let claim =
+            self.with_locks(now, |locks, cx| locks.claim(cx, name, timeout)).ok_or(LockError::NotOpen)??;
+        self.notices.claims.insert(claim);
+        Ok(claim)
     }
 
     /// Returns the state of a claim at this time.
@@ -98,12 +101,14 @@ impl Talk {
     /// Ends a claim, after all work under it has ended. The next waiter gets the lock at once.
     pub fn release_claim(&mut self, now: Instant, claim: ClaimId) {
         self.with_locks(now, |locks, cx| locks.release(cx, claim));
+        self.notices.claims.remove(&claim);
     }
 
     /// Ends a claim under which work may go on. The next waiter gets the lock after the end of the lease, even if a
     /// release follows.
     pub fn abandon_claim(&mut self, now: Instant, claim: ClaimId) {
         self.with_locks(now, |locks, cx| locks.abandon(cx, claim));
+        self.notices.claims.remove(&claim);
     }
 
     /// Returns whether this member has a claim.
@@ -144,6 +149,7 @@ impl Talk {
     /// until a write succeeds.
     pub fn on_voter_record_written(&mut self, now: Instant, record: Option<&VoterRecord>) {
         self.with_locks(now, |locks, cx| locks.on_record_written(cx, record));
+        self.notices.on_record_written(now, record.is_some());
     }
 
     /// Asks the voters for all locks. Returns the number of the listing, which [`poll_ready`](swim_core::Machine::poll_ready)

@@ -12,6 +12,7 @@ use swim_core::{
 use super::Talk;
 use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
+use crate::context::Ready;
 use crate::earlier::barrier;
 use crate::groups::Groups;
 use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Payload, Received, SeqNo};
@@ -371,6 +372,9 @@ impl Machine for Talk {
         self.cx.repeat_schema_requests();
         self.broadcasts.handle_timeout(&mut self.cx);
         self.apply_due_numbers();
+        if self.cx.ready.needs_pruning() {
+            self.prune_ready();
+        }
         self.process(now);
     }
 
@@ -393,8 +397,9 @@ impl Machine for Talk {
         self.cx.node.poll_event()
     }
 
+    #[inline]
     fn poll_ready(&mut self) -> Option<u64> {
-        self.cx.ready.pop_front()
+        self.cx.ready.pop().map(Ready::number)
     }
 
     fn advertised_ip(&self) -> Option<core::net::IpAddr> {
@@ -407,7 +412,9 @@ impl Machine for Talk {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let node = self.cx.node.poll_timeout()?;
-        if self.cx.links.has_output() || self.publisher.has_output() {
+        // A command can cause a notice and no output, such as a call to this member itself.
+        let has_notice = self.notices.are_polled() && !self.cx.ready.is_empty();
+        if has_notice || self.cx.links.has_output() || self.publisher.has_output() {
             return Some(self.cx.now);
         }
         // Drivers ask after each command, and an array of the deadlines would cost as much as finding them.

@@ -14,7 +14,7 @@ use swim_core::{
 use crate::broadcast::Broadcasts;
 use crate::calls::{CallEvent, CallOptions, Calls};
 use crate::config::{TalkConfig, TalkConfigError};
-use crate::context::{Context, Discard, MAX_MESSAGE};
+use crate::context::{Context, Discard, MAX_MESSAGE, Ready};
 use crate::dest::{Dest, SendError};
 use crate::header::{Intent, Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
@@ -37,11 +37,14 @@ mod leave;
 mod locks;
 mod long;
 mod machine;
+mod notices;
 mod overtaking;
 
 use self::flush::{Flushes, Losses, OwnBroadcasts};
 use self::joining::Early;
 use self::leave::Leaving;
+pub use self::notices::Notice;
+use self::notices::Notices;
 use self::overtaking::HeldNumbers;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
@@ -66,6 +69,7 @@ pub struct Talk {
     /// Set from the command to leave on.
     leaving: Option<Leaving>,
     held: HeldNumbers,
+    notices: Notices,
     /// Set while other members may wait for a response.
     next_keepalive: Option<Instant>,
     /// [`Node::version`] when the members were last processed.
@@ -115,6 +119,7 @@ impl Talk {
             own_broadcasts: OwnBroadcasts::default(),
             leaving: None,
             held: HeldNumbers::default(),
+            notices: Notices::default(),
             next_keepalive: None,
             members_version: 0,
             heard_deaths: 0,
@@ -397,8 +402,8 @@ impl Talk {
         Ok((1, None))
     }
 
-    /// Returns the number that [`poll_ready`](swim_core::Machine::poll_ready) returns when a message to this topic,
-    /// which has failed with [`SendError::Full`], may be tried again.
+    /// Requests a [`Notice::RoomToSend`] for when a message to this topic, which has failed with [`SendError::Full`], may be
+    /// tried again. Returns its number for [`poll_ready`](swim_core::Machine::poll_ready).
     pub fn wait_for_room(&mut self, now: Instant, topic: TopicId) -> u64 {
         self.begin(now);
         self.publisher.wait_for_room(&mut self.cx, &topic)
@@ -495,8 +500,19 @@ impl Talk {
 
     /// Returns the next reply to a call; `None` until there is one, and after the last.
     pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
+        let reply = self.take_reply(now, call);
+        if self.notices.are_polled() {
+            self.warn_of_call(call, "");
+        }
+        reply
+    }
+
+    fn take_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
         self.begin(now);
         let reply = self.calls.next_reply(&mut self.cx, call);
+        if reply.is_some() {
+            self.repeat_notice(Ready::Call(call.0));
+        }
         self.process_loopback(now);
         reply
     }
@@ -539,8 +555,8 @@ impl Talk {
         self.responder.has_room(request)
     }
 
-    /// Returns the number that [`poll_ready`](swim_core::Machine::poll_ready) returns when the next part of a response
-    /// may be tried, or the request has ended.
+    /// Requests a [`Notice::RoomToAnswer`] for when the next part of a response may be tried, or the request has ended.
+    /// Returns its number for [`poll_ready`](swim_core::Machine::poll_ready).
     pub fn wait_to_answer(&mut self, request: RequestId) -> u64 {
         self.responder.wait_to_answer(&mut self.cx, request)
     }
@@ -582,6 +598,9 @@ impl Talk {
     pub fn next_delivery(&mut self, now: Instant, inbox: InboxId) -> Option<Delivery> {
         self.begin(now);
         let delivery = self.responder.next_delivery(&mut self.cx, inbox);
+        if delivery.is_some() {
+            self.repeat_notice(Ready::Inbox(inbox.0));
+        }
         self.process_loopback(now);
         delivery
     }
@@ -605,6 +624,9 @@ impl Talk {
             count += 1 + run.len();
             bytes += body + run.total_len();
             deliveries.items.push_back((delivery, run));
+        }
+        if count > 0 {
+            self.repeat_notice(Ready::Inbox(inbox.0));
         }
         self.cx.report_due_reads(inbox.0);
         self.process_loopback(now);
@@ -763,6 +785,8 @@ impl Talk {
         let store = self.store.as_mut().ok_or(StoreError::NotOpen)?;
         let id = self.cx.next_id();
         store.watch(id, prefix);
+        // For the existing values.
+        self.cx.ready.push(Ready::Watch(id));
         Ok(WatchId(id))
     }
 

@@ -31,6 +31,7 @@ pub(super) use self::goal::{Arrival, Goal};
 pub(super) use self::losses::{Losses, Lost};
 pub(super) use self::stranded::OwnBroadcasts;
 use super::Talk;
+use crate::context::Ready;
 use crate::flush_error::FlushError;
 use crate::message::FlushId;
 
@@ -78,6 +79,10 @@ impl Flush {
 impl Flushes {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         if self.is_idle() { None } else { self.open.values().map(|flush| flush.until).min() }
+    }
+
+    pub(super) fn has_result(&self, id: u64) -> bool {
+        self.ended.contains_key(&id)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -164,7 +169,7 @@ impl Talk {
                 self.own_broadcasts.on_all_arrived();
             }
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
-            self.cx.ready.push_back(id);
+            self.cx.ready.push(Ready::Flush(id));
         }
         if self.flushes.open.len() < open {
             self.flushes.reported_until = self.cx.node.last_member_since();
