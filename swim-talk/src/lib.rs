@@ -74,6 +74,7 @@ mod store;
 mod subscriptions;
 mod talk;
 mod topic;
+mod typed;
 
 pub use bytes::Bytes;
 pub use call_error::{CallError, CallErrorKind};
@@ -105,6 +106,7 @@ pub use talk::{Notice, Talk};
 #[cfg(feature = "postcard")]
 pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};
+pub use typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedSendError, TypedService};
 
 // Names of earlier releases. Unlike type aliases, these let programs import variants.
 #[doc(hidden)]

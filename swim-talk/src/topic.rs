@@ -203,9 +203,9 @@ pub struct Topic<Q, A = (), F = DefaultFormat> {
 }
 
 #[cfg(feature = "postcard")]
-type DefaultFormat = Postcard;
+pub(crate) type DefaultFormat = Postcard;
 #[cfg(not(feature = "postcard"))]
-type DefaultFormat = Raw;
+pub(crate) type DefaultFormat = Raw;
 
 impl<Q, A, F: FormatName> Topic<Q, A, F> {
     /// Creates a topic. If the name ends in `/`, it is the parent of all topics whose names start with it.
@@ -254,7 +254,9 @@ impl<Q, A, F: FormatName> Topic<Q, A, F> {
         Topic { name: self.name, id: self.id, given: self.given, types: PhantomData }
     }
 
-    /// Returns the id.
+    /// Returns the id without a schema, so **types are not compared** for what is sent or received with it: a struct with
+    /// swapped fields arrives with swapped values. Pass the topic itself to the [typed functions](crate#the-functions-by-subject), or
+    /// use [`message_id`](Self::message_id) or [`request_id`](Self::request_id).
     #[must_use]
     pub const fn id(&self) -> TopicId {
         self.id

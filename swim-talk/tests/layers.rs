@@ -18,7 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["links", "inbox"],
     &["context"],
     &["broadcast", "calls", "publish", "responder"],
-    &["locks", "store"],
+    &["locks", "store", "typed"],
     &["talk"],
     &["deprecated"],
 ];

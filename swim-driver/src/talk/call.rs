@@ -2,33 +2,29 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
-use swim_core::MemberId;
-use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, Format, Postcard, Schema, Talk};
+use swim_core::{Instant, MemberId};
+use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, Format, Postcard, Talk, TypedCall};
 
-use super::schemas::decode_response;
 use crate::handle::Handle;
 use crate::state::Shared;
 
 /// A call of one member. Awaiting it returns the response, and dropping it cancels the call.
 #[must_use = "dropping it cancels the call"]
 pub struct Call<A, F = Postcard> {
-    open: OpenCall,
-    types: PhantomData<fn(F) -> A>,
+    open: OpenCall<A, F>,
 }
 
 /// A call of several members, as a stream of their responses. Dropping it cancels the call.
 #[must_use = "dropping it cancels the call"]
 pub struct Responses<A, F = Postcard> {
-    open: OpenCall,
+    open: OpenCall<A, F>,
     /// Set if only one member is called, so that its last reply ends the stream.
     is_one: bool,
-    types: PhantomData<fn(F) -> A>,
 }
 
 /// The response of a member.
@@ -66,66 +62,50 @@ pub enum TypedCallEvent<A> {
 }
 
 /// A call of the machine, until its last reply.
-pub(super) struct OpenCall {
-    /// `None` if the call has ended or was not started.
-    call: Option<(Arc<Shared<Talk>>, CallId)>,
-    topic: &'static str,
-    /// Schema of the request and the response.
-    schema: Option<&'static Schema>,
+pub(super) struct OpenCall<A, F> {
+    /// `None` if the call has ended or was not started. There is nothing to cancel then.
+    call: Option<(Arc<Shared<Talk>>, TypedCall<A, F>)>,
     /// Set if the call could not be started.
     fault: Option<CallError>,
 }
 
-impl OpenCall {
-    pub(super) fn new(
-        handle: &Handle<Talk>,
-        topic: &'static str,
-        schema: Option<&'static Schema>,
-        call: Result<CallId, CallError>,
-    ) -> Self {
+impl<A, F> OpenCall<A, F> {
+    pub(super) fn new(handle: &Handle<Talk>, call: Result<TypedCall<A, F>, CallError>) -> Self {
         match call {
-            Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), topic, schema, fault: None },
-            Err(fault) => Self { call: None, topic, schema, fault: Some(fault) },
+            Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), fault: None },
+            Err(fault) => Self { call: None, fault: Some(fault) },
         }
-    }
-
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<CallEvent>> {
-        let Some((shared, call)) = &self.call else {
-            return Poll::Ready(self.fault.take().map(|fault| CallEvent::Fault(None, fault)));
-        };
-        let reply = shared.poll_next(call.number(), cx, |talk, now| talk.next_reply(now, *call));
-        reply.map(|reply| match reply {
-            Some(CallEvent::Fault(member, fault)) => {
-                let warning = shared.lock().machine.take_call_warning(*call);
-                match (warning, self.topic) {
-                    (Some(warning), "") => tracing::warn!("{warning}"),
-                    (Some(warning), topic) => tracing::warn!("topic {topic:?}: {warning}"),
-                    (None, _) => {}
-                }
-                Some(CallEvent::Fault(member, fault.on(self.topic)))
-            }
-            reply => reply,
-        })
-    }
-
-    /// Called after the last reply, when there is nothing to cancel.
-    fn end(&mut self) {
-        self.call = None;
     }
 }
 
-impl Drop for OpenCall {
+impl<A, F> Drop for OpenCall<A, F> {
     fn drop(&mut self) {
-        if let Some((shared, call)) = self.call.take() {
-            shared.while_lent(|talk, now| talk.cancel(now, call));
-            shared.stop_waiting(call.number());
+        if let Some((shared, call)) = &self.call {
+            shared.cancel(call.id());
         }
+    }
+}
+
+// These are not generic, so that a program compiles them once, and not for each type.
+impl Shared<Talk> {
+    fn poll_reply(
+        &self,
+        call: CallId,
+        cx: &mut Context<'_>,
+        next: &dyn Fn(&mut Talk, Instant) -> Option<CallEvent>,
+    ) -> Poll<Option<CallEvent>> {
+        self.poll_next(call.number(), cx, next)
+    }
+
+    fn cancel(&self, call: CallId) {
+        self.while_lent(|talk, now| talk.cancel(now, call));
+        self.stop_waiting(call.number());
     }
 }
 
 impl<A, F> Call<A, F> {
-    pub(super) fn new(open: OpenCall) -> Self {
-        Self { open, types: PhantomData }
+    pub(super) fn new(open: OpenCall<A, F>) -> Self {
+        Self { open }
     }
 }
 
@@ -140,35 +120,26 @@ impl<A, F: Format<A>> Future for Call<A, F> {
 impl<A, F: Format<A>> Call<A, F> {
     /// Polls for the response and the member that sent it.
     pub(super) fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<A>, CallError>> {
-        loop {
-            let Poll::Ready(reply) = self.open.poll_next(cx) else { return Poll::Pending };
-            let answer = match reply {
-                Some(CallEvent::Answer { from, body, last: true }) => {
-                    match decode_response::<A, F>(body, self.open.schema) {
-                        Ok(value) => Ok(Response { from, value }),
-                        Err(error) => Err(CallError::from(error).of(from)),
-                    }
-                }
-                Some(CallEvent::Fault(_, fault)) => Err(fault),
-                Some(CallEvent::Done { unanswered }) if unanswered.is_empty() => {
-                    Err(CallErrorKind::NoHandler.into())
-                }
-                Some(CallEvent::Done { .. }) => Err(CallErrorKind::TimedOut.into()),
-                Some(CallEvent::End(_)) => {
-                    Err(CallError::refused("the handler streams its response; use `ask_many`"))
-                }
-                None => Err(CallError::new(CallErrorKind::Lost, "this member has ended")),
-                Some(_) => continue,
-            };
-            self.open.end();
-            return Poll::Ready(answer);
-        }
+        let ended = || CallError::new(CallErrorKind::Lost, "this member has ended");
+        let Some((shared, call)) = &self.open.call else {
+            return Poll::Ready(Err(self.open.fault.take().unwrap_or_else(ended)));
+        };
+        let result = loop {
+            let reply =
+                ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
+            let Some(reply) = reply else { break Err(ended()) };
+            if let Some(result) = call.result_of(reply) {
+                break result;
+            }
+        };
+        self.open.call = None;
+        Poll::Ready(result.map(|(value, from)| Response { from, value }))
     }
 }
 
 impl<A, F> Responses<A, F> {
-    pub(super) fn new(open: OpenCall, is_one: bool) -> Self {
-        Self { open, is_one, types: PhantomData }
+    pub(super) fn new(open: OpenCall<A, F>, is_one: bool) -> Self {
+        Self { open, is_one }
     }
 }
 
@@ -183,26 +154,30 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
     type Item = TypedCallEvent<A>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Poll::Ready(reply) = self.open.poll_next(cx) else { return Poll::Pending };
+        let Some((shared, call)) = &self.open.call else {
+            return Poll::Ready(self.open.fault.take().map(|fault| TypedCallEvent::Fault(None, fault)));
+        };
+        let reply = ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
         let is_last = match &reply {
             Some(CallEvent::Answer { last, .. }) => self.is_one && *last,
             Some(CallEvent::End(_) | CallEvent::Fault(..)) => self.is_one,
             reply => matches!(reply, Some(CallEvent::Done { .. })),
         };
-        if is_last {
-            self.open.end();
-        }
-        Poll::Ready(reply.map(|reply| match reply {
+        let event = reply.map(|reply| match reply {
             CallEvent::Ack(member) => TypedCallEvent::Ack(member),
             CallEvent::End(member) => TypedCallEvent::End(member),
-            CallEvent::Answer { from, body, .. } => match decode_response::<A, F>(body, self.open.schema) {
+            CallEvent::Answer { from, body, .. } => match call.decode(from, body) {
                 Ok(value) => TypedCallEvent::Answer { from, value },
-                Err(error) => TypedCallEvent::Fault(Some(from), CallError::from(error).of(from)),
+                Err(error) => TypedCallEvent::Fault(Some(from), error),
             },
             CallEvent::Done { unanswered } => TypedCallEvent::Done { unanswered },
             CallEvent::Fault(member, fault) => TypedCallEvent::Fault(member, fault),
             _ => TypedCallEvent::Fault(None, CallErrorKind::CodecError.into()),
-        }))
+        });
+        if is_last {
+            self.open.call = None;
+        }
+        Poll::Ready(event)
     }
 }
 

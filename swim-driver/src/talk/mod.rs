@@ -5,7 +5,6 @@
 
 mod call;
 mod locks;
-mod schemas;
 mod serve;
 mod store;
 mod subscription;
@@ -20,7 +19,7 @@ use std::time::Duration;
 use swim_core::{Fact, Instant, Machine, MemberId, RegisterError};
 use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, CodecError, Dest, FlushError, FlushId, Format, FormatName,
-    InboxId, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId,
+    Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
@@ -44,7 +43,6 @@ pub use self::call::TypedCallEvent as TypedReply;
 pub use self::serve::ResponseSender as Answers;
 
 use self::call::OpenCall;
-use self::schemas::{message_topic, request_topic};
 use crate::Error;
 use crate::handle::{Handle, unexpected_end};
 use crate::limits::{Limits, Options};
@@ -95,7 +93,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Result<usize, TellError> {
-        let mut id = message_topic(topic);
+        let mut id = topic.message_id();
         let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent = self.shared().send(|state, now| {
@@ -127,7 +125,7 @@ impl Handle<Talk> {
             "" => Cow::Owned(topic.as_str().into()),
             name => Cow::Borrowed(name),
         };
-        let (shared, name, mut topic) = (Arc::clone(self.shared()), topic.name(), message_topic(topic));
+        let (shared, name, mut topic) = (Arc::clone(self.shared()), topic.name(), topic.message_id());
         let body = F::encode_message(value, &mut topic);
         async move {
             let body = body.map_err(TellError::Codec)?;
@@ -149,7 +147,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> Result<Stamp, TellError> {
-        let mut id = message_topic(topic);
+        let mut id = topic.message_id();
         let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
         trace_message(topic.name(), &body);
         let sent =
@@ -282,14 +280,14 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
         ask: CallOptions,
-    ) -> OpenCall {
-        let (name, mut topic) = (topic.name(), request_topic(topic));
-        let call = F::encode_message(value, &mut topic).map_err(CallError::from).and_then(|body| {
-            trace_message(name, &body);
-            let call = self.shared().send(|state, now| state.machine.ask(now, to, topic, body, ask));
+    ) -> OpenCall<A, F> {
+        let mut id = topic.request_id();
+        let call = F::encode_message(value, &mut id).map_err(CallError::from).and_then(|body| {
+            trace_message(topic.name(), &body);
+            let call = self.shared().send(|state, now| state.machine.ask(now, to, id, body, ask));
             call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())
         });
-        OpenCall::new(self, name, topic.schema(), call)
+        OpenCall::new(self, call.map(|call| TypedCall::new(call, topic)))
     }
 
     /// Returns the members that currently serve requests on a topic, including this one, sorted by id.
@@ -357,9 +355,9 @@ impl Handle<Talk> {
         topics: &[&Topic<Q, A, F>],
         rules: SubscribeOptions,
     ) -> Result<Subscription<Q, F>, RegisterError> {
-        let ids: Vec<TopicId> = topics.iter().map(|topic| message_topic(topic)).collect();
-        let names = topics.iter().map(|topic| topic.as_str());
-        Ok(Subscription::new(self, self.open(&ids, names, rules.messages_only())?))
+        // Finding a schema runs code of the program, and a panic under the lock would end the member.
+        let _cached = topics.first().map(|topic| topic.message_id());
+        Ok(Subscription::new(self, self.open(|talk, now| talk.subscribe(now, topics, rules))?))
     }
 
     /// Returns the requests on a topic one by one. [`serve`](Self::serve) calls a handler for each instead.
@@ -386,13 +384,9 @@ impl Handle<Talk> {
         topics: &[&Topic<Q, A, F>],
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        let ids: Vec<TopicId> = topics.iter().map(|topic| request_topic(topic)).collect();
-        let name = topics.first().map_or("", |topic| topic.as_str());
-        Ok(Requests::new(
-            self,
-            self.open(&ids, topics.iter().map(|topic| topic.as_str()), rules.tells_as_requests())?,
-            name,
-        ))
+        // Outside the lock, as in `subscribe`.
+        let _cached = topics.first().map(|topic| topic.request_id());
+        Ok(Requests::new(self, self.open(|talk, now| talk.serve(now, topics, rules))?))
     }
 
     /// Reads an inbox or a call that was opened on the machine itself, using [`with`](Self::with). Calls `next` until
@@ -416,29 +410,12 @@ impl Handle<Talk> {
         poll_fn(|cx| self.shared().poll_next(number, cx, &mut next)).await
     }
 
-    fn open<'a>(
+    fn open<T>(
         &self,
-        topics: &[TopicId],
-        names: impl Iterator<Item = &'a str>,
-        rules: SubscribeOptions,
-    ) -> Result<InboxId, RegisterError> {
+        open: impl FnOnce(&mut Talk, Instant) -> Result<T, RegisterError>,
+    ) -> Result<T, RegisterError> {
         self.shared().lock().next_warning = Some(Talk::next_warning);
-        let opened = self.shared().while_running(|talk, now| {
-            let before = talk.stats().topics_hidden;
-            let opened = talk.open(now, topics, rules);
-            if let Ok(inbox) = opened {
-                names.for_each(|name| talk.name_inbox(inbox, name));
-            }
-            (opened, before == 0 && talk.stats().topics_hidden > 0)
-        });
-        let (opened, hides_first) = opened.ok_or(RegisterError::Leaving)?;
-        if hides_first {
-            tracing::warn!(
-                "this member has over 252 topics, and members of releases before 0.4 do not see the others; upgrade \
-                 them, or use a name that ends in / for all topics below it"
-            );
-        }
-        opened
+        self.shared().while_running(open).unwrap_or(Err(RegisterError::Leaving))
     }
 }
 

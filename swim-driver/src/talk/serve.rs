@@ -2,18 +2,16 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use swim_core::{MemberId, Name, RegisterError};
+use swim_core::{MemberId, RegisterError};
 use swim_talk::{
-    CallError, CallErrorKind, Delivery, Format, InboxId, Postcard, RawResponse, Request, ResponseError,
-    SenderSchema, SubscribeOptions, Talk, Topic, TopicId,
+    CallError, CallErrorKind, Format, Postcard, RawResponse, Request, RequestId, ResponseError,
+    SubscribeOptions, Talk, Topic, TopicId, TypedRequest, TypedService,
 };
 
-use super::schemas::{decode_message, encode_response};
 use super::subscription::OpenInbox;
 use super::trace_message;
 use crate::handle::Handle;
@@ -151,38 +149,18 @@ impl Handle<Talk> {
 /// The requests on a topic. Dropping it refuses those that are queued.
 pub struct Requests<Q, A, F = Postcard> {
     open: OpenInbox,
-    /// Name of the topic, until a published message was logged.
-    unreported_topic: Option<String>,
-    types: PhantomData<fn(F, Q) -> A>,
+    service: TypedService<Q, A, F>,
 }
 
 /// A request that waits for a response. Dropping it refuses the request.
 pub struct Incoming<Q, A, F = Postcard> {
-    from: MemberId,
-    topic: TopicId,
     value: Q,
     pending: PendingRequest<A, F>,
 }
 
 impl<Q, A, F> Requests<Q, A, F> {
-    pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId, topic: &str) -> Self {
-        Self {
-            open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
-            unreported_topic: Some(topic.into()),
-            types: PhantomData,
-        }
-    }
-
-    /// Logs the first published message. In release 0.6 it has run the handler, and a program may rely on that.
-    fn note_published(&mut self, from: MemberId) {
-        if let Some(topic) = self.unreported_topic.take() {
-            let name = self.open.shared.lock().machine.node().member_by_id(from).map(|it| it.name().clone());
-            let name = name.as_ref().map_or("a member", Name::as_str);
-            tracing::warn!(
-                "{name:?} publishes on {topic:?}, and published messages do not run the handler; if they should, send them with `tell`, or serve \
-                 with `messages_as_requests`, in Python with `published=True`"
-            );
-        }
+    pub(super) fn new(handle: &Handle<Talk>, service: TypedService<Q, A, F>) -> Self {
+        Self { open: OpenInbox { shared: Arc::clone(handle.shared()), inbox: service.id() }, service }
     }
 }
 
@@ -192,25 +170,15 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
     /// [ask for them](SubscribeOptions::messages_as_requests). Refuses and logs requests that cannot be decoded.
     pub async fn next(&mut self) -> Option<Incoming<Q, A, F>> {
         loop {
-            // The machine logs the other deliveries.
-            let Delivery::Message(message) = poll_fn(|cx| self.open.poll_next(cx)).await? else { continue };
-            let (from, topic) = (message.from(), message.topic());
-            let Some(request) = message.request() else {
-                if message.stamp().is_none() {
-                    self.note_published(from);
-                }
-                continue;
-            };
+            let delivery = poll_fn(|cx| self.open.poll_next(cx)).await?;
             let shared = &self.open.shared;
-            let caller = message.sender_schema().cloned();
-            match decode_message::<Q, F>(message.into_body(), caller.as_ref()) {
-                Ok(value) => {
-                    let shared = Arc::clone(shared);
-                    let pending =
-                        PendingRequest { shared, request, caller, is_answered: false, types: PhantomData };
-                    return Some(Incoming { from, topic, value, pending });
+            match self.service.decode(delivery) {
+                Some((Ok(value), request)) => {
+                    let pending = PendingRequest { shared: Arc::clone(shared), request, is_answered: false };
+                    return Some(Incoming { value, pending });
                 }
-                Err(error) => shared.answer(request, RawResponse::Fault(error.into())),
+                Some((Err(error), request)) => shared.answer(request.id(), RawResponse::Fault(error.into())),
+                None => {}
             }
         }
     }
@@ -220,13 +188,13 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Returns the caller.
     #[must_use]
     pub fn from(&self) -> MemberId {
-        self.from
+        self.request().from()
     }
 
     /// Returns the topic of the request, which may be below the one that is served.
     #[must_use]
     pub fn topic(&self) -> TopicId {
-        self.topic
+        self.pending.request.topic()
     }
 
     /// Returns the request.
@@ -238,7 +206,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Returns the id and the deadline of the request: see [`CallOptions::within`](swim_talk::CallOptions::within).
     #[must_use]
     pub fn request(&self) -> Request {
-        self.pending.request
+        self.pending.request.request()
     }
 
     /// Sends the response. Has no effect if the caller no longer waits.
@@ -249,12 +217,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Returns a sender for any number of responses. Call [`end`](Self::end) after the last one.
     #[must_use]
     pub fn answers(&self) -> ResponseSender<A, F> {
-        ResponseSender {
-            shared: Arc::clone(&self.pending.shared),
-            request: self.pending.request,
-            caller: self.pending.caller.clone(),
-            types: PhantomData,
-        }
+        ResponseSender { shared: Arc::clone(&self.pending.shared), request: self.pending.request.clone() }
     }
 
     /// Completes a request with several [responses](Self::answers).
@@ -265,8 +228,8 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Calls a handler on this thread, and sends its result.
     pub fn handle(self, handler: impl FnOnce(Q, Request) -> Result<A, CallError>) {
         let Self { value, mut pending, .. } = self;
-        let answer = handler(value, pending.request);
-        pending.answer(answer.map_err(mark_started));
+        let answer = handler(value, pending.request.request());
+        pending.answer(answer.map_err(CallError::into_handler_error));
     }
 
     /// Returns when the caller no longer waits.
@@ -277,8 +240,8 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Runs a handler, and sends its result. Its future is dropped when the caller no longer waits.
     pub async fn run<H: Future<Output = Result<A, CallError>>>(self, handler: impl FnOnce(Q, Request) -> H) {
         let Self { value, mut pending, .. } = self;
-        if let Some(answer) = pending.until_cancelled(handler(value, pending.request)).await {
-            pending.answer(answer.map_err(mark_started));
+        if let Some(answer) = pending.until_cancelled(handler(value, pending.request.request())).await {
+            pending.answer(answer.map_err(CallError::into_handler_error));
         }
     }
 
@@ -291,44 +254,30 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
         let Self { value, mut pending, .. } = self;
         if let Some(result) = pending.until_cancelled(handler(value, answers)).await {
             pending
-                .end(
-                    result
-                        .map_or_else(|fault| RawResponse::Fault(mark_started(fault)), |()| RawResponse::End),
-                )
+                .end(result.map_or_else(
+                    |fault| RawResponse::Fault(fault.into_handler_error()),
+                    |()| RawResponse::End,
+                ))
                 .await;
         }
     }
 }
 
-/// Changes the error of a handler so that the caller does not retry with another member. The error may come from
-/// another call, and say that no handler has run, but this one has.
-fn mark_started(fault: CallError) -> CallError {
-    if fault.kind().may_have_run() {
-        return fault;
-    }
-    let cause = CallError::new(fault.kind(), fault.message()).on(fault.topic().unwrap_or_default());
-    let refused = CallError::because(cause);
-    fault.context().fold(refused, |refused, (key, value)| refused.with(key, value))
-}
-
 /// A request whose caller waits. Dropping it refuses the request, unless it was answered.
 struct PendingRequest<A, F> {
     shared: Arc<Shared<Talk>>,
-    request: Request,
-    caller: Option<SenderSchema>,
+    request: TypedRequest<A, F>,
     is_answered: bool,
-    types: PhantomData<fn(F) -> A>,
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
     fn answer(&mut self, answer: Result<A, CallError>) {
-        let answer = answer
-            .and_then(|value| encode_response::<A, F>(&value, self.caller.as_ref()).map_err(CallError::from));
+        let answer = answer.and_then(|value| self.request.encode(&value).map_err(CallError::from));
         if let Ok(body) = &answer {
             trace_message("a response", body);
         }
         self.is_answered = true;
-        self.shared.answer(self.request, answer.map_or_else(RawResponse::Fault, RawResponse::Last));
+        self.shared.answer(self.request.id(), answer.map_or_else(RawResponse::Fault, RawResponse::Last));
     }
 }
 
@@ -351,7 +300,7 @@ impl<A, F> PendingRequest<A, F> {
 
     /// Sends the last of several responses.
     async fn end(&mut self, last: RawResponse) {
-        self.is_answered = self.shared.answer_when_read(self.request, &last).await.is_ok();
+        self.is_answered = self.shared.answer_when_read(self.request.id(), &last).await.is_ok();
     }
 }
 
@@ -370,16 +319,14 @@ impl<A, F> Drop for PendingRequest<A, F> {
 /// Sends any number of responses to a request.
 pub struct ResponseSender<A, F = Postcard> {
     shared: Arc<Shared<Talk>>,
-    request: Request,
-    caller: Option<SenderSchema>,
-    types: PhantomData<fn(F) -> A>,
+    request: TypedRequest<A, F>,
 }
 
 impl<A, F> ResponseSender<A, F> {
     /// Returns the id and the deadline of the request: see [`CallOptions::within`](swim_talk::CallOptions::within).
     #[must_use]
     pub fn request(&self) -> Request {
-        self.request
+        self.request.request()
     }
 }
 
@@ -390,21 +337,21 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
     ///
     /// [`CallError`], if the caller no longer waits or the response cannot be sent. The handler should return then.
     pub async fn send(&mut self, value: &A) -> Result<(), CallError> {
-        let body = encode_response::<A, F>(value, self.caller.as_ref())?;
+        let body = self.request.encode(value)?;
         trace_message("a response", &body);
         let part = RawResponse::Part(body);
-        self.shared.answer_when_read(self.request, &part).await
+        self.shared.answer_when_read(self.request.id(), &part).await
     }
 }
 
 impl Shared<Talk> {
     /// Sends a response. Has no effect if the caller no longer waits.
-    fn answer(&self, request: Request, answer: RawResponse) {
-        let _sent = self.send(|state, now| state.machine.answer(now, request.id(), answer));
+    fn answer(&self, request: RequestId, answer: RawResponse) {
+        let _sent = self.send(|state, now| state.machine.answer(now, request, answer));
     }
 
     /// Sends one of several responses, or their end, when the caller has read enough.
-    async fn answer_when_read(&self, request: Request, answer: &RawResponse) -> Result<(), CallError> {
+    async fn answer_when_read(&self, request: RequestId, answer: &RawResponse) -> Result<(), CallError> {
         let answered = poll_fn(|cx| self.poll_answer(cx, request, answer)).await;
         answered.map_err(|error| match error {
             ResponseError::Closed => CallErrorKind::Cancelled.into(),
@@ -415,10 +362,9 @@ impl Shared<Talk> {
     fn poll_answer(
         &self,
         cx: &mut Context<'_>,
-        request: Request,
+        request: RequestId,
         answer: &RawResponse,
     ) -> Poll<Result<(), ResponseError>> {
-        let request = request.id();
         let answered = self.send(|state, now| {
             if state.machine.has_room(request) || !matches!(answer, RawResponse::Part(_)) {
                 match state.machine.answer(now, request, answer.clone()) {
@@ -443,14 +389,14 @@ impl<Q, A, F> fmt::Debug for Requests<Q, A, F> {
 impl<Q, A, F> fmt::Debug for Incoming<Q, A, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Incoming")
-            .field("from", &self.from)
-            .field("request", &self.pending.request)
+            .field("from", &self.pending.request.request().from())
+            .field("request", &self.pending.request.request())
             .finish_non_exhaustive()
     }
 }
 
 impl<A, F> fmt::Debug for ResponseSender<A, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResponseSender").field("request", &self.request).finish_non_exhaustive()
+        f.debug_struct("ResponseSender").field("request", &self.request()).finish_non_exhaustive()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -10,9 +9,10 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use swim_core::{Instant, MemberId};
-use swim_talk::{Bytes, CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId};
+use swim_talk::{
+    Bytes, CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId, TypedInbox,
+};
 
-use super::schemas::decode_message;
 use crate::handle::Handle;
 use crate::state::Shared;
 
@@ -44,7 +44,7 @@ pub struct Subscription<Q, F = Postcard> {
     /// Messages that were taken from the machine together, so that it is locked once for all of them.
     taken: Deliveries,
     taken_at: Instant,
-    types: PhantomData<fn(F) -> Q>,
+    typed: TypedInbox<Q, F>,
 }
 
 /// An item of a [`Subscription`].
@@ -109,12 +109,12 @@ pub enum Loss {
 }
 
 impl<Q, F> Subscription<Q, F> {
-    pub(super) fn new(handle: &Handle<Talk>, inbox: InboxId) -> Self {
+    pub(super) fn new(handle: &Handle<Talk>, typed: TypedInbox<Q, F>) -> Self {
         Self {
-            open: OpenInbox { shared: Arc::clone(handle.shared()), inbox },
+            open: OpenInbox { shared: Arc::clone(handle.shared()), inbox: typed.id() },
             taken: Deliveries::default(),
             taken_at: Instant::ZERO,
-            types: PhantomData,
+            typed,
         }
     }
 }
@@ -137,7 +137,7 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         cx: &mut Context<'_>,
         convert: impl FnOnce(Received<Q>) -> T,
     ) -> Poll<Option<T>> {
-        let Self { open: OpenInbox { shared, inbox }, taken, taken_at, .. } = self;
+        let Self { open: OpenInbox { shared, inbox }, taken, taken_at, typed } = self;
         if taken.is_empty() {
             // After the end of this member nothing is taken, so the result below is `None`.
             ready!(shared.poll_next(inbox.number(), cx, |talk, now| {
@@ -152,11 +152,16 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
                 shared.while_running(|talk, now| talk.confirm_reading(now, *inbox));
             }
         }
-        Poll::Ready(taken.next_with(|delivery, body| convert(Self::decode(shared, *inbox, delivery, body))))
+        Poll::Ready(taken.next_with(|delivery, body| convert(Self::decode(shared, typed, delivery, body))))
     }
 
     #[inline]
-    fn decode(shared: &Shared<Talk>, inbox: InboxId, delivery: &Delivery, body: Bytes) -> Received<Q> {
+    fn decode(
+        shared: &Shared<Talk>,
+        inbox: &TypedInbox<Q, F>,
+        delivery: &Delivery,
+        body: Bytes,
+    ) -> Received<Q> {
         let lost = |from, topic, loss| Received {
             from,
             is_proven: false,
@@ -167,8 +172,8 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         };
         match delivery {
             Delivery::Message(message) => Received {
-                value: decode_message::<Q, F>(body, message.sender_schema()).map_err(|why| {
-                    shared.while_running(|talk, _| talk.report_unreadable(inbox, message.from(), &why));
+                value: inbox.decode(message, body).map_err(|why| {
+                    shared.while_running(|talk, _| talk.report_unreadable(inbox.id(), message.from(), &why));
                     Loss::Unreadable(why)
                 }),
                 from: message.from(),

@@ -64,6 +64,8 @@ pub(crate) struct InboxQueue {
     last_periodic_reads: Instant,
     /// Set at first, and after the program has found the inbox empty: the next item must wake it.
     pub(super) is_awaited: bool,
+    /// Set for a typed service until it has skipped a published message.
+    pub(crate) warns_of_published: bool,
 }
 
 /// Messages of a sender that may wait were read, up to this number.
@@ -109,6 +111,7 @@ impl InboxQueue {
             reads: Vec::new(),
             last_periodic_reads: Instant::ZERO,
             is_awaited: true,
+            warns_of_published: false,
         }
     }
 

@@ -531,6 +531,10 @@ impl Publisher {
         id
     }
 
+    pub(crate) fn is_waiting_for_room(&self, topic: &TopicId) -> bool {
+        self.waiting.iter().any(|&(waiting, _)| waiting == topic.raw())
+    }
+
     /// Lets one waiting program try again, after a frame was written.
     pub(crate) fn on_written(&mut self, cx: &mut Context) {
         if !self.waiting.is_empty() {

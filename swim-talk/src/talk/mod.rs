@@ -19,7 +19,7 @@ use crate::dest::{Dest, SendError};
 use crate::header::{Intent, Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::locks::Locks;
-use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
+use crate::message::{CallId, Deliveries, Delivery, InboxId, Message, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
 use crate::responder::{RawResponse, Responder, ResponseError};
@@ -39,6 +39,7 @@ mod long;
 mod machine;
 mod notices;
 mod overtaking;
+mod typed;
 
 use self::flush::{Flushes, Losses, OwnBroadcasts};
 use self::joining::Early;
@@ -280,7 +281,7 @@ impl Talk {
     }
 }
 
-/// Messages.
+/// Messages as bytes. Types are compared only if the id of the topic [has a schema](crate::Topic::message_id).
 impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
     /// most once, and in order. A member that only serves the topic [runs its handler](SubscribeOptions::tells_as_requests).
@@ -321,6 +322,7 @@ impl Talk {
 
     /// Sends a message to all subscribers like [`tell_named`](Self::tell_named). It runs no handler, unless a service
     /// [asks for that](SubscribeOptions::messages_as_requests). `name` may be empty.
+    /// [`publish_value`](Self::publish_value) takes a value, and compares its type.
     ///
     /// # Errors
     ///
@@ -473,7 +475,7 @@ impl Talk {
     }
 }
 
-/// Calls.
+/// Calls as bytes. [`call`](Self::call) and [`respond`](Self::respond) take values, and compare their types.
 impl Talk {
     /// Sends a request. Its responses are returned by [`next_reply`](Self::next_reply).
     ///
@@ -568,9 +570,11 @@ impl Talk {
     }
 }
 
-/// Inboxes.
+/// Inboxes for bytes.
 impl Talk {
-    /// Opens an inbox, which subscribes to topics and serves their requests.
+    /// Opens an inbox, which subscribes to topics and serves their requests. So this member also owns keys, unless the inbox is
+    /// for [`messages_only`](SubscribeOptions::messages_only). [`subscribe`](Self::subscribe) and [`serve`](Self::serve) each do one
+    /// of both, and compare types.
     ///
     /// Members of releases before 0.4 see only 252 topics of a member. [`TalkStats::topics_hidden`] counts the others.
     ///
@@ -598,6 +602,9 @@ impl Talk {
     pub fn next_delivery(&mut self, now: Instant, inbox: InboxId) -> Option<Delivery> {
         self.begin(now);
         let delivery = self.responder.next_delivery(&mut self.cx, inbox);
+        if let Some(Delivery::Message(Message { from, request: None, stamp: None, .. })) = delivery {
+            self.warn_of_published(inbox, from);
+        }
         if delivery.is_some() {
             self.repeat_notice(Ready::Inbox(inbox.0));
         }

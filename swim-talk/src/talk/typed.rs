@@ -1,0 +1,288 @@
+//! The functions of [`Talk`] for typed topics.
+
+use alloc::format;
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+use core::mem;
+
+use swim_core::{Instant, MemberId, RegisterError};
+
+use super::Talk;
+use crate::call_error::CallError;
+use crate::calls::{CallEvent, CallOptions};
+use crate::dest::{Dest, SendError};
+use crate::inbox::SubscribeOptions;
+use crate::message::{CallId, Delivery, InboxId, Message, Stamp};
+use crate::responder::RawResponse;
+use crate::topic::{Format, Topic, TopicId};
+use crate::typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedSendError, TypedService};
+
+const TOPICS_HIDDEN: &str = "this member has over 252 topics, and members of releases before 0.4 do not see the others; \
+    upgrade them, or use a name that ends in / for all topics below it";
+
+/// Typed messages. Members compare the [schemas](crate::Schema) of their types, so no value arrives as another one.
+impl Talk {
+    /// Subscribes to topics whose messages have the same type. A subscriber gets no requests, and owns no keys.
+    ///
+    /// # Errors
+    ///
+    /// See [`open`](Self::open).
+    pub fn subscribe<Q, A, F: Format<Q>>(
+        &mut self,
+        now: Instant,
+        topics: &[&Topic<Q, A, F>],
+        options: SubscribeOptions,
+    ) -> Result<TypedInbox<Q, F>, RegisterError> {
+        let mut named = Vec::new();
+        for topic in topics {
+            named.push((topic.message_id(), topic.as_str()));
+        }
+        Ok(TypedInbox { id: self.open_named(now, &named, options.messages_only())?, types: PhantomData })
+    }
+
+    /// Returns the next value of a subscription, and its message with the sender and the topic; `None` if there is none.
+    #[must_use]
+    pub fn next_message<Q, F: Format<Q>>(
+        &mut self,
+        now: Instant,
+        inbox: &TypedInbox<Q, F>,
+    ) -> Option<Result<(Q, Message), MessageLoss>> {
+        Some(match self.next_delivery(now, inbox.id)? {
+            Delivery::Message(message) => match inbox.decode(&message, message.body.clone()) {
+                Ok(value) => Ok((value, message)),
+                Err(error) => {
+                    self.report_unreadable(inbox.id, message.from, &error);
+                    Err(MessageLoss::Unreadable { from: message.from, error })
+                }
+            },
+            Delivery::Missed { from, topic, count } => Err(MessageLoss::Missed { from, topic, count }),
+            Delivery::Misfit { from, why, .. } => Err(MessageLoss::Unreadable { from, error: why }),
+        })
+    }
+
+    /// Sends a value to all subscribers, and returns their number; see [`publish`](Self::publish).
+    ///
+    /// # Errors
+    ///
+    /// [`TypedSendError`] if no member will receive it.
+    pub fn publish_value<Q, A, F: Format<Q>>(
+        &mut self,
+        now: Instant,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+    ) -> Result<usize, TypedSendError> {
+        let mut id = topic.message_id();
+        let body = F::encode_message(value, &mut id).map_err(TypedSendError::Codec)?;
+        self.publish(now, id, topic.as_str(), body).map_err(|error| self.on_unsent_value(now, id, error))
+    }
+
+    /// Sends a value without a response, and returns the number of receivers; see [`tell`](Self::tell).
+    ///
+    /// # Errors
+    ///
+    /// [`TypedSendError`] if no member will receive it.
+    pub fn tell_value<Q, A, F: Format<Q>>(
+        &mut self,
+        now: Instant,
+        to: Dest<'_>,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+    ) -> Result<usize, TypedSendError> {
+        let mut id = topic.message_id();
+        let body = F::encode_message(value, &mut id).map_err(TypedSendError::Codec)?;
+        self.tell_named(now, to, id, topic.as_str(), body)
+            .map_err(|error| self.on_unsent_value(now, id, error))
+    }
+
+    /// Sends a value to all members, including those that are cut off for a while; see [`broadcast`](Self::broadcast).
+    ///
+    /// # Errors
+    ///
+    /// [`TypedSendError`] if no member will receive it.
+    pub fn broadcast_value<Q, A, F: Format<Q>>(
+        &mut self,
+        now: Instant,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+    ) -> Result<Stamp, TypedSendError> {
+        let mut id = topic.message_id();
+        let body = F::encode_message(value, &mut id).map_err(TypedSendError::Codec)?;
+        self.broadcast_named(now, id, topic.as_str(), body)
+            .map_err(|error| self.on_unsent_value(now, id, error))
+    }
+
+    fn on_unsent_value(&mut self, now: Instant, topic: TopicId, error: SendError) -> TypedSendError {
+        if error == SendError::Full && !self.publisher.is_waiting_for_room(&topic) {
+            self.wait_for_room(now, topic);
+        }
+        TypedSendError::Send(error)
+    }
+
+    fn open_named(
+        &mut self,
+        now: Instant,
+        topics: &[(TopicId, &str)],
+        options: SubscribeOptions,
+    ) -> Result<InboxId, RegisterError> {
+        let had_hidden = self.cx.stats.topics_hidden > 0;
+        let ids: Vec<TopicId> = topics.iter().map(|&(id, _)| id).collect();
+        let inbox = self.open(now, &ids, options)?;
+        for (_, name) in topics {
+            self.name_inbox(inbox, name);
+        }
+        if !had_hidden && self.cx.stats.topics_hidden > 0 {
+            self.cx.warn(TOPICS_HIDDEN.into());
+        }
+        Ok(inbox)
+    }
+}
+
+/// Typed services.
+impl Talk {
+    /// Serves the requests on topics with the same types. A [told](Self::tell_value) message without a subscriber here counts
+    /// as a request whose response is dropped.
+    ///
+    /// # Errors
+    ///
+    /// See [`open`](Self::open).
+    pub fn serve<Q, A, F: Format<Q> + Format<A>>(
+        &mut self,
+        now: Instant,
+        topics: &[&Topic<Q, A, F>],
+        options: SubscribeOptions,
+    ) -> Result<TypedService<Q, A, F>, RegisterError> {
+        let mut named = Vec::new();
+        for topic in topics {
+            named.push((topic.request_id(), topic.as_str()));
+        }
+        let id = self.open_named(now, &named, options.tells_as_requests())?;
+        if let Some(inbox) = self.cx.inboxes.get_mut(id.0) {
+            inbox.warns_of_published = true;
+        }
+        Ok(TypedService { id, types: PhantomData })
+    }
+
+    /// Returns the next request; `None` if there is none, or while [`max_active`](SubscribeOptions::max_active) of them wait for
+    /// their response. Refuses and logs requests that cannot be decoded.
+    #[must_use]
+    pub fn next_request<Q, A, F: Format<Q>>(
+        &mut self,
+        now: Instant,
+        service: &TypedService<Q, A, F>,
+    ) -> Option<(Q, TypedRequest<A, F>)> {
+        loop {
+            match service.decode(self.next_delivery(now, service.id)?) {
+                Some((Ok(value), request)) => return Some((value, request)),
+                Some((Err(error), request)) => {
+                    let _sent = self.answer(now, request.id(), RawResponse::Fault(error.into()));
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Ends a request with its whole response, or with the [error of its handler](CallError::into_handler_error). It has no
+    /// effect if the caller no longer waits. If the response cannot be sent, the caller gets an error.
+    ///
+    /// It consumes the request, so a second response does not compile:
+    ///
+    /// ```compile_fail,E0382
+    /// # fn twice(talk: &mut swim_talk::Talk, now: swim_core::Instant, request: swim_talk::TypedRequest<u32>) {
+    /// talk.respond(now, request, Ok(3));
+    /// talk.respond(now, request, Ok(4));
+    /// # }
+    /// ```
+    #[allow(clippy::needless_pass_by_value, reason = "a request has one response")]
+    pub fn respond<A, F: Format<A>>(
+        &mut self,
+        now: Instant,
+        request: TypedRequest<A, F>,
+        result: Result<A, CallError>,
+    ) {
+        let response = match result.and_then(|value| Ok(request.encode(&value)?)) {
+            Ok(body) => RawResponse::Last(body),
+            Err(error) => RawResponse::Fault(error.into_handler_error()),
+        };
+        let _sent = self.answer(now, request.id(), response);
+    }
+
+    /// Logs the first published message that a service skips. In release 0.6 it has run the handler, and a program may rely
+    /// on that.
+    pub(super) fn warn_of_published(&mut self, inbox: InboxId, from: MemberId) {
+        if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
+            && mem::take(&mut inbox.warns_of_published)
+        {
+            let topic = inbox.name();
+            let name = self.cx.quoted_name(from);
+            self.cx.warn(format!(
+                "{name} publishes on {topic}, and published messages do not run the handler; if they should, send them with \
+                 `tell`, or serve with `messages_as_requests`, in Python with `published=True`"
+            ));
+        }
+    }
+}
+
+/// Typed calls.
+impl Talk {
+    /// Sends a request; see [`ask`](Self::ask). A [`Notice::Reply`](crate::Notice::Reply) follows, at the latest at the timeout.
+    ///
+    /// The result must be used, because the call stays open until it is read or cancelled:
+    ///
+    /// ```compile_fail
+    /// # #![deny(unused_must_use)]
+    /// # use swim_talk::{CallOptions, Dest, Talk, Topic};
+    /// # const PRICE: Topic<u32, u32> = Topic::new("price");
+    /// # fn forget(talk: &mut Talk, now: swim_core::Instant) {
+    /// talk.call(now, Dest::Any, &PRICE, &7, CallOptions::new()).unwrap();
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`CallError`] if the call does not start.
+    pub fn call<Q, A, F: Format<Q> + Format<A>>(
+        &mut self,
+        now: Instant,
+        to: Dest<'_>,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+        options: CallOptions,
+    ) -> Result<TypedCall<A, F>, CallError> {
+        let mut id = topic.request_id();
+        let body = F::encode_message(value, &mut id)?;
+        Ok(TypedCall::new(self.ask(now, to, id, body, options)?, topic))
+    }
+
+    /// Returns the response with the member that has sent it, or the error, and ends the call; `None` before and after that.
+    /// Of a call to several members, it returns the first result, and cancels the other requests.
+    #[must_use]
+    pub fn next_response<A, F: Format<A>>(
+        &mut self,
+        now: Instant,
+        call: &TypedCall<A, F>,
+    ) -> Option<Result<(A, MemberId), CallError>> {
+        loop {
+            if let Some(result) = call.result_of(self.next_call_event(now, call)?) {
+                self.cancel(now, call.id());
+                return Some(result);
+            }
+        }
+    }
+
+    /// Returns the next event of a call to several members, or of one [in parts](CallOptions::in_parts).
+    /// [`TypedCall::decode`] decodes the responses.
+    #[must_use]
+    pub fn next_call_event<A, F>(&mut self, now: Instant, call: &TypedCall<A, F>) -> Option<CallEvent> {
+        self.next_named_reply(now, call.id(), call.topic)
+    }
+
+    fn next_named_reply(&mut self, now: Instant, call: CallId, topic: &'static str) -> Option<CallEvent> {
+        match self.take_reply(now, call) {
+            Some(CallEvent::Fault(member, error)) => {
+                self.warn_of_call(call, topic);
+                Some(CallEvent::Fault(member, error.on(topic)))
+            }
+            reply => reply,
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! Inboxes, requests and calls with the types of their values.
+//!
+//! They encode and decode without the [`Talk`](crate::Talk), so a driver does that outside its lock.
+
+use core::any::type_name;
+use core::fmt;
+use core::marker::PhantomData;
+
+use bytes::Bytes;
+use swim_core::MemberId;
+
+use crate::call_error::{CallError, CallErrorKind};
+use crate::calls::CallEvent;
+use crate::dest::SendError;
+use crate::message::{CallId, Delivery, InboxId, Message, Request, RequestId};
+use crate::schema::{Schema, SenderSchema};
+use crate::topic::{CodecError, DefaultFormat, Format, Topic, TopicId};
+
+mod schemas;
+
+impl<Q, A, F: Format<Q>> Topic<Q, A, F> {
+    /// Returns the id with the schema of the messages, which their receivers compare with their own.
+    #[must_use]
+    pub fn message_id(&self) -> TopicId {
+        schemas::find(F::form, None).map_or(self.id(), |schema| self.id().with_schema(schema))
+    }
+}
+
+impl<Q, A, F: Format<Q> + Format<A>> Topic<Q, A, F> {
+    /// Returns the id with the schemas of the requests and the responses.
+    #[must_use]
+    pub fn request_id(&self) -> TopicId {
+        self.request_schema().map_or(self.id(), |schema| self.id().with_schema(schema))
+    }
+
+    fn request_schema(&self) -> Option<&'static Schema> {
+        schemas::find(<F as Format<Q>>::form, Some(<F as Format<A>>::form))
+    }
+}
+
+/// A subscription, from [`Talk::subscribe`](crate::Talk::subscribe) until [`Talk::close`](crate::Talk::close).
+#[must_use = "`Talk::next_message` needs it"]
+pub struct TypedInbox<Q, F = DefaultFormat> {
+    pub(crate) id: InboxId,
+    pub(crate) types: PhantomData<fn(F) -> Q>,
+}
+
+impl<Q, F> TypedInbox<Q, F> {
+    /// Returns the id in its [`Notice::Readable`](crate::Notice::Readable).
+    #[must_use]
+    pub fn id(&self) -> InboxId {
+        self.id
+    }
+}
+
+impl<Q, F: Format<Q>> TypedInbox<Q, F> {
+    /// Decodes the body of a message, for a program that [takes many at once](crate::Deliveries::next_with).
+    ///
+    /// # Errors
+    ///
+    /// [`CodecError`], which the program should [report](crate::Talk::report_unreadable).
+    #[inline]
+    pub fn decode(&self, message: &Message, body: Bytes) -> Result<Q, CodecError> {
+        decode_message::<Q, F>(body, message.sender_schema())
+    }
+}
+
+/// A service, from [`Talk::serve`](crate::Talk::serve) until [`Talk::close`](crate::Talk::close).
+#[must_use = "`Talk::next_request` needs it"]
+pub struct TypedService<Q, A, F = DefaultFormat> {
+    pub(crate) id: InboxId,
+    pub(crate) types: PhantomData<fn(F, Q) -> A>,
+}
+
+impl<Q, A, F> TypedService<Q, A, F> {
+    /// Returns the id in its [`Notice::Readable`](crate::Notice::Readable).
+    #[must_use]
+    pub fn id(&self) -> InboxId {
+        self.id
+    }
+}
+
+impl<Q, A, F: Format<Q>> TypedService<Q, A, F> {
+    /// Decodes an [item](crate::Talk::next_delivery) of the inbox; `None` unless it is a request. A request that cannot be
+    /// decoded needs that error as its response.
+    #[must_use]
+    #[inline]
+    pub fn decode(&self, delivery: Delivery) -> Option<(Result<Q, CodecError>, TypedRequest<A, F>)> {
+        // The machine has logged the other items.
+        let Delivery::Message(Message { request: Some(request), topic, schema: caller, body, .. }) = delivery
+        else {
+            return None;
+        };
+        let value = decode_message::<Q, F>(body, caller.as_ref());
+        Some((value, TypedRequest { request, topic, caller, types: PhantomData }))
+    }
+}
+
+/// A request that waits for [`Talk::respond`](crate::Talk::respond), in this turn of the loop or a later one.
+#[must_use = "without `Talk::respond`, its caller waits until the timeout"]
+pub struct TypedRequest<A, F = DefaultFormat> {
+    request: Request,
+    topic: TopicId,
+    caller: Option<SenderSchema>,
+    types: PhantomData<fn(F) -> A>,
+}
+
+impl<A, F> TypedRequest<A, F> {
+    /// Returns the id in its [`Notice::Cancelled`](crate::Notice::Cancelled).
+    #[must_use]
+    pub fn id(&self) -> RequestId {
+        self.request.id
+    }
+
+    /// Returns the caller, the deadline and the trace.
+    #[must_use]
+    pub fn request(&self) -> Request {
+        self.request
+    }
+
+    /// Returns the topic of the request, which may be below the one that is served.
+    #[must_use]
+    pub fn topic(&self) -> TopicId {
+        self.topic
+    }
+}
+
+impl<A, F: Format<A>> TypedRequest<A, F> {
+    /// Encodes a response for [`Talk::answer`](crate::Talk::answer), which also sends responses in parts.
+    ///
+    /// # Errors
+    ///
+    /// [`CodecError`] if the format cannot represent the value, or the caller would decode another one.
+    pub fn encode(&self, value: &A) -> Result<Bytes, CodecError> {
+        match (schemas::find(F::form, None), &self.caller) {
+            (Some(schema), Some(caller)) => F::encode_response(value, schema, caller),
+            (Some(schema), None) => F::encode_checked(value, schema),
+            (None, _) => F::encode(value),
+        }
+    }
+}
+
+impl<A, F> Clone for TypedRequest<A, F> {
+    fn clone(&self) -> Self {
+        Self { caller: self.caller.clone(), ..*self }
+    }
+}
+
+/// A call, from [`Talk::call`](crate::Talk::call) until its result is taken or it is [cancelled](crate::Talk::cancel).
+#[must_use = "a call stays open until `Talk::next_response` returns its result, or until `Talk::cancel`"]
+pub struct TypedCall<A, F = DefaultFormat> {
+    id: CallId,
+    pub(crate) topic: &'static str,
+    /// Schema of the request and the response.
+    schema: Option<&'static Schema>,
+    types: PhantomData<fn(F) -> A>,
+}
+
+impl<A, F> TypedCall<A, F> {
+    /// Returns the id in its [`Notice::Reply`](crate::Notice::Reply).
+    #[must_use]
+    pub fn id(&self) -> CallId {
+        self.id
+    }
+}
+
+impl<A, F: Format<A>> TypedCall<A, F> {
+    /// Adds the types to a call that was [started](crate::Talk::ask) with the [`request_id`](Topic::request_id) of `topic`.
+    pub fn new<Q>(id: CallId, topic: &Topic<Q, A, F>) -> Self
+    where
+        F: Format<Q>,
+    {
+        Self { id, topic: topic.name(), schema: topic.request_schema(), types: PhantomData }
+    }
+
+    /// Decodes a [`CallEvent::Answer`].
+    ///
+    /// # Errors
+    ///
+    /// [`CallErrorKind::CodecError`] if the member has sent a value of another type.
+    pub fn decode(&self, from: MemberId, body: Bytes) -> Result<A, CallError> {
+        let decoded = match self.schema {
+            Some(schema) => F::decode_response(body, schema),
+            None => F::decode(body),
+        };
+        decoded.map_err(|error| CallError::from(with_advice(type_name::<A>(), &error)).of(from))
+    }
+
+    /// Returns the result of a call that expects one response, with the member that has sent it; `None` if this event does
+    /// not decide it.
+    #[must_use]
+    #[inline]
+    pub fn result_of(&self, event: CallEvent) -> Option<Result<(A, MemberId), CallError>> {
+        Some(match event {
+            CallEvent::Answer { from, body, last: true } => {
+                self.decode(from, body).map(|value| (value, from))
+            }
+            CallEvent::Fault(_, error) => Err(error),
+            CallEvent::Done { unanswered } if unanswered.is_empty() => Err(CallErrorKind::NoHandler.into()),
+            CallEvent::Done { .. } => Err(CallErrorKind::TimedOut.into()),
+            CallEvent::End(_) => Err(CallError::refused("the handler streams its response; use `ask_many`")),
+            CallEvent::Ack(_) | CallEvent::Answer { .. } => return None,
+        })
+    }
+}
+
+macro_rules! debug_by_id {
+    ($($name:ident<$($type:ident),+>)+) => {$(
+        impl<$($type),+> fmt::Debug for $name<$($type),+> {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.debug_tuple(stringify!($name)).field(&self.id()).finish()
+            }
+        }
+    )+};
+}
+
+debug_by_id!(TypedInbox<Q, F> TypedService<Q, A, F> TypedRequest<A, F> TypedCall<A, F>);
+
+/// A value was not sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TypedSendError {
+    /// The format cannot encode the value.
+    Codec(CodecError),
+    /// The machine cannot send it. After [`SendError::Full`], a [`Notice::RoomToSend`](crate::Notice::RoomToSend) follows.
+    Send(SendError),
+}
+
+impl fmt::Display for TypedSendError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Codec(error) => write!(f, "the message cannot be encoded: {error}"),
+            Self::Send(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for TypedSendError {}
+
+/// Messages of a subscription were lost at this position. The subscription continues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MessageLoss {
+    /// They have not arrived, or the inbox was full.
+    #[non_exhaustive]
+    Missed {
+        /// The sender.
+        from: MemberId,
+        /// A subscribed topic, or one [below](TopicId::is_under) it.
+        topic: TopicId,
+        /// Number of lost messages.
+        count: u64,
+    },
+    /// A message is not a value of the subscribed type.
+    #[non_exhaustive]
+    Unreadable {
+        /// The sender.
+        from: MemberId,
+        /// The reason.
+        error: CodecError,
+    },
+}
+
+impl fmt::Display for MessageLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missed { count: 1, .. } => f.write_str("1 message was lost"),
+            Self::Missed { count, .. } => write!(f, "{count} messages were lost"),
+            Self::Unreadable { error, .. } => write!(f, "the message cannot be read: {error}"),
+        }
+    }
+}
+
+impl core::error::Error for MessageLoss {}
+
+impl CallError {
+    /// Converts it to the error of a handler that has run, so that the caller does not retry with another member. The error
+    /// may come from a nested call, and say that no handler has run.
+    #[must_use]
+    pub fn into_handler_error(self) -> Self {
+        if self.kind().may_have_run() {
+            return self;
+        }
+        let cause = Self::new(self.kind(), self.message()).on(self.topic().unwrap_or_default());
+        self.context().fold(Self::because(cause), |refused, (key, value)| refused.with(key, value))
+    }
+}
+
+/// Decodes a message or a request.
+#[inline]
+fn decode_message<Q, F: Format<Q>>(body: Bytes, sender: Option<&SenderSchema>) -> Result<Q, CodecError> {
+    let decoded = match sender {
+        Some(sender) => F::decode_message(body, sender),
+        None => F::decode(body),
+    };
+    decoded.map_err(|error| with_advice(type_name::<Q>(), &error))
+}
+
+/// Adds the expected type to an error, and what a program can do about it.
+fn with_advice(expected: &str, error: &CodecError) -> CodecError {
+    CodecError::new(&format_args!(
+        "expected {expected}: {error}. All programs must use the same types for a topic; give other types a topic of \
+         another name"
+    ))
+}
