@@ -5,15 +5,15 @@
 //! cargo run --example event_loop
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use swim_core::{
-    Addr, ClusterId, Config, Fact, Instant, Keyring, Local, Machine, Name, Node, StreamId, StreamInput,
-    Transmit,
+    Addr, Checked, ClusterId, Config, Fact, Instant, Keyring, Local, Machine, Name, Node, StreamId,
+    StreamInput, Transmit,
 };
 
 /// Maximum wait for one socket while others may have input. A late call delays the node, but breaks nothing.
@@ -21,9 +21,12 @@ const POLL: Duration = Duration::from_millis(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Driver {
-    node: Node,
+    /// In a debug build, it panics if the loop breaks a rule.
+    node: Checked<Node>,
     started: std::time::Instant,
     streams: BTreeMap<StreamId, TcpStream>,
+    /// Streams whose peer has finished. That is reported once, although their sockets go on reading 0 bytes.
+    finished: BTreeSet<StreamId>,
 }
 
 #[allow(clippy::disallowed_methods, reason = "the driver owns the clock")]
@@ -34,11 +37,17 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let (listener, udp) = bind()?;
     listener.set_nonblocking(true)?;
-    let node = new_node("alice", &udp.local_addr()?.into())?;
-    let mut driver = Driver { node, started: std::time::Instant::now(), streams: BTreeMap::new() };
+    let node = Checked::when(cfg!(debug_assertions), new_node("alice", &udp.local_addr()?.into())?);
+    let mut driver = Driver {
+        node,
+        started: std::time::Instant::now(),
+        streams: BTreeMap::new(),
+        finished: BTreeSet::new(),
+    };
     // This loop keeps streams open and reports refusals, so the node can learn at once when a process ends.
     driver.node.watch_exits();
-    driver.node.join(driver.now(), std::slice::from_ref(bob.local_addr()));
+    let now = driver.now();
+    driver.node.join(now, std::slice::from_ref(bob.local_addr()));
 
     let (mut datagram, mut bytes, mut accepted) = (vec![0; 65_535], Vec::new(), 0);
     // A node that has left returns no deadline.
@@ -75,7 +84,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         while let Some(event) = driver.node.poll_event() {
             println!("{event}");
             if matches!(&event.fact, Fact::Joined { member } if member.name.as_str() == "bob") {
-                driver.node.leave(driver.now());
+                let now = driver.now();
+                driver.node.leave(now);
             }
         }
     }
@@ -114,14 +124,14 @@ impl Driver {
             }
             // The side that accepted finishes last, so nothing more will be read.
             Transmit::Finish { stream } | Transmit::Abort { stream } => {
-                self.streams.remove(stream);
+                self.close(*stream);
             }
         }
     }
 
     fn handle_stream(&mut self, stream: StreamId, input: StreamInput<'_>) {
         if let (StreamInput::Failed, _) | (StreamInput::Finished, StreamId::Dialed(_)) = (&input, stream) {
-            self.streams.remove(&stream);
+            self.close(stream);
         }
         self.node.handle_stream(self.now(), stream, input);
     }
@@ -133,6 +143,11 @@ impl Driver {
         Ok(())
     }
 
+    fn close(&mut self, stream: StreamId) {
+        self.streams.remove(&stream);
+        self.finished.remove(&stream);
+    }
+
     fn read(&mut self, stream: StreamId) {
         let mut buffer = [0; 4_096];
         let Some(mut socket) = self.streams.get(&stream) else { return };
@@ -140,6 +155,7 @@ impl Driver {
             // Unix and Windows report a timeout differently.
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => return,
             Err(_) => StreamInput::Failed,
+            Ok(0) if !self.finished.insert(stream) => return,
             Ok(0) => StreamInput::Finished,
             Ok(len) => StreamInput::Data(&mut buffer[..len]),
         };

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
-use swim_core::{ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node};
+use swim_core::{Checked, ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node};
 use swim_driver::{Driving, Events, Handle, Interest, Options, Sockets, Source, epoch_now, seed, start};
 
 struct Member {
-    handle: Handle,
-    events: Events,
-    driving: Driving<Node>,
+    handle: Handle<Checked<Node>>,
+    events: Events<Checked<Node>>,
+    driving: Driving<Checked<Node>>,
 }
 
 /// A socket of a member, with its interest before `poll` and its readiness after.
@@ -62,7 +62,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             while let Some(event) = events.try_next() {
                 println!("{event}");
                 if let Fact::HasJoined { .. } | Fact::Left { .. } = event.fact {
-                    handle.with(Node::leave);
+                    handle.with(|node, now| node.leave(now));
                     timeout = Duration::ZERO; // there is something to send now
                 }
             }
@@ -100,6 +100,7 @@ fn new_member(name: &str) -> Result<Member, Box<dyn Error>> {
     let mut node = Node::new(Config::local(), local, Keyring::plain(), seed()?, Instant::ZERO)?;
     // The driver reports refused connections, so the node can learn at once when a process ends.
     node.watch_exits();
+    let node = Checked::when(cfg!(debug_assertions), node);
     let (handle, events, driving) = start(node, sockets, Options::default());
     Ok(Member { handle, events, driving })
 }

@@ -144,6 +144,7 @@ macro_rules! violated {
 
 mod buggify;
 mod channels;
+mod checked;
 mod config;
 mod contact;
 mod context;
@@ -168,6 +169,7 @@ mod verify;
 
 #[cfg(buggify)]
 pub use buggify::{SWITCHES, fired};
+pub use checked::Checked;
 pub use config::{Bound, Config, ConfigError, Local};
 pub use contact::Contact;
 pub use event::{Event, Fact, JoinFailure};

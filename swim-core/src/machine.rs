@@ -22,6 +22,8 @@ use swim_codec::Addr;
 /// slower. Content is chosen when it is polled, so it is up to date, and nothing is sent on a stream that has ended.
 /// Early calls are harmless, and late calls make the protocol slower, but never incorrect. If `now` is earlier than in
 /// a previous call, the time counts as unchanged.
+///
+/// [`Checked`](crate::Checked) names the rules that a driver breaks.
 pub trait Machine {
     /// Events for the application.
     type Event;
@@ -57,6 +59,13 @@ pub trait Machine {
     /// wakes the tasks that wait for this number. A machine without such resources returns `None`.
     #[must_use]
     fn poll_ready(&mut self) -> Option<u64> {
+        None
+    }
+
+    /// Returns how often the program has called `poll_notice`, if the machine has that function in place of the two above.
+    /// [`Checked`](crate::Checked) does not see those calls.
+    #[doc(hidden)]
+    fn notice_polls(&self) -> Option<u64> {
         None
     }
 

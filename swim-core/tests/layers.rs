@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["detector", "refutation", "replay", "sync"],
     &["verify"],
     &["node"],
-    &["roster"],
+    &["checked", "roster"],
 ];
 
 #[test]

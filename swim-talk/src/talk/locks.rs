@@ -13,14 +13,26 @@ use crate::locks::{
     ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, Locks, VoterRecord, VoterState,
 };
 
-/// Locks with a fencing token. Programs use them through the handle of an adapter, which also writes the voter's file
-/// and notices a suspended host.
+/// Locks with a fencing token. An adapter writes the voter's file and notices a suspended host. In another loop, these are
+/// [duties of the program](Self::open_locks).
 impl Talk {
     /// Starts to use locks, and to vote if this member is in the list.
     ///
-    /// A voter with a file passes the [`record`](VoterRecord::for_start) that it has just written, and from then on
-    /// writes each [unsaved one](Self::unsaved_voter_record). `date` is the time since 1970. Tokens continue from it if
-    /// too few voters have a counter.
+    /// `date` is the time since 1970. Tokens continue from it if too few voters have a counter.
+    ///
+    /// # The clock
+    ///
+    /// A lock has one holder only if `now` runs within 10 % of the true rate, **also while the host is suspended**. On Linux
+    /// `CLOCK_BOOTTIME` does, and on macOS `CLOCK_MONOTONIC`. `std::time::Instant` stands still on both, so a loop that uses it
+    /// must call [`on_host_suspended`](Self::on_host_suspended) after a suspend, before it continues its work. Pass a fresh
+    /// time to [`claim_state`](Self::claim_state) before each step of that work.
+    ///
+    /// # The disk
+    ///
+    /// Tokens rise whatever the dates are only if each voter has its own file. Such a voter passes the
+    /// [`record`](VoterRecord::for_start) that it has just written, and from then on writes that of each
+    /// [`Notice::SaveVoterRecord`](crate::Notice::SaveVoterRecord). A write must outlast a power failure before it is reported:
+    /// write a temporary file, `fsync` it, rename it, and `fsync` the folder. Other members pass `None`.
     ///
     /// # Errors
     ///

@@ -402,6 +402,10 @@ impl Machine for Talk {
         self.cx.ready.pop().map(Ready::number)
     }
 
+    fn notice_polls(&self) -> Option<u64> {
+        Some(self.notices.polls)
+    }
+
     fn advertised_ip(&self) -> Option<core::net::IpAddr> {
         self.node().advertised_ip()
     }

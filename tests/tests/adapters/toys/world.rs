@@ -1,11 +1,11 @@
-//! The toy machine on any adapter. Only this file distinguishes them.
+//! The toy machine on any adapter, which must keep the contract. Only this file distinguishes them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use smol::Timer;
 use smol::future::{FutureExt, block_on};
-use swim_core::{Addr, Instant};
+use swim_core::{Addr, Checked, Instant};
 use swim_driver::{IoStats, Limits, Options, Sockets};
 
 use super::toy::{Seen, Toy};
@@ -19,17 +19,17 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) type Behaviour = fn(Adapter);
 
 pub(crate) enum Handle {
-    Blocking(adapter_std::Handle<Toy>),
-    Async(swim_driver::Handle<Toy>),
+    Blocking(adapter_std::Handle<Checked<Toy>>),
+    Async(swim_driver::Handle<Checked<Toy>>),
 }
 
 pub(crate) enum Events {
-    Blocking(adapter_std::Events<Toy>),
-    Async(swim_driver::Events<Toy>),
+    Blocking(adapter_std::Events<Checked<Toy>>),
+    Async(swim_driver::Events<Checked<Toy>>),
 }
 
 pub(crate) fn start(on: Adapter, sockets: Sockets, limits: Limits) -> (Handle, Events) {
-    let (toy, options) = (Toy::default(), Options { limits, farewell: None });
+    let (toy, options) = (Checked::new(Toy::default()), Options { limits, farewell: None });
     let (handle, events) = match on {
         Adapter::Std => {
             let (handle, events) = adapter_std::spawn_with(toy, sockets, options).expect("a thread");
@@ -55,8 +55,8 @@ pub(crate) fn toy_with(on: Adapter, limits: Limits) -> (Handle, Events) {
 impl Handle {
     pub(crate) fn with<R>(&self, f: impl FnOnce(&mut Toy, Instant) -> R) -> R {
         match self {
-            Self::Blocking(handle) => handle.with(f),
-            Self::Async(handle) => handle.with(f),
+            Self::Blocking(handle) => handle.with(|toy, now| f(toy, now)),
+            Self::Async(handle) => handle.with(|toy, now| f(toy, now)),
         }
     }
 

@@ -1,0 +1,445 @@
+//! Checks that a driver keeps the contract of [`Machine`].
+//!
+//! A wrong input shows at once. An omission shows only with time, and a pause of the process is no omission. So those rules
+//! count the *loop's time*, to which one gap between two inputs adds at most [`STEP_MAX`].
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::mem;
+use core::net::IpAddr;
+use core::ops::{Deref, DerefMut};
+use core::time::Duration;
+
+use crate::{
+    Addr, Ban, BanOutcome, ConfigError, Instant, Machine, Membership, Metrics, Node, RegisterError, SeedList,
+    SetRegisters, StreamId, StreamInput, Transmit,
+};
+
+/// Loop's time after which a duty counts as forgotten. It is shorter than the timeout of a call, so that a test fails with
+/// the cause and not with its effect.
+const PATIENCE: Duration = Duration::from_secs(3);
+const STEP_MAX: Duration = Duration::from_millis(250);
+/// Delay from which a deadline counts as missed. A loop with a fixed tick of 20 Hz stays below it.
+const LATE: Duration = Duration::from_millis(100);
+/// Number of deadlines in a row that a loop may miss, as on a busy host.
+const MISSED_MAX: u32 = 16;
+/// Number of bytes that a new stream accepts even if its peer does not read. Any later write may rightly wait for ever.
+const SEND_BUFFER_MIN: usize = 4_096;
+/// Number of ended streams whose late inputs are still told from those of unknown ones.
+const ENDED_MAX: usize = 16_384;
+
+/// A machine that checks its driver, for tests and debug builds. It passes all calls on, and dereferences to the machine
+/// for commands.
+///
+/// ```
+/// # use swim_core::{Checked, Instant, Machine, Node};
+/// # fn example(node: Node, now: Instant) {
+/// let mut node = Checked::new(node);
+/// node.handle_timeout(now);
+/// node.leave(now);
+/// # }
+/// ```
+///
+/// The loop must pass all inputs and poll all output through the wrapper, from the start. So the functions that do that
+/// take `&mut Checked<Node>` or `&mut impl Machine`, and not `&mut Node`.
+///
+/// # Panics
+///
+/// An input panics with the broken rule and its cure:
+///
+/// * at once for a stream's input that is out of order, such as data without `Accepted`, a second `Finished`, or a reused id;
+/// * after about 3 s for a `Write` without `Written`, and if `handle_timeout`, the output or the events are left out;
+/// * after 16 deadlines in a row that were missed by over 100 ms.
+#[derive(Debug)]
+pub struct Checked<M> {
+    machine: M,
+    /// `None` if nothing is checked.
+    contract: Option<Contract>,
+}
+
+impl<M: Machine> Checked<M> {
+    /// Wraps a machine that has no stream yet.
+    #[must_use]
+    pub fn new(machine: M) -> Self {
+        Self::when(true, machine)
+    }
+
+    /// Checks only if `is_enabled`, such as `cfg!(debug_assertions)`, so that a loop has the same type in each build.
+    #[must_use]
+    pub fn when(is_enabled: bool, machine: M) -> Self {
+        Self { machine, contract: is_enabled.then(Contract::default) }
+    }
+
+    /// Returns the machine.
+    #[must_use]
+    pub fn into_inner(self) -> M {
+        self.machine
+    }
+
+    /// Precedes each input. Returns `None` if nothing is checked, as after the end of the machine.
+    #[track_caller]
+    fn advance(&mut self, now: Instant) -> Option<&mut Contract> {
+        let contract = self.contract.as_mut()?;
+        if let Err(breach) = contract.advance(now, self.machine.poll_timeout()?, self.machine.notice_polls())
+        {
+            panic!("the event loop breaks its contract: {breach}");
+        }
+        Some(contract)
+    }
+}
+
+impl<M: Machine> Machine for Checked<M> {
+    type Event = M::Event;
+
+    #[track_caller]
+    fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
+        self.advance(now);
+        self.machine.handle_datagram(now, from, datagram);
+    }
+
+    #[track_caller]
+    fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
+        if let Some(contract) = self.advance(now) {
+            enforce(stream, contract.on_input(stream, &input));
+        }
+        self.machine.handle_stream(now, stream, input);
+    }
+
+    #[track_caller]
+    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
+        if let Some(contract) = self.advance(now) {
+            enforce(stream, contract.on_refusal(stream));
+        }
+        self.machine.handle_refusal(now, stream);
+    }
+
+    #[track_caller]
+    fn handle_timeout(&mut self, now: Instant) {
+        if let Some(contract) = self.advance(now) {
+            contract.without_timeout = Duration::ZERO;
+        }
+        self.machine.handle_timeout(now);
+    }
+
+    fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
+        let transmit = self.machine.poll_transmit(buf);
+        if let Some(contract) = &mut self.contract {
+            contract.on_output(transmit.as_ref(), buf.len());
+        }
+        transmit
+    }
+
+    fn poll_event(&mut self) -> Option<M::Event> {
+        // A machine with notices has more than events.
+        if let Some(contract) = &mut self.contract
+            && self.machine.notice_polls().is_none()
+        {
+            contract.without_events = Duration::ZERO;
+        }
+        self.machine.poll_event()
+    }
+
+    fn poll_ready(&mut self) -> Option<u64> {
+        // A driver of tasks takes an event only if a task waits for one.
+        if let Some(contract) = &mut self.contract {
+            contract.without_events = Duration::ZERO;
+        }
+        self.machine.poll_ready()
+    }
+
+    fn notice_polls(&self) -> Option<u64> {
+        self.machine.notice_polls()
+    }
+
+    fn datagram_limit(&self) -> u16 {
+        self.machine.datagram_limit()
+    }
+
+    fn advertised_ip(&self) -> Option<IpAddr> {
+        self.machine.advertised_ip()
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.machine.poll_timeout()
+    }
+}
+
+impl<M: Membership> Membership for Checked<M> {
+    fn node(&self) -> &Node {
+        self.machine.node()
+    }
+
+    fn join(&mut self, now: Instant, seeds: &[Addr]) {
+        self.machine.join(now, seeds);
+    }
+
+    fn leave(&mut self, now: Instant) {
+        self.machine.leave(now);
+    }
+
+    fn leave_within(&mut self, now: Instant, time: Duration) {
+        self.machine.leave_within(now, time);
+    }
+
+    fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        self.machine.describe_seeds(now, seeds);
+    }
+
+    fn is_delivering(&self) -> bool {
+        self.machine.is_delivering()
+    }
+
+    fn leave_warning(&self) -> Option<String> {
+        self.machine.leave_warning()
+    }
+
+    fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
+        self.machine.ban(now, ban)
+    }
+
+    fn advertise(&mut self, now: Instant, addr: &Addr) -> Result<(), ConfigError> {
+        self.machine.advertise(now, addr)
+    }
+
+    fn add_metrics(&self, metrics: &mut Metrics) {
+        self.machine.add_metrics(metrics);
+    }
+}
+
+impl<M: SetRegisters> SetRegisters for Checked<M> {
+    fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError> {
+        self.machine.set(now, key, value)
+    }
+
+    fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
+        self.machine.remove(now, key)
+    }
+
+    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
+        self.machine.set_state(now, channel, value)
+    }
+
+    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
+        self.machine.remove_state(now, channel)
+    }
+}
+
+impl<M> Deref for Checked<M> {
+    type Target = M;
+
+    fn deref(&self) -> &M {
+        &self.machine
+    }
+}
+
+impl<M> DerefMut for Checked<M> {
+    fn deref_mut(&mut self) -> &mut M {
+        &mut self.machine
+    }
+}
+
+#[track_caller]
+fn enforce(stream: StreamId, verdict: Result<(), &str>) {
+    if let Err(breach) = verdict {
+        panic!("the event loop breaks its contract on the stream {stream:?}: {breach}");
+    }
+}
+
+/// The calls so far, as far as the rules depend on them. An error is the broken rule with its cure.
+#[derive(Debug, Default)]
+struct Contract {
+    /// Time of the latest input.
+    now: Option<Instant>,
+    streams: BTreeMap<StreamId, Stream>,
+    /// Ended streams that are still in `streams`, the oldest first.
+    ended: VecDeque<StreamId>,
+    /// Streams with a pending write that cannot block.
+    prompt_writes: BTreeSet<StreamId>,
+    /// Number of deadlines in a row that were missed.
+    missed: u32,
+    notice_polls: Option<u64>,
+    // The loop's time for which each duty has been due.
+    without_timeout: Duration,
+    without_transmit: Duration,
+    without_events: Duration,
+    without_written: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stream {
+    Connecting,
+    Open(Directions),
+    /// It has failed or was aborted. Operations that were under way may still complete.
+    Broken,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Directions {
+    bytes_sent: usize,
+    is_writing: bool,
+    has_finished: bool,
+    has_peer_finished: bool,
+}
+
+impl Contract {
+    fn advance(
+        &mut self,
+        now: Instant,
+        deadline: Instant,
+        notice_polls: Option<u64>,
+    ) -> Result<(), &'static str> {
+        let before = *self.now.get_or_insert(now);
+        if now <= before {
+            return Ok(());
+        }
+        self.now = Some(now);
+        if now.since(deadline.max(before)) > LATE {
+            self.missed += 1;
+        } else if before < deadline && deadline <= now {
+            self.missed = 0;
+        }
+
+        let step = now.since(before).min(STEP_MAX);
+        self.without_timeout = if deadline <= now { self.without_timeout + step } else { Duration::ZERO };
+        self.without_transmit += step;
+        let has_polled = mem::replace(&mut self.notice_polls, notice_polls) != notice_polls;
+        self.without_events = if has_polled { step } else { self.without_events + step };
+        // Over all streams, because the machine may give each one up before the patience ends.
+        if !self.prompt_writes.is_empty() {
+            self.without_written += step;
+        }
+
+        if self.without_transmit > PATIENCE {
+            Err("the output is never read; call `poll_transmit` in each turn until it returns `None`")
+        } else if self.without_timeout > PATIENCE {
+            Err("a deadline is never handled; call `handle_timeout` in each turn, also if input has arrived")
+        } else if self.without_events > PATIENCE && notice_polls.is_some() {
+            Err("the notices are never read; call `poll_notice` in each turn until it returns `None`")
+        } else if self.without_events > PATIENCE {
+            Err("the events are never read; call `poll_event` in each turn until it returns `None`")
+        } else if self.without_written > PATIENCE {
+            Err(
+                "a `Write` got no `Written`; pass it once the socket has accepted all bytes, or pass `Failed`",
+            )
+        } else if self.missed >= MISSED_MAX {
+            Err(
+                "each deadline is missed by over 100 ms; ask `poll_timeout` before each wait, wait no longer, and move \
+                 blocking work to another thread",
+            )
+        } else {
+            Ok(())
+        }
+    }
+
+    fn on_input(&mut self, id: StreamId, input: &StreamInput<'_>) -> Result<(), &'static str> {
+        use StreamInput::{Accepted, Connected, Data, Failed, Finished, Written};
+
+        let is_dialed = matches!(id, StreamId::Dialed(_));
+        let next = match (self.streams.get(&id).copied(), input) {
+            (_, Accepted { .. }) if is_dialed => {
+                return Err(
+                    "`Accepted` with an id of the machine; number accepted streams with `StreamId::Accepted`",
+                );
+            }
+            (None, Accepted { .. }) | (Some(Stream::Connecting), Connected) => {
+                Stream::Open(Directions::default())
+            }
+            (Some(_), Accepted { .. }) => {
+                return Err("its id is reused; take ids from a counter, and not from descriptors or slots");
+            }
+            (Some(Stream::Broken), _) => return Ok(()),
+            (Some(_), Failed) => Stream::Broken,
+            (None, _) if is_dialed => {
+                return Err(
+                    "input without a `Connect`; use the id that `poll_transmit` of this wrapper has returned",
+                );
+            }
+            // Also `Failed`: the acceptor writes first, so the peer may give up without any data.
+            (None, _) => {
+                return Err("input without `Accepted`; pass that first for each incoming connection");
+            }
+            (Some(Stream::Connecting), _) => {
+                return Err("input without `Connected`; pass that first, once the connection is established");
+            }
+            (Some(Stream::Open(_)), Connected) => {
+                return Err("`Connected` for an open stream; pass it once, and only after a `Connect`");
+            }
+            (Some(Stream::Open(open)), Finished) if open.has_peer_finished => {
+                return Err("a second `Finished`; stop reading a socket once it has returned 0 bytes");
+            }
+            (Some(Stream::Open(open)), Finished) => {
+                Stream::Open(Directions { has_peer_finished: true, ..open })
+            }
+            (Some(Stream::Open(open)), Data(_)) if open.has_peer_finished => {
+                return Err(
+                    "`Data` after `Finished`; read all bytes first, also if the socket reports a hang-up",
+                );
+            }
+            (Some(Stream::Open(_)), Data([])) => {
+                return Err("`Data` without bytes; pass `Finished` if a read returns 0 bytes");
+            }
+            (Some(Stream::Open(_)), Data(_)) => return Ok(()),
+            (Some(Stream::Open(open)), Written) if open.is_writing => {
+                self.prompt_writes.remove(&id);
+                self.without_written = Duration::ZERO;
+                Stream::Open(Directions { is_writing: false, ..open })
+            }
+            (Some(Stream::Open(_)), Written) => {
+                return Err("`Written` without a `Write`; pass it once for each, after the last byte");
+            }
+        };
+        self.set(id, next);
+        Ok(())
+    }
+
+    fn on_refusal(&mut self, id: StreamId) -> Result<(), &'static str> {
+        if let Some(Stream::Open(_)) = self.streams.get(&id) {
+            return Err(
+                "`handle_refusal` for an open stream; pass `Failed`, unless a `Connect` gets ECONNREFUSED",
+            );
+        }
+        self.on_input(id, &StreamInput::Failed)
+    }
+
+    fn on_output(&mut self, transmit: Option<&Transmit>, len: usize) {
+        self.without_transmit = Duration::ZERO;
+        match transmit {
+            None | Some(Transmit::Datagram { .. }) => {}
+            Some(&Transmit::Connect { stream, .. }) => self.set(stream, Stream::Connecting),
+            Some(&Transmit::Abort { stream }) => self.set(stream, Stream::Broken),
+            Some(&Transmit::Write { stream }) => {
+                if let Some(Stream::Open(open)) = self.streams.get_mut(&stream) {
+                    open.is_writing = true;
+                    open.bytes_sent = open.bytes_sent.saturating_add(len);
+                    if open.bytes_sent <= SEND_BUFFER_MIN {
+                        self.prompt_writes.insert(stream);
+                    }
+                }
+            }
+            Some(&Transmit::Finish { stream }) => {
+                if let Some(&Stream::Open(open)) = self.streams.get(&stream) {
+                    self.set(stream, Stream::Open(Directions { has_finished: true, ..open }));
+                }
+            }
+        }
+    }
+
+    fn set(&mut self, id: StreamId, stream: Stream) {
+        let has_ended = |stream| match stream {
+            Stream::Connecting => false,
+            Stream::Open(open) => open.has_finished && open.has_peer_finished,
+            Stream::Broken => true,
+        };
+        let had_ended = self.streams.insert(id, stream).is_some_and(has_ended);
+        if has_ended(stream) && !had_ended {
+            self.prompt_writes.remove(&id);
+            self.ended.push_back(id);
+            if self.ended.len() > ENDED_MAX
+                && let Some(oldest) = self.ended.pop_front()
+            {
+                self.streams.remove(&oldest);
+            }
+        }
+    }
+}
