@@ -17,6 +17,7 @@ mod locks;
 mod long;
 mod many;
 mod messages;
+mod own_loop;
 mod owners;
 mod parts;
 mod prefixes;
