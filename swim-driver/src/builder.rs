@@ -96,7 +96,8 @@ impl<S> Builder<S> {
         Self::with_kind(Kind::Node(start, None), cluster, name, keys.into())
     }
 
-    /// For adapters: configures a member that exchanges messages with the others.
+    /// Like [`new`](Self::new), for a member that exchanges messages. The futures of its handle need no runtime, so an own
+    /// event loop can poll them. It serves with [`Handle::requests`], because [`Handle::serve`] starts tasks.
     #[cfg(feature = "talk")]
     pub fn talking(cluster: &str, name: &str, keys: impl Into<Keyring>, start: Start<S, Talk>) -> Self {
         Self::with_kind(Kind::Talk(start, None), cluster, name, keys.into())

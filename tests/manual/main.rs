@@ -54,6 +54,16 @@ mod guide_testing {
     example!("docs/guides/testing.md/run-it/1");
 }
 
+/// The page has two programs.
+mod guide_event_loop_with_the_driver {
+    example!("docs/guides/event-loop.md/let-the-driver-own-the-sockets/1");
+
+    #[test]
+    fn it_prints_what_its_page_shows() {
+        crate::guide::prints(main, output!("docs/guides/event-loop.md/let-the-driver-own-the-sockets/1"));
+    }
+}
+
 mod guide_scripts {
     example!("docs/guides/scripts.md/run-it/1");
 

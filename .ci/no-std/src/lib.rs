@@ -14,6 +14,7 @@ use core::panic::PanicInfo;
 
 use interop as _;
 use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Machine, Name, Node};
+use swim_talk as _;
 
 /// Uses enough of a node that everything is linked.
 #[unsafe(no_mangle)]

@@ -55,6 +55,8 @@ const BATCH_BYTES: usize = 64 * 1024;
 ///
 /// It wraps a [`Node`], and is a [`Machine`](swim_core::Machine), too, so the same drivers run it. A driver must allow
 /// streams that stay open, without a limit of time or bytes, and more of them than for a node.
+///
+/// The front page has [a whole loop](crate#a-whole-loop), and [the functions by subject](crate#the-functions-by-subject).
 pub struct Talk {
     cx: Context,
     publisher: Publisher,
