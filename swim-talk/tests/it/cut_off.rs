@@ -212,6 +212,20 @@ fn a_write_fails_one_flush_if_the_only_peer_has_exited_before_it_got_it() {
 }
 
 #[test]
+fn a_flush_that_is_open_at_the_exit_does_not_answer_for_a_later_write() {
+    for item in [Item::Channel, Item::KeyValue] {
+        let (mut cluster, [survivor, peer]) = watching_pair();
+        cluster.crash(peer);
+        make(&mut cluster, survivor, Item::KeyValue);
+        cluster.with(survivor, |app, now| app.talk.flush(now, ms(5_000)));
+        run(&mut cluster, ms(1));
+        make(&mut cluster, survivor, item);
+        run(&mut cluster, ms(5_000));
+        assert!(flush(&mut cluster, survivor, ms(5_000)).1.is_err(), "{item:?}");
+    }
+}
+
+#[test]
 fn a_silent_peer_fails_each_flush_until_an_operator_dismisses_it() {
     for item in ITEMS {
         let (mut cluster, [survivor, peer]) = watching_pair();

@@ -61,6 +61,12 @@ impl Talk {
         self.store.as_ref()?.recent_write(&self.cx)
     }
 
+    /// Returns `false` if a write that may be unconfirmed has followed the start of a flush.
+    pub(super) fn covers_all_writes(&self, goal: Goal) -> bool {
+        goal.write >= self.recent_write()
+            && self.count_unconfirmed_channels(goal) == self.cx.node.unconfirmed_channels_until(self.cx.now)
+    }
+
     fn count_unconfirmed_channels(&self, goal: Goal) -> usize {
         goal.channels.map_or(0, |time| self.cx.node.unconfirmed_channels_until(time))
     }

@@ -148,7 +148,7 @@ impl Talk {
 
     /// Ends the flushes that have nothing more to wait for, or whose time is over.
     pub(super) fn review_flushes(&mut self) {
-        let open = self.flushes.open.len();
+        let mut has_reported_all = false;
         for id in self.flushes.open.keys().copied().collect::<Vec<_>>() {
             let Some(mut flush) = self.flushes.open.remove(&id) else { continue };
             let arrival = self.arrival(&mut flush.goal);
@@ -164,6 +164,7 @@ impl Talk {
                 leaving.lost.add(&lost);
             }
             flush.lost.add(&lost);
+            has_reported_all |= self.covers_all_writes(flush.goal);
             let error = self.report_flush(flush.goal, flush.lost);
             if error.is_none() && self.awaited(Goal::default()).next().is_none() {
                 self.own_broadcasts.on_all_arrived();
@@ -171,7 +172,7 @@ impl Talk {
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push(Ready::Flush(id));
         }
-        if self.flushes.open.len() < open {
+        if has_reported_all {
             self.flushes.reported_until = self.cx.node.last_member_since();
         }
     }
