@@ -95,13 +95,14 @@ impl RecentJobs {
         }
     }
 
-    /// Returns a time that suffices for most jobs: a little more than the median.
+    /// Returns a time that suffices for most jobs: twice the median. With less, only the shorter jobs would finish, and the
+    /// median would keep falling.
     fn usual(&self) -> Duration {
         let mut latest = self.latest;
         latest.sort_unstable();
         let unused = latest.partition_point(Option::is_none);
         match (latest.get(unused.midpoint(LATEST)), self.shortest()) {
-            (Some(&Some(median)), Some(_)) => self.longest().min(median + median / 4),
+            (Some(&Some(median)), Some(_)) => self.longest().min(median.saturating_mul(2)),
             _ => Duration::MAX,
         }
     }
@@ -128,7 +129,7 @@ mod tests {
             jobs.on_finished(ms(5));
             assert_eq!((jobs.is_overloaded(), jobs.longest()), (true, ms(900)));
         }
-        assert_eq!(jobs.usual(), ms(5) * 5 / 4);
+        assert_eq!(jobs.usual(), ms(10));
         jobs.on_finished(ms(7));
         assert_eq!((jobs.is_overloaded(), jobs.longest(), jobs.shortest()), (false, ms(7), Some(ms(5))));
     }
