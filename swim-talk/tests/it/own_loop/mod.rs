@@ -118,7 +118,7 @@ impl Loop {
         let member_at = |to| usize::from(to == &addr(1));
         match *transmit {
             Transmit::Datagram { ref to } => {
-                self.talks[member_at(to)].handle_datagram(self.now, &addr(from), &mut bytes)
+                self.talks[member_at(to)].handle_datagram(self.now, &addr(from), &mut bytes);
             }
             Transmit::Connect { stream, ref to } => {
                 let number =
