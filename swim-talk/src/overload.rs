@@ -9,7 +9,8 @@
 //! | a burst | the time of a usual job | the members will catch up, and a call that loses its place would expire meanwhile |
 //! | lasting | the time of the longest job | some calls fail anyway, and those should not have begun |
 //!
-//! Only jobs that have finished show what is enough. One that was cut off may have hung.
+//! A job that was cut off may have hung, so its time counts only in a lasting overload. There it must, because long jobs that are
+//! always cut off would never be known.
 
 use core::time::Duration;
 
@@ -27,7 +28,7 @@ const BURST_TIMEOUTS: u32 = 4;
 pub(crate) struct RecentJobs {
     current: Window,
     previous: Window,
-    /// Times of the latest finished jobs, in a ring.
+    /// Times of the latest jobs, in a ring.
     latest: [Option<Duration>; LATEST],
     next: usize,
     last_miss: Instant,
@@ -40,23 +41,26 @@ struct Window {
     jobs: u8,
     shortest: Option<Duration>,
     longest: Duration,
+    longest_cut_off: Duration,
     has_miss: bool,
 }
 
 impl RecentJobs {
     pub(crate) fn on_finished(&mut self, taken: Duration) {
-        self.count_job();
-        self.latest[self.next] = Some(taken);
-        self.next = (self.next + 1) % LATEST;
+        self.add(taken);
         self.current.longest = self.current.longest.max(taken);
         self.current.shortest = Some(self.current.shortest.map_or(taken, |shortest| shortest.min(taken)));
     }
 
-    pub(crate) fn on_cut_off(&mut self) {
-        self.count_job();
+    pub(crate) fn on_cut_off(&mut self, taken: Duration) {
+        // If most are cut off, the usual time was too short.
+        self.add(Duration::MAX);
+        self.current.longest_cut_off = self.current.longest_cut_off.max(taken);
     }
 
-    fn count_job(&mut self) {
+    fn add(&mut self, taken: Duration) {
+        self.latest[self.next] = Some(taken);
+        self.next = (self.next + 1) % LATEST;
         if self.current.jobs == WINDOW {
             self.previous = core::mem::take(&mut self.current);
         }
@@ -80,14 +84,18 @@ impl RecentJobs {
 
     /// Returns the time that is enough for a call under overload.
     pub(crate) fn time_needed(&self) -> Duration {
-        if self.is_lasting() { self.longest() } else { self.usual() }
+        if self.is_lasting() {
+            self.longest().max(self.current.longest_cut_off).max(self.previous.longest_cut_off)
+        } else {
+            self.usual()
+        }
     }
 
     pub(crate) fn is_overloaded(&self) -> bool {
         self.current.has_miss || self.previous.has_miss
     }
 
-    /// Returns the time of the longest job. While none has finished, that can be any time.
+    /// Returns the time of the longest finished job. While none has finished, that can be any time.
     pub(crate) fn longest(&self) -> Duration {
         match self.shortest() {
             Some(_) => self.current.longest.max(self.previous.longest),
@@ -119,7 +127,7 @@ mod tests {
     #[test]
     fn a_miss_and_a_long_job_are_forgotten_after_two_windows() {
         let (mut jobs, ms) = (RecentJobs::default(), Duration::from_millis);
-        jobs.on_cut_off();
+        jobs.on_cut_off(ms(2_000));
         jobs.on_missed(Instant::ZERO);
         assert_eq!((jobs.longest(), jobs.shortest()), (Duration::MAX, None));
         assert_eq!(jobs.usual(), Duration::MAX);

@@ -136,7 +136,7 @@ def member(
             raise ValueError(f"max_value is {max_value}: use a number of bytes from 1 MiB to 2 000 MiB")
         if leave_within is not None and not 0 <= leave_within < float("inf"):
             raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
-        if not cleanup_within >= 0:  # also a NaN
+        if cleanup_within is None or not cleanup_within >= 0:  # also a NaN
             raise ValueError(f"cleanup_within is {cleanup_within}: use a number of seconds, at least 0")
         # A setting may be empty or missing for the first member.
         seeds = names_of([place for place in as_list(join) if place])

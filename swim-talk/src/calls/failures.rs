@@ -26,10 +26,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Number of trials that a member can get ahead of its turn, while calls wait. Otherwise a member that has recovered could
 /// idle beside a queue of long jobs.
 const TRIALS_AHEAD: u64 = 3;
-/// Time after a failure that earns a trial out of turn, with a call that has waited for the others. Few calls bring no turn, and
-/// would expire beside a member that has only refused some bad requests. Each failed trial quadruples it, so that a broken
-/// member keeps within its share beside long jobs, too.
-const OUT_OF_TURN: Duration = Duration::from_millis(250);
 /// Number of failed trials after which the member is reported.
 const TRIALS_REPORTED: u32 = 2;
 
@@ -80,14 +76,20 @@ impl Failures {
     }
 
     /// Returns whether a member on trial may get this call.
-    pub(super) fn has_turn(&self, now: Instant, member: MemberId, place: Place, has_waited: bool) -> bool {
+    pub(super) fn has_turn(&self, now: Instant, member: MemberId, place: Place) -> bool {
         let Some(trial) = self.members.get(&member).and_then(|record| record.trial) else { return false };
-        let pause = now.since(trial.last_failure);
-        if trial.turn <= place.last.min(place.number + TRIALS_AHEAD * trial.interval) {
-            pause >= PAUSE.saturating_mul(2_u32.saturating_pow(trial.failed)).min(PAUSE_MAX)
-        } else {
-            has_waited && pause >= OUT_OF_TURN.saturating_mul(4_u32.saturating_pow(trial.failed))
-        }
+        let pause = PAUSE.saturating_mul(2_u32.saturating_pow(trial.failed)).min(PAUSE_MAX);
+        now.since(trial.last_failure) >= pause
+            && trial.turn <= place.last.min(place.number + TRIALS_AHEAD * trial.interval)
+    }
+
+    /// Returns whether a member on trial may get a waiting call out of turn, because the queue has stood still for a good part
+    /// of the call's timeout. Few calls bring no turn, and would expire beside a member that has only refused bad requests.
+    /// While others respond, the call is safer with them.
+    pub(super) fn is_last_resort(&self, now: Instant, member: MemberId, timeout: Duration) -> bool {
+        let Some(trial) = self.members.get(&member).and_then(|record| record.trial) else { return false };
+        let pause = (timeout / 4).saturating_mul(2_u32.saturating_pow(trial.failed));
+        now.since(trial.last_failure.max(self.last_response)) >= pause
     }
 
     pub(super) fn on_response(&mut self, now: Instant, member: MemberId) {

@@ -94,10 +94,12 @@ impl Calls {
             return;
         }
         let place = Place { number: call.number, last: *calls };
+        let may_try = |member| {
+            failures.has_turn(cx.now, member, place)
+                || call.has_waited_for_room && failures.is_last_resort(cx.now, member, call.options.timeout)
+        };
         candidates.retain(|it| {
-            !failures.is_on_trial(it.id)
-                || failures.has_turn(cx.now, it.id, place, call.has_waited_for_room)
-                    && self.balance.is_idle(topic, it.id)
+            !failures.is_on_trial(it.id) || may_try(it.id) && self.balance.is_idle(topic, it.id)
         });
     }
 
@@ -144,7 +146,8 @@ impl Calls {
         let requests = self.table.requests_of(id);
         let Some((_, sent)) = requests.into_iter().find(|(_, sent)| sent.waits_for.is_none()) else { return };
         let taken = cx.now.since(sent.sent);
-        history.jobs.on_cut_off();
+        // It may have hung. Jobs are expected to take at most a quarter of their timeout.
+        history.jobs.on_cut_off(taken.min(call.options.timeout / 4));
         // A job that has had almost all of its time, or more than any other has needed, is too long. That is no overload.
         if taken < history.jobs.longest().min(call.options.timeout * 3 / 4) {
             history.jobs.on_missed(cx.now);

@@ -27,6 +27,8 @@ use crate::context::Context;
 use crate::links::Lane;
 use crate::subscriptions::is_leaving;
 
+/// Bounds the memory of a call that sets no bound on its crashes.
+const LOSSES_MAX: usize = 65_536;
 /// Interval at which a paused call looks at its losses. By then, the other link to a crashed process has broken, too.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -48,23 +50,39 @@ impl Repeats {
         }
     }
 
-    fn on_lost(&mut self, cx: &Context, sent: &SentRequest, member: MemberId, link_epoch: Option<Epoch>) {
+    fn on_lost(&mut self, cx: &Context, member: MemberId, at: Break) {
         if !self.lost.contains(&member) {
             self.lost.push(member);
         }
-        let Some(known) = cx.node.member_by_id(member) else { return };
-        let (epoch, state) = self.asked.get(&member).copied().unzip();
-        // A link may have reached a process that the node does not know yet.
-        let epoch = if member == sent.peer { epoch.max(link_epoch) } else { epoch };
-        let was_relayed = !sent.to.contains(&sent.peer);
-        let was_silent_before =
-            state == Some(State::Suspect) && known.state() == State::Dead && !known.has_exited();
-        if is_leaving(&known) || was_relayed || was_silent_before {
-            return;
+        let Some(known) = cx.node.member_by_id(member).filter(|known| !is_leaving(known)) else { return };
+        let (mut epoch, state) = self.asked.get(&member).copied().unzip();
+        let was_silent_before = state == Some(State::Suspect) && !known.has_exited();
+        match at {
+            Break::ToRelay => return,
+            Break::ToCallee(_) if was_silent_before && known.state() == State::Dead => return,
+            Break::ToCallee(linked) => {
+                // A link may have reached a process that the node does not know yet.
+                epoch = epoch.max(linked);
+                self.losses.retain(|loss| (loss.member, loss.epoch) != (member, epoch));
+            }
+            // The relay may have declared it dead first.
+            Break::BehindRelay if was_silent_before && known.state() != State::Alive => return,
+            // The relay does not say which process it had reached, so each report counts.
+            Break::BehindRelay => {}
         }
-        self.losses.retain(|loss| (loss.member, loss.epoch) != (member, epoch));
-        self.losses.push(Loss { member, name: known.name().to_string(), epoch });
+        if self.losses.len() < LOSSES_MAX {
+            self.losses.push(Loss { member, name: known.name().to_string(), epoch });
+        }
     }
+}
+
+/// The link that has broken on the way of a request.
+#[derive(Clone, Copy)]
+pub(super) enum Break {
+    /// With the epoch at its other end, if that is known.
+    ToCallee(Option<Epoch>),
+    ToRelay,
+    BehindRelay,
 }
 
 /// A process whose link broke while it had the request.
@@ -128,15 +146,13 @@ impl Call {
 }
 
 impl Calls {
+    /// Returns whether a call is repeated after a relay has reported a broken link. A call to many reports it for that member.
+    pub(super) fn may_repeat_relayed(&self, id: u64) -> bool {
+        self.table.get(id).is_some_and(|call| call.options.is_idempotent && call.to != Callee::Many)
+    }
+
     /// Repeats a request that may have run, if the call allows that.
-    pub(super) fn on_lost(
-        &mut self,
-        cx: &mut Context,
-        sent: &SentRequest,
-        member: MemberId,
-        link_epoch: Option<Epoch>,
-    ) {
-        let id = sent.call;
+    pub(super) fn on_lost(&mut self, cx: &mut Context, id: u64, member: MemberId, at: Break) {
         let known = cx.node.member_by_id(member);
         let is_known = known.is_some_and(|member| member.state() < State::Dead);
         let Some(call) = self.table.get_mut(id) else {
@@ -147,7 +163,7 @@ impl Calls {
         if !call.options.is_idempotent || call.parts.contains_key(&member) || !has_callee {
             return self.fail(cx, id, Some(member), CallErrorKind::Lost.into());
         }
-        call.repeats.on_lost(cx, sent, member, link_epoch);
+        call.repeats.on_lost(cx, member, at);
         // The others may accept it by now.
         call.tried.clear();
         if call.exhaustion(Some(member)).is_some() {

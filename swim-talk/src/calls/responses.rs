@@ -10,6 +10,7 @@ use swim_core::{Epoch, MemberId};
 use super::Calls;
 use super::balance::Choice;
 use super::options::{CallEvent, CallOptions};
+use super::repeats::Break;
 use super::table::{Binding, Call, Callee, Caller, Rejection, SentRequest};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
@@ -134,6 +135,9 @@ impl Calls {
             return self.on_rejected(cx, number, peer, from, error);
         }
         if let Some(sent) = self.end_request(cx, number, peer, from, None) {
+            if peer != from && error == CallErrorKind::Lost.into() && self.may_repeat_relayed(sent.call) {
+                return self.on_lost(cx, sent.call, from, Break::BehindRelay);
+            }
             self.record_failure(cx, &sent, from, &error);
             self.fail(cx, sent.call, Some(from), error);
         }
@@ -258,7 +262,15 @@ impl Calls {
             self.cancel_lost(cx, number, &sent);
             for &member in &sent.to {
                 self.end_request(cx, number, peer, member, None);
-                self.on_lost(cx, &sent, member, epoch);
+                let at = if member == peer {
+                    Break::ToCallee(epoch)
+                } else if sent.to.contains(&peer) {
+                    // The request may have crashed its forwarder, and this member, too.
+                    Break::ToCallee(None)
+                } else {
+                    Break::ToRelay
+                };
+                self.on_lost(cx, sent.call, member, at);
             }
         }
     }

@@ -296,7 +296,7 @@ fn crash_each_worker_that_begins_the_job(seed: u64, rng: &mut Rng) {
     assert_eq!(error.kind(), CallErrorKind::Lost, "{error}");
     // Only these destinations always have another member.
     let has_others = !to.is_many() && !matches!(to, Dest::One(_));
-    // A relay reports a loss like an error of the handler, which ends the call.
+    // A relay does not say which process has lost the request.
     let was_relayed = queue.cluster.machines().iter().any(|(_, app)| app.talk.stats().messages_forwarded > 0);
     if !was_relayed && (has_others || crashed.len() == 3) {
         assert!(crashed.len() == 3 && error.message().ends_with(&crashed.join(", ")), "{error}: {crashed:?}");
@@ -483,16 +483,18 @@ fn a_broken_member_gets_at_most_its_share_beside_long_jobs() {
 fn a_call_keeps_trying_through_an_outage_of_its_caller_or_of_half_the_members() {
     search(24, |seed, rng| {
         let workers = 2 + rng.index(depth::pick([3, 8]));
-        let mut queue = Queue::new(seed, 1, workers, 4);
+        // A second caller is a relay for the first.
+        let callers = 1 + rng.index(2);
+        let mut queue = Queue::new(seed, callers, workers, 4);
         queue.cluster.network.set_kernel([Kernel::Linux, Kernel::Kind][rng.index(2)]);
-        let near = [1, 1, 1 + workers / 2][rng.index(3)];
+        let near = callers + [0, 0, workers / 2][rng.index(3)];
         for number in 0..40 {
             if number == 20 {
                 queue.cluster.network.partition(&[&queue.nodes[..near], &queue.nodes[near..]]);
             }
             let key = format!("{number}");
             let to = [Dest::Any, Dest::owner(&key)][rng.index(2)];
-            queue.submit_with(0, to, ms(1_000), CallOptions::keep_trying(ms(300_000)));
+            queue.submit_with(number % callers, to, ms(1_000), CallOptions::keep_trying(ms(300_000)));
             queue.run(rng.number(0..=1_000));
         }
         queue.run(rng.number(5_000..=60_000));
@@ -538,4 +540,30 @@ fn a_caller_sets_the_number_of_crashes_that_end_its_call() {
         assert_eq!(queue.runs.borrow().values().sum::<u32>(), runs);
         assert_eq!(queue.answered()[0].is_some(), max == u32::MAX);
     }
+}
+
+#[test]
+fn a_broken_member_gets_no_call_out_of_turn_while_the_others_respond() {
+    let mut queue = Queue::new(1, 4, 4, 1);
+    queue.cluster.with(queue.nodes[4], |app, _| app.failure = Some(CallErrorKind::Refused));
+    for call in 0..24 {
+        queue.submit_within(call % 4, Dest::Any, ms(1_000), ms(12_000));
+    }
+    queue.run(12_000);
+    // Each caller needs three failures to learn.
+    assert!(queue.answered().iter().flatten().count() >= 12);
+}
+
+#[depth::large_test]
+fn a_lasting_overload_stops_cutting_off_its_few_long_jobs() {
+    search(2, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 4, 1);
+        for _ in 0..2_400 {
+            queue.submit_within(0, Dest::Any, ms(if rng.chance(0.2) { 2_000 } else { 200 }), ms(10_000));
+            queue.run(rng.number(0..=125));
+        }
+        let errors = (1_200..2_400).filter_map(|call| queue.error(call));
+        let cut_off = errors.filter(|error| error.kind().may_have_run()).count();
+        assert!(cut_off <= 8, "broken law: productive, {cut_off} cut off, seed {seed}");
+    });
 }

@@ -11,14 +11,21 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     // A queue in which healthy jobs fail with the earlier release, too.
     let is_overloaded = app.to == To::Any && failed.before() > 0.0;
     let has_long_jobs = matches!(app.lengths, Lengths::Exponential | Lengths::FewLong) || app.hung > 0.0;
+    let is_on_trial = app.to == To::Any && app.refused > 0.0 && app.reports > 0;
     let finishes_more = is_overloaded && failed.rise() < 0.0;
     match (it.version, it.measure) {
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
+        // A worker that has just refused several requests in a row gets few calls, and the others may have long jobs.
+        ("0.6.0", Failed("call") | Error("call", _) | Seconds("call"))
+            if is_on_trial && (failed.rise() < 0.05 * failed.attempts()) =>
+        {
+            true
+        }
         // An overloaded queue refuses jobs in place of cutting them off. Long jobs then use their time, so fewer can finish.
         ("0.6.0", Error("call", kind)) if kind == "Busy" => is_overloaded,
         ("0.6.0", Failed("call")) => {
-            is_overloaded && has_long_jobs && it.rise() < it.before().min(0.1 * it.attempts())
+            is_overloaded && has_long_jobs && it.rise() < it.before().min(0.25 * it.attempts())
         }
         // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them, and a fault can take
         // their responses, which one flush of each worker reports.
@@ -28,9 +35,13 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
             finishes_more && it.rise() <= ((app.members - app.callers) * it.plan.faults.len()) as f64
         }
         // A call that has ended early with `Lost` now keeps trying, possibly until its timeout.
-        ("0.7.0", Error("call", _) | Seconds("call")) if app.keeps_trying && it.of(&lost).rise() < 0.0 => true,
+        ("0.7.0", Error("call", _) | Seconds("call")) if app.keeps_trying && it.of(&lost).rise() < 0.0 => {
+            true
+        }
         // A burst keeps its order longer. Old calls are then answered or cut off, where they expired with `Busy`.
-        ("0.7.0", Error("call", _)) => is_overloaded && it.rise() <= -it.of(&busy).rise() + 0.01 * it.attempts(),
+        ("0.7.0", Error("call", _)) => {
+            is_overloaded && it.rise() <= -it.of(&busy).rise() + 0.01 * it.attempts()
+        }
         ("0.7.0", Seconds("call")) => is_overloaded,
         _ => false,
     }
