@@ -32,7 +32,7 @@ use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
 use crate::calls::history::History;
-use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
+use crate::calls::table::{Binding, Call, CallTable, Callee, Rejection, SentRequest};
 use crate::context::{Context, Ready};
 use crate::dest::{Dest, OwnedDest, SendError};
 use crate::header::{Header, LateBinding, Payload, encode_topics};
@@ -263,7 +263,13 @@ impl Calls {
         let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
         let serving = cx.subscriptions.serving(&cx.node, cx.now, &call.topic);
         let owner = key.owner(serving.filter(|member| !call.tried.contains(member)));
-        let rejected = call.rejection.as_ref().map(|rejection| (rejection.member, rejection.epoch));
+        // One that could not be reached has rejected nothing, and is asked again when it is back.
+        let is_back = |it: &Rejection| it.error.kind() == CallErrorKind::Unreachable && cx.is_live(it.member);
+        let rejected = call
+            .rejection
+            .as_ref()
+            .filter(|it| !is_back(it))
+            .map(|rejection| (rejection.member, rejection.epoch));
         match owner {
             Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => {
                 self.request(cx, id, owner, Binding::Early);

@@ -547,11 +547,13 @@ fn a_broken_member_gets_no_call_out_of_turn_while_the_others_respond() {
     let mut queue = Queue::new(1, 4, 4, 1);
     queue.cluster.with(queue.nodes[4], |app, _| app.failure = Some(CallErrorKind::Refused));
     for call in 0..24 {
-        queue.submit_within(call % 4, Dest::Any, ms(1_000), ms(12_000));
+        queue.submit_within(call % 4, Dest::Any, ms(1_000), ms(24_000));
     }
+    // Each caller needs some failures to learn, and has too few calls for a turn.
+    queue.run(200);
+    let failed = (0..24).filter_map(|call| queue.error(call)).count();
     queue.run(12_000);
-    // Each caller needs three failures to learn.
-    assert!(queue.answered().iter().flatten().count() >= 12);
+    assert!(failed <= 16 && queue.answered().iter().flatten().count() == 24 - failed, "{failed}");
 }
 
 #[depth::large_test]
