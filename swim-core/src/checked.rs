@@ -1,7 +1,8 @@
 //! Checks that a driver keeps the contract of [`Machine`].
 //!
-//! A wrong input shows at once. An omission shows only with time, and a pause of the process is no omission. So those rules
-//! count the *loop's time*, to which one gap between two inputs adds at most [`STEP_MAX`].
+//! A wrong input shows at once. An omission shows only with time, and a starved process can delay any call for any time. So
+//! a duty counts as forgotten only if the loop has *never* done it, and only the *loop's time* counts: the gaps between its
+//! turns, each up to [`STEP_MAX`].
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -9,6 +10,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::net::IpAddr;
 use core::ops::{Deref, DerefMut};
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 
 use crate::{
@@ -22,8 +24,10 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const STEP_MAX: Duration = Duration::from_millis(250);
 /// Delay from which a deadline counts as missed. A loop with a fixed tick of 20 Hz stays below it.
 const LATE: Duration = Duration::from_millis(100);
-/// Number of deadlines in a row that a loop may miss, as on a busy host.
-const MISSED_MAX: u32 = 16;
+/// Step back of the time that is always accepted, as between the clocks of two processors.
+const BACK_MAX: Duration = Duration::from_secs(1);
+/// Number of turns that a clock may stay further behind. A single old time may have been read before a pause.
+const TURNS_BEHIND_MAX: u32 = 3;
 /// Number of bytes that a new stream accepts even if its peer does not read. Any later write may rightly wait for ever.
 const SEND_BUFFER_MIN: usize = 4_096;
 /// Number of ended streams whose late inputs are still told from those of unknown ones.
@@ -49,8 +53,10 @@ const ENDED_MAX: usize = 16_384;
 /// An input panics with the broken rule and its cure:
 ///
 /// * at once for a stream's input that is out of order, such as data without `Accepted`, a second `Finished`, or a reused id;
-/// * after about 3 s for a `Write` without `Written`, and if `handle_timeout`, the output or the events are left out;
-/// * after 16 deadlines in a row that were missed by over 100 ms.
+/// * after 3 s and at least 12 turns, if the loop has never passed a `Written` that is due, or has never called
+///   `handle_timeout`, read the output or read the events;
+/// * likewise if it has never asked `poll_timeout`, and has missed each deadline by over 100 ms;
+/// * in the fourth turn after its clock has stepped back by over 1 s.
 #[derive(Debug)]
 pub struct Checked<M> {
     machine: M,
@@ -81,10 +87,7 @@ impl<M: Machine> Checked<M> {
     #[track_caller]
     fn advance(&mut self, now: Instant) -> Option<&mut Contract> {
         let contract = self.contract.as_mut()?;
-        if let Err(breach) = contract.advance(now, self.machine.poll_timeout()?, self.machine.notice_polls())
-        {
-            panic!("the event loop breaks its contract: {breach}");
-        }
+        enforce_timing(contract.advance(now, self.machine.poll_timeout()?, self.machine.notice_polls()));
         Some(contract)
     }
 }
@@ -117,7 +120,7 @@ impl<M: Machine> Machine for Checked<M> {
     #[track_caller]
     fn handle_timeout(&mut self, now: Instant) {
         if let Some(contract) = self.advance(now) {
-            contract.without_timeout = Duration::ZERO;
+            enforce_timing(contract.on_timeout(now));
         }
         self.machine.handle_timeout(now);
     }
@@ -135,7 +138,7 @@ impl<M: Machine> Machine for Checked<M> {
         if let Some(contract) = &mut self.contract
             && self.machine.notice_polls().is_none()
         {
-            contract.without_events = Duration::ZERO;
+            contract.events = Duty::Done;
         }
         self.machine.poll_event()
     }
@@ -143,7 +146,7 @@ impl<M: Machine> Machine for Checked<M> {
     fn poll_ready(&mut self) -> Option<u64> {
         // A driver of tasks takes an event only if a task waits for one.
         if let Some(contract) = &mut self.contract {
-            contract.without_events = Duration::ZERO;
+            contract.events = Duty::Done;
         }
         self.machine.poll_ready()
     }
@@ -161,6 +164,9 @@ impl<M: Machine> Machine for Checked<M> {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
+        if let Some(contract) = &self.contract {
+            contract.has_asked_deadline.store(true, Ordering::Relaxed);
+        }
         self.machine.poll_timeout()
     }
 }
@@ -240,6 +246,13 @@ impl<M> DerefMut for Checked<M> {
 }
 
 #[track_caller]
+fn enforce_timing(verdict: Result<(), &str>) {
+    if let Err(breach) = verdict {
+        panic!("the event loop breaks its contract: {breach}");
+    }
+}
+
+#[track_caller]
 fn enforce(stream: StreamId, verdict: Result<(), &str>) {
     if let Err(breach) = verdict {
         panic!("the event loop breaks its contract on the stream {stream:?}: {breach}");
@@ -256,14 +269,40 @@ struct Contract {
     ended: VecDeque<StreamId>,
     /// Streams with a pending write that cannot block.
     prompt_writes: BTreeSet<StreamId>,
-    /// Number of deadlines in a row that were missed.
-    missed: u32,
-    notice_polls: Option<u64>,
-    // The loop's time for which each duty has been due.
-    without_timeout: Duration,
-    without_transmit: Duration,
-    without_events: Duration,
-    without_written: Duration,
+    /// Set if the loop has handled deadlines or read all output since the time has advanced.
+    has_turned: bool,
+    /// Atomic, because `poll_timeout` takes `&self`, and a `Cell` is not `Sync`.
+    has_asked_deadline: AtomicBool,
+    /// Time of the last `handle_timeout`.
+    last_timeout: Instant,
+    turns_behind: u32,
+    timeout: Duty,
+    transmit: Duty,
+    events: Duty,
+    written: Duty,
+    punctuality: Duty,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Duty {
+    /// With the loop's time for which it has been due.
+    NeverDone(Duration),
+    Done,
+}
+
+impl Default for Duty {
+    fn default() -> Self {
+        Self::NeverDone(Duration::ZERO)
+    }
+}
+
+impl Duty {
+    /// Adds time in which it was due. Returns whether it counts as forgotten.
+    fn expires_after(&mut self, step: Duration) -> bool {
+        let Self::NeverDone(due) = self else { return false };
+        *due += step;
+        *due > PATIENCE
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -294,42 +333,61 @@ impl Contract {
             return Ok(());
         }
         self.now = Some(now);
-        if now.since(deadline.max(before)) > LATE {
-            self.missed += 1;
-        } else if before < deadline && deadline <= now {
-            self.missed = 0;
+        self.turns_behind = 0;
+        let is_late = now.since(deadline) > LATE;
+        if *self.has_asked_deadline.get_mut() || (deadline <= now && !is_late) {
+            self.punctuality = Duty::Done;
+        }
+        if notice_polls.is_some_and(|polls| polls > 0) {
+            self.events = Duty::Done;
+        }
+        if !mem::take(&mut self.has_turned) {
+            return Ok(());
         }
 
         let step = now.since(before).min(STEP_MAX);
-        self.without_timeout = if deadline <= now { self.without_timeout + step } else { Duration::ZERO };
-        self.without_transmit += step;
-        let has_polled = mem::replace(&mut self.notice_polls, notice_polls) != notice_polls;
-        self.without_events = if has_polled { step } else { self.without_events + step };
         // Over all streams, because the machine may give each one up before the patience ends.
-        if !self.prompt_writes.is_empty() {
-            self.without_written += step;
-        }
-
-        if self.without_transmit > PATIENCE {
+        let is_writing = !self.prompt_writes.is_empty();
+        if self.transmit.expires_after(step) {
             Err("the output is never read; call `poll_transmit` in each turn until it returns `None`")
-        } else if self.without_timeout > PATIENCE {
+        } else if deadline <= now && self.timeout.expires_after(step) {
             Err("a deadline is never handled; call `handle_timeout` in each turn, also if input has arrived")
-        } else if self.without_events > PATIENCE && notice_polls.is_some() {
-            Err("the notices are never read; call `poll_notice` in each turn until it returns `None`")
-        } else if self.without_events > PATIENCE {
-            Err("the events are never read; call `poll_event` in each turn until it returns `None`")
-        } else if self.without_written > PATIENCE {
+        } else if self.events.expires_after(step) {
+            Err(match notice_polls {
+                Some(_) => {
+                    "the notices are never read; call `poll_notice` in each turn until it returns `None`"
+                }
+                None => "the events are never read; call `poll_event` in each turn until it returns `None`",
+            })
+        } else if is_writing && self.written.expires_after(step) {
             Err(
                 "a `Write` got no `Written`; pass it once the socket has accepted all bytes, or pass `Failed`",
             )
-        } else if self.missed >= MISSED_MAX {
+        } else if is_late && self.punctuality.expires_after(step) {
             Err(
-                "each deadline is missed by over 100 ms; ask `poll_timeout` before each wait, wait no longer, and move \
-                 blocking work to another thread",
+                "each deadline is missed by over 100 ms; ask `poll_timeout` before each wait, and wait no longer",
             )
         } else {
             Ok(())
         }
+    }
+
+    /// Only this input must have the current time. The others may have that of their arrival.
+    fn on_timeout(&mut self, now: Instant) -> Result<(), &'static str> {
+        self.timeout = Duty::Done;
+        self.has_turned = true;
+        let is_new_reading = mem::replace(&mut self.last_timeout, now) != now;
+        if self.now.is_none_or(|latest| latest.since(now) <= BACK_MAX) {
+            self.turns_behind = 0;
+        } else if is_new_reading {
+            self.turns_behind += 1;
+        }
+        if self.turns_behind > TURNS_BEHIND_MAX {
+            return Err(
+                "the clock has stepped back, so no deadline or lease ends; use one monotonic clock, and not the date",
+            );
+        }
+        Ok(())
     }
 
     fn on_input(&mut self, id: StreamId, input: &StreamInput<'_>) -> Result<(), &'static str> {
@@ -382,7 +440,7 @@ impl Contract {
             (Some(Stream::Open(_)), Data(_)) => return Ok(()),
             (Some(Stream::Open(open)), Written) if open.is_writing => {
                 self.prompt_writes.remove(&id);
-                self.without_written = Duration::ZERO;
+                self.written = Duty::Done;
                 Stream::Open(Directions { is_writing: false, ..open })
             }
             (Some(Stream::Open(_)), Written) => {
@@ -403,7 +461,8 @@ impl Contract {
     }
 
     fn on_output(&mut self, transmit: Option<&Transmit>, len: usize) {
-        self.without_transmit = Duration::ZERO;
+        self.transmit = Duty::Done;
+        self.has_turned |= transmit.is_none();
         match transmit {
             None | Some(Transmit::Datagram { .. }) => {}
             Some(&Transmit::Connect { stream, .. }) => self.set(stream, Stream::Connecting),

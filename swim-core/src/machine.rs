@@ -21,7 +21,7 @@ use swim_codec::Addr;
 /// A driver can feed several inputs before a flush, or pause a flush and continue later, which makes the protocol
 /// slower. Content is chosen when it is polled, so it is up to date, and nothing is sent on a stream that has ended.
 /// Early calls are harmless, and late calls make the protocol slower, but never incorrect. If `now` is earlier than in
-/// a previous call, the time counts as unchanged.
+/// a previous call, the time counts as unchanged. So a clock that is set back stops all deadlines, also those of locks.
 ///
 /// [`Checked`](crate::Checked) names the rules that a driver breaks.
 pub trait Machine {

@@ -6,7 +6,7 @@ use swim_core::{Checked, Instant, Machine as _, StreamId, StreamInput};
 use swim_talk::{CallOptions, Dest};
 
 use super::{DOUBLE, Loop, Mistake, talk};
-use crate::app::{for_each_seed, id, ms, node, sealed};
+use crate::app::{addr, for_each_seed, id, ms, node, sealed};
 
 fn call(it: &mut Loop) {
     let _call = it.talks[1].call(it.now, Dest::One(id(0)), &DOUBLE, &1, CallOptions::new());
@@ -72,6 +72,51 @@ fn a_correct_loop_is_not_accused_although_it_pauses_and_streams_break() {
             }
         }
     });
+}
+
+#[test]
+fn a_starved_loop_is_not_accused() {
+    for_each_seed(20, |_, rng| {
+        let mut it = Loop::with(None);
+        for _ in 0..40 {
+            call(&mut it);
+            assert!(it.talks.iter().all(|talk| talk.poll_timeout().is_some()));
+            for _ in 0..rng.number(1..=40) {
+                it.now = it.now + ms(rng.number(101..=400));
+                it.talks[1].handle_datagram(it.now, &addr(0), &mut [0]);
+            }
+            it.run(10);
+        }
+    });
+}
+
+#[test]
+#[should_panic(expected = "the clock has stepped back")]
+fn a_clock_that_steps_back_is_named_in_the_fourth_turn() {
+    let mut it = Loop::joined();
+    let earlier = it.now;
+    it.now = earlier + ms(60_000);
+    it.run(10);
+    it.now = earlier;
+    it.run(40);
+}
+
+#[test]
+fn small_steps_back_and_times_that_were_read_before_a_pause_are_accepted() {
+    let mut it = Loop::joined();
+    for _ in 0..10 {
+        let before = it.now;
+        it.run(900);
+        it.now = before;
+        it.run(900);
+
+        it.now = it.now + ms(60_000);
+        it.run(10);
+        for arrival in 0..10 {
+            it.talks[0].handle_datagram(before + ms(arrival), &addr(1), &mut [0]);
+            it.talks[0].handle_timeout(before);
+        }
+    }
 }
 
 #[test]
