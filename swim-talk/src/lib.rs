@@ -91,7 +91,7 @@
 //! | sending | [`publish_value`](Talk::publish_value), [`tell_value`](Talk::tell_value), [`broadcast_value`](Talk::broadcast_value), [`flush`](Talk::flush) | [`RoomToSend`](Notice::RoomToSend), [`Flushed`](Notice::Flushed) | |
 //! | subscriptions | [`subscribe`](Talk::subscribe) | [`Readable`](Notice::Readable) | [`next_message`](Talk::next_message), [`close`](Talk::close) |
 //! | services | [`serve`](Talk::serve) | [`Readable`](Notice::Readable), [`Cancelled`](Notice::Cancelled) | [`next_request`](Talk::next_request), [`respond`](Talk::respond), [`close`](Talk::close) |
-//! | calls | [`call`](Talk::call) | [`Reply`](Notice::Reply) | [`next_response`](Talk::next_response), [`next_call_event`](Talk::next_call_event), [`cancel`](Talk::cancel) |
+//! | calls | [`call`](Talk::call) | [`Reply`](Notice::Reply) | [`next_response`](Talk::next_response), [`next_call_event`](Talk::next_call_event), [`cancel`](Talk::cancel), [`detach`](Talk::detach) |
 //! | key-values | [`open_store`](Talk::open_store), [`write_store`](Talk::write_store), [`watch_store`](Talk::watch_store) | [`StoreChanged`](Notice::StoreChanged) | [`store_of`](Talk::store_of) |
 //! | state channels | [`set_state`](Talk::set_state) | [`ChannelsChanged`](Notice::ChannelsChanged) | [`node`](Talk::node) |
 //! | locks | [`open_locks`](Talk::open_locks), [`claim_lock`](Talk::claim_lock) | [`Granted`](Notice::Granted), [`ClaimEnded`](Notice::ClaimEnded), [`SaveVoterRecord`](Notice::SaveVoterRecord) | [`claim_state`](Talk::claim_state), [`release_claim`](Talk::release_claim) |

@@ -23,8 +23,6 @@ pub struct Call<A, F = Postcard> {
 #[must_use = "dropping it cancels the call"]
 pub struct Responses<A, F = Postcard> {
     open: OpenCall<A, F>,
-    /// Set if only one member is called, so that its last reply ends the stream.
-    is_one: bool,
 }
 
 /// The response of a member.
@@ -64,16 +62,20 @@ pub enum TypedCallEvent<A> {
 /// A call of the machine, until its last reply.
 pub(super) struct OpenCall<A, F> {
     /// `None` if the call has ended or was not started. There is nothing to cancel then.
-    call: Option<(Arc<Shared<Talk>>, TypedCall<A, F>)>,
+    call: Option<Started<A, F>>,
     /// Set if the call could not be started.
     fault: Option<CallError>,
+    /// Set if only one member is called, so that its last reply ends the call.
+    is_one: bool,
 }
 
+type Started<A, F> = (Arc<Shared<Talk>>, TypedCall<A, F>);
+
 impl<A, F> OpenCall<A, F> {
-    pub(super) fn new(handle: &Handle<Talk>, call: Result<TypedCall<A, F>, CallError>) -> Self {
+    pub(super) fn new(handle: &Handle<Talk>, call: Result<TypedCall<A, F>, CallError>, is_one: bool) -> Self {
         match call {
-            Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), fault: None },
-            Err(fault) => Self { call: None, fault: Some(fault) },
+            Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), fault: None, is_one },
+            Err(fault) => Self { call: None, fault: Some(fault), is_one },
         }
     }
 }
@@ -95,6 +97,10 @@ impl Shared<Talk> {
         next: &dyn Fn(&mut Talk, Instant) -> Option<CallEvent>,
     ) -> Poll<Option<CallEvent>> {
         self.poll_next(call.number(), cx, next)
+    }
+
+    fn detach(&self, call: CallId) {
+        self.while_lent(|talk, _| talk.detach(call));
     }
 
     fn cancel(&self, call: CallId) {
@@ -132,14 +138,17 @@ impl<A, F: Format<A>> Call<A, F> {
                 break result;
             }
         };
+        if !self.open.is_one {
+            shared.detach(call.id());
+        }
         self.open.call = None;
         Poll::Ready(result.map(|(value, from)| Response { from, value }))
     }
 }
 
 impl<A, F> Responses<A, F> {
-    pub(super) fn new(open: OpenCall<A, F>, is_one: bool) -> Self {
-        Self { open, is_one }
+    pub(super) fn new(open: OpenCall<A, F>) -> Self {
+        Self { open }
     }
 }
 
@@ -159,8 +168,8 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
         };
         let reply = ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
         let is_last = match &reply {
-            Some(CallEvent::Answer { last, .. }) => self.is_one && *last,
-            Some(CallEvent::End(_) | CallEvent::Fault(..)) => self.is_one,
+            Some(CallEvent::Answer { last, .. }) => self.open.is_one && *last,
+            Some(CallEvent::End(_) | CallEvent::Fault(..)) => self.open.is_one,
             reply => matches!(reply, Some(CallEvent::Done { .. })),
         };
         let event = reply.map(|reply| match reply {

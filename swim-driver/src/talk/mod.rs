@@ -195,7 +195,7 @@ impl Handle<Talk> {
     }
 
     /// Calls one member and waits for its response. The request is sent immediately. Dropping the future cancels the
-    /// call.
+    /// call. If the destination has several members, it returns the first result, and the other handlers go on.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
@@ -270,8 +270,7 @@ impl Handle<Talk> {
         value: &Q,
         ask: CallOptions,
     ) -> Responses<A, F> {
-        let is_one = !to.is_many();
-        Responses::new(self.start_call(to, topic, value, ask.in_parts()), is_one)
+        Responses::new(self.start_call(to, topic, value, ask.in_parts()))
     }
 
     fn start_call<Q, A, F: Format<Q> + Format<A>>(
@@ -287,7 +286,7 @@ impl Handle<Talk> {
             let call = self.shared().send(|state, now| state.machine.ask(now, to, id, body, ask));
             call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())
         });
-        OpenCall::new(self, call.map(|call| TypedCall::new(call, topic)))
+        OpenCall::new(self, call.map(|call| TypedCall::new(call, topic, &id)), !to.is_many())
     }
 
     /// Returns the members that currently serve requests on a topic, including this one, sorted by id.

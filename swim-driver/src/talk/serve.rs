@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use swim_core::{MemberId, RegisterError};
@@ -174,7 +175,12 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
             let shared = &self.open.shared;
             match self.service.decode(delivery) {
                 Some((Ok(value), request)) => {
-                    let pending = PendingRequest { shared: Arc::clone(shared), request, is_answered: false };
+                    let pending = PendingRequest {
+                        shared: Arc::clone(shared),
+                        request,
+                        is_answered: false,
+                        has_waited: AtomicBool::new(false),
+                    };
                     return Some(Incoming { value, pending });
                 }
                 Some((Err(error), request)) => shared.answer(request.id(), RawResponse::Fault(error.into())),
@@ -268,6 +274,8 @@ struct PendingRequest<A, F> {
     shared: Arc<Shared<Talk>>,
     request: TypedRequest<A, F>,
     is_answered: bool,
+    /// Set if `cancelled` may have left a waker. Otherwise the drop saves a lock.
+    has_waited: AtomicBool,
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
@@ -294,6 +302,7 @@ impl<A, F> PendingRequest<A, F> {
 
     async fn cancelled(&self) {
         let id = self.request.id();
+        self.has_waited.store(true, Ordering::Relaxed);
         let is_over = |talk: &mut Talk, _| (!talk.is_open(id)).then_some(());
         poll_fn(|cx| self.shared.poll_next(id.number(), cx, is_over)).await;
     }
@@ -312,7 +321,9 @@ impl<A, F> Drop for PendingRequest<A, F> {
                 .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Fault(fault)));
         }
         // Removes the waker of `cancelled`, because the machine may never report the number.
-        self.shared.stop_waiting(self.request.id().number());
+        if *self.has_waited.get_mut() {
+            self.shared.stop_waiting(self.request.id().number());
+        }
     }
 }
 

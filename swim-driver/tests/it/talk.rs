@@ -144,3 +144,30 @@ fn the_waker_of_a_dropped_future_is_dropped() {
     drop(call);
     assert_eq!(Arc::strong_count(&task), 1);
 }
+
+#[test]
+fn a_call_to_several_that_returns_its_first_response_cancels_no_handler_and_is_freed() {
+    let ((caller, calling), (server, serving)) =
+        (member("c", TalkConfig::default()), member("s", TalkConfig::default()));
+    let both = [&calling, &serving];
+    let mut services = [&caller, &server].map(|it| it.requests(&ECHO, SubscribeOptions::new()).unwrap());
+    caller.join(&[server.local_addr().clone()]);
+    drive_until(both, || caller.with(|talk, now| talk.serving(now, ECHO.id()).len() == 2).then_some(()));
+    // A call owns its condition, so the count shows whether it is kept.
+    let witness = Arc::new(true);
+    let matches = Arc::clone(&witness);
+    let options = CallOptions::new().timeout(TIMEOUT);
+    let call = caller.ask_with(Dest::matching(&move |_| *matches), &ECHO, &Bytes::new(), options);
+    let mut answer = |at: usize| {
+        let request = drive_until(both, || match poll(services[at].next()) {
+            Poll::Ready(request) => request,
+            Poll::Pending => None,
+        });
+        request.answer(Ok(Bytes::new()));
+    };
+    answer(0);
+    assert_eq!(poll(call), Poll::Ready(Ok(Bytes::new())));
+    assert_eq!(Arc::strong_count(&witness), 2);
+    answer(1);
+    drive_until(both, || (Arc::strong_count(&witness) == 1).then_some(()));
+}

@@ -20,6 +20,7 @@
 //! ([`CallOptions::idempotent`]) is sent again after a broken link, and its error then never claims that it has not
 //! run. `repeats` bounds the number of members that such a call can crash.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
@@ -113,7 +114,7 @@ impl Calls {
             }
         };
         let id = cx.next_id();
-        let mut call = Call::new(cx.now, callee, topic, body, options);
+        let mut call = Box::new(Call::new(cx.now, callee, topic, body, options));
         call.selection = selection;
         if callee == Callee::Any {
             call.number = self.history.on_call(cx.now, topic.raw(), options.timeout);
@@ -167,6 +168,10 @@ impl Calls {
 
     pub(crate) fn has_reply_for_program(&self, id: u64) -> bool {
         self.table.unread(id).is_some_and(|call| call.topic != crate::header::STORE_TOPIC)
+    }
+
+    pub(crate) fn detach(&mut self, id: u64) {
+        self.table.detach(id);
     }
 
     pub(crate) fn cancel(&mut self, cx: &mut Context, id: u64) {

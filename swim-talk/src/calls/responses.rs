@@ -312,7 +312,7 @@ impl Calls {
         let id = cx.next_id();
         let mut call = Call::new(cx.now, Callee::Many, topic, request.body.clone(), options);
         call.caller = Some(caller);
-        self.table.insert(id, call);
+        self.table.insert(id, call.into());
         self.request_all(cx, id, receivers);
     }
 

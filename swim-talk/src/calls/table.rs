@@ -53,11 +53,20 @@ pub(crate) struct Call {
     replies: VecDeque<CallEvent>,
     /// Members that have responded in parts.
     pub(crate) parts: BTreeMap<MemberId, ReceivedParts>,
-    /// Set at first, and after the program has found no reply: the next one must wake it.
-    is_awaited: bool,
+    reader: Reader,
     /// Set while the call is in [`Unbound`]. Its [group](Self::group) must not change meanwhile.
     is_unbound: bool,
     has_ended: bool,
+}
+
+/// What the program does with the replies of a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reader {
+    /// At first, and after it has found no reply: the next one must wake it.
+    Waiting,
+    Woken,
+    /// It reads no more, so the call is removed at its end.
+    Detached,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +124,7 @@ impl Call {
             open: Vec::new(),
             replies: VecDeque::new(),
             parts: BTreeMap::new(),
-            is_awaited: true,
+            reader: Reader::Waiting,
             is_unbound: false,
             has_ended: false,
         }
@@ -217,12 +226,12 @@ impl CallTable {
         self.all.len() < CALLS_MAX
     }
 
-    pub(crate) fn insert(&mut self, id: u64, call: Call) {
+    pub(crate) fn insert(&mut self, id: u64, call: Box<Call>) {
         if let Some(Caller { peer, number, .. }) = call.caller {
             self.forwarded.insert((peer, number), id);
         }
         self.deadlines.insert((call.deadline, id));
-        self.all.insert(id, Box::new(call));
+        self.all.insert(id, call);
     }
 
     /// Returns a call that has not ended.
@@ -339,11 +348,28 @@ impl CallTable {
             return false;
         }
         let is_last = call.add_reply(reply);
-        let is_awaited = core::mem::take(&mut call.is_awaited);
+        if call.reader == Reader::Detached {
+            call.replies.clear();
+            if is_last {
+                self.remove(id);
+            }
+            return false;
+        }
+        let is_awaited = core::mem::replace(&mut call.reader, Reader::Woken) == Reader::Waiting;
         if is_last {
             self.end(id);
         }
         is_awaited
+    }
+
+    /// Drops the replies of a call, now and later. Its requests stay open.
+    pub(crate) fn detach(&mut self, id: u64) {
+        if let Some(call) = self.get_mut(id) {
+            call.reader = Reader::Detached;
+            call.replies.clear();
+        } else {
+            self.all.remove(&id);
+        }
     }
 
     /// Returns a call that has an unread reply, also if it has ended.
@@ -353,11 +379,15 @@ impl CallTable {
     }
 
     pub(crate) fn next_reply(&mut self, id: u64) -> Option<CallEvent> {
-        let call = self.all.get_mut(&id)?;
+        let Entry::Occupied(mut entry) = self.all.entry(id) else { return None };
+        let call = entry.get_mut();
+        if call.reader == Reader::Detached {
+            return None;
+        }
         let reply = call.replies.pop_front();
-        call.is_awaited = reply.is_none();
+        call.reader = if reply.is_none() { Reader::Waiting } else { Reader::Woken };
         if call.has_ended && call.replies.is_empty() {
-            self.all.remove(&id);
+            entry.remove();
         }
         reply
     }
@@ -366,8 +396,12 @@ impl CallTable {
     /// program.
     pub(crate) fn time_out(&mut self, id: u64, error: CallError, open: &[(u32, SentRequest)]) -> bool {
         let Some(call) = self.all.get_mut(&id) else { return false };
+        if call.reader == Reader::Detached {
+            self.all.remove(&id);
+            return false;
+        }
         call.time_out(error, open);
-        core::mem::take(&mut call.is_awaited)
+        core::mem::replace(&mut call.reader, Reader::Woken) == Reader::Waiting
     }
 
     /// Ends a call, whose replies can still be read. Returns the requests without a response.

@@ -71,7 +71,7 @@ pub(crate) struct Responder {
 /// The program's side.
 impl Responder {
     pub(crate) fn next_delivery(&mut self, cx: &mut Context, inbox: InboxId) -> Option<Delivery> {
-        let delivery = match cx.schemas.take_held(inbox.0) {
+        let mut delivery = match cx.schemas.take_held(inbox.0) {
             Some(message) => Delivery::Message(message),
             None => {
                 let queue = cx.inboxes.get_mut(inbox.0)?;
@@ -90,11 +90,11 @@ impl Responder {
         {
             cx.discard(Discard::Missed(inbox.0), from, count, &MISSED);
         }
-        let Delivery::Message(mut message) = delivery else { return Some(delivery) };
-        match cx.check_schema(inbox.0, &mut message) {
-            Compatibility::Compatible => Some(Delivery::Message(message)),
+        let Delivery::Message(message) = &mut delivery else { return Some(delivery) };
+        match cx.check_schema(inbox.0, message) {
+            Compatibility::Compatible => Some(delivery),
             Compatibility::Unknown => {
-                cx.schemas.held.insert(inbox.0, message);
+                cx.schemas.held.insert(inbox.0, message.clone());
                 None
             }
             Compatibility::Incompatible(why) => {

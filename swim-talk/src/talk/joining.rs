@@ -40,7 +40,7 @@ pub(super) struct Early {
     retry: Option<Instant>,
     /// The warnings that were given, because each is given once, and those that the driver has not taken.
     warned: Vec<&'static str>,
-    warnings: Vec<&'static str>,
+    pub(super) warnings: Vec<&'static str>,
 }
 
 struct EarlyMessage {

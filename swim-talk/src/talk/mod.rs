@@ -511,6 +511,7 @@ impl Talk {
         reply
     }
 
+    #[inline]
     fn take_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
         self.begin(now);
         let reply = self.calls.next_reply(&mut self.cx, call);
@@ -526,6 +527,12 @@ impl Talk {
         self.begin(now);
         self.calls.cancel(&mut self.cx, call.0);
         self.process(now);
+    }
+
+    /// Lets a call go on without a reader: its requests are still sent and handled, and its replies are dropped. It is freed
+    /// at its end.
+    pub fn detach(&mut self, call: CallId) {
+        self.calls.detach(call.0);
     }
 
     /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Fault`].

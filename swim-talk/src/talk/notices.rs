@@ -172,6 +172,18 @@ impl Talk {
     /// Other loops get it as a [`Notice::Warning`].
     #[inline]
     pub fn next_warning(&mut self) -> Option<String> {
+        // A driver asks several times for each call.
+        let has_none = self.cx.warnings.is_empty()
+            && self.cx.discards.warnings.is_empty()
+            && self.early.warnings.is_empty()
+            && self.store.as_ref().is_none_or(|store| store.warnings.is_empty())
+            && self.locks.as_ref().is_none_or(|locks| locks.warnings.is_empty());
+        if has_none { None } else { self.take_warning() }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn take_warning(&mut self) -> Option<String> {
         self.cx
             .warnings
             .pop_front()
@@ -192,6 +204,7 @@ impl Talk {
 
     /// Lets an inbox or a call be reported again after an item was taken. Otherwise a loop that takes one item for each
     /// notice would never get the next one.
+    #[inline]
     pub(super) fn repeat_notice(&mut self, ready: Ready) {
         if self.notices.are_polled() {
             self.cx.ready.repeat(ready);

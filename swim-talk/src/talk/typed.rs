@@ -250,7 +250,7 @@ impl Talk {
     ) -> Result<TypedCall<A, F>, CallError> {
         let mut id = topic.request_id();
         let body = F::encode_message(value, &mut id)?;
-        Ok(TypedCall::new(self.ask(now, to, id, body, options)?, topic))
+        Ok(TypedCall::new(self.ask(now, to, id, body, options)?, topic, &id))
     }
 
     /// Returns the response with the member that has sent it, or the error, and ends the call; `None` before and after that.

@@ -30,11 +30,10 @@ impl<Q, A, F: Format<Q> + Format<A>> Topic<Q, A, F> {
     /// Returns the id with the schemas of the requests and the responses.
     #[must_use]
     pub fn request_id(&self) -> TopicId {
-        self.request_schema().map_or(self.id(), |schema| self.id().with_schema(schema))
-    }
-
-    fn request_schema(&self) -> Option<&'static Schema> {
-        schemas::find(<F as Format<Q>>::form, Some(<F as Format<A>>::form))
+        match schemas::find(<F as Format<Q>>::form, Some(<F as Format<A>>::form)) {
+            Some(schema) => self.id().with_schema(schema),
+            None => self.id(),
+        }
     }
 }
 
@@ -147,6 +146,9 @@ impl<A, F> Clone for TypedRequest<A, F> {
 }
 
 /// A call, from [`Talk::call`](crate::Talk::call) until its result is taken or it is [cancelled](crate::Talk::cancel).
+///
+/// Dropping it frees nothing: the call keeps about 1 KB and its response, and no call starts while 65 536 are kept. If the
+/// result is of no interest, [detach](crate::Talk::detach) the call.
 #[must_use = "a call stays open until `Talk::next_response` returns its result, or until `Talk::cancel`"]
 pub struct TypedCall<A, F = DefaultFormat> {
     id: CallId,
@@ -165,12 +167,9 @@ impl<A, F> TypedCall<A, F> {
 }
 
 impl<A, F: Format<A>> TypedCall<A, F> {
-    /// Adds the types to a call that was [started](crate::Talk::ask) with the [`request_id`](Topic::request_id) of `topic`.
-    pub fn new<Q>(id: CallId, topic: &Topic<Q, A, F>) -> Self
-    where
-        F: Format<Q>,
-    {
-        Self { id, topic: topic.name(), schema: topic.request_schema(), types: PhantomData }
+    /// Adds the types to a call that was [started](crate::Talk::ask) with this [`request_id`](Topic::request_id) of `topic`.
+    pub fn new<Q>(id: CallId, topic: &Topic<Q, A, F>, request_id: &TopicId) -> Self {
+        Self { id, topic: topic.name(), schema: request_id.schema(), types: PhantomData }
     }
 
     /// Decodes a [`CallEvent::Answer`].

@@ -1,5 +1,7 @@
 //! Typed topics have the checks and the defaults of the adapters.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use swim_talk::{Bytes, CallErrorKind, CallEvent, CallOptions, Dest, MessageLoss, SubscribeOptions, Topic};
 
@@ -97,4 +99,36 @@ fn the_first_response_ends_a_call_to_several_members() {
     talk.respond(now, request, Ok(2));
     assert_eq!(talk.next_response(now, &call), Some(Ok((2, id(0)))));
     assert_eq!(talk.next_call_event(now, &call), None);
+}
+
+#[test]
+fn a_detached_call_reaches_all_handlers_and_is_freed_however_it_ends() {
+    for (responds, has_ended) in [(true, false), (false, false), (true, true)] {
+        let mut it = Loop::joined();
+        let services =
+            [0, 1].map(|at| it.talks[at].serve(it.now, &[&DOUBLE], SubscribeOptions::new()).unwrap());
+        it.run(1_000);
+        // A call owns its condition, so the count shows whether it is kept.
+        let witness = Arc::new(true);
+        let matches = Arc::clone(&witness);
+        let call = it.talks[0]
+            .call(it.now, Dest::matching(&move |_| *matches), &DOUBLE, &1, CallOptions::new())
+            .unwrap();
+        if !has_ended {
+            it.talks[0].detach(call.id());
+        }
+        it.run(500);
+        assert_eq!(Arc::strong_count(&witness), 2);
+        for (talk, service) in it.talks.iter_mut().zip(&services) {
+            let (_, request) = talk.next_request(it.now, service).unwrap();
+            if responds {
+                talk.respond(it.now, request, Ok(2));
+            }
+        }
+        it.run(if responds { 500 } else { 6_000 });
+        if has_ended {
+            it.talks[0].detach(call.id());
+        }
+        assert_eq!(Arc::strong_count(&witness), 1);
+    }
 }
