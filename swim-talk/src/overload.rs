@@ -9,8 +9,8 @@
 //! | a burst | the time of a usual job | the members will catch up, and a call that loses its place would expire meanwhile |
 //! | lasting | the time of the longest job | some calls fail anyway, and those should not have begun |
 //!
-//! A job that was cut off may have hung, so its time counts only in a lasting overload. There it must, because long jobs that are
-//! always cut off would never be known.
+//! A job that was cut off may have hung, so a single one hardly changes the usual time. It does count as the longest, because
+//! jobs that are always cut off would otherwise never be known.
 
 use core::time::Duration;
 
@@ -84,11 +84,7 @@ impl RecentJobs {
 
     /// Returns the time that is enough for a call under overload.
     pub(crate) fn time_needed(&self) -> Duration {
-        if self.is_lasting() {
-            self.longest().max(self.current.longest_cut_off).max(self.previous.longest_cut_off)
-        } else {
-            self.usual()
-        }
+        if self.is_lasting() { self.longest_begun() } else { self.usual() }
     }
 
     pub(crate) fn is_overloaded(&self) -> bool {
@@ -103,6 +99,10 @@ impl RecentJobs {
         }
     }
 
+    fn longest_begun(&self) -> Duration {
+        self.longest().max(self.current.longest_cut_off).max(self.previous.longest_cut_off)
+    }
+
     /// Returns a time that suffices for most jobs: twice the median. With less, only the shorter jobs would finish, and the
     /// median would keep falling.
     fn usual(&self) -> Duration {
@@ -112,7 +112,7 @@ impl RecentJobs {
         match (latest.get(unused.midpoint(LATEST)), self.shortest()) {
             (Some(&Some(median)), Some(_)) => {
                 // The margin is for the jitter of equal jobs.
-                (self.longest() * 9 / 8).min(median.saturating_mul(2))
+                (self.longest_begun() * 9 / 8).min(median.saturating_mul(2))
             }
             _ => Duration::MAX,
         }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!((jobs.longest(), jobs.shortest()), (Duration::MAX, None));
         assert_eq!(jobs.usual(), Duration::MAX);
         jobs.on_finished(ms(900));
-        assert_eq!(jobs.usual(), ms(900) * 9 / 8);
+        assert_eq!(jobs.usual(), ms(2_000) * 9 / 8);
         for _ in 2..2 * WINDOW {
             jobs.on_finished(ms(5));
             assert_eq!((jobs.is_overloaded(), jobs.longest()), (true, ms(900)));
