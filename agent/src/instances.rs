@@ -104,8 +104,14 @@ impl Host {
     }
 
     fn instances(&self, maintained: &BTreeSet<String>) -> impl Iterator<Item = Instance> {
-        let is_in_maintenance = maintained.contains(self.name.as_str())
-            || self.registers.get(MAINTENANCE).is_some_and(|value| Maintenance::in_force(value).is_some());
+        let maintenance = self.registers.get(MAINTENANCE).and_then(|value| Maintenance::read(value));
+        let presence = match self.presence {
+            // It has announced its silence, and the end of that time does not show that it is back.
+            Presence::Doubted if maintenance.is_some() => Presence::Failed,
+            presence => presence,
+        };
+        let is_in_maintenance =
+            maintained.contains(self.name.as_str()) || maintenance.is_some_and(|it| !it.left().is_zero());
         self.registers.iter().filter_map(move |(key, value)| {
             let (service, status) =
                 (key.strip_prefix(SERVICE_PREFIX)?, ServiceStatus::parse(value.as_bytes())?);
@@ -114,7 +120,7 @@ impl Host {
                 service: service.into(),
                 member: self.name.clone(),
                 addr: SocketAddr::new(self.addr.ip(), status.port),
-                presence: self.presence,
+                presence,
                 is_healthy: status.failing.is_none(),
                 is_in_maintenance,
                 is_routed: false,
@@ -209,6 +215,16 @@ mod tests {
                 vec![host("a", "10.0.0.1:1", first.0, first.1), host("b", "10.0.0.2:1", second.0, second.1)];
             let all = instances_of(hosts, &BTreeSet::new());
             assert_eq!([all[0].is_routed, all[1].is_routed], routed);
+        }
+    }
+
+    #[test]
+    fn after_the_end_of_its_maintenance_only_a_live_member_gets_requests() {
+        for presence in [Live, Doubted] {
+            let mut host = host("a", "10.0.0.1:1", presence, "80");
+            host.registers.insert(MAINTENANCE.into(), "2020-01-31T12:00:00Z".into());
+            let all = instances_of(vec![host], &BTreeSet::new());
+            assert_eq!((all[0].is_routed, all[0].is_in_maintenance), (presence == Live, false));
         }
     }
 

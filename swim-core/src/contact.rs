@@ -7,11 +7,19 @@
 //!   │   │ nobody is expected       ▼   │ no member responds, and one of them has only fallen silent           │
 //!   │   └──► First                 CutOff ────────────────────────────────────────────────────────────────────┘
 //!   │ nobody responds                                    the silent members are banned or dismissed
-//!   └──────► PresumedFirst
+//!   └──────► PresumedFirst ◄──── InContact, if all peers have gone while a member of the snapshot is still missing
 //! ```
 //!
-//! A member that responds leads from each state to `InContact`. [`Contact::of`] is the only transition. It derives the state
-//! from the evidence at each query, so the state cannot be out of date.
+//! [`Contact::of`] is the only transition. It derives the state from two pieces of evidence at each query:
+//!
+//! * [`Join`] is `Pending` while the node waits for its seeds or the members of its snapshot. The wait ends when one of them has
+//!   sent its table, or the seeds have failed and other members have found the node. For a node that is a seed or has none, it
+//!   ends after 4 s at the latest. The join is then `Complete`, unless a member is missing, or the node has other seeds and has
+//!   met nobody: that is `Unanswered`.
+//! * [`Peers`] covers the members of this run. One that is missing since its tombstone expired still counts as silent there.
+//!
+//! So a missing member of the snapshot makes a lone node `PresumedFirst`, and one of this run makes it `CutOff`. A member that
+//! responds leads from each state to `InContact`, except that a node with a pending join is `Joining`.
 //!
 //! * **Silence proves nothing.** A dead host and a partition look the same. So a single silent member keeps a node from being
 //!   the last one, however long ago it was declared dead. [`Absence::of`] says which members count as silent.
@@ -20,7 +28,7 @@
 //! * **A cluster knows better than a memory.** Once a probe is answered, only the table counts. Members do not tell a new node
 //!   who has left, so it would otherwise miss those for ever.
 //! * **A node that hears nobody cannot judge.** It still declares members dead, so that nothing waits for them. But it doubts
-//!   those failures until the members have had the time to refute them.
+//!   those failures until the members have had the time to refute them, or their tombstones expire.
 
 use alloc::collections::BTreeMap;
 use core::fmt;
@@ -33,7 +41,7 @@ use crate::machine::Instant;
 use crate::members::missing::MissingMember;
 use crate::members::row::{Refusal, RowRef};
 
-/// Time in contact for which failures from a cut stay in doubt. Members return one by one, within some heal intervals.
+/// Time for which failures stay in doubt after a cut has ended. Members return one by one, within some heal intervals.
 const DOUBT_TIME: Duration = Duration::from_secs(60);
 
 /// Whether a node reaches other members, and if not, whether any may be running. See [`Node::contact`](crate::Node::contact).
@@ -159,30 +167,41 @@ pub(crate) struct ContactHistory {
     /// Set if the tombstone of a failed member has expired since a probe was last answered.
     pub(crate) has_forgotten_failure: bool,
     pub(crate) missing: BTreeMap<MemberId, MissingMember>,
+    /// Time of the restart, while the members of the snapshot may count as [live](MissingMember::was_live).
+    pub(crate) restored_at: Option<Instant>,
     doubt: Option<Doubt>,
 }
 
 /// The failures that a node has declared while it heard nobody.
 struct Doubt {
     declared: RangeInclusive<Instant>,
-    /// Time in contact at which the doubt ends.
-    until: Duration,
+    /// Time of the first answered probe since the last of them.
+    contact_since: Option<Instant>,
 }
 
 impl ContactHistory {
-    pub(crate) fn on_probe_answered(&mut self, probe_interval: Duration) {
+    pub(crate) fn on_probe_answered(&mut self, now: Instant, probe_interval: Duration) {
         self.time_in_contact = self.time_in_contact.saturating_add(probe_interval);
         self.has_forgotten_failure = false;
         if !self.missing.is_empty() {
             self.missing.clear();
         }
-        self.doubt.take_if(|doubt| doubt.until <= self.time_in_contact);
+        if let Some(doubt) = &mut self.doubt {
+            doubt.contact_since.get_or_insert(now);
+        }
+    }
+
+    /// Ends the doubts whose time is over. Their members stay silent or missing.
+    pub(crate) fn expire(&mut self, now: Instant, tombstone: Duration) {
+        self.doubt.take_if(|doubt| doubt.contact_since.is_some_and(|at| now.since(at) >= DOUBT_TIME));
+        if self.restored_at.take_if(|at| now.since(*at) >= tombstone).is_some() {
+            self.missing.values_mut().for_each(MissingMember::expire);
+        }
     }
 
     pub(crate) fn on_failure_while_cut_off(&mut self, now: Instant) {
         let first = self.doubt.as_ref().map_or(now, |doubt| *doubt.declared.start());
-        let until = self.time_in_contact.saturating_add(DOUBT_TIME);
-        self.doubt = Some(Doubt { declared: first..=now, until });
+        self.doubt = Some(Doubt { declared: first..=now, contact_since: None });
     }
 
     /// Remembers a member, unless there are `max` already. Those suffice to keep the node from being the last one.

@@ -10,6 +10,7 @@ use swim_core::{REGISTER_BYTES_MAX, ZONE};
 
 use super::{ClientArgs, Connection, exit_on_output_closed, failed, own_name, table, unknown_member};
 use crate::config::LocalService;
+use crate::control::MISSING_MEMBERS;
 use crate::control::members::{check_status, object, status_word, zone};
 use crate::json::seconds;
 use crate::problem::{Problem, warn};
@@ -280,9 +281,13 @@ pub(super) fn leave(client: &ClientArgs) -> Result<(), Problem> {
 pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
     let mut node = args.client.connect()?;
     let members = list(&mut node, &MembersFiltered::default())?;
+    let listed = members.iter().find(|member| member.name == args.member);
+    let is_missing = listed.is_none()
+        && node.stats().map_err(failed)?.get(MISSING_MEMBERS).is_some_and(|it| it.contains_key(&args.member));
     node.force_leave(&args.member, args.prune).map_err(failed)?;
     let name = printable(&args.member);
-    let warning = match members.iter().find(|member| member.name == args.member) {
+    let warning = match listed {
+        None if is_missing => None,
         // Other members may know it, so the request is sent in any case.
         None => {
             let unknown = unknown_member(&args.member);

@@ -25,6 +25,9 @@ pub(crate) const REMOVE: &str = "_serf_state_remove";
 /// The name of a channel and its value, which is `None` after a removal. The response is from its writer.
 pub(crate) type ChannelWrite = (String, Option<Vec<u8>>);
 
+/// A seed is an address, at which any member may run. So no dismissal of a member ends the wait for it.
+const LOST_SEED: &str = "If a seed is gone for good, remove it from `join` and restart this node";
+
 /// Time for which a client waits until another member has its write, and the interval for checking that.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
@@ -105,10 +108,12 @@ fn explain_ignorance(node: &Node) -> Option<String> {
         contact if contact.knows_cluster() => None,
         // No list shows them.
         _ if !missing.is_empty() => Some(format!(
-            "earlier members do not respond ({}); if one will not return, run `swim force-leave NAME --prune`",
+            "earlier members do not respond ({}); if one will not return, run `swim force-leave NAME --prune`. \
+             {LOST_SEED}",
             abbreviate(missing.into_iter())
         )),
         Contact::CutOff => Some(LOST_PEERS.into()),
+        Contact::PresumedFirst => Some(format!("{}. {LOST_SEED}", node.join_error())),
         _ => Some(node.join_error().to_string()),
     }
 }

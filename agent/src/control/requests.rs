@@ -36,6 +36,8 @@ pub(crate) const TEXTS: [&str; 3] = ["settings", "metrics", "log"];
 pub(crate) const SEALING_KEY: &str = "sealing_key";
 /// Statistic that tells whether changes by commands survive a restart.
 pub(crate) const KEEPS_STATE: &str = "keeps_state";
+/// Section of the statistics with the addresses of [missing](swim_core::Node::missing) members by name, if there are any.
+pub(crate) const MISSING_MEMBERS: &str = "missing_members";
 /// Internal queries that clients may send, too.
 const OPEN_TO_CLIENTS: [&str; 2] = ["_serf_ping", VIEW];
 /// Time until a client receives the result of a join. The node continues to try afterwards.
@@ -295,6 +297,9 @@ impl Agent {
             ("arch", std::env::consts::ARCH.to_owned()),
             ("version", format!("swim {}", env!("CARGO_PKG_VERSION"))),
         ];
+        let missing: BTreeMap<_, _> = self.handle.with_node(|node| {
+            node.missing().map(|member| (member.name().to_string(), member.addr().to_string())).collect()
+        });
         [
             ("agent", section([("name", name)])),
             ("event_handlers", handlers.collect()),
@@ -303,8 +308,10 @@ impl Agent {
             ("swim", swim),
             ("tags", tags),
         ]
+        .into_iter()
+        .chain((!missing.is_empty()).then_some((MISSING_MEMBERS, missing)))
         .map(|(name, section)| (name.to_owned(), section))
-        .into()
+        .collect()
     }
 
     /// Returns the texts for `swim debug`. Users publish them, so they contain neither keys nor tokens nor commands.

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use swim_core::{Contact, Member, Name, Node, State};
+use swim_core::{Contact, Member, MemberId, Name, Node, State};
 
 use crate::adapter::{Handle, own_name, read_members};
 use crate::discovery::ExpectedPeers;
@@ -32,8 +31,8 @@ pub(crate) struct MemberIndex {
 struct Cached {
     index: Arc<Index>,
     version: IndexVersion,
-    /// The node's time in contact, if an instance is in doubt. That ends without an event.
-    in_doubt_at: Option<Duration>,
+    /// A routed member whose failure is in doubt. All such doubts end together, and without an event.
+    doubted: Option<MemberId>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -52,23 +51,25 @@ impl MemberIndex {
 
     pub(crate) fn current(&self) -> Arc<Index> {
         let mut cached = self.cached.lock();
-        let in_contact = self.handle.with_node(Node::time_in_contact);
         let version = self.handle.with_node(|node| IndexVersion {
             node: node.version(),
             departures: self.troubles.departures().changes(),
             contact: node.contact(),
-            missing: node.missing().count(),
+            missing: node.missing().filter(|member| member.was_live()).count(),
             is_partial: instances::are_unknown(node, &self.peers),
         });
         if let Some(known) = &*cached
             && known.version == version
-            && known.in_doubt_at.is_none_or(|time| time == in_contact)
+            && known.doubted.is_none_or(|id| self.handle.with_node(|node| node.doubts_failure_of(id)))
         {
             return Arc::clone(&known.index);
         }
         let mut routed = instances::list(&self.handle, self.troubles.departures());
         routed.retain(|instance| instance.is_routed);
-        let in_doubt_at = routed.iter().any(|it| it.presence == Presence::Doubted).then_some(in_contact);
+        let doubted = self.handle.with_node(|node| {
+            let mut names = routed.iter().filter(|it| it.presence == Presence::Doubted).map(|it| &it.member);
+            names.find(|name| node.member(name.as_str()).is_some()).map(Name::id)
+        });
         let mut members = self.members();
         members.extend(routed.into_iter().map(|instance| DnsMember {
             name: instance.member.to_string(),
@@ -77,7 +78,7 @@ impl MemberIndex {
         }));
         let mut index = Index::new(&self.cluster, &members, own_name(&self.handle).as_str());
         index.is_partial = version.is_partial;
-        Arc::clone(&cached.insert(Cached { index: Arc::new(index), version, in_doubt_at }).index)
+        Arc::clone(&cached.insert(Cached { index: Arc::new(index), version, doubted }).index)
     }
 
     /// Returns the members with the names of their services, which exist also without a healthy instance.

@@ -1,7 +1,7 @@
 //! Reports the condition of the node: its members and counters on SIGUSR1, troubles when they begin and end, and a
 //! recording that has stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use swim_trace::Recording;
 use crate::adapter::Handle;
 use crate::json;
 use crate::overrides::KeyOverrides;
-use crate::registers::is_tag;
+use crate::registers::{SERVICE_PREFIX, is_tag};
 use crate::reports::Feed;
 use crate::reports::output::Output;
 use crate::run::hidden::HiddenLines;
@@ -79,6 +79,29 @@ pub(super) fn watch_recording(recording: Recording, output: Output) {
         }
     })
     .detach();
+}
+
+/// Warns if the first join finds nobody while the state has instances of other members, which no list of members shows.
+pub(super) async fn warn_of_missing_members(handle: Handle) {
+    let _may_have_failed = handle.joined().await;
+    let warning = handle.with_node(|node| {
+        let names: BTreeSet<_> = node
+            .missing()
+            .filter(|member| member.registers().any(|(key, _)| key.starts_with(SERVICE_PREFIX)))
+            .map(|member| member.name().as_str())
+            .collect();
+        (!names.is_empty() && !node.contact().knows_cluster() && !node.has_left()).then(|| {
+            format!(
+                "earlier members do not respond ({}). This node may be cut off, so it keeps their instances of services \
+                 for {}; if one will not return, run `swim force-leave NAME --prune`",
+                text::abbreviate(names.into_iter()),
+                humantime::format_duration(node.config().tombstone)
+            )
+        })
+    });
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// Publishes the beginning and the end of each trouble, until the node has left.

@@ -176,7 +176,7 @@ pub(crate) const ALL: [TroubleInfo; 26] = [
         TroubleKind::Reload,
         "reload",
         "has refused its new settings, so its next start may fail",
-        "correct the error that its log names, and send SIGHUP",
+        "correct the error that its log or `swim config --check FILE` names, and send SIGHUP",
     ),
     info(
         TroubleKind::State,

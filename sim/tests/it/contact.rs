@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use sim::{NodeId, Nodes, Rng, Seed};
-use swim_core::{Config, Contact, MemberId, Name, Node};
+use swim_codec::{Claim, Record, Snapshot, SnapshotWriter, Status};
+use swim_core::{Config, Contact, MemberId, MissingMember, Name, Node};
 
 const SECOND: Duration = Duration::from_secs(1);
 const OBSERVER: NodeId = NodeId(0);
@@ -124,4 +125,69 @@ fn a_restored_node_does_not_miss_a_member_that_has_left_its_cluster_meanwhile() 
     nodes.with(NodeId(2), Node::leave);
     nodes.run_for(SECOND * 5);
     assert_eq!((observer(&nodes).contact(), nodes.explain()), (Contact::Last, None));
+}
+
+#[test]
+fn a_doubt_ends_a_minute_after_the_cut_even_if_the_member_that_responded_has_left() {
+    for (leaves, limit) in [(false, 65), (true, 80)] {
+        let mut nodes = Nodes::new(1).config(Config::lan()).start(3);
+        nodes.run_for(SECOND * 10);
+        nodes.network.isolate(OBSERVER);
+        nodes.vanish(NodeId(1));
+        nodes.run_for(SECOND * 200);
+        let before = observer(&nodes).time_in_contact();
+        nodes.network.rejoin(OBSERVER);
+        assert!((0..100).any(|_| {
+            nodes.run_for(SECOND);
+            observer(&nodes).time_in_contact() > before
+        }));
+        if leaves {
+            nodes.with(NodeId(2), Node::leave);
+        }
+        nodes.run_for(SECOND * 55);
+        assert!(observer(&nodes).doubts_failure_of(id(NodeId(1))));
+        nodes.run_for(SECOND * (limit - 55));
+        assert!(!observer(&nodes).doubts_failure_of(id(NodeId(1))), "leaves: {leaves}");
+    }
+}
+
+#[test]
+fn a_missing_member_counts_as_live_only_for_the_time_of_a_tombstone() {
+    let were_live =
+        |nodes: &Nodes| observer(nodes).missing().map(MissingMember::was_live).collect::<Vec<_>>();
+    for restarts_at_the_cut in [true, false] {
+        let config = Config::lan().with(|config| config.tombstone = SECOND * 200);
+        let mut nodes = Nodes::new(1).config(config).start(2);
+        nodes.run_for(SECOND * 10);
+        nodes.vanish(NodeId(1));
+        if restarts_at_the_cut {
+            restart(&mut nodes);
+            assert_eq!(were_live(&nodes), [true]);
+        }
+        nodes.run_for(SECOND * 260);
+        assert_eq!(were_live(&nodes), [false]);
+        restart(&mut nodes);
+        assert_eq!((were_live(&nodes), observer(&nodes).contact()), (vec![false], Contact::PresumedFirst));
+    }
+}
+
+#[test]
+fn a_failed_member_in_the_snapshot_of_an_earlier_release_is_not_missing() {
+    let mut nodes = Nodes::new(1).start(2);
+    nodes.run_for(SECOND * 10);
+    nodes.vanish(NodeId(1));
+    nodes.run_for(SECOND * 40);
+    let (saved, mut earlier) = (observer(&nodes).snapshot(), Vec::new());
+    let snapshot = Snapshot::open(&saved).unwrap();
+    let mut writer = SnapshotWriter::new(&snapshot.origin, &mut earlier).unwrap();
+    for mut record in snapshot.records() {
+        if let Record::Claim(Claim { status: Status::Dead { by }, .. }) = &mut record {
+            *by = id(OBSERVER);
+        }
+        let _is_within_limits = writer.push(&record);
+    }
+    writer.finish();
+    nodes.recover(OBSERVER, &earlier);
+    nodes.run_for(SECOND * 20);
+    assert_eq!(observer(&nodes).contact(), Contact::First);
 }

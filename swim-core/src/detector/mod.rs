@@ -18,7 +18,6 @@ use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::coordinate::{Position, RoundTrips};
 use crate::members::missing::MissingMember;
-use crate::members::registers::message_of;
 use crate::members::row::{Belief, claim_of};
 use crate::stats::add;
 use crate::timers::Timer;
@@ -149,12 +148,7 @@ impl Detector {
         let absence = Absence::of(&row, &cx.keyring);
         cx.contact.has_forgotten_failure |= matches!(absence, Some(Absence::Ended | Absence::Silent));
         if absence == Some(Absence::Silent) {
-            let was_live = cx.contact.doubts(&row, &cx.keyring);
-            let mut missing = MissingMember::new(row.name.clone(), &claim_of(&row), was_live);
-            let registers = row.registers().places().iter().filter_map(|&place| cx.registers.get(place));
-            for register in registers.filter_map(|register| message_of(register, &cx.table)) {
-                missing.add_register(&register);
-            }
+            let missing = MissingMember::new(row.name.clone(), &claim_of(&row), false);
             cx.contact.add_missing(missing, cx.config.max_members);
         }
         cx.keyring.forget(row.id);

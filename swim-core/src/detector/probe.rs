@@ -297,7 +297,7 @@ impl Detector {
         if self.is_first_successor(cx, id) {
             self.successor_ack = Some((id, cx.now));
         }
-        cx.contact.on_probe_answered(cx.config.probe_interval);
+        cx.contact.on_probe_answered(cx.now, cx.config.probe_interval);
         if sender != id {
             // Helpers reach the target, and this node does not. If the target still responds to others, it may have
             // lost the certificate of this node.
@@ -509,7 +509,7 @@ impl Detector {
 /// row, the application is notified, and not again until a datagram comes through.
 fn on_answered_by_stream_only(cx: &mut Context, probe: &Probe, agrees: bool) -> Option<(MemberIndex, u8)> {
     cx.stream_only_probes = cx.stream_only_probes.saturating_add(1);
-    cx.contact.on_probe_answered(cx.config.probe_interval);
+    cx.contact.on_probe_answered(cx.now, cx.config.probe_interval);
     let row = cx.table.get(probe.target).filter(|row| row.id == probe.id && row.is_live())?;
     let (member, is_reported) = (row.peer(), row.datagrams_blocked());
     // Gossip and digests are datagrams, too. Without them, only streams bring the updates of others.

@@ -32,7 +32,8 @@ impl MissingMember {
         &self.belief.addr
     }
 
-    /// Returns whether the member was live when this node last heard any member. If not, it had failed before.
+    /// Returns whether the member was live when this node last heard any member. If not, it had failed before. It is also
+    /// `false` once this run has not heard the member for the time of a [tombstone](crate::Config::tombstone).
     #[must_use]
     pub fn was_live(&self) -> bool {
         self.was_live
@@ -53,6 +54,11 @@ impl MissingMember {
         {
             self.registers.push((register.key.into(), register.stamp, value.into()));
         }
+    }
+
+    pub(crate) fn expire(&mut self) {
+        self.was_live = false;
+        self.registers = Vec::new();
     }
 
     pub(crate) fn claim(&self) -> Claim<'_> {

@@ -53,7 +53,7 @@ impl Node {
     }
 
     /// Returns whether a member is dead only because it was silent while this node was [cut off](Contact::CutOff). That says
-    /// nothing about the member, until this node has been [in contact](Self::time_in_contact) again for a minute.
+    /// nothing about the member, until a minute after any member has answered a probe again.
     #[must_use]
     pub fn doubts_failure_of(&self, member: MemberId) -> bool {
         let row = self.cx.table.find_id(member).and_then(|index| self.cx.table.get(index));

@@ -214,6 +214,7 @@ impl Machine for Node {
             self.continue_handoff();
         }
         if was_due {
+            self.cx.contact.expire(self.cx.now, self.cx.config.tombstone);
             self.verify.check_unconfirmed_claims(&mut self.cx);
         }
     }

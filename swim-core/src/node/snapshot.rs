@@ -26,35 +26,37 @@ use crate::timers::Timer;
 
 /// What a node knows about a member of its snapshot.
 ///
-/// For a dead member, it is stored as the accuser, which no release restores. So the format is the same for all of them, and each
-/// failure in the snapshot of an earlier release counts as silent.
+/// For a dead member, it is stored as the accuser, which no release restores. So the format is the same for all of them. An
+/// earlier release did not record which failed members had exited or were dismissed, and expected none of them. They count as gone.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Saved {
     /// It was live when the node last heard any member. If it is dead, its accuser is [`NOBODY`].
     Live,
+    /// Its accuser is [`SILENCE`].
     Silent,
-    /// It does not run. If it is dead, it is its own accuser.
+    /// It does not run. If it is dead, it has any other accuser.
     Gone,
 }
 
 const NOBODY: MemberId = MemberId::from_bytes([0; 8]);
+const SILENCE: MemberId = MemberId::from_bytes([0xff; 8]);
 
 impl Saved {
-    fn read(claim: &Claim<'_>, member: MemberId) -> Self {
+    fn read(claim: &Claim<'_>) -> Self {
         match claim.status {
             Status::Alive | Status::Suspect { .. } => Self::Live,
             Status::Dead { by } if by == NOBODY => Self::Live,
-            Status::Dead { by } if by != member => Self::Silent,
+            Status::Dead { by } if by == SILENCE => Self::Silent,
             Status::Dead { .. } | Status::Left => Self::Gone,
         }
     }
 
-    fn record(self, mut claim: Claim<'_>, member: MemberId, local: MemberId) -> Record<'_> {
+    fn record(self, mut claim: Claim<'_>, member: MemberId) -> Record<'_> {
         // Any accuser can arrive in a claim, also one that has a meaning here.
-        if claim.status.state() == State::Dead && Self::read(&claim, member) != self {
+        if claim.status.state() == State::Dead && Self::read(&claim) != self {
             let by = match self {
                 Self::Live => NOBODY,
-                Self::Silent => local,
+                Self::Silent => SILENCE,
                 Self::Gone => member,
             };
             claim.status = Status::Dead { by };
@@ -104,7 +106,7 @@ impl Node {
                 Some(Absence::Silent) if !self.cx.contact.doubts(&row, &self.cx.keyring) => Saved::Silent,
                 Some(Absence::Silent) | None => Saved::Live,
             };
-            write(&saved.record(claim_of(&row), row.id, local.id));
+            write(&saved.record(claim_of(&row), row.id));
             for &place in row.registers().places() {
                 let register = self.cx.registers.get(place);
                 if let Some(message) = register.and_then(|register| message_of(register, &self.cx.table)) {
@@ -114,7 +116,7 @@ impl Node {
         }
         for member in self.missing() {
             let saved = if member.was_live() { Saved::Live } else { Saved::Silent };
-            write(&saved.record(member.claim(), member.name().id(), local.id));
+            write(&saved.record(member.claim(), member.name().id()));
             for message in member.register_messages() {
                 write(&Record::Register(message));
             }
@@ -215,11 +217,12 @@ impl Node {
 
     fn restore_missing(&mut self, snapshot: &Snapshot<'_>) {
         let contact = &mut self.cx.contact;
+        contact.restored_at = Some(self.cx.now);
         for record in snapshot.records() {
             match record {
                 Record::Claim(claim) if claim.name != snapshot.origin.name => {
                     let Ok(name) = Name::new(claim.name) else { continue };
-                    let saved = Saved::read(&claim, name.id());
+                    let saved = Saved::read(&claim);
                     if saved != Saved::Gone {
                         let mut member = MissingMember::new(name, &claim, saved == Saved::Live);
                         member.is_restored = true;

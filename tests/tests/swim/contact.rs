@@ -147,8 +147,24 @@ fn a_node_that_is_cut_off_keeps_the_instances_that_it_cannot_replace_across_rest
         expect_routed(&mut alice, "web", &[81]);
     }
     assert!(alice.command("state get none").refused(75).contains("bob, carol"));
-    alice.command("force-leave bob --prune").success();
+    alice.wait_for_warning("earlier members do not respond (bob)");
+    for args in ["force-leave bob --prune", "force-leave carol"] {
+        assert_eq!(alice.command(args).success().stderr, "");
+    }
     expect_routed(&mut alice, "web", &[]);
+}
+
+#[test]
+fn a_seed_that_is_gone_is_awaited_until_it_is_removed_as_the_error_advises() {
+    let (scratch, own) = (Scratch::new(), free_addr());
+    let args = format!("--plain --bind {own} --join {own} --state {}", scratch.path("state"));
+    let mut alice = Swim::node("alice", &format!("{args} --join {}", free_addr()));
+    alice.place();
+    assert!(alice.command("state get none").refused(75).contains("remove it from `join`"));
+    alice.leave();
+    let mut alice = Swim::node("alice", &args);
+    alice.place();
+    alice.command("state get none").refused(1);
 }
 
 #[test]

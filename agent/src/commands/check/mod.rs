@@ -72,10 +72,15 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     {
         message += ". If a failed host will not return, run `swim force-leave NAME`";
     }
-    if args.wait.is_none() {
+    if args.wait.is_none() && may_pass_later(&report) {
         message += ". After a restart or an upgrade, use --wait 1m";
     }
     Err(Problem::failed(message))
+}
+
+/// Refused settings stay until an operator corrects them.
+fn may_pass_later(report: &Report) -> bool {
+    !report.findings.iter().any(|it| it.is_fault && it.kind == Kind::Trouble(TroubleKind::Reload))
 }
 
 pub(super) fn check(

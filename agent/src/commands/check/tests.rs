@@ -428,3 +428,21 @@ fn half_of_a_split_cluster_is_unhealthy_only_with_an_expected_size() {
     assert!(!report.has_passed);
     assert_eq!(super::text(&report), "2 of 2 members are alive, 2 of them responded; expected: 4");
 }
+
+#[test]
+fn voters_can_be_removed_host_by_host() {
+    let mut cluster = with_three_voters();
+    for name in ["db-1", "db-2", "db-3"] {
+        cluster.view(name).voters.clear();
+        assert_eq!(outcome(&[&cluster], MINUTE), (0, true));
+    }
+}
+
+#[test]
+fn waiting_is_not_advised_for_refused_settings() {
+    for (kind, is_advised) in [(TroubleKind::Reload, false), (TroubleKind::Blocked, true)] {
+        let mut cluster = healthy(&["db-1", "db-2"]);
+        cluster.view("db-1").troubles = vec![Trouble::new(kind, "db-1").into()];
+        assert_eq!(super::may_pass_later(&run(&[&cluster], None, None).1), is_advised);
+    }
+}

@@ -11,19 +11,20 @@
 //! | `Yes` | otherwise | 0 | 0 |
 //! | none | the connected node does not respond | next round | 1 |
 //!
-//! **Confirmed.** Views differ while an update is gossiped, so a first unhealthy round is followed by another. If the last one is
-//! unhealthy too, it is judged again with only its failed members, and its findings about members that had one before.
+//! **Confirmed.** Views differ while an update is gossiped, so one unhealthy round never fails the command: another follows, even
+//! if the time is over. That last round ignores findings about members that had none in the round before, because those may be
+//! just as brief. A failed or banned member always counts.
 //!
 //! **Ready.** A voter is ready once it grants locks, and holders have had 2 s to renew their leases with it: one lease and 2 s
-//! after its start at the earliest. Its own node decides that, in `control/voters.rs`, for `/ready` too. Three kinds of voters
-//! are not awaited:
+//! after its start at the earliest. Its own node decides that, in `control/voters.rs`, for `/ready` too. [`is_awaited`] has
+//! the reason for each state of a voter.
 //!
-//! * One that has failed in maintenance, or is banned, may be away for days. `--expect` waits for it.
-//! * One in an application does not report its state.
-//! * The first voters of a cluster grant nothing until the last of them has been restarted.
+//! **First voters.** While `lock_voters` is added host by host, some voters lack that setting, and all others wait for them
+//! ([`ClusterView::is_getting_first_voters`]). None is awaited then: no lock exists, and only the next restart helps.
 //!
 //! `simulation/rollouts.rs` tests the law: after exit code 0 of `--wait`, stopping the next member loses no lease of another
-//! one; and in a healthy cluster that exit code comes.
+//! one; and in a healthy cluster that exit code comes. The law does not cover a voter that has failed in maintenance, unless
+//! `--expect` counts it, nor one that is banned, embedded, or restarted without `lock_voters`.
 
 use std::mem;
 use std::ops::Range;
@@ -52,12 +53,8 @@ fn may_stop(cluster: &ClusterView, findings: &[Finding], expected: Option<u32>) 
     if !is_as_expected || findings.iter().any(|finding| finding.is_fault) {
         return Answer::Unhealthy;
     }
-    let behind: Vec<_> = cluster
-        .voters()
-        .into_iter()
-        .filter(|name| is_awaited(cluster.voter(name)))
-        .map(String::from)
-        .collect();
+    let behind: Vec<_> =
+        cluster.voters().into_iter().filter(|name| is_awaited(cluster, name)).map(String::from).collect();
     if !behind.is_empty() && !cluster.is_getting_first_voters() {
         return Answer::VotersBehind(behind);
     }
@@ -67,10 +64,21 @@ fn may_stop(cluster: &ClusterView, findings: &[Finding], expected: Option<u32>) 
     Answer::Yes
 }
 
-fn is_awaited(voter: Voter) -> bool {
-    match voter {
-        Voter::Ready | Voter::Embedded | Voter::Down => false,
-        Voter::Recovering | Voter::Unready | Voter::WithoutLocks | Voter::Unconfirmed | Voter::Absent => true,
+fn is_awaited(cluster: &ClusterView, name: &str) -> bool {
+    match cluster.voter(name) {
+        Voter::Ready => false,
+        // It runs in an application, which never reports its state.
+        Voter::Embedded => false,
+        // It says that it waits for the counters of the other voters, or is not ready for another reason, such as its start.
+        Voter::Recovering | Voter::Unready => true,
+        // It may be ready, but has not said so, or not all members reach it.
+        Voter::Unconfirmed => true,
+        // It has left or has never joined, as in the middle of a restart.
+        Voter::Absent => true,
+        // It is banned or has failed, and may be away for days. Outside of a maintenance, a failure is already a fault.
+        Voter::Down => false,
+        // Locks may be being removed host by host. If it lasts, it is the fault `voter-missing`, which a maintenance would hide.
+        Voter::WithoutLocks => cluster.in_maintenance().contains_key(name),
     }
 }
 
