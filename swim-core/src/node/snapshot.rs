@@ -53,7 +53,8 @@ impl Saved {
 
     fn record(self, mut claim: Claim<'_>, member: MemberId) -> Record<'_> {
         // Any accuser can arrive in a claim, also one that has a meaning here.
-        if claim.status.state() == State::Dead && Self::read(&claim) != self {
+        // A missing member whose time has run out still has the claim that it is alive.
+        if (claim.status.state() == State::Dead || self == Self::Silent) && Self::read(&claim) != self {
             let by = match self {
                 Self::Live => NOBODY,
                 Self::Silent => SILENCE,
