@@ -112,7 +112,7 @@ impl RecentJobs {
         match (latest.get(unused.midpoint(LATEST)), self.shortest()) {
             (Some(&Some(median)), Some(_)) => {
                 // The margin is for the jitter of equal jobs.
-                (self.longest_begun() * 9 / 8).min(median.saturating_mul(2))
+                (self.longest() * 9 / 8).min(median.saturating_mul(2))
             }
             _ => Duration::MAX,
         }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!((jobs.longest(), jobs.shortest()), (Duration::MAX, None));
         assert_eq!(jobs.usual(), Duration::MAX);
         jobs.on_finished(ms(900));
-        assert_eq!(jobs.usual(), ms(2_000) * 9 / 8);
+        assert_eq!(jobs.usual(), ms(900) * 9 / 8);
         for _ in 2..2 * WINDOW {
             jobs.on_finished(ms(5));
             assert_eq!((jobs.is_overloaded(), jobs.longest()), (true, ms(900)));

@@ -150,11 +150,12 @@ impl Calls {
         history.jobs.on_cut_off(taken.min(call.options.timeout / 4));
         // A job that has had almost all of its time, or more than any other has needed, is too long. That is no overload.
         if taken < history.jobs.longest().min(call.options.timeout * 3 / 4) {
+            let was_risked = history.jobs.is_overloaded() && !history.jobs.is_lasting();
             history.jobs.on_missed(cx.now);
-        }
-        // A burst begins jobs that may lack time, which is not the fault of their member.
-        if history.jobs.is_overloaded() && !history.jobs.is_lasting() && taken < call.options.timeout / 2 {
-            return;
+            // A burst begins jobs that may lack time, which is not the fault of their member.
+            if was_risked {
+                return;
+            }
         }
         for &member in &sent.to {
             self.record_failure(cx, &sent, member, &CallErrorKind::TimedOut.into());

@@ -25,6 +25,7 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId};
@@ -381,7 +382,11 @@ impl Calls {
         for &member in &sent.to {
             terms = self.balance.on_request(cx.now, topic, member, sent.binding, cx.node.round_trip(member));
         }
-        if terms.is_some() {
+        if let Some(terms) = &mut terms {
+            // Without a ping the patience is a guess, which could let a short call expire at a busy member.
+            if terms.patience * 4 > call.options.timeout && cx.node.round_trip(sent.peer).is_none() {
+                terms.patience = slots::patience(Duration::ZERO).max(call.options.timeout / 4);
+            }
             self.offers.retain(|&offer| offer != (sent.peer, topic));
         }
         let (ids, parents) = encode_topics(call.topic.parents(), terms.map(LateBinding::to_id));

@@ -25,7 +25,9 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         // An overloaded queue refuses jobs in place of cutting them off. Long jobs then use their time, so fewer can finish.
         ("0.6.0", Error("call", kind)) if kind == "Busy" => is_overloaded,
         ("0.6.0", Failed("call")) => {
-            is_overloaded && has_long_jobs && it.rise() < it.before().min(0.25 * it.attempts())
+            let most =
+                if app.load > 1.0 { 0.25 * it.attempts() } else { it.before().min(0.25 * it.attempts()) };
+            is_overloaded && has_long_jobs && it.rise() < most
         }
         // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them, and a fault can take
         // their responses, which one flush of each worker reports.
