@@ -103,6 +103,9 @@ impl Messages {
 impl Messages {
     /// Calls one member: the owner of the key `owner`, or the one expected to respond first, of those in `to` if given.
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
+    #[pyo3(signature = (
+        name, is_json, body, to, owner, timeout, idempotent, keep_trying, wait_for_handler, queue = (Some(3), false, false)
+    ))]
     fn ask(
         &self,
         py: Python<'_>,
