@@ -17,10 +17,6 @@ export CARGO_INCREMENTAL=0
 # other packages, cargo would select other features and build again.
 optimized() {
     local packages
-    # Dependencies have the same settings in both profiles. Cargo checks the copies, and builds only what differs.
-    if [ -d target/debug/deps ] && mkdir target/search 2>/dev/null; then
-        flock target/search/.cargo-lock flock target/debug/.cargo-lock cp -a target/debug/{.fingerprint,build,deps} target/search
-    fi
     packages=$(cargo tree --workspace --invert depth --depth 1 --prefix none | awk '{ print "--package=" $1 }')
     # shellcheck disable=SC2086 # a list of options
     cargo "$1" --profile search $packages "${@:2}"
