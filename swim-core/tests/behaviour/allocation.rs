@@ -65,7 +65,7 @@ fn receiving_known_updates_allocates_nothing() {
 }
 
 #[depth::large_test]
-fn restoring_allocates_no_more_than_a_node_and_the_remembered_addresses() {
+fn restoring_allocates_no_more_than_a_node_and_the_members_that_it_may_have() {
     let config = Config::lan().with(|config| config.newcomers_per_minute = 1 << 20);
     let mut lab = Lab::with(config);
     let sender = Puppet::new("sender", 2);
@@ -76,10 +76,13 @@ fn restoring_allocates_no_more_than_a_node_and_the_remembered_addresses() {
     }
     let snapshot = lab.node.snapshot();
     assert!(snapshot.len() > 500_000);
-    let (local, keyring) = (local("node", 1, 10), keyring());
-    let allocated = allocation_counter::measure(|| {
-        let restored = Node::restore(Config::lan(), local, keyring, [7; 32], Instant::ZERO, &snapshot);
-        assert!(restored.is_ok());
-    });
-    assert!(allocated.bytes_max < 64 * 1_024, "{allocated:?}");
+    // It keeps the missing members until one responds, so that a proxy which is cut off still has their instances.
+    for members in [64, 10_000] {
+        let config = Config::lan().with(|config| config.max_members = members);
+        let (local, keyring) = (local("node", 1, 10), keyring());
+        let allocated = allocation_counter::measure(|| {
+            Node::restore(config, local, keyring, [7; 32], Instant::ZERO, &snapshot).unwrap();
+        });
+        assert!(allocated.bytes_max < 64 * 1_024 + 512 * u64::from(members), "{allocated:?}");
+    }
 }
