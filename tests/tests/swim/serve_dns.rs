@@ -51,8 +51,12 @@ fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 
 #[test]
 fn a_service_name_resolves_to_the_members_where_it_is_healthy() {
-    let [mut alice, bob] =
-        Swim::cluster([("alice", "--plain --serve-dns 0 --cluster shop"), ("bob", "--plain --cluster shop")]);
+    // Bob may be killed before he is watched. Without carol, alice would then be cut off, and keep his instance.
+    let [mut alice, bob, _carol] = Swim::cluster([
+        ("alice", "--plain --serve-dns 0 --cluster shop"),
+        ("bob", "--plain --cluster shop"),
+        ("carol", "--plain --cluster shop"),
+    ]);
     let server = name_server(&mut alice);
     assert_eq!(ask(server, "web.swim", TYPE::A), (RCODE::NameError, 0));
 
