@@ -175,6 +175,9 @@ impl OwnAddress {
             return None;
         }
         let last = last_ack.map(|(member, _)| member).zip(mem::replace(&mut self.last_source, source));
+        // That route may have changed just now, and be back at the next look. A look takes a socket, so the usual case has none.
+        let last =
+            last.filter(|&(member, source)| source == self.ip || routes.source_to(member) == Some(source));
         let earlier = mem::replace(&mut self.earlier, last);
         source.filter(|&source| is_same || earlier == Some((member, source)))
     }

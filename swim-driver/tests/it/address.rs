@@ -201,7 +201,8 @@ impl World {
 
 #[test]
 fn a_member_keeps_a_working_address_leaves_a_broken_one_and_returns() {
-    for seed in depth::seeds([20, 200, 2_000, 50_000]) {
+    // In the last one, a route changes right after each of three acks.
+    for seed in depth::seeds([20, 200, 2_000, 50_000]).chain([8_123_400_724]) {
         let mut world = World::new(seed);
         assert_eq!((0..8).try_for_each(|_| world.episode()), Ok(()), "seed {seed}");
     }
