@@ -32,6 +32,7 @@ pub(crate) struct RecentJobs {
     latest: [Option<Duration>; LATEST],
     next: usize,
     last_miss: Instant,
+    last_idle: Instant,
     /// A later miss shows a lasting overload.
     burst_until: Instant,
 }
@@ -75,7 +76,11 @@ impl RecentJobs {
 
     /// Records that a member was idle, with the timeout of a call from that time.
     pub(crate) fn on_idle(&mut self, at: Instant, timeout: Duration) {
-        self.burst_until = at + timeout * BURST_TIMEOUTS;
+        // A caller learns it from the response, so a long job reports an old time, possibly with a timeout of hours.
+        if at >= self.last_idle {
+            self.last_idle = at;
+            self.burst_until = at + timeout * BURST_TIMEOUTS;
+        }
     }
 
     pub(crate) fn is_lasting(&self) -> bool {
@@ -126,6 +131,20 @@ impl RecentJobs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_response_to_an_old_call_neither_shortens_a_burst_nor_prolongs_it() {
+        let secs = Duration::from_secs;
+        for old_timeout in [10, 3_600] {
+            let mut jobs = RecentJobs::default();
+            jobs.on_idle(Instant::ZERO + secs(9), secs(10));
+            jobs.on_idle(Instant::ZERO, secs(old_timeout));
+            for (miss, is_lasting) in [(48, false), (50, true)] {
+                jobs.on_missed(Instant::ZERO + secs(miss));
+                assert_eq!(jobs.is_lasting(), is_lasting, "{old_timeout} s, a miss at {miss} s");
+            }
+        }
+    }
 
     #[test]
     fn a_miss_and_a_long_job_are_forgotten_after_two_windows() {

@@ -126,6 +126,7 @@ impl Balance {
         member: MemberId,
         binding: Binding,
         round_trip: Option<Duration>,
+        timeout: Duration,
     ) -> Option<LateBinding> {
         let handler = self.handler_mut(topic, member);
         if handler.open == 0 {
@@ -134,7 +135,7 @@ impl Balance {
         handler.open += 1;
         match binding {
             Binding::Early => None,
-            Binding::Late => Some(handler.slots.on_request(now, patience(handler.round_trip(round_trip)))),
+            Binding::Late => Some(handler.slots.on_request(now, handler.patience(round_trip, timeout))),
         }
     }
 
@@ -344,6 +345,16 @@ impl Handler {
         }
     }
 
+    /// Returns the time for which a request may wait at the member for a slot.
+    fn patience(&self, pinged: Option<Duration>, timeout: Duration) -> Duration {
+        let usual = patience(self.round_trip(pinged));
+        match pinged {
+            Some(_) => usual,
+            // The round trip is a guess, which must not let a short call expire at a busy member.
+            None => usual.min(timeout / 4).max(patience(Duration::ZERO)),
+        }
+    }
+
     /// Returns the expected time until another request is handled, in nanoseconds, without the round trip.
     fn expected(&self, now: Instant, fastest: u64) -> u64 {
         if self.has_no_handler(now) {
@@ -396,6 +407,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_guessed_round_trip_yields_to_a_short_timeout() {
+        let ms = Duration::from_millis;
+        let handler = Handler { fastest: Some(nanos(ms(20))), ..Handler::default() };
+        assert_eq!(handler.patience(None, ms(100)), ms(25));
+        assert_eq!(handler.patience(None, ms(1)), patience(Duration::ZERO));
+        assert_eq!(handler.patience(None, ms(5_000)), patience(ms(20)));
+        assert_eq!(handler.patience(Some(ms(20)), ms(100)), patience(ms(20)));
+    }
+
+    #[test]
     fn equally_fast_members_get_equal_shares_and_slow_ones_none() {
         let (mut balance, ms) = (Balance::default(), Duration::from_millis);
         let now = Instant::ZERO + ms(1);
@@ -405,12 +426,12 @@ mod tests {
             chosen(&balance, now)
         );
         for (number, time) in [(0, 10), (1, 500), (2, 10)] {
-            balance.on_request(Instant::ZERO, 1, member(number), Binding::Early, None);
+            balance.on_request(Instant::ZERO, 1, member(number), Binding::Early, None, Duration::MAX);
             balance.on_end(1, member(number), Binding::Early, response(now, ms(time), Some(ms(1))));
         }
         let counts = chosen(&balance, now);
         assert!(counts[1] == 0 && counts[0] > 1_300 && counts[2] > 1_300, "{counts:?}");
-        balance.on_request(now, 1, member(0), Binding::Early, None);
+        balance.on_request(now, 1, member(0), Binding::Early, None, Duration::MAX);
         assert_eq!(chosen(&balance, now), [0, 0, 3_000]);
         assert!(chosen(&balance, now + ms(300_000))[1] > 0, "a member that was slow is never tried again");
     }
@@ -419,7 +440,7 @@ mod tests {
     fn a_burst_is_shared_with_a_member_that_has_not_responded_yet() {
         let (mut balance, now) = (Balance::default(), Instant::ZERO + Duration::from_secs(1));
         for number in [0, 1] {
-            balance.on_request(now, 1, member(number), Binding::Early, None);
+            balance.on_request(now, 1, member(number), Binding::Early, None, Duration::MAX);
             balance.on_end(
                 1,
                 member(number),
@@ -430,7 +451,7 @@ mod tests {
         let mut counts = [0; 3];
         for random in 0..12 {
             let chosen = balance.choose(now, 1, &members(0..3), random).unwrap();
-            balance.on_request(now, 1, chosen, Binding::Early, None);
+            balance.on_request(now, 1, chosen, Binding::Early, None, Duration::MAX);
             counts[usize::from(chosen.as_bytes()[0])] += 1;
         }
         assert_eq!(counts, [4, 4, 4]);
@@ -451,7 +472,7 @@ mod tests {
         };
         assert!(!choose(&balance, now).contains(&1));
         // Its responses show that it is near, and that does not expire.
-        balance.on_request(now, 1, member(1), Binding::Early, None);
+        balance.on_request(now, 1, member(1), Binding::Early, None, Duration::MAX);
         balance.on_end(1, member(1), Binding::Early, response(now + ms(5), ms(5), None));
         assert_eq!(choose(&balance, now + ms(60_000)), [1; 9]);
     }
@@ -465,18 +486,18 @@ mod tests {
         let choose = |balance: &Balance| balance.choose(now, 1, &members, 3);
         assert_eq!(choose(&balance), Some(member(0)));
         for (number, time) in [(0, 30), (1, 20)] {
-            balance.on_request(now, 1, member(number), Binding::Early, None);
+            balance.on_request(now, 1, member(number), Binding::Early, None, Duration::MAX);
             balance.on_end(1, member(number), Binding::Early, response(now, ms(time), Some(ms(0))));
         }
         assert_eq!(choose(&balance), Some(member(0)));
-        balance.on_request(now, 1, member(0), Binding::Early, None);
+        balance.on_request(now, 1, member(0), Binding::Early, None, Duration::MAX);
         assert_eq!(choose(&balance), Some(member(1)));
     }
 
     #[test]
     fn a_member_without_a_handler_is_asked_after_all_others() {
         let (mut balance, now) = (Balance::default(), Instant::ZERO + Duration::from_secs(1));
-        balance.on_request(now, 1, member(0), Binding::Early, None);
+        balance.on_request(now, 1, member(0), Binding::Early, None, Duration::MAX);
         balance.on_end(1, member(0), Binding::Early, None);
         balance.on_no_handler(now, 1, member(0));
         assert_eq!(chosen(&balance, now)[0], 0);

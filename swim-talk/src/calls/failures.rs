@@ -71,13 +71,17 @@ impl Failures {
         self.members.is_empty()
     }
 
+    fn trial(&self, member: MemberId) -> Option<Trial> {
+        self.members.get(&member)?.trial
+    }
+
     pub(super) fn is_on_trial(&self, member: MemberId) -> bool {
-        self.members.get(&member).is_some_and(|record| record.trial.is_some())
+        self.trial(member).is_some()
     }
 
     /// Returns whether a member on trial may get this call.
     pub(super) fn has_turn(&self, now: Instant, member: MemberId, place: Place) -> bool {
-        let Some(trial) = self.members.get(&member).and_then(|record| record.trial) else { return false };
+        let Some(trial) = self.trial(member) else { return false };
         let pause = PAUSE.saturating_mul(2_u32.saturating_pow(trial.failed)).min(PAUSE_MAX);
         now.since(trial.last_failure) >= pause
             && trial.turn <= place.last.min(place.number + TRIALS_AHEAD * trial.interval)
@@ -87,7 +91,7 @@ impl Failures {
     /// of the call's timeout. Few calls bring no turn, and would expire beside a member that has only refused bad requests.
     /// While others respond, the call is safer with them.
     pub(super) fn is_last_resort(&self, now: Instant, member: MemberId, timeout: Duration) -> bool {
-        let Some(trial) = self.members.get(&member).and_then(|record| record.trial) else { return false };
+        let Some(trial) = self.trial(member) else { return false };
         let pause = (timeout / 4).saturating_mul(2_u32.saturating_pow(trial.failed));
         now.since(trial.last_failure.max(self.last_response)) >= pause
     }

@@ -380,13 +380,10 @@ impl Calls {
         let topic = call.topic.raw();
         let mut terms = None;
         for &member in &sent.to {
-            terms = self.balance.on_request(cx.now, topic, member, sent.binding, cx.node.round_trip(member));
+            let (round_trip, timeout) = (cx.node.round_trip(member), call.options.timeout);
+            terms = self.balance.on_request(cx.now, topic, member, sent.binding, round_trip, timeout);
         }
-        if let Some(terms) = &mut terms {
-            // Without a ping the patience is a guess, which could let a short call expire at a busy member.
-            if terms.patience * 4 > call.options.timeout && cx.node.round_trip(sent.peer).is_none() {
-                terms.patience = slots::patience(Duration::ZERO).max(call.options.timeout / 4);
-            }
+        if terms.is_some() {
             self.offers.retain(|&offer| offer != (sent.peer, topic));
         }
         let (ids, parents) = encode_topics(call.topic.parents(), terms.map(LateBinding::to_id));
