@@ -31,6 +31,8 @@ pub struct App {
     /// The mean time of a job.
     pub job: f64,
     pub lengths: Lengths,
+    /// Factor by which jobs are quicker in the first half of the day.
+    pub slowdown: f64,
     pub timeout: f64,
     /// The offered work, in capacities. Jobs that hang count with their timeout.
     pub load: f64,
@@ -123,7 +125,20 @@ impl Plan {
         app.has_broken_worker = workers > 2 && rng.chance(0.1);
         app.uses = vec![Step::Publish, Step::SetChannel, Step::SetKey, Step::Lock];
         app.uses.retain(|_| rng.chance(0.5));
-        let faults = app.draw_faults(rng, START + LENGTH);
+        let mut faults = app.draw_faults(rng, START + LENGTH);
+        // Days that the draws above would seldom or never bring together.
+        match rng.index(10) {
+            0 => app.slowdown = one_of(rng, [3.0, 10.0]),
+            1 if workers > 1 && app.to == To::Any => {
+                app.has_broken_worker = true;
+                (app.job, app.timeout) = (5.0, one_of(rng, [30.0, 120.0]));
+            }
+            2 => {
+                let time = 30.0..30.0 + one_of(rng, [5.0, 20.0, 60.0]);
+                faults = vec![Fault { kind: FaultKind::Outage, members: (0..app.callers).collect(), time }];
+            }
+            _ => {}
+        }
         Self::new(Seed::from(seed).child(run), app, faults, LENGTH)
     }
 
@@ -147,7 +162,8 @@ impl Plan {
         while at < START + length {
             // Half of the jobs come in batches.
             let size = if rng.index(app.batch) == 0 { app.batch } else { 1 };
-            let mut jobs: Vec<Job> = (0..size).map(|_| app.draw_job(rng)).collect();
+            let mean = if at < START + length / 2.0 { app.job / app.slowdown } else { app.job };
+            let mut jobs: Vec<Job> = (0..size).map(|_| app.draw_job(rng, mean)).collect();
             if rng.chance(app.refused) {
                 jobs = vec![Job::NotFound; one_of(rng, [1, 3])];
             }
@@ -197,6 +213,7 @@ impl App {
             to: To::Any,
             keeps_trying: false,
             job,
+            slowdown: 1.0,
             lengths: one_of(rng, [Lengths::Equal, Lengths::Similar, Lengths::Exponential, Lengths::FewLong]),
             timeout: job * one_of(rng, [5.0, 10.0, 20.0, 60.0]),
             load: one_of(rng, [0.5, 0.7, 0.85, 0.95]),
@@ -215,14 +232,14 @@ impl App {
         self.load * handlers as f64 / (self.job + self.hung * self.timeout)
     }
 
-    fn draw_job(&self, rng: &mut Rng) -> Job {
+    fn draw_job(&self, rng: &mut Rng, mean: f64) -> Job {
         let length = match self.lengths {
             Lengths::Equal => 1.0,
             Lengths::Similar => 0.5 + rng.unit(),
             Lengths::Exponential => exponential(rng, 1.0),
             Lengths::FewLong => (if rng.chance(0.05) { 10.0 } else { 1.0 }) / 1.45,
         };
-        if rng.chance(self.hung) { Job::Hangs } else { Job::Takes(self.job * length) }
+        if rng.chance(self.hung) { Job::Hangs } else { Job::Takes(mean * length) }
     }
 
     /// Draws faults that follow each other.
