@@ -2,6 +2,7 @@
 
 use std::env;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::process::Command;
 
 use crate::{DESCRIPTOR_LIMIT, cannot_run};
 
@@ -18,6 +19,17 @@ pub fn program(name: &str) {
     if !env::split_paths(&path).any(|folder| folder.join(name).is_file()) {
         cannot_run(format!("{name} is not installed"));
     }
+}
+
+/// Requires PID namespaces. Returns a command that runs its arguments as the first process of one.
+#[must_use]
+pub fn pid_namespace() -> [&'static str; 7] {
+    let wrap = ["unshare", "--map-root-user", "--user", "--pid", "--fork", "--kill-child", "--mount-proc"];
+    let trial = Command::new(wrap[0]).args(&wrap[1..]).arg("true").output();
+    if !trial.is_ok_and(|output| output.status.success()) {
+        cannot_run("PID namespaces are not available");
+    }
+    wrap
 }
 
 /// Requires the address `::1`.

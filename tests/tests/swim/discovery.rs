@@ -172,11 +172,7 @@ fn a_node_that_waits_for_its_address_ends_at_a_signal() {
 /// A signal without a handler does not end the first process of a container.
 #[test]
 fn a_node_that_is_the_first_process_of_a_container_ends_while_it_waits() {
-    let wrap = ["unshare", "--map-root-user", "--user", "--pid", "--fork", "--kill-child", "--mount-proc"];
-    let possible = std::process::Command::new(wrap[0]).args(&wrap[1..]).arg("true").output();
-    let Some(_) = possible.ok().filter(|output| output.status.success()) else {
-        tests::cannot_run("PID namespaces are not available");
-    };
+    let wrap = tests::require::pid_namespace();
     let dns = Dns::start();
     let node = waiting(&wrap, &dns);
     node.signal_child(Signal::TERM);

@@ -96,20 +96,6 @@ fn a_command_that_keeps_waiting_outlasts_other_settings_and_a_restart_of_its_nod
     assert_eq!(command.end().success().lines, ["ran"]);
 }
 
-/// Returns a command that runs its arguments as the first process of a PID namespace.
-fn pid_namespace() -> [&'static str; 7] {
-    let wrap = ["unshare", "--map-root-user", "--user", "--pid", "--fork", "--kill-child", "--mount-proc"];
-    if !Command::new(wrap[0])
-        .args(&wrap[1..])
-        .arg("true")
-        .output()
-        .is_ok_and(|output| output.status.success())
-    {
-        tests::cannot_run("PID namespaces are not available");
-    }
-    wrap
-}
-
 #[test]
 fn a_daemon_is_awaited_although_the_own_process_group_is_outside_of_the_container() {
     require_linux();
@@ -118,12 +104,12 @@ fn a_daemon_is_awaited_although_the_own_process_group_is_outside_of_the_containe
     // The command ends only once the daemon has left its group.
     let script = "exec 3>&1; : $(setsid -f sh -c 'exec >&3; sleep 1; echo done')";
     let lock = ["lock", "job", "--rpc", &socket, "--wait-for-daemons", "--", "sh", "-c", script];
-    assert_eq!(Swim::start_wrapped(&pid_namespace(), lock).end().success().lines, ["done"]);
+    assert_eq!(Swim::start_wrapped(&tests::require::pid_namespace(), lock).end().success().lines, ["done"]);
 }
 
 #[test]
 fn signals_end_the_commands_that_are_the_first_process_of_a_container() {
-    let wrap = pid_namespace();
+    let wrap = tests::require::pid_namespace();
     let node = alice("");
     let socket = node.socket();
     let script = "echo started; exec sleep 600";

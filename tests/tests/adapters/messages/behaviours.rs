@@ -257,6 +257,8 @@ fn a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure(adapters: 
     }
     let publisher = thread::spawn(move || {
         (sent..100).for_each(|number| assert_eq!(bob.publish(&WORDS, &word(number)), 1));
+        // Dropping it would end the member while the last words are in its queue.
+        bob
     });
     for number in 0..100 {
         assert!(next_word(&mut reader) == word(number), "word {number}");
