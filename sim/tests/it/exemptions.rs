@@ -76,3 +76,9 @@ fn the_laws_of_messages_judge_again_after_the_ban_of_a_thief() {
     assert_eq!(outcome.explanation, None);
     assert!(["answered", "reach", "flush", "lock"].iter().all(|law| outcome.judgements.judged(law) > 0));
 }
+
+#[test]
+fn a_process_need_not_deliver_a_broadcast_from_before_its_start() {
+    let text = "cluster 2 with watches\nrun 10 s\nbounce n1 down 2 s\nrun 500 ms\nbroadcast n0 1\nrun 4 s\nflush n0\nrun 1 s";
+    assert_eq!(violated(text), None);
+}

@@ -174,6 +174,24 @@ fn new_member_replays_broadcasts() {
     assert_eq!(cluster.app(does_not).bodies().len(), 52);
 }
 
+#[test]
+fn a_broadcast_while_the_only_peer_is_down_is_handed_to_its_next_process_for_a_replay() {
+    let (mut cluster, nodes, runs) = cluster(66, 2);
+    cluster.crash(nodes[1]);
+    run(&mut cluster, ms(20_000));
+    broadcast(&mut cluster, nodes[0], "meanwhile");
+    run(&mut cluster, ms(1_500));
+    cluster.restart(nodes[1], |seed, now| member(1, 2, true, &runs, seed, now));
+    run_until_whole(&mut cluster, 2);
+    let flush = cluster.with(nodes[0], |app, now| app.talk.flush(now, ms(1_000))).unwrap();
+    run(&mut cluster, ms(1_000));
+    assert_eq!(cluster.with(nodes[0], |app, _| app.talk.poll_flush(flush)).flatten(), Some(Ok(())));
+    cluster.crash(nodes[0]);
+    assert!(cluster.app(nodes[1]).bodies().is_empty());
+    cluster.open(nodes[1], &[NEWS], SubscribeOptions::default().replay());
+    assert_eq!(cluster.app(nodes[1]).bodies(), ["meanwhile"]);
+}
+
 /// The age of a broadcast omits its time in transit. So one that is fetched from a member that lags may seem to be from
 /// after the start, and the next ones from before.
 #[test]

@@ -280,6 +280,7 @@ impl Handoffs {
         let has_rival = |(name, _): &(String, _)| self.writers.get(name).is_some_and(|all| all.len() > 1);
         let unread =
             |peer: &&MemberRun| step.fault_among(UNREAD, Parties::Path { from: by, to: peer.member }, at);
+        let has_later_peer = || step.views.live_peers(by).iter().any(|peer| !handoff.peers.contains(peer));
         if peers.is_empty() {
             Some(Exemption::Alone)
         } else if let Some(expiry) = handoff.item.expiry(step.now) {
@@ -288,6 +289,9 @@ impl Handoffs {
             Some(Exemption::Overwritten)
         } else if kind == Kind::Write && peers.iter().any(|&&peer| step.was_refused(peer, by, at)) {
             Some(Exemption::StoreLimit)
+        } else if kind == Kind::Broadcast && handoff.live_peers.is_empty() && has_later_peer() {
+            // That process stores it, but delivers what is older than itself only for a replay.
+            Some(Exemption::ReceiverGone)
         } else if kind == Kind::Broadcast {
             peers.iter().find_map(unread)
         } else {

@@ -343,7 +343,7 @@ fn laws() -> Vec<MessageLaw> {
         law("done", with_memory(flushes::done), FAULTS,
             &[SlowReader, FullInbox, Relay, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit]),
         law("handoff", with_memory(flushes::handoff), &[],
-            &[SlowReader, FullInbox, Reported, Old, StoreLimit, Overwritten, Alone]),
+            &[SlowReader, FullInbox, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
             &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer]),
         law("early", with_memory(lifetime::early), &[], &[]),
