@@ -25,7 +25,6 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId};
