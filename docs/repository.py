@@ -16,6 +16,9 @@ ROOT = DOCS.parent
 LINK = re.compile(r"(\]\(|\bsrc(?:set)?=\")(?![a-z]+:|#)([^)\"#\s]+)")
 LANGUAGES = {".rs": "rust", ".py": "python", ".toml": "toml", ".yaml": "yaml", ".yml": "yaml", ".json": "json"}
 
+# These are in the sidebar, where book.css hides the other files.
+DOCUMENTS = {ROOT / f"{title.upper()}.md": title for title in ("Security", "Architecture", "Contributing", "Changelog")}
+
 Chapter = dict[str, Any]
 
 
@@ -68,11 +71,13 @@ def chapter(name: str, path: Path, content: str, sub_items: list[Chapter]) -> Ch
 
 def main() -> None:
     _, book = json.load(sys.stdin)
-    linked: list[Path] = []
+    linked = list(DOCUMENTS)
     for page in chapters(book["items"]):
         page["content"] = relink(page["content"], DOCS / page["source_path"], linked)
     # The list grows while its pages link to further files.
     pages = {file: page_of(file, linked) for file in linked}
+    book["items"].append({"PartTitle": "The project"})
+    book["items"] += [chapter(title, place_in_book(file), pages.pop(file), []) for file, title in DOCUMENTS.items()]
     files = [chapter(str(file.relative_to(ROOT)), place_in_book(file), pages[file], []) for file in sorted(pages)]
     listing = "".join(f"* [`{file.relative_to(ROOT)}`](../{place_in_book(file)})\n" for file in sorted(pages))
     title = "Files of the repository"

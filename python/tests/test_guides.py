@@ -12,6 +12,7 @@ import pytest
 import swim
 
 GUIDES = {page.stem: page.read_text() for page in sorted((Path(__file__).parents[2] / "docs/guides").glob("*.md"))}
+OWN_TESTS = ("containers", "keys", "production", "python-servers")
 
 
 def program_and_output(page):
@@ -25,7 +26,7 @@ def without_tokens(text):
     return re.sub(r"\d{16}", "TOKEN", text)
 
 
-@pytest.mark.parametrize("name", [name for name in GUIDES if "```python" in GUIDES[name] and name != "containers"])
+@pytest.mark.parametrize("name", [name for name in GUIDES if "```python" in GUIDES[name] and name not in OWN_TESTS])
 async def test_the_program_of_a_guide_prints_what_its_page_shows(name):
     program, output = program_and_output(GUIDES[name])
     # The node that the guide to scripts starts first.

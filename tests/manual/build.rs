@@ -12,7 +12,8 @@ fn main() -> io::Result<()> {
     // A test must not find an example that the manual no longer has.
     fs::remove_dir_all(&out)?;
     println!("cargo::rerun-if-changed=main.rs");
-    let own_tests = fs::read_to_string("main.rs")?;
+    println!("cargo::rerun-if-changed=advice.rs");
+    let own_tests = fs::read_to_string("main.rs")? + &fs::read_to_string("advice.rs")?;
     let (mut names, mut guides) = (String::new(), String::new());
     for page in pages()? {
         println!("cargo::rerun-if-changed={ROOT}/{page}");

@@ -15,7 +15,7 @@ pub(crate) const SEED: &str = "10.0.0.2:7946";
 pub(crate) const PRICE: Topic<(), u32> = Topic::new("shop/price");
 
 const REPORTS: Topic<String> = Topic::new("reports");
-const KEY: &str = "aes-256-gcm:5d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f";
+pub(crate) const KEY: &str = "aes-256-gcm:5d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f2a77c1e45d0f";
 const MS: Duration = Duration::from_millis(1);
 /// Time after which the cluster is quiet: before the example starts, and after it has ended.
 const SETTLE_TIME: Duration = Duration::from_secs(20);

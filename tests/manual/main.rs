@@ -26,6 +26,9 @@ macro_rules! output {
     };
 }
 
+// It uses the macros above.
+mod advice;
+
 include!(concat!(env!("OUT_DIR"), "/guides.rs"));
 
 /// Examples that do not run here.
@@ -41,7 +44,8 @@ const EXEMPT: [&str; 3] = [
 fn each_example_of_the_manual_has_a_test() {
     let examples: Vec<_> = include_str!(concat!(env!("OUT_DIR"), "/examples.txt")).lines().collect();
     for name in &examples {
-        let has_test = include_str!("main.rs").contains(&format!("example!({name:?})"));
+        let tests = concat!(include_str!("main.rs"), include_str!("advice.rs"));
+        let has_test = tests.contains(&format!("example!({name:?})"));
         assert!(has_test || EXEMPT.contains(name), "no test runs example!({name:?}): add one to {}", file!());
     }
     for name in EXEMPT {
@@ -145,28 +149,6 @@ mod readme_call {
     }
 }
 
-mod guide_member {
-    example!("docs/guide.md/start-a-member/1");
-
-    #[test]
-    fn the_others_see_its_register_and_its_leave() {
-        crate::cluster::run("orders", main, |cluster| {
-            cluster.wait_for_output("bob is Some");
-            cluster.example.stop();
-            assert_eq!(cluster.history("alice"), ["joined", "role=primary", "left"]);
-        });
-    }
-
-    #[test]
-    fn the_others_see_no_failure_if_it_is_stopped_before_its_join() {
-        crate::cluster::run("orders", main, |cluster| {
-            cluster.wait_for_output("bob is None");
-            cluster.example.stop();
-            assert!(!cluster.history("alice").contains(&"failed".into()));
-        });
-    }
-}
-
 mod guide_transport {
     use adapter_tokio::{Error, member};
 
@@ -211,23 +193,10 @@ mod guide_config {
     }
 }
 
-mod messaging_call_and_publish {
-    example!("docs/messaging.md/messages-between-members/1");
-
-    /// It starts both members itself, with another key.
-    #[test]
-    fn alice_reads_what_bob_publishes_and_the_others_see_neither() {
-        crate::cluster::run("shop", main, |cluster| {
-            assert_eq!(cluster.history("alice"), [""; 0]);
-            assert_eq!(cluster.example.output(), "alice reads 3\n");
-        });
-    }
-}
-
 mod messaging_short_program {
     use adapter_std::talk::TypedDelivery;
 
-    example!("docs/messaging.md/the-first-and-the-last-second/1");
+    example!("docs/flush.md/join-flush-and-leave/1");
 
     #[test]
     fn a_subscriber_receives_its_report() {
@@ -242,7 +211,7 @@ mod messaging_short_program {
 mod messaging_key_values {
     use crate::cluster::{SEED, key, until_stopped};
 
-    example!("docs/messaging.md/key-values/1");
+    example!("docs/state.md/key-values/1");
 
     #[tokio::main]
     async fn main() -> Result<(), Error> {
@@ -266,7 +235,7 @@ mod messaging_key_values {
 mod messaging_handler {
     use crate::cluster::{SEED, key};
 
-    example!("docs/messaging.md/errors-and-retries/1");
+    example!("docs/calls.md/errors-and-retries/1");
 
     const TOTAL: Topic<String, u64> = Topic::new("shop/total");
 

@@ -37,6 +37,7 @@ mod originals;
 mod packaging;
 mod ports;
 mod process;
+mod reference;
 mod released;
 mod reload;
 mod scratch;
