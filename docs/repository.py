@@ -16,7 +16,7 @@ ROOT = DOCS.parent
 LINK = re.compile(r"(\]\(|\bsrc(?:set)?=\")(?![a-z]+:|#)([^)\"#\s]+)")
 LANGUAGES = {".rs": "rust", ".py": "python", ".toml": "toml", ".yaml": "yaml", ".yml": "yaml", ".json": "json"}
 
-# These are in the sidebar, where book.css hides the other files.
+# These have their own entries in the sidebar. The other files are folded under one.
 DOCUMENTS = {ROOT / f"{title.upper()}.md": title for title in ("Security", "Architecture", "Contributing", "Changelog")}
 
 Chapter = dict[str, Any]
@@ -79,6 +79,9 @@ def main() -> None:
     book["items"].append({"PartTitle": "The project"})
     book["items"] += [chapter(title, place_in_book(file), pages.pop(file), []) for file, title in DOCUMENTS.items()]
     files = [chapter(str(file.relative_to(ROOT)), place_in_book(file), pages[file], []) for file in sorted(pages)]
+    # mdBook nests chapters by their numbers, which this book does not show.
+    for number, page in enumerate(chapters(files), 1):
+        page["number"] = [1, number]
     listing = "".join(f"* [`{file.relative_to(ROOT)}`](../{place_in_book(file)})\n" for file in sorted(pages))
     title = "Files of the repository"
     book["items"].append(chapter(title, Path("files/index.md"), f"# {title}\n\n{listing}", files))

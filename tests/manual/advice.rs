@@ -98,6 +98,13 @@ mod production {
             restart_and_replace_each(&seeds, SECOND);
             let log = carol.host.output();
             assert_eq!((log.matches("left").count(), log.matches("failed").count()), (4, 0), "{log}");
+
+            // It is stopped before its join has ended.
+            let dave = Instance::start(sim, "dave", main);
+            sleep(SECOND / 500);
+            dave.stop();
+            sleep(15 * SECOND);
+            assert!(!carol.host.output().contains("failed"), "{}", carol.host.output());
         });
     }
 }
