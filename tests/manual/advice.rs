@@ -261,7 +261,7 @@ mod leader {
         instance.printed("it leads with the token ").iter().map(|token| token.parse().unwrap()).collect()
     }
 
-    #[test]
+    #[depth::large_test]
     fn a_replica_keeps_its_lock_while_each_voter_is_restarted_and_replaced() {
         sim_kernel::run(0..1, |sim| {
             let voters = NAMES.map(|name| Instance::start(sim, name, main));
@@ -280,7 +280,7 @@ mod leader {
         });
     }
 
-    #[test]
+    #[depth::large_test]
     fn candidates_outlast_a_longer_lease_and_tokens_rise_whatever_the_date_is() {
         sim_kernel::run(0..1, |sim| {
             let is_deployed = Arc::new(AtomicBool::new(false));
