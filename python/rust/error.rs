@@ -24,6 +24,7 @@ pub(crate) fn error(error: Error) -> PyErr {
         ),
         Error::Bind(cause) => system(&io::Error::from(cause.kind()), text),
         Error::System(cause) => system(&cause, text),
+        Error::State { .. } => PyOSError::new_err(text),
         Error::Register(cause) => register(&cause),
         Error::Tell(cause) => send_error(&cause),
         Error::Call(cause) => fault(&cause),
@@ -111,6 +112,14 @@ pub(crate) fn fault(fault: &CallError) -> PyErr {
         (kind, message) => format!("{kind}: {message}"),
     };
     exception(class, &text, fault.kind().may_have_run(), fault.context().collect())
+}
+
+/// Sets the name of the member that has failed or rejected a request.
+pub(crate) fn with_member(error: PyErr, member: Option<String>) -> PyErr {
+    match Python::attach(|py| error.value(py).setattr("member", member)) {
+        Ok(()) => error,
+        Err(other) => other,
+    }
 }
 
 pub(crate) fn exception(class: &str, text: &str, may_have_run: bool, context: Vec<(&str, &str)>) -> PyErr {

@@ -1,4 +1,4 @@
-//! Keeps a forked process from using the members of its parent, and from holding their sockets.
+//! Keeps a forked process from using the members of its parent, and from holding their sockets and state files.
 
 use std::cell::Cell;
 use std::mem;
@@ -46,6 +46,9 @@ pub(crate) fn after_fork_in_parent() {
 /// Returns the descriptors that the child has to close.
 #[pyfunction]
 pub(crate) fn after_fork_in_child() -> Vec<RawFd> {
+    for handle in lock(&MEMBERS).iter().filter_map(|member| member.get().ok()?.upgrade()) {
+        handle.release_inherited_state_file();
+    }
     FORKS.fetch_add(1, Ordering::Relaxed);
     // Leaked, so that no socket closes its descriptor a second time.
     SOCKETS.take().leak().iter().map(|socket| socket.as_raw_fd()).collect()

@@ -54,7 +54,7 @@ impl<'py> IntoPyObject<'py> for Octets {
 #[pymethods]
 impl Member {
     #[new]
-    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, tolerated_pause, watch_exits, max_message))]
+    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, tolerated_pause, watch_exits, max_message, state_file))]
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     fn new(
         py: Python<'_>,
@@ -72,6 +72,7 @@ impl Member {
         tolerated_pause: Option<f64>,
         watch_exits: bool,
         max_message: usize,
+        state_file: Option<PathBuf>,
     ) -> PyResult<Self> {
         let mut keyring = keys.first().map(key).transpose()?.map_or(Keyring::plain(), Keyring::from);
         replace_keys(&mut keyring, &keys)?;
@@ -106,6 +107,9 @@ impl Member {
         }
         if let Some(zone) = zone {
             builder = builder.zone(zone);
+        }
+        if let Some(file) = state_file {
+            builder = builder.state_file(file);
         }
         let builder = join.into_iter().fold(builder, |builder, member| builder.join(member));
         let event_loop = Arc::new(EventLoop::running(py, notifier)?);

@@ -14,12 +14,13 @@ use adapter_std::talk::{
 };
 use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
 
-use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered};
+use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered, with_member};
 use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock, now};
 use crate::fork::ForkGuard;
 use crate::member::{Octets, duration};
@@ -104,7 +105,8 @@ impl Messages {
     /// Calls one member: the owner of the key `owner`, or the one expected to respond first, of those in `to` if given.
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     #[pyo3(signature = (
-        name, is_json, body, to, owner, timeout, idempotent, keep_trying, wait_for_handler, queue = (Some(3), false, false)
+        name, is_json, body, to, owner, timeout, idempotent, keep_trying, wait_for_handler, queue = (Some(3), false, false),
+        trace = None
     ))]
     fn ask(
         &self,
@@ -119,6 +121,7 @@ impl Messages {
         keep_trying: bool,
         wait_for_handler: Option<f64>,
         queue: (Option<u64>, bool, bool),
+        trace: Option<&str>,
     ) -> PyResult<Awaitable> {
         let (topic, body) = (called(name, is_json), shared(body));
         // The next owner is known only after a while.
@@ -134,6 +137,7 @@ impl Messages {
         let ask = ask.max_crashes(max_crashes.and_then(|count| count.try_into().ok()).unwrap_or(u32::MAX));
         let ask = if keeps_order { ask.keep_order() } else { ask };
         let ask = if ignores_failures { ask.ignore_failures() } else { ask };
+        let ask = with_trace(ask, trace)?;
         let handle = self.handle.get()?;
         let call = match (owner, to.as_deref()) {
             (Some(key), _) => handle.ask_with(Dest::owner(key), &topic, &body, ask),
@@ -193,8 +197,10 @@ impl Messages {
         body: PyBackedBytes,
         to: Option<Vec<String>>,
         timeout: f64,
+        trace: Option<&str>,
     ) -> PyResult<Source> {
-        let (topic, body, ask) = (called(name, is_json), shared(body), options(timeout, false)?);
+        let (topic, body) = (called(name, is_json), shared(body));
+        let ask = with_trace(options(timeout, false)?, trace)?;
         let handle = self.handle.get()?;
         let replies = match &to {
             None => handle.ask_many(Dest::All, &topic, &body, ask),
@@ -294,6 +300,8 @@ impl Messages {
             let (caller, body) = (name_of(&handle, incoming.from()), Octets(incoming.value().clone()));
             let is_proven = incoming.request().is_proven();
             let accepts_any_format = incoming.request().accepts_any_format();
+            let trace = incoming.request().trace().map(|trace| trace.to_string());
+            let time_left = incoming.request().time_left(handle.now()).as_secs_f64();
             let incoming = ForkGuard::new(Mutex::new(Some(incoming)));
             let request = Request {
                 event_loop: Arc::clone(&event_loop),
@@ -301,7 +309,7 @@ impl Messages {
                 handler: Mutex::default(),
                 accepts_any_format,
             };
-            Some((caller, is_proven, is_json, body, request))
+            Some((caller, is_proven, trace, time_left, is_json, body, request))
         }))
     }
 }
@@ -380,19 +388,20 @@ struct CallInfo {
 
 impl CallInfo {
     fn fault(&self, handle: &Handle<Talk>, why: &CallError) -> PyErr {
-        match why.kind() {
+        let member = why.member().and_then(|member| name_of(handle, member));
+        let error = match why.kind() {
             CallErrorKind::NoHandler | CallErrorKind::Unreachable => match self.unanswered(handle) {
                 Some(text) => unanswered(&text),
                 None => fault(why),
             },
             CallErrorKind::TimedOut => {
-                let member = why.member().and_then(|member| name_of(handle, member));
-                let member = member.map(|member| format!(" of {member:?}")).unwrap_or_default();
+                let member = member.as_ref().map(|member| format!(" of {member:?}")).unwrap_or_default();
                 let text = format!("no response{member} on {:?} within {} s", self.topic, self.timeout);
                 exception("TimedOut", &text, true, why.context().collect())
             }
             _ => fault(why),
-        }
+        };
+        with_member(error, member)
     }
 
     /// Returns why no member accepts the request, if that is known.
@@ -453,6 +462,14 @@ fn options(timeout: f64, idempotent: bool) -> PyResult<CallOptions> {
     Ok(if idempotent { ask.idempotent() } else { ask })
 }
 
+fn with_trace(options: CallOptions, traceparent: Option<&str>) -> PyResult<CallOptions> {
+    match traceparent.map(str::parse) {
+        None => Ok(options),
+        Some(Ok(trace)) => Ok(options.trace(trace)),
+        Some(Err(why)) => Err(PyValueError::new_err(format!("{why}"))),
+    }
+}
+
 /// Returns `None` if the member is no longer known.
 pub(crate) fn name_of(handle: &Handle<Talk>, member: MemberId) -> Option<String> {
     handle.with_node(|node| node.member_by_id(member).map(|member| member.name().to_string()))
@@ -469,7 +486,9 @@ fn reply_of(handle: &Handle<Talk>, info: &CallInfo, reply: TypedCallEvent<Bytes>
         TypedCallEvent::Answer { from, value } => {
             Some(vec![of(from, Some(response(info.is_json, value)), None)])
         }
-        TypedCallEvent::Fault(Some(from), why) => Some(vec![of(from, None, Some(fault(&why)))]),
+        TypedCallEvent::Fault(Some(from), why) => {
+            Some(vec![of(from, None, Some(with_member(fault(&why), name_of(handle, from))))])
+        }
         TypedCallEvent::Fault(None, why) => Some(vec![(None, None, Some(info.fault(handle, &why)))]),
         TypedCallEvent::Done { unanswered } => {
             let late =

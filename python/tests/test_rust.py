@@ -55,6 +55,16 @@ async def test_rust_calls_python_with_json_and_with_bytes(member, rust_member):
         assert await rust.read() == 'Ok(b"cba")'
 
 
+async def test_a_trace_and_a_deadline_pass_through_a_member_in_rust(member, rust_member):
+    sent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+    async with member("alice") as alice, rust_member("rust", alice):
+        alice.serve("python/request", lambda _: [swim.request().trace, swim.request().time_left()])
+        await alice.serving("rust/relay")
+        trace, time_left = await alice.ask("rust/relay", timeout=40, trace=sent)
+        assert trace == sent
+        assert 0 < time_left <= 40
+
+
 async def test_cancelling_a_task_cancels_a_handler_in_rust(member, rust_member):
     async with member("alice") as alice, rust_member("rust", alice) as rust:
         await asked(alice, "rust/add", [])
@@ -73,6 +83,7 @@ async def test_a_call_to_a_member_in_rust_that_is_killed_ends_as_lost(member, ru
         with pytest.raises(ConnectionError, match="before the response arrived") as lost:
             await call
         assert lost.value.may_have_run
+        assert lost.value.member == "rust"
 
 
 async def test_a_call_of_rust_to_a_python_that_is_killed_ends_as_lost(member, rust_member, python_member):

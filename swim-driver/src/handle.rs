@@ -134,6 +134,15 @@ impl<M: Machine> Handle<M> {
         streams.chain([&bound.datagrams, &bound.listener]).cloned().collect()
     }
 
+    /// Closes a forked process's copy of the lock on the state file, so that the parent can restart after a crash while
+    /// this process lives. It is for a child that cannot drop all its handles, and has no effect in the parent.
+    #[doc(hidden)]
+    pub fn release_inherited_state_file(&self) {
+        if self.is_forked() {
+            self.owner.shared.close_state_file();
+        }
+    }
+
     /// Returns the counters of the driver.
     #[must_use]
     pub fn stats(&self) -> IoStats {

@@ -14,6 +14,8 @@ const ADD: Topic<Vec<i64>, i64, Json> = Topic::new("rust/add");
 const REVERSE: Topic<Bytes, Bytes, Raw> = Topic::new("rust/reverse");
 const PLAIN: Topic<u32, u32> = Topic::new("rust/plain");
 const WAIT: Topic<(), (), Json> = Topic::new("rust/wait");
+const RELAY: Topic<(), (String, f64), Json> = Topic::new("rust/relay");
+const REQUEST: Topic<(), (String, f64), Json> = Topic::new("python/request");
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -39,6 +41,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let how =
         || CallOptions::new().timeout(Duration::from_secs(60)).wait_for_handler(Duration::from_secs(60));
+    let relay = cluster.clone();
+    cluster.serve(&RELAY, 4, move |(), request| {
+        relay.ask_with(Dest::Any, &REQUEST, &(), how().within(&request, relay.now()))
+    })?;
     for line in io::stdin().lock().lines() {
         match line?.as_str() {
             "add" => {

@@ -17,7 +17,7 @@ from swim._swim import __version__
 from swim.cluster import Cluster, member
 from swim.faults import CallError, Expired, Fault, LockLost, Refused, TimedOut, Unanswered
 from swim.locks import Lease, LockInfo
-from swim.serving import Caller, caller
+from swim.serving import Caller, Request, caller, request
 from swim.stores import Store, StoreChange
 from swim.streams import Answer, Event, Member, Message, Missed, Stream
 from swim.topics import Topic
@@ -37,6 +37,7 @@ __all__ = [
     "Message",
     "Missed",
     "Refused",
+    "Request",
     "Store",
     "StoreChange",
     "Stream",
@@ -46,4 +47,5 @@ __all__ = [
     "__version__",
     "caller",
     "member",
+    "request",
 ]

@@ -1,4 +1,4 @@
-"""The blocking API, for scripts, Django views and Celery tasks.
+"""The blocking API, for scripts, web views and Celery tasks.
 
 >>> import swim.blocking
 >>> with swim.blocking.member("docs", "alice", key=bytes(32), bind="127.0.0.1:0") as cluster:
@@ -6,12 +6,14 @@
 ...     cluster.ask("math/add", [1, 2])
 3
 
-Without `with`, the member leaves when the program exits.
+Without `with`, the member leaves when the program exits. A process of Celery's pool skips `atexit`, so call `leave` at
+its signal `worker_process_shutdown`. This module does not work under gevent.
 """
 
 import asyncio
 import atexit
 import os
+import sys
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -172,6 +174,9 @@ class Cluster(Running):
         try:
             self._check_process()
             if running_loop() is self._cluster._loop:
+                gevent = sys.modules.get("gevent.monkey")
+                if gevent is not None and gevent.is_module_patched("threading"):
+                    raise RuntimeError("swim.blocking does not work under gevent: use workers with real threads")
                 raise RuntimeError("this thread runs the event loop of the member: use `await` here")
         except RuntimeError:
             work.close()

@@ -16,7 +16,7 @@ from swim.earlier import Earlier, as_request, is_reference, reference_in
 from swim.faults import CallError, Expired, Refused, Unanswered
 from swim.locks import Lease, LockInfo, acquire, hold, list_locks
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
-from swim.serving import Handler, methods_of, serve, spread
+from swim.serving import Handler, Request, methods_of, serve, spread
 from swim.stores import StoreChange
 from swim.streams import Answer, Event, Member, Message, Missed, Stream
 from swim.topics import Topic, topic_of
@@ -64,6 +64,7 @@ def member(
     bind: str | int | None = None,
     advertise: str | None = None,
     join: Names = (),
+    state_file: str | os.PathLike[str] | None = None,
     zone: str | None = None,
     preset: Literal["local", "lan", "wan"] = "lan",
     tolerated_pause: float | None = None,
@@ -91,6 +92,10 @@ def member(
     `"10.0.0.0/8"`; `advertise` then follows its changes.
 
     `join`: members to join, by address or host name.
+
+    `state_file`: the file in which the member keeps its registers, the state channels, bans and the addresses of its
+    peers, so that it has them after a restart under the same name. Each member needs its own: the start blocks for up
+    to 3 s while the file is in use, and then raises `OSError`, as it does for a path that cannot be written.
 
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
@@ -156,6 +161,7 @@ def member(
                 tolerated_pause=tolerated_pause,
                 watch_exits=watch_exits,
                 max_message=int(max_value) + 64,  # with the marks of its format
+                state_file=state_file,
             )
         except OSError as error:
             for running in signals.running():
@@ -460,6 +466,8 @@ class Cluster(Running):
         max_crashes: int | None = 3,
         keep_order: bool = False,
         ignore_failures: bool = False,
+        within: Request | None = None,
+        trace: str | None = None,
         may_repeat: bool = False,
     ) -> A: ...
 
@@ -478,6 +486,8 @@ class Cluster(Running):
         max_crashes: int | None = 3,
         keep_order: bool = False,
         ignore_failures: bool = False,
+        within: Request | None = None,
+        trace: str | None = None,
         may_repeat: bool = False,
     ) -> Any: ...
 
@@ -495,6 +505,8 @@ class Cluster(Running):
         max_crashes: int | None = 3,
         keep_order: bool = False,
         ignore_failures: bool = False,
+        within: Request | None = None,
+        trace: str | None = None,
         may_repeat: bool = False,
     ) -> Any:
         """Call one member and return its response: the one expected to respond first, of those in `to` if given.
@@ -514,9 +526,14 @@ class Cluster(Running):
         does not allow a second execution. By default it is 1, or the whole `timeout` with `keep_trying` or while a
         member restarts.
 
+        `trace` is a W3C `traceparent`, which the handler reads from `swim.request().trace`. In a handler,
+        `within=swim.request()` limits `timeout` to the time for which its own caller still waits, and passes that
+        caller's trace on unless `trace` is set.
+
         Raises `swim.TimedOut` (a `TimeoutError`), `swim.Unanswered` (a `ConnectionError`), or `swim.Refused` with the
         error of the handler. All are a `swim.CallError`, whose `may_have_run` tells whether the request may have been
-        executed. If all members stay busy, the error is `swim.Expired`, which is both of the first two.
+        executed, and whose `member` is the member that was called. If all members stay busy, the error is
+        `swim.Expired`, which is both of the first two.
 
         >>> import asyncio, swim
         >>> async def main():
@@ -529,6 +546,7 @@ class Cluster(Running):
         if to is not None and owner is not None:
             raise TypeError("use either `to` or `owner`, not both")
         check_timeout(timeout)
+        timeout, trace = _inherit(within, timeout, trace)
         if max_crashes is not None and (not isinstance(max_crashes, int) or max_crashes < 1):
             raise ValueError(f"max_crashes is {max_crashes!r}; use a whole number from 1, or None for no bound")
         queue = (max_crashes, keep_order, ignore_failures)
@@ -540,7 +558,7 @@ class Cluster(Running):
         key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
         try:
             is_json, answer = await self._messages.ask(
-                topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler, queue
+                topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler, queue, trace
             )
         except Refused as refused:
             if (reference := reference_in(refused)) is None:
@@ -552,19 +570,44 @@ class Cluster(Running):
 
     @overload
     def ask_many(
-        self, topic: Topic[Q, A], value: Q = ..., *, to: Names | None = None, timeout: float = 5
+        self,
+        topic: Topic[Q, A],
+        value: Q = ...,
+        *,
+        to: Names | None = None,
+        timeout: float = 5,
+        within: Request | None = None,
+        trace: str | None = None,
     ) -> Stream[Answer[A]]: ...
 
     @overload
     def ask_many(
-        self, topic: str, value: Any = None, *, to: Names | None = None, timeout: float = 5
+        self,
+        topic: str,
+        value: Any = None,
+        *,
+        to: Names | None = None,
+        timeout: float = 5,
+        within: Request | None = None,
+        trace: str | None = None,
     ) -> Stream[Answer]: ...
 
     def ask_many(
-        self, topic: str | Topic[Any, Any], value: Any = None, *, to: Names | None = None, timeout: float = 5
+        self,
+        topic: str | Topic[Any, Any],
+        value: Any = None,
+        *,
+        to: Names | None = None,
+        timeout: float = 5,
+        within: Request | None = None,
+        trace: str | None = None,
     ) -> Stream[Answer]:
-        """Call all members that serve a topic, or those in `to`. Returns a stream of their responses."""
+        """Call all members that serve a topic, or those in `to`. Returns a stream of their responses.
+
+        See `ask` for `within` and `trace`.
+        """
         check_timeout(timeout)
+        timeout, trace = _inherit(within, timeout, trace)
         typed, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(typed, value, names)
         body = as_request(is_json, body)
@@ -579,7 +622,7 @@ class Cluster(Running):
                 except Exception as unfit:
                     yield Answer(name, None, unfit)
 
-        return Stream(self._messages.ask_many(typed.name, is_json, body, names, timeout), answers, fetch)
+        return Stream(self._messages.ask_many(typed.name, is_json, body, names, timeout, trace), answers, fetch)
 
     async def _fetched(
         self, name: str | None, answer: tuple[bool, bytes] | None, error: Exception | None
@@ -773,6 +816,17 @@ class Cluster(Running):
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+
+def _inherit(within: Request | None, timeout: float, trace: str | None) -> tuple[float, str | None]:
+    """Return the timeout and the trace of a call that may be made for a request."""
+    if within is None:
+        return timeout, trace
+    if not isinstance(within, Request):
+        raise TypeError(f"within is {within!r:.80}: pass swim.request(), or use `timeout` for a number of seconds")
+    if (time_left := within.time_left()) == 0:
+        raise Expired.received("the deadline of the request in `within` has passed", False, ())
+    return min(timeout, time_left), within.trace if trace is None else trace
 
 
 async def _finish(work: Coroutine[Any, Any, None]) -> None:

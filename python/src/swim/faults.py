@@ -10,6 +10,9 @@ class CallError(Exception):
     may_have_run = True
     """Whether the request may have been executed. If not, it is safe to retry."""
 
+    member: str | None = None
+    """Name of the member that has failed or rejected the call. `None` if none was asked, or it is no longer known."""
+
     def __init__(self, message: str, **context: object) -> None:
         """Set the message for people, and the details for programs."""
         super().__init__(message)

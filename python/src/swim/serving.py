@@ -12,7 +12,8 @@ from queue import Empty, SimpleQueue
 from threading import Semaphore, Thread
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from swim._swim import OTHER_FORMAT, Request, Source
+from swim import _swim
+from swim._swim import OTHER_FORMAT, Source
 from swim.earlier import is_reference
 from swim.faults import Refused
 from swim.streams import Unfit
@@ -37,7 +38,34 @@ class Caller(NamedTuple):
     """Whether the name was authenticated with the member's identity."""
 
 
-_caller = ContextVar[Caller]("swim.caller")
+class Request:
+    """The request that a handler serves. A call with `within=request` inherits its deadline and its trace."""
+
+    def __init__(self, caller: Caller, trace: str | None, time_left: float) -> None:
+        """Describe a request that has just arrived. Use `swim.request` instead."""
+        self.caller = caller
+        self.trace = trace
+        """The W3C `traceparent` that the caller has set, if any."""
+        self._deadline = time.monotonic() + time_left
+
+    def time_left(self) -> float:
+        """Return the seconds for which the caller still waits, or 0."""
+        return max(0.0, round(self._deadline - time.monotonic(), 3))  # rounded, because errors print it
+
+
+_request = ContextVar[Request]("swim.request")
+
+
+def request() -> Request:
+    """Return the request that is being served, in a handler and in the functions that it calls.
+
+    >>> async def total(count):
+    ...     return count * await cluster.ask("shop/price", "tea", within=request())
+    """
+    try:
+        return _request.get()
+    except LookupError:
+        raise RuntimeError("call this function only in a handler") from None
 
 
 def caller() -> Caller:
@@ -46,10 +74,7 @@ def caller() -> Caller:
     >>> async def greet(_):
     ...     return f"hello, {caller().name}"
     """
-    try:
-        return _caller.get()
-    except LookupError:
-        raise RuntimeError("call this function only in a handler") from None
+    return request().caller
 
 
 async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_once: int, cluster: "Cluster") -> None:
@@ -57,7 +82,7 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
     is_async = _is_async(handler) or _is_async(getattr(handler, "__call__", None))  # noqa: B004
     call = _in_event_loop(handler, at_once) if is_async else _in_threads(handler, at_once)
     unfit = Unfit()
-    working = dict[asyncio.Task[None], Request]()  # an event loop has only weak references to its tasks
+    working = dict[asyncio.Task[None], _swim.Request]()  # an event loop has only weak references to its tasks
 
     def on_done(task: asyncio.Task[None]) -> None:
         request = working.pop(task)
@@ -66,10 +91,9 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
 
     try:
         while (asked := await requests.next()) is not None:
-            name, is_proven, is_json, body, request = asked
-            task = asyncio.create_task(
-                _answer(topic, call, Caller(name, is_proven), is_json, body, request, cluster, unfit)
-            )
+            name, is_proven, trace, time_left, is_json, body, request = asked
+            served = Request(Caller(name, is_proven), trace, time_left)
+            task = asyncio.create_task(_answer(topic, call, served, is_json, body, request, cluster, unfit))
             working[task] = request
             task.add_done_callback(on_done)
             request.cancels(task)
@@ -126,7 +150,7 @@ def _is_async(handler: Any) -> bool:
 
 _Send = Callable[[Any], Coroutine[Any, Any, None]]
 # Calls the handler, and returns its response, or `_SENT` if it has sent them itself.
-_Call = Callable[[Any, _Send, Request], Awaitable[Any]]
+_Call = Callable[[Any, _Send, _swim.Request], Awaitable[Any]]
 _SENT = object()
 _Result = tuple[Any, BaseException | None]
 
@@ -134,7 +158,7 @@ _Result = tuple[Any, BaseException | None]
 def _in_event_loop(handler: Handler, at_once: int) -> _Call:
     free = asyncio.Semaphore(at_once)  # a cancelled handler may take a while to end
 
-    async def call(value: Any, send: _Send, _: Request) -> Any:
+    async def call(value: Any, send: _Send, _: _swim.Request) -> Any:
         async with free:
             answer = handler(value)
             if not inspect.isasyncgen(answer):
@@ -200,7 +224,7 @@ def _in_threads(handler: Handler, at_once: int) -> _Call:
         free.release()
         returned.set_result(result)
 
-    async def call(value: Any, send: _Send, request: Request) -> Any:
+    async def call(value: Any, send: _Send, request: _swim.Request) -> Any:
         await free.acquire()
         returned: asyncio.Future[_Result] = loop.create_future()
         try:
@@ -229,14 +253,14 @@ class NoThread(Exception):
 async def _answer(
     topic: Topic[Any, Any],
     call: _Call,
-    asks: Caller,
+    served: Request,
     is_json: bool,
     body: bytes,
-    request: Request,
+    request: _swim.Request,
     cluster: "Cluster",
     unfit: Unfit,
 ) -> None:
-    _caller.set(asks)
+    _request.set(served)
 
     def encode(answer: Any, *, is_part: bool) -> bytes:
         is_text, encoded = topic.encode_answer(answer)
@@ -256,7 +280,7 @@ async def _answer(
             is_kept = is_reference(is_json, body)
             value = topic.decode_question(*(await cluster._earlier.fetch(body) if is_kept else (is_json, body)))
         except Exception as error:  # of any kind, because programs can have their own `read`
-            unfit.note(asks.name, topic.name, topic, error)
+            unfit.note(served.caller.name, topic.name, topic, error)
             raise Refused(f"{type(error).__name__}: {error}") from error
         answer = await call(value, send, request)
         if answer is _SENT:
