@@ -95,18 +95,6 @@ async def test_the_service_the_notebook_and_the_script_of_the_package_meet(key, 
 NO_HISTORY = {"IPYTHONDIR": os.devnull, "JUPYTER_PLATFORM_DIRS": "1"}
 
 
-@pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]])
-def test_type_checkers_accept_the_examples(checker, tmp_path):
-    examples = {"service": SERVICE, "script": SCRIPT, "backup": BACKUP, "store": STORE, "typed": TYPES}
-    examples |= {f"testing_{number}": program for number, program in enumerate(programs(HERE / "testing.md"))}
-    for name, program in examples.items():
-        (tmp_path / f"{name}.py").write_text(program)
-    checked = subprocess.run(
-        [sys.executable, "-m", *checker, "."], cwd=tmp_path, capture_output=True, text=True, check=False
-    )
-    assert checked.returncode == 0, checked.stdout
-
-
 ACCEPTED = """
 from dataclasses import dataclass
 
@@ -161,15 +149,20 @@ REFUSED = [
 
 
 @pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]])
-def test_type_checkers_accept_topics_of_all_types_and_refuse_mistakes(checker, tmp_path):
+def test_type_checkers_accept_the_examples_and_topics_of_all_types_and_refuse_mistakes(checker, tmp_path):
+    # One run for all, because a checker spends its time on the libraries.
+    examples = {"service": SERVICE, "script": SCRIPT, "backup": BACKUP, "store": STORE, "typed": TYPES}
+    examples |= {f"testing_{number}": program for number, program in enumerate(programs(HERE / "testing.md"))}
+    for name, program in examples.items():
+        (tmp_path / f"{name}.py").write_text(program)
     mistakes = [f"async def mistake_{n}(cluster: swim.Cluster) -> None:\n    {line}" for n, line in enumerate(REFUSED)]
     (tmp_path / "accepted.py").write_text(ACCEPTED)
     (tmp_path / "refused.py").write_text("\n\n".join([ACCEPTED, *mistakes]))
     checked = subprocess.run(
         [sys.executable, "-m", *checker, "."], cwd=tmp_path, capture_output=True, text=True, check=False
     )
-    told = [line for line in checked.stdout.splitlines() if "error" in line and ".py:" in line]
-    assert not [line for line in told if "accepted.py" in line]
+    told = [line for line in checked.stdout.splitlines() if "error" in line and re.search(r"\.pyi?:", line)]
+    assert not [line for line in told if "refused.py:" not in line]
     lines = (tmp_path / "refused.py").read_text().splitlines()
     found = {lines[int(re.search(r"refused\.py:(\d+)", line)[1]) - 1].strip() for line in told}
     assert found == set(REFUSED)
