@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import swim
+import swim.testing
 
 HERE = Path(__file__).parents[1]
 EXAMPLES = {
@@ -110,6 +111,11 @@ async def script(alice, example):
 
 @check("Joining and leaving")
 async def backup(alice, example):
+    await example.start()
+    _, warned = await example.process.communicate()
+    assert (example.process.returncode, warned.splitlines()[-1]) == (1, b"no member subscribes to backups")
+    await example.has_left("frank")
+
     news, backups = alice.subscribe("news"), alice.subscribe("backup")
     assert await example.run() == ""
     assert await anext(news) == ("a backup begins", "frank", 0)
@@ -147,6 +153,18 @@ alone("Types", "1.98\n")
 alone("A job queue with retries", "b failed: out of luck\nb failed: out of luck\n['A', 'B', 'C']\n")
 alone("Arrays of numpy", "True 32000000\n")
 alone("A window with its own loop", "3\n")
+
+
+async def test_the_retries_of_the_job_queue_do_not_let_one_job_crash_all_workers():
+    recipe = {}
+    exec(EXAMPLES["A job queue with retries"].replace("asyncio.run(main())", ""), recipe)
+    async with swim.testing.Network() as network:
+        caller, *workers = await network.start("caller", "a", "b", "c", "d")
+        for worker in workers:
+            worker.serve("job", lambda _, worker=worker: worker._member.crash())
+        await caller.serving("job", 4)
+        with pytest.raises(swim.Unanswered, match="may have crashed"):
+            await recipe["submit"](caller, "poison")
 
 
 @pytest.mark.parametrize("title", EXAMPLES)
