@@ -111,16 +111,16 @@ async def script(alice, example):
 
 @check("Joining and leaving")
 async def backup(alice, example):
-    await example.start()
-    _, warned = await example.process.communicate()
-    assert (example.process.returncode, warned.splitlines()[-1]) == (1, b"no member subscribes to backups")
-    await example.has_left("frank")
-
     news, backups = alice.subscribe("news"), alice.subscribe("backup")
     assert await example.run() == ""
     assert await anext(news) == ("a backup begins", "frank", 0)
     assert await anext(backups) == (bytes(2_000_000), "frank", 0)
     await example.has_left("frank")
+
+    backups.close()
+    await example.start()
+    _, warned = await example.process.communicate()
+    assert (example.process.returncode, warned.splitlines()[-1]) == (1, b"no member subscribes to backups")
 
 
 @check("Key-values")
