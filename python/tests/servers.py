@@ -45,6 +45,8 @@ class Reader:
             (folder / name).write_text(code)
         # gunicorn creates a socket in one of these folders.
         self.variables = os.environ | {"HOME": str(folder), "XDG_RUNTIME_DIR": str(folder), "no_proxy": "*"}
+        # On a busy machine, a worker needs more than the 5 s after which uvicorn gives up its restart.
+        self.variables["UVICORN_TIMEOUT_WORKER_HEALTHCHECK"] = str(FAR_AWAY)
         self.run(self.command("openssl"))
         self.watcher = ending.enter_context(
             swim.blocking.member(
