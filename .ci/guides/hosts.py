@@ -59,7 +59,8 @@ def soon(attempt, seconds=120):
 
 def create_switch():
     assert os.getpid() == 1, "this needs its own namespaces"
-    sh("mount -t tmpfs hosts /run && ip link add switch type bridge && ip link set switch up")
+    # Without its own hardware address, a bridge changes it as ports come and go.
+    sh("mount -t tmpfs hosts /run && ip link add switch address 02:00:00:00:00:01 type bridge && ip link set switch up")
 
 
 def plug_in(name, address):
@@ -115,8 +116,9 @@ class Host:
         return soon(lambda: self.run(*arguments, **options))
 
     def ask(self, commands, *arguments, **options):
-        """Runs commands for the node as the user of its service, as the first guide says."""
-        return self.run(re.sub(r"(?m)^swim ", "sudo -u swim swim ", commands), *arguments, **options)
+        """Runs commands for the node as the user of its service, and as root if they need a file in the operator's home."""
+        sudo = "sudo" if re.search(r"\.(key|ban|toml)\b", commands) else "sudo -u swim"
+        return self.run(re.sub(r"(?m)^swim ", f"{sudo} swim ", commands), *arguments, **options)
 
     def sees(self, command, shows, code=None):
         return soon(lambda: self.ask(command, shows, code))

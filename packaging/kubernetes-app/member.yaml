@@ -7,6 +7,8 @@ metadata:
   labels: { app: worker }
 spec:
   replicas: 2
+  # A pod without a probe is ready at once. This gives a new program time to join and serve before an old one stops.
+  minReadySeconds: 10
   selector:
     matchLabels: { app: worker }
   template:

@@ -87,6 +87,10 @@ spec:
           readinessProbe:
             tcpSocket: { port: http }
             periodSeconds: 2
+          # Proxies must drop this pod before its program stops, or their requests fail until their next poll. Needs a shell.
+          lifecycle:
+            preStop:
+              exec: { command: [sh, -c, "/opt/swim/swim maintenance 1m stopping; sleep 7"] }
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }
