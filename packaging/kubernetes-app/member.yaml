@@ -31,6 +31,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # The headless Service of the voters.
             - { name: MEMBER_JOIN, value: swim }
+            # While the key changes, this has two paths with a comma between them.
             - { name: MEMBER_KEY_FILE, value: /etc/swim/cluster.key }
             - { name: MEMBER_LOCK_VOTERS, value: "swim-0,swim-1,swim-2" }
           ports:

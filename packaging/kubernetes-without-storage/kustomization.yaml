@@ -2,7 +2,11 @@
 #
 #   kubectl apply -k packaging/kubernetes-without-storage
 #
-# Bans, and keys that commands changed, are lost when all pods end at the same time.
+# Kubernetes forbids that change of an existing StatefulSet. So if its pods are pending, first run:
+#
+#   kubectl delete statefulset swim
+#
+# Flags, bans, and keys that commands changed, are lost when all pods end at the same time.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

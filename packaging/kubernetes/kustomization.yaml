@@ -10,10 +10,7 @@
 #
 #   kubectl delete statefulset swim --cascade=orphan
 #
-# When cluster.key changes, the nodes restart one after the other. So give them the new key before, as docs/guides/keys.md says:
-#
-#   kubectl exec -i swim-0 -- swim keys install /dev/stdin < new.key
-#   kubectl exec -i swim-0 -- swim keys use /dev/stdin < new.key
+# Do not simply replace cluster.key: new pods could not talk to the old ones. docs/guides/keys.md has the three rollouts.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

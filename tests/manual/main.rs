@@ -116,8 +116,39 @@ mod guide_containers {
             std::thread::sleep(Duration::from_secs(30));
             pod.stop();
             pod.join();
-            assert_eq!(pod.output(), output!("docs/guides/containers.md/a-program-that-is-a-member/1"));
+            // The lines of the log name a module of swim.
+            let printed: String =
+                pod.output().split_inclusive('\n').filter(|line| !line.contains("swim_")).collect();
+            assert_eq!(printed, output!("docs/guides/containers.md/a-program-that-is-a-member/1"));
             assert!(voter.output().contains("left Some(\"worker-x2k4p\")"), "{}", voter.output());
+        });
+    }
+}
+
+/// `.ci/guides/follow` runs all three rounds, with real signals.
+mod guide_keys {
+    example!("docs/guides/keys.md/if-your-own-programs-are-members/1");
+
+    #[tokio::main]
+    async fn main() -> Result<(), Box<dyn std::error::Error>> {
+        let (cluster, _) = adapter_tokio::talk::member("swim", "alice", read_keys()?).spawn()?;
+        reload_keys_at_sighup(cluster.clone())?;
+        let ids: Vec<_> = cluster.with_node(|node| node.keyring().key_ids().collect());
+        println!("{}", ids == [Key::from_file("new.key")?.id(), Key::from_file("cluster.key")?.id()]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_member_has_the_keys_of_its_list_in_their_order() {
+        sim_kernel::run(crate::guide::SEEDS, |sim| {
+            let host = sim
+                .build_host("alice")
+                .file("cluster.key", "01".repeat(32).as_str())
+                .file("new.key", "02".repeat(32).as_str())
+                .file("keys.txt", "new.key cluster.key\n")
+                .start(main);
+            host.join();
+            assert_eq!(host.output(), "true\n");
         });
     }
 }

@@ -21,8 +21,8 @@ Examples:
   # The channels that begin with flag/, and then each change
   swim state watch flag/
   swim state remove mode
-  # A default, only if the cluster has no value: the exit code is then 1, and 75 if the node cannot know
-  swim state get mode || { [ $? = 1 ] && swim state set mode normal; }";
+  # A default belongs to the reader; exit code 1 means that there is no value
+  mode=$(swim state get mode) || { [ $? = 1 ] && mode=normal; }";
 
 /// Maximum length of a value, in bytes.
 const VALUE_MAX: usize = 512;

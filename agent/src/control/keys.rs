@@ -130,8 +130,8 @@ impl Agent {
                 "this cluster has no key, so a new one would be sent in plain text: set key_file on every node instead"
             }
             Some(Suite::HmacSha256) => {
-                "the keys of this cluster do not encrypt, so a new one would be sent in plain text: add it to key_file on \
-                 every node, and send SIGHUP"
+                "the keys of this cluster do not encrypt, so a new one would be sent in plain text: list its file after \
+                 the old one in key_file on every node, and send SIGHUP"
             }
             Some(_) if read_key(new)?.suite() == Suite::HmacSha256 => {
                 "this key does not encrypt, unlike those of this cluster: create one with swim keygen --suite \

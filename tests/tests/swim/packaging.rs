@@ -202,5 +202,6 @@ fn a_pod_with_a_sidecar_is_checked_and_routed_before_it_replaces_another_one() {
     assert!(program.contains("readinessProbe:\n            tcpSocket: { port: http }"));
     let interval = number_after("SWIM_DEFAULT_CHECK_INTERVAL, value: ");
     assert!(interval + TRAEFIK_POLL < number_after("minReadySeconds: "));
+    assert!(TRAEFIK_POLL < number_after("stopping; sleep "));
     assert_eq!(number_after("maxUnavailable: "), 0);
 }
