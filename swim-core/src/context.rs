@@ -17,12 +17,12 @@ use crate::machine::{Instant, StreamId};
 use crate::members::channels::ChannelTable;
 use crate::members::departed::LostAddresses;
 use crate::members::registers::{
-    CLOCK, Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, read_zone,
+    CLOCK, Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, channel_of, read_zone,
 };
 use crate::members::row::Precedence;
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
-use crate::pace::{Pace, Urgency};
+use crate::pace::{Class, Pace, Urgency};
 use crate::rng::Rng;
 use crate::stats::{DropReason, Stats, add};
 use crate::timers::{Timer, Timers};
@@ -320,11 +320,21 @@ impl Context {
         self.queue_gossip(Update::Confirmation { suspect, limit }, Urgency::Regular);
     }
 
-    pub(crate) fn gossip_register(&mut self, register: RegisterIndex) {
-        if self.registers.get(register).is_some_and(|known| known.owner == MemberIndex::LOCAL) {
-            self.queue_gossip(Update::OwnRegister(register), Urgency::OwnWrite);
+    pub(crate) fn gossip_register(&mut self, place: RegisterIndex) {
+        let Some(register) = self.registers.get(place) else {
+            return violated!("only a stored register is gossiped");
+        };
+        // A write to a channel also changes two registers of its writer, for earlier releases. If many members take turns to
+        // write, each of those registers changes seldom.
+        let class = match channel_of(&register.key).and_then(|channel| self.channels.index_of(channel)) {
+            Some(record) if self.channels.class(record, self.now) == Class::Routine => Class::Routine,
+            None if *register.key == *CLOCK && self.gossip.has_routine_channels() => Class::Routine,
+            Some(_) | None => self.registers.class(place, self.now),
+        };
+        if register.owner == MemberIndex::LOCAL {
+            self.queue_gossip(Update::OwnRegister(place, class), Urgency::OwnWrite);
         } else {
-            self.queue_gossip(Update::ForeignRegister(register), Urgency::News);
+            self.queue_gossip(Update::ForeignRegister(place, class), Urgency::News);
         }
     }
 
@@ -334,7 +344,7 @@ impl Context {
         // A node that leaves has only regular rounds, of which the first is due at once.
         let can_hurry = is_quiet && self.lifecycle == Lifecycle::Running && !self.table.others().is_empty();
         let urgency = if can_hurry { urgency } else { Urgency::Regular };
-        if let Some(delay) = self.pace.on_update(urgency, &self.config, self.table.live())
+        if let Some(delay) = self.pace.on_update(urgency, update.class(), &self.config, self.table.live())
             && !self.timers.is_set(Timer::EarlyGossip)
         {
             self.timers.set(Timer::EarlyGossip, self.now + delay);
@@ -491,6 +501,7 @@ impl Context {
         let (id, epoch) = (row.id, row.epoch);
         let known = self.registers.find(row.registers(), &key);
         let was_tag = known.is_some_and(|known| row.registers().is_channel_tag(known));
+        let is_change = known.is_some();
         let is_tag = row.registers().is_channel_tag(&offered);
         let before = known.map_or(0, |known| self.table.register_hash(id, epoch, known));
         let after = self.table.register_hash(id, epoch, &offered);
@@ -505,6 +516,9 @@ impl Context {
         match merged {
             Some(Merge::Adopted(place)) => {
                 add(&mut self.stats.registers_adopted, 1);
+                if is_change {
+                    self.registers.record_change(place, self.now);
+                }
                 if *key == *ZONE {
                     self.table.set_zone(owner, value.as_deref().and_then(read_zone), &mut self.rng);
                 }

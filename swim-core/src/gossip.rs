@@ -3,8 +3,8 @@
 //! With 64 nodes, sending suspicions only on pings would save a quarter of the bytes, but declare deaths 0.3 s later.
 
 use alloc::vec::Vec;
-use core::mem;
 use core::num::NonZeroU16;
+use core::{array, mem};
 
 use swim_codec::{ChannelMessage, FrameWriter, Message, Proof, State};
 
@@ -15,6 +15,7 @@ use crate::members::containers::Pages;
 use crate::members::registers::{RegisterIndex, Registers, message_of};
 use crate::members::row::claim_of;
 use crate::members::{MemberIndex, Table};
+use crate::pace::{Class, free_copies};
 
 /// Consecutive members with an equal table after which updates that the fingerprint covers are dropped instead of sent.
 /// This ends the gossip of a cluster that has just started, where each node would otherwise repeat a claim about each
@@ -23,18 +24,18 @@ const AGREEMENTS_MIN: u8 = 3;
 /// Number of times that another accuser of a suspect is sent. The suspicion itself is known, and the first node with
 /// enough accusers declares the death for all.
 const CONFIRMATION_REPEATS: u8 = 3;
-/// While fewer updates of its kind are queued, an update gets [early rounds](crate::pace). More would fill the rounds anyway.
+/// While fewer updates are in its queue, an update gets [early rounds](crate::pace). More would fill the rounds anyway.
 const QUIET_MAX: usize = 16;
 /// Average number of nodes that do work which not every node of a cluster has to do. In a smaller cluster each node
 /// sends all updates as often as the limit allows: that is cheap, and a single member may be the only path between two
 /// halves.
 pub(crate) const FEW: usize = 32;
 
-/// Updates to send, in one queue for each kind, so that none waits behind a flood of another.
+/// Updates to send, in one queue for each kind and class, so that none waits behind a flood of another.
 #[derive(Default)]
 pub(crate) struct Gossip {
-    queues: [Broadcasts; KINDS.len()],
-    /// The kind that came first in the last frame.
+    queues: [Broadcasts; QUEUES.len()],
+    /// The queue that came first in the last frame.
     first: usize,
     pub(crate) proofs: ProofQueue,
     /// Number of consecutive pings and acks with this node's fingerprint since its last new claim.
@@ -51,12 +52,21 @@ pub(crate) enum Update {
         suspect: MemberIndex,
         limit: u16,
     },
-    OwnRegister(RegisterIndex),
-    ForeignRegister(RegisterIndex),
-    Channel(RecordIndex),
+    OwnRegister(RegisterIndex, Class),
+    ForeignRegister(RegisterIndex, Class),
+    Channel(RecordIndex, Class),
 }
 
-#[derive(Clone, Copy)]
+impl Update {
+    pub(crate) fn class(self) -> Class {
+        match self {
+            Self::Claim(_) | Self::Confirmation { .. } => Class::Rare,
+            Self::OwnRegister(_, class) | Self::ForeignRegister(_, class) | Self::Channel(_, class) => class,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// Separate from the registers of others, because every member with the key can fill their queue.
     OwnRegister,
@@ -65,7 +75,27 @@ enum Kind {
     Channel,
 }
 
-const KINDS: [Kind; 4] = [Kind::OwnRegister, Kind::ForeignRegister, Kind::Claim, Kind::Channel];
+/// The rare ones come first, so that a kind is the index of its queue.
+const QUEUES: [(Kind, Class); 7] = [
+    (Kind::OwnRegister, Class::Rare),
+    (Kind::ForeignRegister, Class::Rare),
+    (Kind::Claim, Class::Rare),
+    (Kind::Channel, Class::Rare),
+    (Kind::OwnRegister, Class::Routine),
+    (Kind::ForeignRegister, Class::Routine),
+    (Kind::Channel, Class::Routine),
+];
+
+/// How a datagram counts towards the limit of its updates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Weight {
+    /// As so many datagrams.
+    Times(u8),
+    /// Usually not at all: it belongs to an [early round](crate::pace).
+    Early,
+    /// Not at all: its recipient is probably dead.
+    Nothing,
+}
 
 /// The content of updates other than claims.
 #[derive(Clone, Copy)]
@@ -85,7 +115,15 @@ impl Gossip {
     }
 
     pub(crate) fn queued_registers(&self) -> usize {
-        self.queues[Kind::OwnRegister as usize].len() + self.queues[Kind::ForeignRegister as usize].len()
+        self.count(|(kind, _)| matches!(kind, Kind::OwnRegister | Kind::ForeignRegister))
+    }
+
+    pub(crate) fn has_routine_channels(&self) -> bool {
+        self.count(|queue| queue == (Kind::Channel, Class::Routine)) > 0
+    }
+
+    fn count(&self, is_counted: impl Fn((Kind, Class)) -> bool) -> usize {
+        self.queues.iter().zip(QUEUES).filter(|&(_, id)| is_counted(id)).map(|(queue, _)| queue.len()).sum()
     }
 
     /// Queues an update. Returns whether it is one of few.
@@ -99,13 +137,21 @@ impl Gossip {
                 self.queues[Kind::Claim as usize].push_again(suspect.subject(), CONFIRMATION_REPEATS, limit);
                 return false;
             }
-            Update::OwnRegister(register) => (Kind::OwnRegister, register.get()),
-            Update::ForeignRegister(register) => (Kind::ForeignRegister, register.get()),
-            Update::Channel(record) => (Kind::Channel, record),
+            Update::OwnRegister(register, _) => (Kind::OwnRegister, register.get()),
+            Update::ForeignRegister(register, _) => (Kind::ForeignRegister, register.get()),
+            Update::Channel(record, _) => (Kind::Channel, record),
         };
-        let queue = &mut self.queues[kind as usize];
-        queue.push(subject);
-        queue.len() < QUIET_MAX
+        let mut is_quiet = false;
+        for (queue, id) in self.queues.iter_mut().zip(QUEUES) {
+            if id == (kind, update.class()) {
+                queue.push(subject);
+                is_quiet = queue.len() < QUIET_MAX;
+            } else if id.0 == kind {
+                // The previous update of the subject may have been of the other class.
+                queue.remove(subject);
+            }
+        }
+        is_quiet
     }
 
     /// Records that another member sent the claim that this node has about a member. In a large cluster, a claim that
@@ -122,26 +168,29 @@ impl Gossip {
     }
 
     pub(crate) fn forget_register(&mut self, register: RegisterIndex) {
-        self.queues[Kind::OwnRegister as usize].remove(register.get());
-        self.queues[Kind::ForeignRegister as usize].remove(register.get());
+        for (queue, (kind, _)) in self.queues.iter_mut().zip(QUEUES) {
+            if matches!(kind, Kind::OwnRegister | Kind::ForeignRegister) {
+                queue.remove(register.get());
+            }
+        }
     }
 
     pub(crate) fn forget_member(&mut self, member: MemberIndex) {
         self.queues[Kind::Claim as usize].remove(member.subject());
     }
 
-    /// Fills the rest of a frame with updates. The claim about `included` is in the frame already. The updates count
-    /// as sent `weight` times. Returns whether all of them had room.
+    /// Fills the rest of a frame with updates. The claim about `included` is in the frame already. Returns whether all
+    /// updates had room.
     ///
-    /// The kinds take turns to come first, and each leaves a quarter of the room to those after it. The first record of
-    /// each kind can take more, so large records are sent, too.
+    /// The queues take turns to come first, and each leaves a quarter of the room to those after it. The first record of
+    /// each queue can take more, so large records are sent, too. In an early round, routine updates get only what is left.
     pub(crate) fn fill(
         &mut self,
         table: &mut Table,
         Contents { registers, channels, now }: Contents<'_>,
         config: &Config,
         included: Option<MemberIndex>,
-        weight: u8,
+        weight: Weight,
         frame: &mut FrameWriter<'_>,
     ) -> bool {
         if self.is_empty() {
@@ -149,16 +198,26 @@ impl Gossip {
         }
         let is_small = table.live() <= FEW;
         let all_agree = self.agreements >= AGREEMENTS_MIN && !is_small;
-        let order = [1, 2, 3, 4].map(|turn| (self.first + turn) % KINDS.len());
-        let has_updates = order.map(|kind| self.queues[kind].len() > 0);
-        self.first = order[has_updates.iter().position(|&has_updates| has_updates).unwrap_or(0)];
+        let mut order: [usize; QUEUES.len()] = array::from_fn(|turn| (self.first + 1 + turn) % QUEUES.len());
+        self.first = order.into_iter().find(|&index| self.queues[index].len() > 0).unwrap_or(0);
+        let yields = |index: usize| weight == Weight::Early && QUEUES[index].1 == Class::Routine;
+        if weight == Weight::Early {
+            order.sort_by_key(|&index| yields(index));
+        }
         let mut has_all = true;
-        for (turn, &kind) in order.iter().enumerate().filter(|&(turn, _)| has_updates[turn]) {
-            let reserved = if has_updates[turn + 1..].contains(&true) { frame.remaining() / 4 } else { 0 };
+        for (turn, &index) in order.iter().enumerate() {
+            let queued = self.queues[index].len();
+            // So many routine updates would fill each early round, and multiply the cost of news.
+            if queued == 0 || yields(index) && queued >= QUIET_MAX {
+                has_all &= queued == 0;
+                continue;
+            }
+            let is_rival = |&later: &usize| self.queues[later].len() > 0 && yields(later) == yields(index);
+            let reserved = if order[turn + 1..].iter().any(is_rival) { frame.remaining() / 4 } else { 0 };
             let mut room = Room { frame, reserved, is_used: false };
-            let queue = &mut self.queues[kind];
-            let limit = (weight > 0).then(|| config.repeats(table.live(), queue.len()));
-            let is_whole = match KINDS[kind] {
+            let queue = &mut self.queues[index];
+            let limit = Limit::new(weight, config.repeats(table.live(), queued), config);
+            let is_whole = match QUEUES[index].0 {
                 Kind::Claim => fill_claims(queue, limit, table, included, all_agree, room),
                 Kind::OwnRegister | Kind::ForeignRegister => queue.fill(limit, |subject| {
                     let register = registers.get(RegisterIndex::new(subject));
@@ -170,8 +229,8 @@ impl Gossip {
                     room.offer_with(|frame| frame.push_channel(&ChannelMessage::Record(record.message(now))))
                 }),
             };
-            if is_whole {
-                for _ in 1..weight {
+            if is_whole && let Weight::Times(times) = weight {
+                for _ in 1..times {
                     queue.fill(limit, |_| Offer::Taken);
                 }
             }
@@ -186,7 +245,7 @@ impl Gossip {
 
 fn fill_claims(
     claims: &mut Broadcasts,
-    limit: Option<u16>,
+    limit: Limit,
     table: &Table,
     included: Option<MemberIndex>,
     all_agree: bool,
@@ -206,10 +265,10 @@ fn fill_claims(
     })
 }
 
-/// Room in a frame for one kind of update.
+/// Room in a frame for one queue.
 struct Room<'a, 'b> {
     frame: &'a mut FrameWriter<'b>,
-    /// Bytes that are left to other kinds after the first record.
+    /// Bytes that are left to other queues after the first record.
     reserved: usize,
     is_used: bool,
 }
@@ -294,6 +353,8 @@ struct Entry {
     turn: NonZeroU16,
     /// Number of times that other members sent the update to this node.
     received: u8,
+    /// Number of early datagrams in which it did not count as sent.
+    free_copies: u8,
     previous: u32,
     next: u32,
 }
@@ -322,6 +383,29 @@ enum Offer {
     TooLarge,
     /// Other members know the update, so it is removed.
     Known,
+}
+
+/// When the updates of a datagram leave their queue.
+#[derive(Clone, Copy)]
+enum Limit {
+    /// After so many datagrams, or once nearly all members know them.
+    Sent(u16),
+    /// After so many datagrams, among which this one counts only for updates that have had their free copies.
+    Early {
+        sent: u16,
+        free_copies: u8,
+    },
+    None,
+}
+
+impl Limit {
+    fn new(weight: Weight, sent: u16, config: &Config) -> Self {
+        match weight {
+            Weight::Times(_) => Self::Sent(sent),
+            Weight::Early => Self::Early { sent, free_copies: free_copies(sent, config) },
+            Weight::Nothing => Self::None,
+        }
+    }
 }
 
 impl Broadcasts {
@@ -368,10 +452,7 @@ impl Broadcasts {
 
     /// Offers subjects to a datagram, the least sent first, until several in a row do not fit. No subject is offered
     /// twice. Returns whether each one was taken or removed.
-    ///
-    /// With a limit, a subject that is taken counts as sent, and is removed once it has been sent that many times, or
-    /// is known to nearly all members.
-    fn fill(&mut self, limit: Option<u16>, mut offer: impl FnMut(u32) -> Offer) -> bool {
+    fn fill(&mut self, limit: Limit, mut offer: impl FnMut(u32) -> Offer) -> bool {
         let (mut too_large, mut removed, mut is_whole) = (0, 0, true);
         let mut next_last = self.last_of(0);
         for sent in 0..self.lists.len() {
@@ -379,12 +460,20 @@ impl Broadcasts {
             let last = mem::replace(&mut next_last, self.last_of(sent + 1));
             let mut at = if last == NONE { NONE } else { self.lists[sent].first };
             while let Some(&entry) = self.entries.get(at) {
-                let is_known = limit.is_some_and(|limit| entry.received >= received_by_all(limit));
+                let is_known =
+                    matches!(limit, Limit::Sent(limit) if entry.received >= received_by_all(limit));
                 match if is_known { Offer::Known } else { offer(at) } {
                     Offer::Taken => {
                         too_large = 0;
-                        if let Some(limit) = limit {
-                            self.record_sent(at, entry, limit);
+                        match limit {
+                            Limit::Early { free_copies, .. } if entry.free_copies < free_copies => {
+                                self.entries
+                                    .insert(at, Entry { free_copies: entry.free_copies + 1, ..entry });
+                            }
+                            Limit::Sent(sent) | Limit::Early { sent, .. } => {
+                                self.record_sent(at, entry, sent)
+                            }
+                            Limit::None => {}
                         }
                     }
                     Offer::TooLarge => (too_large, is_whole) = (too_large + 1, false),
@@ -412,7 +501,7 @@ impl Broadcasts {
             self.unlink(entry);
             let moved = self.append(subject, sent, entry.received);
             if let Some(entry) = self.entries.get_mut(subject) {
-                *entry = moved;
+                *entry = Entry { free_copies: entry.free_copies, ..moved };
             }
         } else {
             self.remove(subject);
@@ -430,7 +519,7 @@ impl Broadcasts {
             None => list.first = subject,
             Some(previous) => previous.next = subject,
         }
-        Entry { turn: NonZeroU16::MIN.saturating_add(sent), received, previous, next: NONE }
+        Entry { turn: NonZeroU16::MIN.saturating_add(sent), received, free_copies: 0, previous, next: NONE }
     }
 
     /// Links the neighbours of an entry with each other.
@@ -469,7 +558,7 @@ mod tests {
     /// Returns the subjects of a datagram with room for this many updates.
     fn take(broadcasts: &mut Broadcasts, limit: u16, room: usize) -> Vec<u32> {
         let mut taken = vec![];
-        broadcasts.fill(Some(limit), |subject| {
+        broadcasts.fill(Limit::Sent(limit), |subject| {
             let fits = taken.len() < room;
             if fits {
                 taken.push(subject);
@@ -485,7 +574,7 @@ mod tests {
         (0..3).for_each(|subject| broadcasts.push(subject));
         for _ in 0..100 {
             let mut sent = vec![];
-            broadcasts.fill(None, |subject| {
+            broadcasts.fill(Limit::None, |subject| {
                 sent.push(subject);
                 Offer::Taken
             });
@@ -493,6 +582,20 @@ mod tests {
         }
         (0..2).for_each(|_| assert_eq!(take(&mut broadcasts, 2, 3), [0, 1, 2]));
         assert_eq!(broadcasts.len(), 0);
+    }
+
+    #[test]
+    fn early_datagrams_count_once_an_update_has_had_its_free_copies() {
+        let mut broadcasts = Broadcasts::default();
+        broadcasts.push(5);
+        let mut copies = 0;
+        for _ in 0..100 {
+            broadcasts.fill(Limit::Early { sent: 8, free_copies: 44 }, |_| {
+                copies += 1;
+                Offer::Taken
+            });
+        }
+        assert_eq!((copies, broadcasts.len()), (52, 0));
     }
 
     #[test]
@@ -559,7 +662,7 @@ mod tests {
     fn a_datagram_removes_a_limited_number_of_known_updates() {
         let mut broadcasts = Broadcasts::default();
         (0..1_000).for_each(|subject| broadcasts.push(subject));
-        broadcasts.fill(Some(8), |_| Offer::Known);
+        broadcasts.fill(Limit::Sent(8), |_| Offer::Known);
         assert_eq!(broadcasts.len(), 1_000 - REMOVED_MAX as usize);
     }
 
@@ -568,7 +671,7 @@ mod tests {
         let mut broadcasts = Broadcasts::default();
         (0..3).for_each(|subject| broadcasts.push(subject));
         let mut taken = vec![];
-        broadcasts.fill(Some(8), |subject| {
+        broadcasts.fill(Limit::Sent(8), |subject| {
             let fits = subject != 0;
             if fits {
                 taken.push(subject);
@@ -584,7 +687,7 @@ mod tests {
         let mut broadcasts = Broadcasts::default();
         (0..10_000).for_each(|subject| broadcasts.push(subject));
         let mut offers = 0;
-        broadcasts.fill(Some(8), |_| {
+        broadcasts.fill(Limit::Sent(8), |_| {
             offers += 1;
             taken_if(offers <= 30)
         });

@@ -151,6 +151,9 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
     forget_confirmed_suspicions(sent_claims, step);
     for (sent, messages) in step.sent.iter().zip(step.datagrams) {
         let (Some(to), Some(messages)) = (sent.to(), messages) else { continue };
+        if !messages.iter().any(|message| matches!(message, WireMessage::Claim { .. })) {
+            continue;
+        }
         let is_record = |message: &WireMessage| {
             matches!(message, WireMessage::Claim { .. } | WireMessage::Register { .. } | WireMessage::Want)
         };
@@ -176,9 +179,10 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
         );
         for message in messages {
             let WireMessage::Claim { member, addr, version, status } = message else { continue };
-            let is_for_subject =
-                receiver == Some(member) || to == addr || destination == Some(member.id().destination());
-            let is_own_accusation = *status == (Status::Suspect { by: step.observer.id() });
+            let is_for_subject = receiver == Some(member)
+                || to == addr
+                || destination == Some((step.id_of)(member).destination());
+            let is_own_accusation = *status == (Status::Suspect { by: step.observer_id });
             if is_for_subject || is_own_accusation || (introduces_sender && member == step.observer) {
                 continue;
             }

@@ -48,6 +48,7 @@ pub(super) fn find<M: HasNode>(
 /// resets and losses there are. Only a firewall that rejects, together with a proxy or an attacker that imitates the end
 /// of a watch, can deceive it; or a proxy that stops while the watches that its node has dialed are closed, too, or
 /// while an attacker with the key forges a hint. After many exits, a whole suspicion stands in for the end of a watch.
+/// These exemptions end once the cluster has recovered.
 pub(super) fn exits_are_real(step: &NodeStep<'_>) -> Result<(), String> {
     match step.exits.iter().find(|exit| exit.is_false) {
         Some(exit) => Err(format!("reports that the process of {} has ended, which runs", exit.member)),
@@ -59,6 +60,23 @@ pub(super) fn exits_are_real(step: &NodeStep<'_>) -> Result<(), String> {
 mod tests {
     use super::super::test_step::{TestStep, name};
     use super::*;
+
+    #[test]
+    #[cfg(feature = "scenarios")]
+    fn firewalls_and_proxies_excuse_false_exits_only_until_the_recovery() {
+        let lies = super::super::Lies::default();
+        let nodes = [0, 1].map(crate::NodeId);
+        lies.note_firewall();
+        for node in nodes {
+            lies.note_stopped_proxy(node);
+            lies.note_hangup(node);
+        }
+        let is_excused = |node| lies.0.borrow().can_imitate_exit(node) || lies.0.borrow().can_refuse(node);
+        assert_eq!(nodes.map(is_excused), [true, true]);
+        lies.note_recovery(|node| node == nodes[1]);
+        assert_eq!(nodes.map(is_excused), [false, true]);
+        assert!(lies.had_firewall());
+    }
 
     #[test]
     fn a_process_that_runs_is_not_reported_as_ended() {

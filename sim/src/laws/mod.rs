@@ -36,7 +36,7 @@ mod wire;
 use std::collections::BTreeMap;
 
 use swim_codec::Header;
-use swim_core::{ClusterId, Event, Keyring, Machine, Membership as _, Name, Node, Transmit};
+use swim_core::{ClusterId, Event, Keyring, Machine, MemberId, Membership as _, Name, Node, Transmit};
 
 #[cfg(feature = "scenarios")]
 use crate::Program;
@@ -58,6 +58,7 @@ pub struct Judge {
     lies: Lies,
     views: BTreeMap<NodeId, View>,
     known: BTreeMap<NodeId, KnownMembers>,
+    ids: BTreeMap<Name, MemberId>,
     truth: GroundTruth,
     laws: Vec<Law>,
     marks: Marks,
@@ -81,6 +82,7 @@ impl Judge {
             lies: Lies::default(),
             views: BTreeMap::new(),
             known: BTreeMap::new(),
+            ids: BTreeMap::new(),
             truth: GroundTruth::default(),
             laws: laws(),
             marks: Marks::default(),
@@ -208,6 +210,7 @@ impl<M: HasNode> Checker<M> for Judge {
         let view = self.views.entry(step.node).or_insert_with(|| View::new(node, &self.cluster_of));
         if input == Input::Start {
             *view = View::new(node, &self.cluster_of);
+            self.ids.insert(view.name().clone(), view.id());
         }
         view.update(node, step.events);
         let host = &step.machines.slot(step.node).host;
@@ -251,6 +254,8 @@ impl<M: HasNode> Checker<M> for Judge {
         known.update(node, input, view.changes());
         let contact = known.facts(node, step.machines);
 
+        let id_of = |name: &Name| self.ids.get(name).copied().unwrap_or_else(|| name.id());
+        let observer_id = view.id();
         let step = NodeStep {
             now,
             latest: view.latest(),
@@ -259,6 +264,8 @@ impl<M: HasNode> Checker<M> for Judge {
             time: step.now,
             node: step.node,
             observer: view.name(),
+            observer_id,
+            id_of: &id_of,
             input,
             changes: view.changes(),
             table: view.table(),
@@ -270,7 +277,7 @@ impl<M: HasNode> Checker<M> for Judge {
             received: received.as_deref(),
             is_misdirected: received_bytes
                 .and_then(Header::claimed_destination)
-                .is_some_and(|destination| !destination.accepts(view.name().id())),
+                .is_some_and(|destination| !destination.accepts(observer_id)),
             arrival: match step.call {
                 Call::Stream { stream, arrival } => Some((*stream, *arrival)),
                 _ => None,

@@ -175,7 +175,7 @@ pub(super) fn suspicions_follow_indirect_probes(
     probes.attributed.extend(received.chain(sent).filter_map(|message| match message {
         WireMessage::Claim {
             member, version, status: Status::Suspect { by } | Status::Dead { by }, ..
-        } if *by == step.observer.id() => Some((step.node, member.clone(), *version)),
+        } if *by == step.observer_id => Some((step.node, member.clone(), *version)),
         _ => None,
     }));
 

@@ -128,6 +128,9 @@ pub(super) fn own_registers_are_sent_soon(
     for key in changed_keys(step) {
         unsent.insert(key, step.latest);
     }
+    if unsent.is_empty() {
+        return Ok(());
+    }
     // The tombstone of a state channel's register may give its room to another one before it is sent.
     if let Some(own) = step.table.get(step.observer) {
         unsent.retain(|key, _| !is_channel(key) || own.registers.contains_key(key));

@@ -4,7 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use swim_core::{Addr, ClusterId, Config, Event, Instant, Load, Local, Name, State, Stats, StreamId};
+use swim_core::{
+    Addr, ClusterId, Config, Event, Instant, Load, Local, MemberId, Name, State, Stats, StreamId,
+};
 
 use super::contact::ContactFacts;
 use super::exits::Exit;
@@ -28,6 +30,9 @@ pub(super) struct NodeStep<'a> {
     pub(super) node: NodeId,
     /// Name of the node.
     pub(super) observer: &'a Name,
+    pub(super) observer_id: MemberId,
+    /// Returns the id of a member. Hashing its name at each call would take a tenth of a sweep.
+    pub(super) id_of: &'a dyn Fn(&Name) -> MemberId,
     pub(super) input: Input,
     /// Changes of the node's member table in this call.
     pub(super) changes: &'a [Change],
@@ -189,6 +194,9 @@ pub(super) struct Announced {
     /// Members that the attacker plays, with their addresses.
     pub(super) members: Vec<(Name, Addr)>,
     /// Set once a firewall has rejected connections.
+    #[cfg(feature = "scenarios")]
+    had_firewall: bool,
+    /// The same since the last recovery, like the following.
     has_firewall: bool,
     /// Nodes whose proxy has closed the watches that they had accepted, and refused connections and datagrams.
     stopped_proxies: BTreeSet<NodeId>,
@@ -223,13 +231,24 @@ impl Lies {
     /// A firewall starts to reject connections.
     #[cfg(feature = "scenarios")]
     pub(crate) fn note_firewall(&self) {
-        self.0.borrow_mut().has_firewall = true;
+        let announced = &mut *self.0.borrow_mut();
+        announced.had_firewall = true;
+        announced.has_firewall = true;
+    }
+
+    /// All nodes agree after the repair of the network, so firewalls and proxies excuse no further false exit.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn note_recovery(&self, is_proxy_down: impl Fn(NodeId) -> bool) {
+        let announced = &mut *self.0.borrow_mut();
+        announced.has_firewall = false;
+        announced.stopped_proxies.retain(|&node| is_proxy_down(node));
+        announced.hangups.retain(|&node| is_proxy_down(node));
     }
 
     /// Whether a firewall has rejected connections in this run.
     #[cfg(feature = "scenarios")]
     pub(crate) fn had_firewall(&self) -> bool {
-        self.0.borrow().has_firewall
+        self.0.borrow().had_firewall
     }
 
     /// The proxy in front of a node stops.

@@ -141,6 +141,8 @@ impl TestStep {
             time: self.now,
             node: self.node,
             observer: &self.me,
+            observer_id: self.me.id(),
+            id_of: &Name::id,
             input: self.input,
             changes: &self.changes,
             table: &self.table,

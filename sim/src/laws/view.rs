@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use swim_core::{Addr, ClusterId, Epoch, Event, Fact, Incarnation, Instant, Member, Name, Node, Peer, State};
+use swim_core::{
+    Addr, ClusterId, Epoch, Event, Fact, Incarnation, Instant, Member, MemberId, Name, Node, Peer, State,
+};
 
 use super::step::Input;
 use super::wire::value_hash;
@@ -86,6 +88,7 @@ pub(super) struct Change {
 #[derive(Debug)]
 pub(super) struct View {
     name: Name,
+    id: MemberId,
     cluster: ClusterId,
     table: Table,
     changes: Vec<Change>,
@@ -111,6 +114,7 @@ impl View {
         let name = node.local().name().clone();
         Self {
             cluster: cluster_of(&name),
+            id: name.id(),
             name,
             table: Table::new(),
             changes: Vec::new(),
@@ -145,6 +149,10 @@ impl View {
 
     pub(super) fn name(&self) -> &Name {
         &self.name
+    }
+
+    pub(super) fn id(&self) -> MemberId {
+        self.id
     }
 
     pub(super) fn cluster(&self) -> ClusterId {

@@ -20,6 +20,7 @@ mod pauses;
 mod recovery;
 mod releases;
 mod replays;
+mod routine;
 mod scenarios;
 mod spreading;
 mod streams;

@@ -13,17 +13,19 @@ const FAR: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_secs(4);
 
 /// A quiet cluster under drawn conditions.
-struct Drawn {
-    nodes: Nodes,
-    /// Members that send when their timers are due. The others do so a gossip interval later, like those before 0.7.
-    prompt: Vec<NodeId>,
+pub(crate) struct Drawn {
+    pub(crate) nodes: Nodes,
+    /// Members that send when their timers are due. The others do so a gossip interval later, like those before 0.7,
+    /// and those of 0.7 among routine writes.
+    pub(crate) prompt: Vec<NodeId>,
     /// Time within which news usually reaches the prompt members.
-    soon: Duration,
-    rng: Rng,
+    pub(crate) soon: Duration,
+    pub(crate) loss: f64,
+    pub(crate) rng: Rng,
 }
 
 impl Drawn {
-    fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         println!("seed {seed}");
         let mut rng = Rng::new(Seed::from(seed));
         let count = u32::try_from(rng.number(12..=24)).unwrap();
@@ -43,7 +45,7 @@ impl Drawn {
         late.into_iter().for_each(|node| nodes.set_lateness(node, MS * 200..=MS * 200));
         // With a key, a member takes gossip only from those that it has heard from.
         nodes.run_for(SECOND * count);
-        Self { nodes, prompt, soon: if has_zones { MS * 25 + FAR * 4 } else { MS * 25 }, rng }
+        Self { nodes, prompt, soon: if has_zones { MS * 25 + FAR * 4 } else { MS * 25 }, loss, rng }
     }
 
     /// Lets a prompt member make news. Returns the time until all prompt members know it, and demands that the others follow.

@@ -288,6 +288,7 @@ impl Channels {
                 // A later write to the register of the channel must win, too.
                 cx.stamp = cx.stamp.max(stamp);
                 self.changed_at = Some(cx.now);
+                cx.channels.record_write(index, cx.now);
                 if relay == Relay::Forward {
                     gossip(cx, index, urgency);
                 }
@@ -323,5 +324,5 @@ fn gossip_time(cx: &Context) -> Duration {
 
 fn gossip(cx: &mut Context, index: RecordIndex, urgency: Urgency) {
     cx.channels.set_gossip_until(index, cx.now + gossip_time(cx));
-    cx.queue_gossip(Update::Channel(index), urgency);
+    cx.queue_gossip(Update::Channel(index, cx.channels.class(index, cx.now)), urgency);
 }

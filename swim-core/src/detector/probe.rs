@@ -391,7 +391,7 @@ impl Detector {
             |row: &RowRef<'_>| row.id == probe.id && (row.epoch, row.incarnation) == probe.started_at;
         if target.filter(is_unchanged).is_some() {
             self.on_silent(cx, probe.target);
-            self.accuse(cx, probe.target);
+            self.accuse_after_probe(cx, probe.target);
             self.note_silence(cx, probe.target, self.silent_since(cx, &probe));
         }
         None

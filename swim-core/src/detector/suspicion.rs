@@ -17,7 +17,7 @@
 //! If many members of another zone are suspected, the zone itself may be cut off. A few more of its members are pinged
 //! then. If none responds, the application receives one event about the zone before those about its members.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -61,6 +61,8 @@ pub(super) struct Suspicions {
     final_probes: BTreeMap<Nonce, MemberIndex>,
     /// The last suspect that was considered for gossip about its own suspicion.
     last_notified: Option<MemberIndex>,
+    /// Suspects that get their suspicion over a stream in the next gossip round.
+    undialed: BTreeSet<MemberIndex>,
 }
 
 struct Suspicion {
@@ -183,6 +185,7 @@ impl Suspicions {
     pub(super) fn end(&mut self, member: MemberIndex) {
         let Some(ended) = self.by_member.remove(&member) else { return };
         self.by_zone.entry(ended.zone).and_modify(|count| *count -= 1);
+        self.undialed.remove(&member);
         for nonce in ended.ping.map(|it| it.nonce).into_iter().chain(ended.final_probe.map(|it| it.nonce)) {
             self.final_probes.remove(&nonce);
         }
@@ -287,18 +290,26 @@ impl Detector {
         if !suspicion.confirm(accuser, wanted) {
             return cx.on_known_claim(member);
         }
-        let (has_final_probe, first) = (suspicion.final_probe.is_some(), suspicion.accusers[0]);
+        let has_final_probe = suspicion.final_probe.is_some();
         cx.table.set_status(member, Status::Suspect { by: accuser });
         cx.gossip_confirmation(member);
-        // The first accuser has the earliest deadline.
-        if accuser == cx.id()
-            && let Some(to) = cx.table.find_id(first).filter(|_| cx.is_live(first))
-        {
-            cx.send(Outgoing::Gossip { to, weight: 1 });
-        }
         // A confirmation never delays the final probe.
         if !has_final_probe && let Some(start) = self.next_ping_time(cx, member) {
             cx.bring_forward_to(Timer::Member(member), start);
+        }
+    }
+
+    /// Accuses the target of a failed probe. A confirmation is sent to the first accuser, which has the earliest deadline.
+    ///
+    /// Only probes do that, of which there is one in an interval. The checks after many exits confirm hundreds of suspicions.
+    pub(super) fn accuse_after_probe(&mut self, cx: &mut Context, member: MemberIndex) {
+        let is_confirmation = self.suspicions.lacks_confirmation(cx, member);
+        self.accuse(cx, member);
+        if is_confirmation
+            && let Some(first) = self.suspicions.by_member.get(&member).map(|it| it.accusers[0])
+            && let Some(to) = cx.table.find_id(first).filter(|_| cx.is_live(first))
+        {
+            cx.send(Outgoing::Gossip { to, weight: 1 });
         }
     }
 
@@ -379,6 +390,7 @@ impl Detector {
         // it can afford to try in any case: few nodes get this far, because the others accept their verdict.
         let is_blocked = needs_stream(cx, member);
         if is_blocked || cx.config.tolerated_pause.is_some() {
+            self.suspicions.undialed.remove(&member);
             send_suspicion_over_stream(cx, member);
         }
         let answered_by = match cx.config.tolerated_pause {
@@ -438,11 +450,12 @@ impl Detector {
         match cx.table.get(member).map(|row| row.status()) {
             Some(Status::Suspect { by }) => {
                 schedule_rounds(cx);
-                // The kernel of a paused process accepts the stream, so the refutation comes as soon as the pause ends.
+                self.start_suspicion(cx, member, by);
+                // Not at once: each datagram of a peer could then replace all streams to suspects.
                 if needs_stream(cx, member) {
-                    send_suspicion_over_stream(cx, member);
+                    self.suspicions.undialed.insert(member);
                 }
-                return self.start_suspicion(cx, member, by);
+                return;
             }
             Some(Status::Dead { .. } | Status::Left) => {
                 cx.timers.set(Timer::Member(member), cx.now + cx.config.tombstone);
@@ -454,6 +467,14 @@ impl Detector {
             None => cx.timers.clear(Timer::Member(member)),
         }
         self.suspicions.end(member);
+    }
+
+    /// Sends new suspicions to the members that only streams may reach. The kernel of a paused process accepts the stream, so
+    /// the refutation comes as soon as the pause ends.
+    pub(crate) fn dial_suspects(&mut self, cx: &mut Context) {
+        while let Some(member) = self.suspicions.undialed.pop_first() {
+            send_suspicion_over_stream(cx, member);
+        }
     }
 
     /// Handles the deadline of a member. A suspect is probed a last time, and then declared dead; a tombstone is

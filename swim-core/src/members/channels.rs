@@ -14,6 +14,7 @@ use swim_codec::{Bucket, Buckets, ChannelMessage, ChannelRecord, Digest, FrameWr
 use crate::machine::Instant;
 use crate::members::containers::Slab;
 use crate::members::row::{Row, RowRef};
+use crate::pace::{Changes, Class};
 
 /// Number of state channels with a value, from which a member creates no further one.
 pub const CHANNELS_MAX: usize = 1_024;
@@ -114,6 +115,8 @@ struct Entry {
     bucket: Bucket,
     /// Time from which anti-entropy spreads it instead of gossip.
     gossip_until: Instant,
+    /// `None` until the first write is recorded.
+    changes: Option<Changes>,
 }
 
 /// Result of merging a record.
@@ -196,6 +199,10 @@ impl ChannelTable {
         }
     }
 
+    pub(crate) fn class(&self, index: RecordIndex, now: Instant) -> Class {
+        self.entries.get(index).and_then(|entry| entry.changes).unwrap_or_default().class(now)
+    }
+
     /// Returns a record that is still gossiped.
     pub(crate) fn for_gossip(&self, index: RecordIndex, now: Instant) -> Option<&Record> {
         let entry = self.entries.get(index)?;
@@ -234,6 +241,7 @@ impl ChannelTable {
                     writer,
                     bucket,
                     gossip_until: Instant::ZERO,
+                    changes: None,
                 });
                 self.by_name.insert(channel, index);
                 (index, bucket, 0)
@@ -244,6 +252,15 @@ impl ChannelTable {
         self.version += 1;
         self.largest_stamp = self.largest_stamp.max(stamp);
         Merge::Adopted(index)
+    }
+
+    /// Counts an adopted record towards the [`Class`] of its channel.
+    pub(crate) fn record_write(&mut self, index: RecordIndex, now: Instant) {
+        match self.entries.get_mut(index).map(|entry| &mut entry.changes) {
+            Some(Some(changes)) => changes.record(now),
+            Some(first) => *first = Some(Changes::default()),
+            None => violated!("an adopted record is stored"),
+        }
     }
 
     pub(crate) fn set_gossip_until(&mut self, index: RecordIndex, until: Instant) {

@@ -7,9 +7,11 @@ use core::fmt;
 
 use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_KEY_MAX, REGISTER_VALUE_MAX};
 
+use crate::machine::Instant;
 use crate::members::channels::CHANNELS_MAX;
-use crate::members::containers::Slab;
+use crate::members::containers::{Pages, Slab};
 use crate::members::{MemberIndex, Table};
+use crate::pace::{Changes, Class};
 
 /// Maximum number of registers of a member, including tombstones.
 pub const REGISTERS_MAX: usize = 64;
@@ -111,7 +113,11 @@ impl Owned {
 
 /// Registers of all members.
 #[derive(Default)]
-pub(crate) struct Registers(Slab<Register>);
+pub(crate) struct Registers {
+    stored: Slab<Register>,
+    /// Only of those that were overwritten, which most never are.
+    changes: Pages<Changes>,
+}
 
 /// Returns the message for a register, or `None` if its owner is forgotten.
 pub(crate) fn message_of<'a>(register: &'a Register, table: &'a Table) -> Option<swim_codec::Register<'a>> {
@@ -138,7 +144,7 @@ pub(crate) enum Merge {
 
 impl Registers {
     pub(crate) fn get(&self, place: RegisterIndex) -> Option<&Register> {
-        self.0.get(place.0)
+        self.stored.get(place.0)
     }
 
     pub(crate) fn find(&self, owned: &Owned, key: &str) -> Option<&Register> {
@@ -151,6 +157,15 @@ impl Registers {
             Ok(found) => self.replace(owned, owned.places[found], offered),
             Err(gap) => self.insert(owned, gap, offered),
         }
+    }
+
+    /// Records that a register was overwritten.
+    pub(crate) fn record_change(&mut self, place: RegisterIndex, now: Instant) {
+        self.changes.get_or_insert(place.0, Changes::default()).record(now);
+    }
+
+    pub(crate) fn class(&self, place: RegisterIndex, now: Instant) -> Class {
+        self.changes.get(place.0).map_or(Class::Rare, |changes| changes.class(now))
     }
 
     /// Returns whether a register fits without the removal of tombstones.
@@ -181,7 +196,8 @@ impl Registers {
     }
 
     pub(crate) fn remove(&mut self, owned: &mut Owned, place: RegisterIndex) {
-        if let Some(register) = self.0.remove(place.0) {
+        self.changes.remove(place.0);
+        if let Some(register) = self.stored.remove(place.0) {
             owned.places.retain(|&kept| kept != place);
             owned.bytes -= register.bytes();
         }
@@ -189,7 +205,8 @@ impl Registers {
 
     pub(crate) fn clear(&mut self, owned: &Owned) {
         for place in &owned.places {
-            self.0.remove(place.0);
+            self.stored.remove(place.0);
+            self.changes.remove(place.0);
         }
     }
 
@@ -198,7 +215,7 @@ impl Registers {
     }
 
     fn replace(&mut self, owned: &mut Owned, place: RegisterIndex, offered: Register) -> Merge {
-        let Some(known) = self.0.get_mut(place.0) else {
+        let Some(known) = self.stored.get_mut(place.0) else {
             violated!("an owner lists only stored registers");
             return Merge::Known;
         };
@@ -220,7 +237,7 @@ impl Registers {
             return Merge::Full;
         }
         owned.bytes = sizes.bytes;
-        let place = RegisterIndex(self.0.insert(offered));
+        let place = RegisterIndex(self.stored.insert(offered));
         owned.places.insert(gap, place);
         Merge::Adopted(place)
     }
@@ -470,7 +487,7 @@ mod tests {
             registers.clear(&owned);
             owned = Owned::NONE;
         }
-        assert_eq!(registers.0.iter().count(), 0);
+        assert_eq!(registers.stored.iter().count(), 0);
         registers.merge(&mut owned, register("c", 1, None));
         assert!(owned.places()[0].get() < 2);
     }

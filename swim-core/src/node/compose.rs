@@ -10,7 +10,7 @@ use swim_codec::{
 
 use crate::channels::Channels;
 use crate::context::{Context, Lifecycle, all_bans, own_certificate};
-use crate::gossip::Contents;
+use crate::gossip::{Contents, Weight};
 use crate::machine::{StreamId, Transmit};
 use crate::members::channels::RecordIndex;
 use crate::members::registers::message_of;
@@ -364,7 +364,11 @@ impl Node {
                 .map(|(member, _)| member);
             // Gossip to dead members does not count as sent. Gossip to suspects does: if only suspects are left, an
             // update would otherwise stay at the head of the queue forever.
-            let weight = if suspect.is_none_or(|(_, row)| row.is_live()) { weight } else { 0 };
+            let weight = match weight {
+                _ if suspect.is_some_and(|(_, row)| !row.is_live()) => Weight::Nothing,
+                0 => Weight::Early,
+                times => Weight::Times(times),
+            };
             let has_all = self.cx.gossip.fill(
                 &mut self.cx.table,
                 Contents { registers: &self.cx.registers, channels: &self.cx.channels, now: self.cx.now },

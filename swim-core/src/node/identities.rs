@@ -19,7 +19,7 @@ use crate::machine::Instant;
 use crate::members::registers::IDENTITY;
 use crate::node::Node;
 use crate::node::commands::JournalInput;
-use crate::pace::Urgency;
+use crate::pace::{Class, Urgency};
 use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::{Outgoing, Recipient};
@@ -167,7 +167,7 @@ impl Node {
     fn gossip_proof(&mut self, proof: Proof) {
         let times = self.cx.config.repeats(self.cx.table.live(), 0);
         self.cx.gossip.proofs.push(proof, times);
-        self.cx.pace.on_update(Urgency::Regular, &self.cx.config, self.cx.table.live());
+        self.cx.pace.on_update(Urgency::Regular, Class::Rare, &self.cx.config, self.cx.table.live());
         self.cx.schedule_gossip();
         self.cx.bring_forward_to(Timer::Gossip, self.cx.now);
     }

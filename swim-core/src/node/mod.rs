@@ -368,6 +368,7 @@ impl Node {
             }
         }
         self.detector.gossip_to_suspect(cx);
+        self.detector.dial_suspects(cx);
         cx.schedule_gossip();
     }
 

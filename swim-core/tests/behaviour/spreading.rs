@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use swim_codec::Message;
 use swim_core::{Config, Fact, Instant};
 
-use crate::lab::{Lab, MS, SECOND};
+use crate::lab::{Lab, MS, Puppet, SECOND};
 use crate::world::World;
 
 /// Number of early rounds that a node can have at once.
@@ -142,4 +142,39 @@ fn the_copies_of_early_rounds_do_not_end_the_gossip_of_a_claim() {
     lab.pass_with(SECOND, &all);
     let sent = times_of(&lab, |message| matches!(message, Message::Claim(_)));
     assert!(sent.last().is_some_and(|at| at.since(start) >= MS * 600), "{sent:?}");
+}
+
+/// Lets a member change so many registers, ten times in each of five seconds.
+fn receive_routine(lab: &mut Lab, all: &[Puppet], registers: usize) {
+    for stamp in 1..=50_u64 {
+        lab.pass_with(MS * 100, all);
+        for number in 0..registers {
+            lab.receive(all[0], &[all[1].register(&format!("load{number}"), stamp, Some(&[0; 100]))]);
+        }
+    }
+}
+
+#[test]
+fn a_rare_register_has_all_its_early_rounds_among_routine_ones() {
+    for registers in [1, 15, 40] {
+        let (mut lab, all) = Lab::settled(8);
+        receive_routine(&mut lab, &all, registers);
+        lab.receive(all[0], &[all[1].register("health", 100, Some(&[0; 500]))]);
+        lab.pass_with(MS * 10, &all);
+        assert!(times_of_register(&lab, "health").len() >= 6, "among {registers}");
+        assert_eq!(lab.node.load().registers, registers + 1);
+    }
+}
+
+#[test]
+fn the_registers_of_a_restarted_member_are_rare_again() {
+    let (mut lab, all) = Lab::settled(8);
+    receive_routine(&mut lab, &all, 1);
+    let restarted = all[1].in_epoch(1_000);
+    lab.receive(all[0], &[restarted.alive(0)]);
+    lab.pass_with(MS * 10, &all);
+    lab.clear();
+    lab.receive(all[0], &[restarted.register("load0", 1, Some(b"v"))]);
+    lab.pass_with(MS * 10, &all);
+    assert!(times_of_register(&lab, "load0").len() >= 6);
 }

@@ -261,3 +261,18 @@ fn a_suspect_that_responds_over_a_stream_is_not_suspected_again() {
     lab.pass_with(MS * 500, &[carol]);
     assert_eq!((lab.node.stats().probes_failed, suspicions(&lab)), (0, 1));
 }
+
+#[test]
+fn suspects_that_a_datagram_names_are_dialed_in_the_next_gossip_round() {
+    let (mut lab, all) = Lab::settled(12);
+    let (nonce, stream) = asked(&mut lab, all[0], &all[1..]);
+    answer(&mut lab, stream, all[0], nonce);
+    lab.pass(MS * 500);
+    lab.clear();
+    lab.receive_suspicions(all[1], &all[2..]);
+    assert_eq!(lab.connects(), []);
+    lab.receive(all[1], &[all[2].alive(1)]);
+    lab.pass(MS * 200);
+    assert_eq!(lab.connects().len(), 8);
+    assert!(!lab.connects().contains(&all[2].addr));
+}

@@ -156,6 +156,7 @@ impl<M: Participant> Recovery<'_, M> {
         self.world.steady.set(Some(self.world.cluster.now()));
         self.pass(CALM, &self.all.clone());
         self.turn_switches_off(CALM, &self.all.clone());
+        self.world.lies.note_recovery(|node| self.world.cluster.network.proxies.is_down(node));
         self.change(loss);
         let storm = self.world.population.config.settle_time(self.all.len()) * STORM_MAX;
         self.world.cluster.run_for(SETTLE.max(storm));
@@ -667,9 +668,10 @@ fn lossy_dissemination(config: &Config, members: usize) -> Duration {
 }
 
 /// The same with many updates at once: each is sent rarely, so gossip often misses a node, and sometimes two. Those two agree
-/// with each other, so they compare tables only after two settle times instead of one.
+/// with each other, so they compare tables only after two settle times instead of one, and no sooner than a heal interval.
 fn storm(config: &Config, members: usize) -> Duration {
-    let two_missed = config.settle_time(members) * 3 + config.probe_interval * 4;
+    let patience = config.heal_interval.max(config.settle_time(members) * 2);
+    let two_missed = config.settle_time(members) + patience + config.probe_interval * 4;
     lossy_dissemination(config, members).max(two_missed).max(Duration::from_secs(10))
 }
 

@@ -3,6 +3,7 @@
 //! Every figure is simulated time from fixed seeds, so the table is the same on every computer, and a change of the
 //! protocol's behavior is a difference between two texts. The texts of the rows are part of that file.
 
+mod busy;
 mod designs;
 mod detection;
 mod exits;
@@ -165,6 +166,12 @@ pub const MEASURES: &[Measure] = &[
         name: "channels",
         about: "a state channel is written: known everywhere",
         run: |trial| gossip::channels(trial.effort),
+    },
+    Measure {
+        name: "busy",
+        about: "each member keeps rewriting a value: other news is known everywhere\n\
+                Traffic is compared with that of release 0.7.0. Of key-values only the gossip is simulated, without their links.",
+        run: |trial| busy::run(trial.effort),
     },
     Measure {
         name: "misses",
