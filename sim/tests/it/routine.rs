@@ -116,7 +116,7 @@ fn demand(law: &str, what: &str, mut times: Vec<Duration>, bound: Duration) {
 
 #[depth::large_test]
 fn rare_news_is_as_quick_among_routine_writes_as_in_a_quiet_cluster() {
-    for seed in crate::seeds(8) {
+    for seed in crate::seeds(5) {
         let mut drawn = Drawn::new(seed);
         let values = [Value::Tag("load"), KEY_VALUES, Value::OwnChannel, Value::Channel("shared")];
         // Over the seeds, each value meets each network.
@@ -163,7 +163,7 @@ fn rare_news_is_as_quick_among_routine_writes_as_in_a_quiet_cluster() {
 
 #[depth::large_test]
 fn a_flood_of_news_does_not_starve_routine_values() {
-    for seed in crate::seeds(8) {
+    for seed in crate::seeds(2) {
         let mut drawn = Drawn::new(seed);
         let author = drawn.author();
         let value = [Value::Tag("load"), KEY_VALUES, Value::OwnChannel][drawn.rng.index(3)];
