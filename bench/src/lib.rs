@@ -15,6 +15,7 @@ mod processes;
 mod programs;
 mod silence;
 mod simulated;
+mod size;
 mod spread;
 mod stores;
 mod swim;
@@ -75,6 +76,12 @@ enum Command {
         #[arg(long, default_value = "bench/instructions.txt")]
         base: PathBuf,
     },
+    /// Simulate one cluster: its boot, a tag, a kill, a silent host, a leave, and a deployment that replaces a tenth
+    Size {
+        /// Memory and time grow with the square of this number
+        #[arg(value_parser = clap::value_parser!(u32).range(10..=16_384))]
+        members: u32,
+    },
     /// Repeat one operation, for a profiler or to count instructions
     Repeat {
         library: Library,
@@ -90,7 +97,7 @@ enum Command {
         #[arg(default_value_t = 200)]
         nodes: u32,
     },
-    /// Run one member for the parts `exits`, `silence` and `spread` until it is killed
+    /// Run one member for the parts `exits`, `silence`, `spread` and `busy` until it is killed
     #[command(hide = true)]
     Member { name: String, addr: SocketAddr, seed: SocketAddr, tolerated_pause: Option<u64> },
     /// Like `member`, with foca
@@ -111,6 +118,7 @@ pub fn run() -> ExitCode {
         }
         Command::Foca { addr, seed, size } => programs::run_foca(addr, seed, size),
         Command::Instructions { base } => return instructions::gate(&base),
+        Command::Size { members } => return size::phases::print(members),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),
         Command::Report { quick, only } => return write_report(Effort::new(quick), &only),
     }
@@ -155,6 +163,8 @@ pub(crate) enum Part {
     Copies,
     /// A thousand members are replaced, a hundred at a time; takes seven minutes
     Replacement,
+    /// Traffic and the age of tags against the rate of writes, among up to a thousand members; takes two minutes
+    Writes,
     /// Instructions per call, counted by valgrind
     Instructions,
     /// Pings over UDP: one core responds, another one sends
@@ -180,6 +190,8 @@ pub(crate) enum Part {
     /// A tag, a join and a leave until all know, beside foca, the Debian package serf, and kinship, which bench/peers/build
     /// builds; takes ten minutes
     Spread,
+    /// Like `spread`, while each of sixteen members rewrites a tag every second, and beside chitchat; takes four minutes
+    Busy,
 }
 
 /// The result of a part.
@@ -214,6 +226,7 @@ impl Part {
                 | Self::Exits
                 | Self::Silence
                 | Self::Spread
+                | Self::Busy
         )
     }
 
@@ -239,6 +252,8 @@ impl Part {
             Self::Exits => exits::measure(effort).into(),
             Self::Silence => silence::measure(effort),
             Self::Spread => spread::measure(effort),
+            Self::Busy => spread::measure_busy(effort).into(),
+            Self::Writes => size::writes::measure(effort),
         }
     }
 }

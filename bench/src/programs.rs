@@ -1,7 +1,7 @@
 //! Clusters of swim and of other systems on the loopback interface, with a process for each member.
 //!
-//! Each member prints what it learns, in the words of Serf's log. Those of swim, foca and kinship read the commands `tag VALUE`
-//! and `leave` from their standard input.
+//! Each member prints what it learns, in the words of Serf's log. Those of swim, foca, kinship and chitchat read the commands
+//! `tag VALUE` and `leave` from their standard input.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, fs, thread};
 
 use adapter_std::Sockets;
 use swim_core::{Fact, Key};
@@ -29,11 +29,12 @@ pub(crate) enum System {
     Serf,
     Foca,
     Kinship,
+    Chitchat,
     Erlang,
 }
 
 pub(crate) struct Cluster {
-    system: System,
+    pub(crate) system: System,
     /// Each member has its own IP address, and all have these two ports.
     ports: [u16; 2],
     /// Usual number of members, which foca has to be told.
@@ -112,6 +113,48 @@ impl Cluster {
         self.wait_for("EventMemberUpdate", member)
     }
 
+    /// Lets a member rewrite its tag in each interval, from `first` until its process ends. It takes no other commands then.
+    #[allow(clippy::disallowed_methods, reason = "the cluster runs in real time")]
+    pub(crate) fn keep_writing(&mut self, member: u8, first: Instant, interval: Duration) -> io::Result<()> {
+        let mut write: Box<dyn FnMut(u32) -> bool + Send> = if self.system == System::Serf {
+            // A client process for each write would load the machine.
+            let client = serf_rpc::Client::connect((ip(member), self.ports[1]), None);
+            let mut client = client.map_err(io::Error::other)?;
+            Box::new(move |value| client.tags(&[("tag", value.to_string().as_str())], &[]).is_ok())
+        } else {
+            let input = self.children.get_mut(&member).and_then(|process| process.0.stdin.take());
+            let mut input = input.ok_or(io::ErrorKind::NotFound)?;
+            Box::new(move |value| input.write_all(format!("tag {value}\n").as_bytes()).is_ok())
+        };
+        thread::spawn(move || {
+            for value in 0.. {
+                thread::sleep((first + interval * value).saturating_duration_since(Instant::now()));
+                if !write(value) {
+                    return;
+                }
+            }
+        });
+        Ok(())
+    }
+
+    /// Discards the lines that members have printed so far, and returns how many of them report a tag.
+    pub(crate) fn take_updates(&self) -> usize {
+        self.lines.1.try_iter().filter(|line| line.text.contains("EventMemberUpdate")).count()
+    }
+
+    /// Returns the processor time that the threads of all members have used. Needs Linux.
+    pub(crate) fn cpu_time(&self) -> io::Result<Duration> {
+        let mut nanos = 0;
+        for process in self.children.values() {
+            for task in fs::read_dir(format!("/proc/{}/task", process.0.id()))? {
+                let text = fs::read_to_string(task?.path().join("schedstat"))?;
+                nanos +=
+                    text.split(' ').next().unwrap_or_default().parse::<u64>().map_err(io::Error::other)?;
+            }
+        }
+        Ok(Duration::from_nanos(nanos))
+    }
+
     /// Lets a member leave, and returns when all others knew that.
     pub(crate) fn leave(&mut self, member: u8) -> io::Result<Instant> {
         let _client = self.order(member, "leave", &["leave"])?;
@@ -156,6 +199,10 @@ impl Cluster {
             System::Kinship => {
                 command = Command::new(format!("{PEERS}/kinship"));
                 command.args([name(member), own.to_string(), seed.to_string()]);
+            }
+            System::Chitchat => {
+                command = Command::new(format!("{PEERS}/chitchat"));
+                command.args(["member", &name(member), &own.to_string(), &seed.to_string()]);
             }
             System::Erlang => {
                 let node = |member| format!("{}@{}", name(member), ip(member));

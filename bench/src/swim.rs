@@ -60,13 +60,16 @@ fn epoch() -> Epoch {
     Epoch::new(1_750_000_000_000).expect("less than 2⁴⁸")
 }
 
+pub(crate) fn local(number: u32, addr: Addr) -> Local {
+    Local { cluster: cluster(), name: name(number), addr, epoch: epoch() }
+}
+
 /// Creates member `number` with this address.
 pub(crate) fn node(number: u32, addr: Addr, keyring: Keyring, seed: [u8; 32], now: Instant) -> Node {
-    let local = Local { cluster: cluster(), name: name(number), addr, epoch: epoch() };
     let mut config = Config::lan();
     // The benchmarks add all members at once, through one of them.
     config.newcomers_per_minute = config.max_members;
-    Node::new(config, local, keyring, seed, now).expect("within all bounds")
+    Node::new(config, local(number, addr), keyring, seed, now).expect("within all bounds")
 }
 
 /// Returns a keyring with the shared key of all members.
@@ -199,7 +202,7 @@ fn cluster() -> ClusterId {
     ClusterId::from_name("bench")
 }
 
-fn name(number: u32) -> Name {
+pub(crate) fn name(number: u32) -> Name {
     Name::new(&format!("node-{number}")).expect("short")
 }
 

@@ -1,8 +1,9 @@
-//! Members of a cluster of the crate `chitchat`, with its newer wire: `chitchat NODES` runs them, and `chitchat store`
-//! measures their key-values.
+//! Members of a cluster of the crate `chitchat`, with its newer wire: `chitchat NODES` runs them, `chitchat store`
+//! measures their key-values, and `chitchat member NAME ADDRESS SEED` runs one for `bench compare --only busy`.
 
 #![expect(clippy::disallowed_methods, reason = "this measures real time")]
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chitchat::transport::UdpTransport;
@@ -10,6 +11,7 @@ use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, ProtocolVersion, spawn_chitchat,
 };
 use peers::{addr, nodes, ready};
+use tokio::io::{AsyncBufReadExt as _, BufReader, stdin};
 
 /// Number of members with key-values, and the keys of each.
 const MEMBERS: u16 = 11;
@@ -19,12 +21,41 @@ const FAST: Duration = Duration::from_millis(100);
 
 #[tokio::main]
 async fn main() {
-    if std::env::args().nth(1).as_deref() == Some("store") {
-        return measure_stores().await;
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match &arguments[..] {
+        [mode] if mode == "store" => measure_stores().await,
+        [mode, name, own, seed] if mode == "member" => {
+            run_member(name, own.parse().expect("an address"), seed.parse().expect("an address")).await;
+        }
+        _ => {
+            // Once a second, as where it is used.
+            let _members = start_all(nodes(), Duration::from_secs(1)).await;
+            ready().await;
+        }
     }
-    // Once a second, as where it is used.
-    let _members = start_all(nodes(), Duration::from_secs(1)).await;
-    ready().await;
+}
+
+/// Prints what the member learns, and obeys `tag VALUE` until its input ends.
+async fn run_member(name: &str, own: SocketAddr, seed: SocketAddr) {
+    // The interval of the other systems in that comparison.
+    let member = start_at(name, own, seed, Duration::from_millis(200)).await;
+    member
+        .with_chitchat(|chitchat| {
+            // A member counts as known with its first key, which is sooner than the failure detector calls it live.
+            let listener = chitchat.subscribe_event("", |event| match event.key {
+                "started" => println!("EventMemberJoin: {}", event.node.node_id),
+                _ => println!("EventMemberUpdate: {}", event.node.node_id),
+            });
+            listener.forever();
+            chitchat.self_node_state().set("started", "1");
+        })
+        .await;
+    let mut commands = BufReader::new(stdin()).lines();
+    while let Ok(Some(line)) = commands.next_line().await {
+        if let Some(value) = line.strip_prefix("tag ") {
+            member.with_chitchat(|chitchat| chitchat.self_node_state().set("tag", value)).await;
+        }
+    }
 }
 
 /// Prints three times in seconds: until the first of eleven members has all keys, until a new member has, and until all
@@ -81,12 +112,21 @@ async fn start_all(members: u16, gossip_interval: Duration) -> Vec<ChitchatHandl
 
 /// Starts member `number`, which joins through the first one.
 async fn start(number: u16, gossip_interval: Duration) -> ChitchatHandle {
+    start_at(&format!("node-{number}"), addr(number), addr(0), gossip_interval).await
+}
+
+async fn start_at(
+    name: &str,
+    own: SocketAddr,
+    seed: SocketAddr,
+    gossip_interval: Duration,
+) -> ChitchatHandle {
     let config = ChitchatConfig {
-        chitchat_id: ChitchatId::new(format!("node-{number}"), 0, addr(number)),
+        chitchat_id: ChitchatId::new(name.to_owned(), 0, own),
         cluster_id: "bench".into(),
         gossip_interval,
-        listen_addr: addr(number),
-        seed_nodes: vec![addr(0).to_string()],
+        listen_addr: own,
+        seed_nodes: vec![seed.to_string()],
         failure_detector_config: FailureDetectorConfig::default(),
         marked_for_deletion_grace_period: Duration::from_secs(900),
         catchup_callback: None,
