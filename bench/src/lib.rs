@@ -163,7 +163,7 @@ pub(crate) enum Part {
     Copies,
     /// A thousand members are replaced, a hundred at a time; takes seven minutes
     Replacement,
-    /// Traffic and the age of tags against the rate of writes, among up to a thousand members; takes two minutes
+    /// Traffic and the age of tags against the rate of writes, among up to four hundred members; takes two minutes
     Writes,
     /// Instructions per call, counted by valgrind
     Instructions,

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use sim::{Cluster, NodeId, Step};
+use sim::{Cluster, Kernel, NodeId, Step};
 use swim_codec::Suite;
 use swim_core::{Addr, Config, Fact, Instant, Node, Transmit};
 
@@ -60,6 +60,8 @@ impl Fleet {
     fn new() -> Self {
         let mut sim = Cluster::new(1);
         sim.keep_events(false);
+        // It closes the streams of a killed process without a reset, which watches need.
+        sim.network.set_kernel(Kernel::Linux);
         let counts = Rc::new(RefCell::new(Counts::default()));
         let shared = Rc::clone(&counts);
         sim.watch(move |step: &Step<'_, Node>| {

@@ -10,8 +10,8 @@ use super::{Cost, Fleet, SAMPLE, SECOND};
 use crate::cluster::time_until_all;
 use crate::figures::digits;
 
-/// Memory of the process at its peak, divided by the square of the members.
-const BYTES_PER_PAIR: u64 = 160;
+/// Estimated memory of a node for each member in a large cluster: its row, and for some a window against replays.
+const BYTES_PER_PAIR: u64 = 200;
 /// Time in which a tenth of the members is replaced.
 const DEPLOYMENT: Duration = Duration::from_secs(60);
 /// Maximum time for which a phase waits for the end of its gossip.

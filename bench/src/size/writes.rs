@@ -15,7 +15,7 @@ const KEY: &str = "load";
 /// Writes a second in the whole cluster.
 const RATES: [u32; 6] = [1, 3, 10, 30, 100, 300];
 /// Seconds of writes before a measurement, and within it.
-const SECONDS: (u32, u32) = (10, 20);
+const SECONDS: (u32, u32) = (10, 10);
 
 struct Case {
     name: &'static str,
@@ -28,7 +28,7 @@ struct Case {
 const CASES: [Case; 4] = [
     Case { name: "16 members", color: SWIM_TUNED, members: 16, bytes: 8 },
     Case { name: "100 members", color: SWIM, members: 100, bytes: 8 },
-    Case { name: "1 000 members", color: FOCA, members: 1_000, bytes: 8 },
+    Case { name: "400 members", color: FOCA, members: 400, bytes: 8 },
     Case { name: "100 members, 200 bytes", color: SERF, members: 100, bytes: 200 },
 ];
 
