@@ -471,7 +471,7 @@ impl Broadcasts {
                                     .insert(at, Entry { free_copies: entry.free_copies + 1, ..entry });
                             }
                             Limit::Sent(sent) | Limit::Early { sent, .. } => {
-                                self.record_sent(at, entry, sent)
+                                self.record_sent(at, entry, sent);
                             }
                             Limit::None => {}
                         }
