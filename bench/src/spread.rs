@@ -114,7 +114,7 @@ pub(crate) fn measure_busy(effort: Effort) -> Table {
         loads.push(load.map_or_else(|| ["–".into(), "–".into()], |load| load.map(digits)));
     }
     // The news is of a member without routine writes, because Serf's log does not say which tag has changed.
-    let times = in_turns(runs, BUSY_MEMBERS, effort.pick(2, 15), |newcomer| newcomer);
+    let times = in_turns(runs, BUSY_MEMBERS, effort.pick(2, 9), |newcomer| newcomer);
 
     let head =
         [&[HEAD][..], &NEWS.map(|(name, _)| name), &["values a second", "µs of CPU a second"]].concat();
@@ -167,6 +167,10 @@ fn in_turns(mut runs: Vec<Run>, size: u8, trials: u8, writer: impl Fn(u8) -> u8)
     for member in size..size + trials {
         for (kind, (_, news)) in NEWS.into_iter().enumerate() {
             thread::sleep(SETTLE);
+            // The writer stands for an established member, which has seen enough writes to know the routine ones.
+            if news == News::Tag && writer(member) == member {
+                thread::sleep(SETTLE);
+            }
             for run in &mut runs {
                 let Ok((cluster, times)) = run else { continue };
                 // So that a change does not keep its place between the rounds of gossip.

@@ -10,8 +10,10 @@ use super::{Cost, Fleet, SAMPLE, SECOND};
 use crate::cluster::time_until_all;
 use crate::figures::digits;
 
-/// Estimated memory of a node for each member in a large cluster: its row, and for some a window against replays.
-const BYTES_PER_PAIR: u64 = 200;
+/// Estimated memory of a node for each member that it knows, at the peak.
+const BYTES_PER_PAIR: u64 = 140;
+/// The same for the rest of a node, mostly the keys and replay windows of the members that it has heard from.
+const BYTES_PER_NODE: u64 = 650_000;
 /// Time in which a tenth of the members is replaced.
 const DEPLOYMENT: Duration = Duration::from_secs(60);
 /// Maximum time for which a phase waits for the end of its gossip.
@@ -28,7 +30,7 @@ struct Phase {
 
 /// Prints each row as soon as it is measured, because a large cluster takes many minutes.
 pub(crate) fn print(members: u32) -> ExitCode {
-    let needed = u64::from(members).pow(2) * BYTES_PER_PAIR;
+    let needed = u64::from(members) * (BYTES_PER_NODE + u64::from(members) * BYTES_PER_PAIR);
     if let Some(available) = available_memory()
         && available < needed
     {
