@@ -150,9 +150,12 @@ impl Balance {
         self.handlers.entry((topic, member)).or_default()
     }
 
-    /// Returns whether a member has no open request from this one.
-    pub(super) fn is_idle(&self, topic: TopicKey, member: MemberId) -> bool {
-        self.handlers.get(&(topic, member)).is_none_or(|handler| handler.open == 0)
+    /// Returns the time since which a member owes this one a response; `None` without an open request.
+    pub(super) fn owes_since(&self, topic: TopicKey, member: MemberId) -> Option<Instant> {
+        self.handlers
+            .get(&(topic, member))
+            .filter(|handler| handler.open > 0)
+            .map(|handler| handler.owes_since)
     }
 
     /// Records the end of a request; `response` is `None` if it was cancelled or has failed.

@@ -94,12 +94,17 @@ impl Calls {
             return;
         }
         let place = Place { number: call.number, last: *calls };
+        // Time without a response shows that the queue stands still only if this caller has expected one.
+        let timeout = call.options.timeout;
+        let owed = candidates.iter().filter_map(|it| self.balance.owes_since(topic, it.id));
+        let expected_since = owed.fold(call.deadline - timeout, Instant::min);
+        let is_stuck = call.has_waited_for_room && cx.now.since(expected_since) >= timeout / 4;
         let may_try = |member| {
             failures.has_turn(cx.now, member, place)
-                || call.has_waited_for_room && failures.is_last_resort(cx.now, member, call.options.timeout)
+                || is_stuck && failures.is_last_resort(cx.now, member, timeout)
         };
         candidates.retain(|it| {
-            !failures.is_on_trial(it.id) || may_try(it.id) && self.balance.is_idle(topic, it.id)
+            !failures.is_on_trial(it.id) || may_try(it.id) && self.balance.owes_since(topic, it.id).is_none()
         });
     }
 

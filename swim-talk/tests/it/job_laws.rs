@@ -452,6 +452,20 @@ fn a_member_that_has_refused_bad_requests_gets_the_few_good_ones_that_follow() {
 }
 
 #[test]
+fn a_pause_of_the_caller_earns_a_failing_member_no_call() {
+    let mut queue = after_refusals(1, 2, 3, CallOptions::new());
+    // The long job ends, and the caller rests.
+    queue.run(105_000);
+    for _ in 0..2 {
+        queue.submit_within(0, Dest::Any, ms(500), ms(4_000));
+    }
+    for answered in [1, 2] {
+        queue.run(700);
+        assert_eq!(queue.answered().iter().flatten().count(), answered, "one member takes both, in turn");
+    }
+}
+
+#[test]
 fn calls_that_ignore_failures_neither_cause_a_trial_nor_wait_for_one() {
     let (usual, ignoring) = (CallOptions::new(), CallOptions::new().ignore_failures());
     for (refusals, before, after) in [(20, ignoring, usual), (3, usual, ignoring)] {

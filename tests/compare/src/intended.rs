@@ -13,12 +13,14 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     let has_long_jobs = matches!(app.lengths, Lengths::Exponential | Lengths::FewLong) || app.hung > 0.0;
     let is_on_trial = app.to == To::Any && app.refused > 0.0 && app.reports > 0;
     let finishes_more = is_overloaded && failed.rise() < 0.0;
+    // A wrong verdict idles a worker for a quarter of a timeout. A queue that is overloaded anyway cannot make up for that.
+    let cost_of_trials = failed.before().clamp(0.05 * failed.attempts(), 0.25 * failed.attempts());
     match (it.version, it.measure) {
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
         // A worker that has just refused several requests in a row gets few calls, and the others may have long jobs.
         ("0.6.0", Failed("call") | Error("call", _) | Seconds("call"))
-            if is_on_trial && (failed.rise() < 0.05 * failed.attempts()) =>
+            if is_on_trial && failed.rise() < cost_of_trials =>
         {
             true
         }
