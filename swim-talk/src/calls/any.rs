@@ -96,7 +96,12 @@ impl Calls {
         let (topic, random) = (call.topic.raw(), cx.node.random());
         let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
         let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
+        let mut capacity = None;
         if candidates.len() > 1 && !call.options.ignores_failures {
+            // Otherwise a member behind a relay would get the whole queue once all others are on trial, as in an outage.
+            if candidates.iter().any(|it| !it.binds_late) {
+                capacity = self.balance.capacity(topic, &candidates);
+            }
             self.spare_failing(cx, call, &mut candidates);
         }
         // A member with a backlog is chosen only if there is no other.
@@ -110,7 +115,7 @@ impl Calls {
             return member.map_or(Choice::None, |member| Choice::Member(member, Binding::Early));
         }
         let has_waited = cx.now.since(call.deadline - call.options.timeout) >= unbound::RETRY;
-        self.balance.choose_with_room(cx.now, topic, candidates, has_waited, random)
+        self.balance.choose_with_room(cx.now, topic, candidates, capacity, has_waited, random)
     }
 
     /// Sends the calls for which a member has got room, and declines the offers that none has used. Returns whether there

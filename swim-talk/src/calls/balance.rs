@@ -242,12 +242,21 @@ impl Balance {
         best(self.estimate(now, topic, candidates).iter(), random).map(|best| best.candidate.id)
     }
 
-    /// Chooses a candidate with room. `has_waited` is set if the call no longer waits for a nearer one.
+    /// Returns the number of requests that keep the largest candidate busy, among those that say how many slots they have.
+    pub(super) fn capacity(&self, topic: TopicKey, candidates: &[Candidate]) -> Option<u32> {
+        let handlers =
+            candidates.iter().filter(|it| it.binds_late).map(|it| self.handlers.get(&(topic, it.id)));
+        handlers.map(|handler| handler.map_or(1, |it| it.slots.capacity())).max()
+    }
+
+    /// Chooses a candidate with room. `capacity` applies if none says how many slots it has. `has_waited` is set if the call no
+    /// longer waits for a nearer one.
     pub(super) fn choose_with_room(
         &self,
         now: Instant,
         topic: TopicKey,
         mut candidates: Vec<Candidate>,
+        capacity: Option<u32>,
         has_waited: bool,
         random: u64,
     ) -> Choice {
@@ -271,11 +280,7 @@ impl Balance {
             None => true,
             Some(handler) if candidate.binds_late => handler.slots.has_room(now),
             // Without late binding, a member does not say how many slots it has. It probably runs the program of the others.
-            Some(old) => {
-                let others = candidates.iter().filter(|other| other.binds_late);
-                let capacity = others.map(|other| handler(other).map_or(1, |it| it.slots.capacity())).max();
-                capacity.is_none_or(|capacity| old.open < capacity)
-            }
+            Some(old) => self.capacity(topic, &candidates).or(capacity).is_none_or(|slots| old.open < slots),
         };
         let estimates = self.estimate(now, topic, &candidates);
         let Some(free) = best(estimates.iter().filter(|it| has_room(&it.candidate)), random) else {

@@ -522,6 +522,27 @@ fn a_call_keeps_trying_through_an_outage_of_its_caller_or_of_half_the_members() 
     });
 }
 
+#[depth::large_test]
+fn a_caller_that_is_cut_off_does_not_lose_its_queue_at_a_relay() {
+    let mut lost = Vec::new();
+    for seed in 0..8 {
+        let mut queue = Queue::new(seed, 1, 7, 2);
+        queue.cluster.network.set_kernel(Kernel::Linux);
+        for call in 0..700 {
+            if call == 100 {
+                queue.cluster.network.isolate(queue.nodes[0]);
+            }
+            queue.submit_within(0, Dest::Any, ms(1_000), ms(20_000));
+            queue.run(80);
+        }
+        queue.run(20_000);
+        let errors = (0..700).filter_map(|call| queue.error(call));
+        lost.push(errors.filter(|error| error.kind() == CallErrorKind::Lost).count());
+    }
+    // A few for each of the 14 handlers, of the 250 that wait.
+    assert!(lost.iter().all(|&calls| calls <= 3 * 14), "lost calls by seed: {lost:?}");
+}
+
 #[test]
 fn a_process_whose_links_have_broken_before_it_ends_counts_once() {
     let mut queue = Queue::new(1, 1, 1, 1);

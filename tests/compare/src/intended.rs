@@ -14,7 +14,8 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     let is_on_trial = app.to == To::Any && app.refused > 0.0 && app.reports > 0;
     let finishes_more = is_overloaded && failed.rise() < 0.0;
     // A wrong verdict idles a worker for a quarter of a timeout. A queue that is overloaded anyway cannot make up for that.
-    let cost_of_trials = failed.before().clamp(0.05 * failed.attempts(), 0.25 * failed.attempts());
+    let share = if failed.before() > 0.05 * failed.attempts() { 0.25 } else { 0.05 };
+    let cost_of_trials = share * failed.attempts();
     match (it.version, it.measure) {
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
@@ -40,6 +41,13 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         }
         // A call that has ended early with `Lost` now keeps trying, possibly until its timeout.
         ("0.7.0", Error("call", _) | Seconds("call")) if app.keeps_trying && it.of(&lost).rise() < 0.0 => {
+            true
+        }
+        // A caller that is cut off keeps its queue, so those calls say that they have not run, where they were `Lost`.
+        ("0.7.0", Error("call", kind))
+            if ["Busy", "NoHandler", "Unreachable"].contains(&&**kind)
+                && it.rise() <= -it.of(&lost).rise() =>
+        {
             true
         }
         // A burst keeps its order longer. Old calls are then answered or cut off, where they expired with `Busy`.
