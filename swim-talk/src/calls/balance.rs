@@ -72,6 +72,8 @@ struct Handler {
     /// Time of the last rejection because the member only receives messages on the topic.
     no_handler: Option<Instant>,
     slots: Slots,
+    /// The last request that has ended was bound early, and got a response.
+    responds_early: bool,
     /// Number of the last message that the member has got; 0 for none.
     last_message: u64,
 }
@@ -168,6 +170,7 @@ impl Balance {
     ) {
         let Some(handler) = self.handlers.get_mut(&(topic, member)) else { return };
         handler.open = handler.open.saturating_sub(1);
+        handler.responds_early = binding == Binding::Early && response.is_some();
         if binding == Binding::Late {
             if let Some(Response { received, taken, round_trip, has_backlog, .. }) = response {
                 let round_trip = handler.round_trip(round_trip);
@@ -249,14 +252,14 @@ impl Balance {
         handlers.map(|handler| handler.map_or(1, |it| it.slots.capacity())).max()
     }
 
-    /// Chooses a candidate with room. `capacity` applies if none says how many slots it has. `has_waited` is set if the call no
+    /// Chooses a candidate with room. `capacity_of_all` includes the members on trial. `has_waited` is set if the call no
     /// longer waits for a nearer one.
     pub(super) fn choose_with_room(
         &self,
         now: Instant,
         topic: TopicKey,
         mut candidates: Vec<Candidate>,
-        capacity: Option<u32>,
+        capacity_of_all: Option<u32>,
         has_waited: bool,
         random: u64,
     ) -> Choice {
@@ -280,7 +283,11 @@ impl Balance {
             None => true,
             Some(handler) if candidate.binds_late => handler.slots.has_room(now),
             // Without late binding, a member does not say how many slots it has. It probably runs the program of the others.
-            Some(old) => self.capacity(topic, &candidates).or(capacity).is_none_or(|slots| old.open < slots),
+            Some(old) => match self.capacity(topic, &candidates) {
+                Some(slots) => old.open < slots,
+                // If the others are on trial and this one is silent, too, the caller is probably cut off.
+                None => old.responds_early || capacity_of_all.is_none_or(|slots| old.open < slots),
+            },
         };
         let estimates = self.estimate(now, topic, &candidates);
         let Some(free) = best(estimates.iter().filter(|it| has_room(&it.candidate)), random) else {

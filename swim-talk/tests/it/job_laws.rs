@@ -453,16 +453,18 @@ fn a_member_that_has_refused_bad_requests_gets_the_few_good_ones_that_follow() {
 
 #[test]
 fn a_pause_of_the_caller_earns_a_failing_member_no_call() {
-    let mut queue = after_refusals(1, 2, 3, CallOptions::new());
-    // The long job ends, and the caller rests.
-    queue.run(105_000);
-    for _ in 0..2 {
-        queue.submit_within(0, Dest::Any, ms(500), ms(4_000));
-    }
-    for answered in [1, 2] {
-        queue.run(700);
-        assert_eq!(queue.answered().iter().flatten().count(), answered, "one member takes both, in turn");
-    }
+    search(4, |seed, rng| {
+        let mut queue = after_refusals(seed, 2, 3, CallOptions::new());
+        // The long job ends, and the caller rests.
+        queue.run(rng.number(102_000..=110_000));
+        for _ in 0..2 {
+            queue.submit_within(0, Dest::Any, ms(500), ms(4_000));
+        }
+        for answered in [1, 2] {
+            queue.run(700);
+            assert_eq!(queue.answered().iter().flatten().count(), answered, "one member takes both, in turn");
+        }
+    });
 }
 
 #[test]
@@ -524,8 +526,7 @@ fn a_call_keeps_trying_through_an_outage_of_its_caller_or_of_half_the_members() 
 
 #[depth::large_test]
 fn a_caller_that_is_cut_off_does_not_lose_its_queue_at_a_relay() {
-    let mut lost = Vec::new();
-    for seed in 0..8 {
+    search(8, |seed, _| {
         let mut queue = Queue::new(seed, 1, 7, 2);
         queue.cluster.network.set_kernel(Kernel::Linux);
         for call in 0..700 {
@@ -537,10 +538,35 @@ fn a_caller_that_is_cut_off_does_not_lose_its_queue_at_a_relay() {
         }
         queue.run(20_000);
         let errors = (0..700).filter_map(|call| queue.error(call));
-        lost.push(errors.filter(|error| error.kind() == CallErrorKind::Lost).count());
-    }
-    // A few for each of the 14 handlers, of the 250 that wait.
-    assert!(lost.iter().all(|&calls| calls <= 3 * 14), "lost calls by seed: {lost:?}");
+        let lost = errors.filter(|error| error.kind() == CallErrorKind::Lost).count();
+        // A few for each of the 14 handlers, of the 250 that wait.
+        assert!(lost <= 3 * 14, "{lost} calls are lost, seed {seed}");
+    });
+}
+
+#[test]
+fn a_worker_behind_a_relay_is_not_limited_to_the_slots_of_a_broken_one() {
+    search(6, |seed, rng| {
+        let mut queue = Queue::new(seed, 2, 1, 1);
+        let (nodes, slots) = (queue.nodes.clone(), 4 + rng.index(8));
+        queue.serve(1, SubscribeOptions::new().max_active(slots));
+        queue.cluster.with(nodes[2], |app, _| app.is_refused = Some(|_| true));
+        queue.run(2_000);
+        queue.cluster.network.partition(&[&nodes[..1], &nodes[1..2]]);
+        // The first call selects the relay.
+        queue.submit_within(0, Dest::One(id(1)), ms(1), ms(20_000));
+        queue.run(20_000);
+        // Three quarters of the capacity.
+        for _ in 0..200 {
+            queue.submit_within(0, Dest::Any, ms(75) * times(slots), ms(3_000));
+            queue.run(100);
+        }
+        queue.run(3_000);
+        assert!(queue.cluster.app(nodes[2]).talk.stats().messages_forwarded > 0);
+        let errors = (1..=200).filter_map(|call| queue.error(call));
+        let expired = errors.filter(|error| error.kind() != CallErrorKind::Refused).count();
+        assert_eq!(expired, 0, "seed {seed}");
+    });
 }
 
 #[test]
