@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swim_core::{Event, Fact, Instant, REGISTERS_MAX, Stats};
+use swim_core::{DropReason, Event, Fact, Instant, REGISTERS_MAX, Stats};
 
 use super::step::{Attacker, Input, NodeStep};
 use super::wire::WireMessage;
@@ -84,7 +84,10 @@ pub(super) fn counters_only_increase(
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let (version, stats) = (step.version, step.stats);
-    if version < *last_version || counters(stats).zip(counters(last)).any(|(now, before)| now < before) {
+    if version < *last_version
+        || counters(stats).iter().zip(&counters(last)).any(|(now, before)| now < before)
+        || DropReason::ALL.iter().any(|&reason| stats.dropped(reason) < last.dropped(reason))
+    {
         return Err(format!("has counted {stats:?} after {last:?}, version {version} after {last_version}"));
     }
     last.clone_from(stats);
@@ -92,8 +95,8 @@ pub(super) fn counters_only_increase(
     Ok(())
 }
 
-fn counters(stats: &Stats) -> impl Iterator<Item = u64> {
-    let named = [
+fn counters(stats: &Stats) -> [u64; 15] {
+    [
         stats.datagrams_sent,
         stats.datagram_bytes_sent,
         stats.other_zone_bytes_sent,
@@ -109,8 +112,7 @@ fn counters(stats: &Stats) -> impl Iterator<Item = u64> {
         stats.digests_sent,
         stats.records_sent,
         stats.syncs,
-    ];
-    named.into_iter().chain(stats.drops().map(|(_, count)| count))
+    ]
 }
 
 /// B9: at most [`max_events`](swim_core::Config::max_events) events wait for the application, plus one that reports the

@@ -1,9 +1,8 @@
 //! Laws of the member table: a node believes only what members have announced, and nothing older than it knew.
 
-use std::collections::BTreeMap;
-
 use swim_core::{Addr, Fact, Instant, Name, State};
 
+use super::Map;
 use super::step::{Attacker, Input, NodeStep};
 use super::view::{Change, Row, Version};
 
@@ -76,7 +75,7 @@ pub(super) fn clusters_are_separate(change: &Change, step: &NodeStep<'_>) -> Res
 /// S6: all nodes know the same address for one version of a member, whatever its state. Remembers the first address that
 /// any node knew for each version.
 pub(super) fn each_version_has_one_address(
-    first: &mut BTreeMap<(Name, Version), Addr>,
+    first: &mut Map<(Name, Version), Addr>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     for change in step.changes {
@@ -95,14 +94,14 @@ pub(super) fn each_version_has_one_address(
 /// S4a: a dead or left member returns only with a newer version, even if its row was removed in between. Remembers the
 /// version with which the node declared each member dead or left.
 pub(super) fn members_return_with_newer_versions(
-    departed: &mut BTreeMap<Name, Version>,
+    departed: &mut Map<Name, Version>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     for change in step.changes {
         let Some(after) = &change.after else {
             // Without events, `Forgotten` cannot end this memory below.
             if !step.takes_events {
-                departed.remove(&change.subject);
+                departed.swap_remove(&change.subject);
             }
             continue;
         };
@@ -119,7 +118,7 @@ pub(super) fn members_return_with_newer_versions(
     // Once a tombstone has expired, an old update may add the member again. S4b checks that it expires in time.
     for event in step.events {
         if let Fact::Forgotten { member } = &event.fact {
-            departed.remove(member);
+            departed.swap_remove(member);
         }
     }
     Ok(())
@@ -128,12 +127,12 @@ pub(super) fn members_return_with_newer_versions(
 /// S4b: a node remembers dead and left members for [`tombstone`](swim_core::Config::tombstone), unless its table is full.
 /// Remembers since when each member has been dead or left.
 pub(super) fn departed_members_are_remembered(
-    departed: &mut BTreeMap<Name, Instant>,
+    departed: &mut Map<Name, Instant>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let is_full = step.table.len() + 1 >= step.config.max_members as usize;
     for change in step.changes {
-        let since = departed.remove(&change.subject);
+        let since = departed.swap_remove(&change.subject);
         match &change.after {
             Some(row) if row.is_live() => {}
             Some(row) => {
@@ -158,7 +157,7 @@ pub(super) fn departed_members_are_remembered(
 /// S7: a running node considers itself alive, and each start has a later epoch. A false update may have set the last epoch
 /// ahead of the node's clock. Remembers the latest version of every node.
 pub(super) fn running_nodes_are_alive(
-    latest: &mut BTreeMap<Name, Version>,
+    latest: &mut Map<Name, Version>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let Some(row) = step.own else { return Err("does not know itself".into()) };

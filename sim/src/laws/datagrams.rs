@@ -1,6 +1,5 @@
 //! Laws of datagrams: valid, bounded, without amplification, and with each update a bounded number of times.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use swim_codec::{Header, Nonce, Status};
@@ -10,6 +9,7 @@ use super::pace::EARLY_BURST;
 use super::step::{Input, NodeStep};
 use super::view::{Row, Version};
 use super::wire::WireMessage;
+use super::{Map, Set};
 use crate::{Arrival, Sent};
 
 /// S9: a datagram is a valid frame with at least one message, within [`datagram_limit`](swim_core::Config::datagram_limit).
@@ -33,11 +33,11 @@ pub(super) fn datagrams_are_valid_frames(step: &NodeStep<'_>) -> Result<(), Stri
 /// Addresses that never belonged to a member, such as that of a seed behind a NAT.
 #[derive(Default)]
 pub(super) struct Unverified {
-    pinged: BTreeMap<Nonce, Addr>,
+    pinged: Map<Nonce, Addr>,
     /// Addresses by the cookie of their challenge.
-    challenged: BTreeMap<[u8; 8], Addr>,
+    challenged: Map<[u8; 8], Addr>,
     /// Addresses that have acknowledged a ping, or echoed a challenge.
-    verified: BTreeSet<Addr>,
+    verified: Set<Addr>,
 }
 
 /// B10: an address that never belonged to a member receives no more bytes than it sent until it has acknowledged a ping or
@@ -48,8 +48,8 @@ pub(super) fn unverified_addresses_are_not_amplified(
 ) -> Result<(), String> {
     for message in step.received.into_iter().flatten() {
         match message {
-            WireMessage::Ack(nonce) => verified.extend(pinged.remove(nonce)),
-            WireMessage::Echo(cookie) => verified.extend(challenged.remove(cookie.as_bytes())),
+            WireMessage::Ack(nonce) => verified.extend(pinged.swap_remove(nonce)),
+            WireMessage::Echo(cookie) => verified.extend(challenged.swap_remove(cookie.as_bytes())),
             _ => {}
         }
     }
@@ -134,11 +134,11 @@ pub(super) struct Retransmissions {
 /// in datagrams to the suspect (Lifeguard §IV-C), the claim with which a node introduces itself, and those of a leaving node.
 /// Nor is the node's own accusation: it is repeated while nobody refutes or confirms it, which the suspicion's end bounds.
 pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
-    sent_claims: &mut BTreeMap<Name, Retransmissions>,
+    sent_claims: &mut Map<Name, Retransmissions>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     for change in step.changes {
-        sent_claims.remove(&change.subject);
+        sent_claims.swap_remove(&change.subject);
     }
     // In a batch, gossip cannot be told from responses.
     if step.is_batched {
@@ -215,7 +215,7 @@ fn is_live(addr: &Addr, step: &NodeStep<'_>) -> bool {
 
 /// An independent suspicion by another member is a new update (Lifeguard §IV-B). So is one by the same member if the
 /// suspect may have refuted in between. Streams may bring either.
-fn forget_confirmed_suspicions(sent_claims: &mut BTreeMap<Name, Retransmissions>, step: &NodeStep<'_>) {
+fn forget_confirmed_suspicions(sent_claims: &mut Map<Name, Retransmissions>, step: &NodeStep<'_>) {
     if matches!(step.arrival, Some((_, Arrival::Data(_)))) {
         sent_claims.retain(|_, sent| sent.status.state() != State::Suspect);
     }
@@ -227,7 +227,7 @@ fn forget_confirmed_suspicions(sent_claims: &mut BTreeMap<Name, Retransmissions>
                     sent.version == *version && (sent.status != *status || sent.has_ack)
                 };
                 if sent_claims.get(member).is_some_and(is_update) {
-                    sent_claims.remove(member);
+                    sent_claims.swap_remove(member);
                 }
             }
             _ => {}

@@ -76,7 +76,7 @@ impl Application {
             Fact::Restarted { member } => *self.member(&member.name)? = Row::of_peer(member),
             Fact::Failed { member, .. } | Fact::Left { member } => {
                 self.member(&member.name)?;
-                self.members.remove(&member.name);
+                self.members.swap_remove(&member.name);
                 self.departed.insert(member.name.clone());
             }
             Fact::Updated { member, key, value } => {

@@ -33,8 +33,8 @@ mod traffic;
 mod view;
 mod wire;
 
-use std::collections::BTreeMap;
-
+use foldhash::fast::FixedState;
+use indexmap::{IndexMap, IndexSet};
 use swim_codec::Header;
 use swim_core::{ClusterId, Event, Keyring, Machine, MemberId, Membership as _, Name, Node, Transmit};
 
@@ -46,7 +46,11 @@ pub use marks::Marks;
 use step::{Attacker, Input, Law, NodeStep, all_nodes, each_change, each_run};
 pub use step::{Lies, Quiet, Steady};
 use view::{GroundTruth, View};
-use wire::{StreamReader, WireMessage};
+use wire::{InFlight, StreamReader, WireMessage};
+
+/// For what laws look up at each call. Its order is the same in each run, and it is several times as fast as a `BTreeMap`.
+type Map<K, V> = IndexMap<K, V, FixedState>;
+type Set<T> = IndexSet<T, FixedState>;
 
 /// Checks every law after every call. Add it with [`Cluster::watch`](crate::Cluster::watch) before the first node.
 pub struct Judge {
@@ -56,15 +60,16 @@ pub struct Judge {
     quiet: Quiet,
     steady: Steady,
     lies: Lies,
-    views: BTreeMap<NodeId, View>,
-    known: BTreeMap<NodeId, KnownMembers>,
-    ids: BTreeMap<Name, MemberId>,
+    views: Map<NodeId, View>,
+    known: Map<NodeId, KnownMembers>,
+    ids: Map<Name, MemberId>,
     truth: GroundTruth,
     laws: Vec<Law>,
     marks: Marks,
     /// Messages of the outputs of the current call; kept to reuse the allocations.
     datagrams: Vec<Option<Vec<WireMessage>>>,
     writes: Vec<Option<Vec<WireMessage>>>,
+    in_flight: InFlight,
     reader: StreamReader,
 }
 
@@ -80,14 +85,15 @@ impl Judge {
             quiet: quiet.clone(),
             steady: Steady::default(),
             lies: Lies::default(),
-            views: BTreeMap::new(),
-            known: BTreeMap::new(),
-            ids: BTreeMap::new(),
+            views: Map::default(),
+            known: Map::default(),
+            ids: Map::default(),
             truth: GroundTruth::default(),
             laws: laws(),
             marks: Marks::default(),
             datagrams: Vec::new(),
             writes: Vec::new(),
+            in_flight: InFlight::default(),
             reader: StreamReader::default(),
         };
         (judge, quiet)
@@ -235,10 +241,12 @@ impl<M: HasNode> Checker<M> for Judge {
 
         let cluster = view.cluster();
         let received_bytes = if let Call::Datagram { bytes, .. } = step.call { Some(*bytes) } else { None };
-        let received = received_bytes.and_then(|bytes| wire::read(&mut self.keyring, cluster, bytes));
+        let received =
+            received_bytes.and_then(|bytes| self.in_flight.read(&mut self.keyring, cluster, bytes));
         self.datagrams.clear();
         self.writes.clear();
-        for sent in step.sent {
+        let outputs = step.sent;
+        for sent in outputs {
             let (datagram, write) = match sent.transmit {
                 Transmit::Datagram { .. } => (wire::read(&mut self.keyring, cluster, &sent.bytes), None),
                 Transmit::Write { .. } => (None, wire::read_write(&mut self.keyring, cluster, &sent.bytes)),
@@ -309,6 +317,13 @@ impl<M: HasNode> Checker<M> for Judge {
         };
         self.marks.update(&step);
         let mut laws = self.laws.iter_mut().filter(|law| (law.applies)(attacker));
-        laws.try_for_each(|law| (law.check)(&step).map_err(|text| Broken { rule: law.rule, text }))
+        laws.try_for_each(|law| (law.check)(&step).map_err(|text| Broken { rule: law.rule, text }))?;
+
+        for (sent, messages) in outputs.iter().zip(self.datagrams.drain(..)) {
+            if let Some(messages) = messages {
+                self.in_flight.insert(cluster, &sent.bytes, messages);
+            }
+        }
+        Ok(())
     }
 }

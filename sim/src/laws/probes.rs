@@ -1,7 +1,6 @@
 //! Laws of failure detection (SWIM §3.1, §4.2 and §4.3, Lifeguard §IV): each member is probed in time, through other members
 //! too, and a suspect has time to refute.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swim_codec::{MemberId, Status};
@@ -10,6 +9,7 @@ use swim_core::{Addr, Fact, Instant, Name, State};
 use super::step::{Input, NodeStep};
 use super::view::{Row, Version};
 use super::wire::WireMessage;
+use super::{Map, Set};
 use crate::NodeId;
 
 /// S10: a running node always has a deadline, and one that has ended has none. The engine checks that a deadline moves once
@@ -81,7 +81,7 @@ pub(super) struct Turns {
     /// Highest number of live members.
     most_live: u64,
     /// Number of probes at the last ping to each live member, or when the node learned of it.
-    last_pings: BTreeMap<Addr, u64>,
+    last_pings: Map<Addr, u64>,
 }
 
 /// B12: a node probes each member that it knows within a bounded number of probes (SWIM §4.3), whatever its zone.
@@ -92,7 +92,7 @@ pub(super) fn all_members_are_probed(turns: &mut Turns, step: &NodeStep<'_>) -> 
         let live = |row: &Option<Row>| row.as_ref().filter(|row| row.is_live()).map(|row| row.addr.clone());
         let (before, after) = (live(&change.before), live(&change.after));
         if before != after {
-            before.map(|addr| turns.last_pings.remove(&addr));
+            before.map(|addr| turns.last_pings.swap_remove(&addr));
             turns.last_pings.extend(after.map(|addr| (addr, probes)));
         }
     }
@@ -120,12 +120,12 @@ const INDIRECT_PROBE_MEMBERS: usize = 3;
 #[derive(Default)]
 pub(super) struct IndirectProbes {
     /// The current probe of each node.
-    current: BTreeMap<NodeId, CurrentProbe>,
+    current: Map<NodeId, CurrentProbe>,
     /// Versions of members that each node was said to suspect, by updates that it received or verified with the member.
     /// They stem from an earlier epoch of the node. It adopts them if the member does not refute.
-    attributed: BTreeSet<(NodeId, Name, Version)>,
+    attributed: Set<(NodeId, Name, Version)>,
     /// When each node last asked helpers about a member. The check of an exit does so beside the probes.
-    asked_about: BTreeMap<(NodeId, MemberId), Instant>,
+    asked_about: Map<(NodeId, MemberId), Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -212,7 +212,7 @@ pub(super) struct Suspicion {
 /// S10: a node declares a member dead only after it has suspected it long enough for a refutation (SWIM §4.2, Lifeguard
 /// §IV-B), whatever other members claim. Remembers the node's suspicions.
 pub(super) fn suspects_have_time_to_refute(
-    suspicions: &mut BTreeMap<Name, Suspicion>,
+    suspicions: &mut Map<Name, Suspicion>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let fewest_live = step.live.saturating_sub(step.changes.len());
@@ -226,7 +226,7 @@ pub(super) fn suspects_have_time_to_refute(
     suspicions.values_mut().for_each(|suspicion| suspicion.time = suspicion.time.min(time));
     for change in step.changes {
         let was_live = change.before.as_ref().is_some_and(Row::is_live);
-        let suspicion = suspicions.remove(&change.subject);
+        let suspicion = suspicions.swap_remove(&change.subject);
         match change.after.as_ref().map(|row| row.state) {
             Some(State::Suspect) => {
                 let suspicion = suspicion.unwrap_or(Suspicion { since: step.now, time });
@@ -395,7 +395,7 @@ mod tests {
         probing(1).datagram(addr(2), frame(&[ping_req])).obeys(law);
         suspects_x().obeys(law);
         let mut without_helper = probing(1);
-        without_helper.table.remove(&name("y"));
+        without_helper.table.swap_remove(&name("y"));
         without_helper.obeys(law);
         suspects_x().obeys(law);
     }

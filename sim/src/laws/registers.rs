@@ -7,6 +7,7 @@ use swim_codec::Header;
 use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_core::{Addr, Epoch, Instant, Name, REGISTER_BYTES_MAX, REGISTERS_MAX, State, StreamId, Transmit};
 
+use super::Map;
 use super::step::{Attacker, Input, NodeStep};
 use super::view::{Change, Row};
 use super::wire::{WireMessage, value_hash};
@@ -38,7 +39,7 @@ pub(super) fn registers_are_bounded(change: &Change, _: &NodeStep<'_>) -> Result
 /// S6 for registers: all nodes send the same value for one stamp of a key. Remembers the first value that any node sent for
 /// each stamp.
 pub(super) fn each_stamp_has_one_value(
-    first: &mut BTreeMap<(Name, Epoch, String, u64), Option<u64>>,
+    first: &mut Map<(Name, Epoch, String, u64), Option<u64>>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     for message in step.datagrams.iter().flatten().flatten() {
@@ -112,7 +113,7 @@ pub(super) struct Unsent {
 
 /// L8: a node's own registers are gossiped within a few rounds, whatever else is queued.
 pub(super) fn own_registers_are_sent_soon(
-    nodes: &mut BTreeMap<NodeId, Unsent>,
+    nodes: &mut Map<NodeId, Unsent>,
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let interval = step.config.gossip_interval;
@@ -132,7 +133,7 @@ pub(super) fn own_registers_are_sent_soon(
         return Ok(());
     }
     // The tombstone of a state channel's register may give its room to another one before it is sent.
-    if let Some(own) = step.table.get(step.observer) {
+    if let Some(own) = step.own {
         unsent.retain(|key, _| !is_channel(key) || own.registers.contains_key(key));
     }
 

@@ -1,7 +1,7 @@
 //! One call of a node and its results, as plain values for the laws to judge.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use swim_core::{
@@ -142,9 +142,13 @@ pub(super) fn each_change(
 pub(super) fn each_run<T: Default>(
     check: fn(&mut T, &NodeStep<'_>) -> Result<(), String>,
 ) -> impl FnMut(&NodeStep<'_>) -> Result<(), String> {
-    let mut runs: BTreeMap<NodeId, T> = BTreeMap::new();
+    let mut runs: Vec<T> = Vec::new();
     move |step| {
-        let run = runs.entry(step.node).or_default();
+        let node = step.node.0 as usize;
+        if runs.len() <= node {
+            runs.resize_with(node + 1, T::default);
+        }
+        let run = &mut runs[node];
         if step.input == Input::Start {
             *run = T::default();
         }

@@ -71,12 +71,12 @@ pub(super) fn streams_end(
             Transmit::Datagram { .. } | Transmit::Write { .. } => {}
         }
     }
-    open.retain(|_, stream| !(stream.node_has_finished && stream.peer_has_finished));
 
     // A paused node may be called for another reason before its deadlines, and a batch may still hold back an abort.
     if step.input != Input::Timeout || !step.is_flushed {
         return Ok(());
     }
+    open.retain(|_, stream| !(stream.node_has_finished && stream.peer_has_finished));
     match open
         .iter()
         .find(|(id, stream)| step.now.since(stream.since) > stream.limit && !(step.is_watch)(**id))

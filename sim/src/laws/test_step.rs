@@ -61,7 +61,7 @@ impl TestStep {
             node: NodeId(0),
             input: Input::Datagram,
             changes: Vec::new(),
-            table: Table::from([(me.clone(), row(1, 0, State::Alive))]),
+            table: Table::from_iter([(me.clone(), row(1, 0, State::Alive))]),
             events: Vec::new(),
             version: 0,
             takes_events: true,
@@ -103,7 +103,7 @@ impl TestStep {
         let subject = name(subject);
         match &after {
             Some(row) => self.table.insert(subject.clone(), row.clone()),
-            None => self.table.remove(&subject),
+            None => self.table.swap_remove(&subject),
         };
         self.changes.push(Change { subject, before, after });
         self

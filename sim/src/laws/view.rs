@@ -1,7 +1,7 @@
 //! The member table of each node as its application sees it, the changes from call to call, and the true state of every
 //! member to compare them with.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use swim_core::{
@@ -10,9 +10,10 @@ use swim_core::{
 
 use super::step::Input;
 use super::wire::value_hash;
+use super::{Map, Set};
 
 /// Member table of one node, with the dead and left members that it remembers.
-pub(super) type Table = BTreeMap<Name, Row>;
+pub(super) type Table = Map<Name, Row>;
 
 /// One member in the table of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub(super) struct Row {
 }
 
 /// Version of an update about a member, which only that member raises. The epoch counts before the incarnation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Version {
     pub(super) epoch: Epoch,
     pub(super) incarnation: Incarnation,
@@ -116,7 +117,7 @@ impl View {
             cluster: cluster_of(&name),
             id: name.id(),
             name,
-            table: Table::new(),
+            table: Table::default(),
             changes: Vec::new(),
             counters: [0; 3],
             partial_updates: 0,
@@ -220,7 +221,7 @@ impl View {
         let is_missing = |name: &&Name| node.member(name.as_str()).is_none();
         let missing: Vec<Name> = self.table.keys().filter(is_missing).cloned().collect();
         for subject in missing {
-            let before = self.table.remove(&subject);
+            let before = self.table.swap_remove(&subject);
             self.changes.push(Change { subject, before, after: None });
         }
     }
@@ -229,11 +230,11 @@ impl View {
 /// The true state of every member, recorded from its own node.
 #[derive(Debug, Default)]
 pub(super) struct GroundTruth {
-    versions: BTreeMap<Name, Version>,
-    left: BTreeSet<(Name, Epoch)>,
-    addrs: BTreeMap<Addr, Name>,
+    versions: Map<Name, Version>,
+    left: Set<(Name, Epoch)>,
+    addrs: Map<Addr, Name>,
     /// Each value that a register ever had, by owner: key and hash.
-    registers: BTreeMap<Name, BTreeSet<(String, u64)>>,
+    registers: Map<Name, Set<(String, u64)>>,
 }
 
 impl GroundTruth {

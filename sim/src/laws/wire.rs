@@ -10,6 +10,7 @@ use swim_codec::{
 };
 use swim_core::{Addr, Epoch, Name, StreamId};
 
+use super::Map;
 use super::view::Version;
 use crate::{Arrival, Call, NodeId};
 
@@ -116,6 +117,35 @@ pub(super) fn value_hash(value: &[u8]) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(value);
     hasher.finish()
+}
+
+/// The messages of datagrams that were sent lately, so that their arrival needs no second decryption.
+#[derive(Default)]
+pub(super) struct InFlight(Map<Vec<u8>, (ClusterId, Vec<WireMessage>)>);
+
+impl InFlight {
+    /// Lost datagrams would stay for ever.
+    const MAX: usize = 2_048;
+
+    pub(super) fn insert(&mut self, cluster: ClusterId, bytes: &[u8], messages: Vec<WireMessage>) {
+        if self.0.len() == Self::MAX {
+            self.0.clear();
+        }
+        self.0.insert(bytes.to_vec(), (cluster, messages));
+    }
+
+    /// Returns the same as [`read`].
+    pub(super) fn read(
+        &mut self,
+        keyring: &mut Keyring,
+        cluster: ClusterId,
+        bytes: &[u8],
+    ) -> Option<Vec<WireMessage>> {
+        match self.0.swap_remove(bytes) {
+            Some((sent_in, messages)) if sent_in == cluster => Some(messages),
+            _ => read(keyring, cluster, bytes),
+        }
+    }
 }
 
 /// Reassembles the frames that nodes receive on streams.
