@@ -108,6 +108,16 @@ fn a_member_that_pauses_behind_a_firewall_while_many_exit_stays_alive() {
     }
 }
 
+/// Each survivor confirms about a hundred suspicions within seconds, and the law S22 counts its datagrams.
+#[depth::large_test]
+fn the_checks_after_many_exits_keep_the_bound_on_gossip() {
+    for seed in crate::seeds(2) {
+        let text = "cluster 130 with watches, tolerated_pause 4 s, links 8 ms to 175 ms\n\
+                    expect agreement within 30 s\nrun 10 s\ncrash n10..n129\nexpect agreement within 60 s";
+        crate::scenarios::run(seed, text, Vec::new());
+    }
+}
+
 #[test]
 fn an_exit_precedes_the_failure_and_ends_with_the_restart() {
     let mut nodes = watching(8);
