@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
+use swim_core::Config;
 
 use crate::cluster::{Cluster, Death, Mark};
 use crate::link::Faults;
@@ -339,6 +340,8 @@ fn without_descriptors(cluster: &mut Cluster) -> Times {
     let (short, newcomer) = (0, HOSTS - 1);
     let formed = cluster.form(0..newcomer, FORMED);
     let mark = cluster.mark();
+    // The streams of the joins may still be open, and each frees a descriptor when it ends.
+    cluster.run_for(Config::lan().stream_timeout);
     cluster.node(short).take_descriptors();
     let before = cluster.node(short).processor_time();
     cluster.start(newcomer, &[short]);
