@@ -206,7 +206,7 @@ impl Drop for ClusterProcess {
 }
 
 /// Returns the CPU time of all current threads. That of threads which have ended is missing.
-fn cpu(tasks: &Path) -> io::Result<Duration> {
+pub(crate) fn cpu(tasks: &Path) -> io::Result<Duration> {
     let mut nanos = 0;
     for task in fs::read_dir(tasks)? {
         // The thread may have ended since `read_dir`.

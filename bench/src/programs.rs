@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::{env, thread};
 
 use adapter_std::Sockets;
 use swim_core::{Fact, Key};
@@ -144,15 +144,8 @@ impl Cluster {
 
     /// Returns the processor time that the threads of all members have used. Needs Linux.
     pub(crate) fn cpu_time(&self) -> io::Result<Duration> {
-        let mut nanos = 0;
-        for process in self.children.values() {
-            for task in fs::read_dir(format!("/proc/{}/task", process.0.id()))? {
-                let text = fs::read_to_string(task?.path().join("schedstat"))?;
-                nanos +=
-                    text.split(' ').next().unwrap_or_default().parse::<u64>().map_err(io::Error::other)?;
-            }
-        }
-        Ok(Duration::from_nanos(nanos))
+        let tasks = self.children.values().map(|process| format!("/proc/{}/task", process.0.id()));
+        tasks.map(|tasks| crate::processes::cpu(tasks.as_ref())).sum()
     }
 
     /// Lets a member leave, and returns when all others knew that.
