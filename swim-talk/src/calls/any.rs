@@ -98,8 +98,9 @@ impl Calls {
         let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
         let mut capacity = None;
         if candidates.len() > 1 && !call.options.ignores_failures {
-            // Otherwise a member behind a relay would get the whole queue once all others are on trial, as in an outage.
-            if candidates.iter().any(|it| !it.binds_late) {
+            // While its own probes fail, the caller may be cut off. A member behind a relay would then get the whole queue once
+            // all others are on trial. At other times it must not be limited to the slots of a broken member.
+            if cx.node.health() > 0 {
                 capacity = self.balance.capacity(topic, &candidates);
             }
             self.spare_failing(cx, call, &mut candidates);

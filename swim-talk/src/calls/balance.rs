@@ -66,14 +66,13 @@ struct Handler {
     fastest: Option<u64>,
     /// Mean handling time, in nanoseconds.
     mean: u64,
+    last_request: Instant,
     last_response: Instant,
     /// Time since which a response is due, if requests are open.
     owes_since: Instant,
     /// Time of the last rejection because the member only receives messages on the topic.
     no_handler: Option<Instant>,
     slots: Slots,
-    /// The last request that has ended was bound early, and got a response.
-    responds_early: bool,
     /// Number of the last message that the member has got; 0 for none.
     last_message: u64,
 }
@@ -135,6 +134,7 @@ impl Balance {
             handler.owes_since = now;
         }
         handler.open += 1;
+        handler.last_request = now;
         match binding {
             Binding::Early => None,
             Binding::Late => Some(handler.slots.on_request(now, handler.patience(round_trip, timeout))),
@@ -160,6 +160,14 @@ impl Balance {
             .map(|handler| handler.owes_since)
     }
 
+    /// Returns the time of the latest request to a member; `None` without an open request.
+    pub(super) fn last_request(&self, topic: TopicKey, member: MemberId) -> Option<Instant> {
+        self.handlers
+            .get(&(topic, member))
+            .filter(|handler| handler.open > 0)
+            .map(|handler| handler.last_request)
+    }
+
     /// Records the end of a request; `response` is `None` if it was cancelled or has failed.
     pub(super) fn on_end(
         &mut self,
@@ -170,7 +178,6 @@ impl Balance {
     ) {
         let Some(handler) = self.handlers.get_mut(&(topic, member)) else { return };
         handler.open = handler.open.saturating_sub(1);
-        handler.responds_early = binding == Binding::Early && response.is_some();
         if binding == Binding::Late {
             if let Some(Response { received, taken, round_trip, has_backlog, .. }) = response {
                 let round_trip = handler.round_trip(round_trip);
@@ -252,14 +259,14 @@ impl Balance {
         handlers.map(|handler| handler.map_or(1, |it| it.slots.capacity())).max()
     }
 
-    /// Chooses a candidate with room. `capacity_of_all` includes the members on trial. `has_waited` is set if the call no
+    /// Chooses a candidate with room. `capacity` applies if none says how many slots it has. `has_waited` is set if the call no
     /// longer waits for a nearer one.
     pub(super) fn choose_with_room(
         &self,
         now: Instant,
         topic: TopicKey,
         mut candidates: Vec<Candidate>,
-        capacity_of_all: Option<u32>,
+        capacity: Option<u32>,
         has_waited: bool,
         random: u64,
     ) -> Choice {
@@ -283,11 +290,7 @@ impl Balance {
             None => true,
             Some(handler) if candidate.binds_late => handler.slots.has_room(now),
             // Without late binding, a member does not say how many slots it has. It probably runs the program of the others.
-            Some(old) => match self.capacity(topic, &candidates) {
-                Some(slots) => old.open < slots,
-                // If the others are on trial and this one is silent, too, the caller is probably cut off.
-                None => old.responds_early || capacity_of_all.is_none_or(|slots| old.open < slots),
-            },
+            Some(old) => self.capacity(topic, &candidates).or(capacity).is_none_or(|slots| old.open < slots),
         };
         let estimates = self.estimate(now, topic, &candidates);
         let Some(free) = best(estimates.iter().filter(|it| has_room(&it.candidate)), random) else {

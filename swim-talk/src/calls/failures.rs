@@ -51,6 +51,8 @@ struct Trial {
     /// Number of calls that have failed since then, and were sent after it.
     failed: u32,
     last_failure: Instant,
+    /// Time at which the newest of the failed requests was sent.
+    last_sent: Instant,
     /// Number of the call on the topic with which the member has its next turn.
     turn: u64,
     /// Number of calls between two turns.
@@ -77,6 +79,11 @@ impl Failures {
 
     pub(super) fn is_on_trial(&self, member: MemberId) -> bool {
         self.trial(member).is_some()
+    }
+
+    /// Returns whether a member on trial has failed a request from this time or a later one.
+    pub(super) fn has_failed_since(&self, member: MemberId, sent: Instant) -> bool {
+        self.trial(member).is_some_and(|trial| trial.last_sent >= sent)
     }
 
     /// Returns whether a member on trial may get this call.
@@ -137,12 +144,14 @@ impl Failures {
             since: now,
             failed: 0,
             last_failure: now,
+            last_sent: sent,
             turn: 0,
             interval: 0,
             is_reported: false,
         });
         trial.failed = trial.failed.saturating_add(u32::from(sent > trial.since));
         trial.last_failure = now;
+        trial.last_sent = trial.last_sent.max(sent);
         trial.interval = 2 * serving.len() as u64;
         trial.turn = trial.turn.max(place.number).min(place.last) + trial.interval;
         let is_proven = trial.failed >= TRIALS_REPORTED && self.last_response > trial.since;

@@ -103,9 +103,13 @@ impl Calls {
             failures.has_turn(cx.now, member, place)
                 || is_stuck && failures.is_last_resort(cx.now, member, timeout)
         };
-        candidates.retain(|it| {
-            !failures.is_on_trial(it.id) || may_try(it.id) && self.balance.owes_since(topic, it.id).is_none()
-        });
+        // One trial at a time. An older request is none: it may be a long job, beside which the other slots would idle.
+        let is_free = |member| {
+            self.balance
+                .last_request(topic, member)
+                .is_none_or(|sent| failures.has_failed_since(member, sent))
+        };
+        candidates.retain(|it| !failures.is_on_trial(it.id) || may_try(it.id) && is_free(it.id));
     }
 
     /// Records that a member has not answered a request that may have run.

@@ -452,6 +452,47 @@ fn a_member_that_has_refused_bad_requests_gets_the_few_good_ones_that_follow() {
 }
 
 #[test]
+fn a_long_job_from_before_a_trial_does_not_keep_a_member_from_its_turn() {
+    search(6, |seed, rng| {
+        let (workers, slots) = (2 + rng.index(2), 2 + rng.index(3));
+        let mut queue = Queue::new(seed, 1, workers, slots);
+        for &worker in &queue.nodes[1..] {
+            queue.cluster.with(worker, |app, _| app.is_refused = Some(|body| length_of(body) == ms(1)));
+        }
+        // One slot stays free, and refuses three bad requests.
+        queue.submit(0, workers * slots - 1, ms(100_000));
+        queue.run(1_000);
+        queue.submit(0, 3, ms(1));
+        queue.run(500);
+        queue.calls.clear();
+        queue.submit(0, 10, ms(100));
+        queue.run(2_000);
+        assert!(queue.answered().iter().all(Option::is_some), "broken law: share, seed {seed}");
+    });
+}
+
+#[test]
+fn a_member_whose_handlers_all_hang_has_one_trial_at_a_time() {
+    search(4, |seed, rng| {
+        let slots = 4 + rng.index(4);
+        let mut queue = Queue::new(seed, 1, 2, slots);
+        let hanging = queue.nodes[1];
+        queue.cluster.with(hanging, |app, _| app.handling_of = Some(|_| ms(1_000_000)));
+        for step in 0..40 {
+            // Batches that the other member cannot begin at once, but finishes in time.
+            for _ in 0..2 * slots {
+                queue.submit_within(0, Dest::Any, ms(150), ms(3_000));
+                queue.run(1);
+            }
+            queue.run(500);
+            let running = queue.cluster.app(hanging).talk.load().handlers_running;
+            assert!(step < 20 || running <= 1, "broken law: share, {running} trials, seed {seed}");
+        }
+        assert!(queue.begun_at(1) >= slots + 3, "it has had no trials");
+    });
+}
+
+#[test]
 fn a_pause_of_the_caller_earns_a_failing_member_no_call() {
     search(4, |seed, rng| {
         let mut queue = after_refusals(seed, 2, 3, CallOptions::new());

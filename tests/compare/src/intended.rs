@@ -7,14 +7,14 @@ use crate::seen::Measure::{Error, Failed, Seconds};
 pub fn is_intended(it: &Difference<'_>) -> bool {
     let app = &it.plan.app;
     let failed = it.of(&Failed("call"));
-    let [lost, busy] = ["Lost", "Busy"].map(|kind| Error("call", kind.into()));
+    let [lost, busy, no_handler] = ["Lost", "Busy", "NoHandler"].map(|kind| Error("call", kind.into()));
     // A queue in which healthy jobs fail with the earlier release, too.
     let is_overloaded = app.to == To::Any && failed.before() > 0.0;
     let has_long_jobs = matches!(app.lengths, Lengths::Exponential | Lengths::FewLong) || app.hung > 0.0;
     let is_on_trial = app.to == To::Any && app.refused > 0.0 && app.reports > 0;
     let finishes_more = is_overloaded && failed.rise() < 0.0;
     // A wrong verdict idles a worker for a quarter of a timeout. A queue that is overloaded anyway cannot make up for that.
-    let share = if failed.before() > 0.05 * failed.attempts() { 0.25 } else { 0.05 };
+    let share = if failed.before() > 0.05 * failed.attempts() { 0.1 } else { 0.05 };
     let cost_of_trials = share * failed.attempts();
     match (it.version, it.measure) {
         // A member whose peers have fallen silent no longer reports a success.
@@ -31,6 +31,10 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
             let most =
                 if app.load > 1.0 { 0.25 * it.attempts() } else { it.before().min(0.25 * it.attempts()) };
             is_overloaded && has_long_jobs && it.rise() < most
+        }
+        // Waiting calls outlast an outage that ended them with `NoHandler`, and some of them then run out of time.
+        ("0.6.0", Error("call", kind)) if kind == "TimedOut" && it.rise() <= -it.of(&no_handler).rise() => {
+            finishes_more
         }
         // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them, and a fault can take
         // their responses, which one flush of each worker reports.
