@@ -81,6 +81,11 @@ impl Failures {
         self.trial(member).is_some()
     }
 
+    /// Returns whether a member has failed so few trials that bad requests may still be the cause.
+    pub(super) fn is_in_doubt(&self, member: MemberId) -> bool {
+        self.trial(member).is_some_and(|trial| u64::from(trial.failed) <= TRIALS_AHEAD)
+    }
+
     /// Returns whether a member on trial has failed a request from this time or a later one.
     pub(super) fn has_failed_since(&self, member: MemberId, sent: Instant) -> bool {
         self.trial(member).is_some_and(|trial| trial.last_sent >= sent)

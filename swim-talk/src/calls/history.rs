@@ -100,16 +100,19 @@ impl Calls {
         let expected_since = owed.fold(call.deadline - timeout, Instant::min);
         let is_stuck = call.has_waited_for_room && cx.now.since(expected_since) >= timeout / 4;
         let may_try = |member| {
-            failures.has_turn(cx.now, member, place)
-                || is_stuck && failures.is_last_resort(cx.now, member, timeout)
+            let has_turn = failures.has_turn(cx.now, member, place);
+            let is_last_resort = is_stuck && failures.is_last_resort(cx.now, member, timeout);
+            match self.balance.last_request(topic, member) {
+                None => has_turn || is_last_resort,
+                // Only older requests are open. They may be long jobs, beside which a wrong verdict would idle the other slots.
+                Some(sent) if failures.has_failed_since(member, sent) => {
+                    has_turn && failures.is_in_doubt(member) || is_last_resort
+                }
+                // One trial at a time.
+                Some(_) => false,
+            }
         };
-        // One trial at a time. An older request is none: it may be a long job, beside which the other slots would idle.
-        let is_free = |member| {
-            self.balance
-                .last_request(topic, member)
-                .is_none_or(|sent| failures.has_failed_since(member, sent))
-        };
-        candidates.retain(|it| !failures.is_on_trial(it.id) || may_try(it.id) && is_free(it.id));
+        candidates.retain(|it| !failures.is_on_trial(it.id) || may_try(it.id));
     }
 
     /// Records that a member has not answered a request that may have run.

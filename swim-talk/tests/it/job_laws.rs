@@ -472,6 +472,23 @@ fn a_long_job_from_before_a_trial_does_not_keep_a_member_from_its_turn() {
 }
 
 #[test]
+fn a_member_that_breaks_during_a_long_job_gets_only_a_few_trials() {
+    search(4, |seed, rng| {
+        let mut queue = Queue::new(seed, 1, 2, 2 + rng.index(3));
+        queue.submit_within(0, Dest::One(id(1)), ms(100_000), ms(120_000));
+        queue.run(500);
+        queue.cluster.with(queue.nodes[1], |app, _| app.is_refused = Some(|body| length_of(body) == ms(50)));
+        for _ in 0..20 {
+            queue.submit(0, 8, ms(50));
+            queue.run(1_000);
+        }
+        // Three for the verdict, two that may be on their way by then, and four trials.
+        let refused = (1..=160).filter_map(|call| queue.error(call)).count();
+        assert!((3..=9).contains(&refused), "broken law: share, {refused} are refused, seed {seed}");
+    });
+}
+
+#[test]
 fn a_member_whose_handlers_all_hang_has_one_trial_at_a_time() {
     search(4, |seed, rng| {
         let slots = 4 + rng.index(4);
