@@ -358,7 +358,8 @@ async def group_starts_during_cleanup_of_main():
     await run
 
 
-@shape("timed out")
+# Before Python 3.11.3, a timeout in a cancelled task raises CancelledError, also without swim.
+@shape(*["timed out"] if sys.version_info >= (3, 11, 3) else [])
 async def cleanup_with_timeout():
     async def stuck():
         try:
