@@ -262,5 +262,6 @@ fn too_long(member: &Member) -> u64 {
 #[test]
 #[should_panic = "bytes of memory"]
 fn a_call_that_needs_too_much_memory_is_reported() {
-    measure(1_000, || vec![0_u8; 80_000].len());
+    // The optimiser may remove an allocation that nobody sees.
+    measure(1_000, || std::hint::black_box(vec![0_u8; 80_000]).len());
 }
