@@ -48,7 +48,7 @@ pub use step::{Lies, Quiet, Steady};
 use view::{GroundTruth, View};
 use wire::{InFlight, StreamReader, WireMessage};
 
-/// For what laws look up at each call. Its order is the same in each run, and it is several times as fast as a `BTreeMap`.
+/// For what laws look up at each call. Its order is the same in each run, and a `BTreeMap` compares many names for one.
 type Map<K, V> = IndexMap<K, V, FixedState>;
 type Set<T> = IndexSet<T, FixedState>;
 
