@@ -130,7 +130,7 @@ mod guide_keys {
     example!("docs/guides/keys.md/if-your-own-programs-are-members/1");
 
     #[tokio::main]
-    async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    async fn main() -> Result<(), Error> {
         let (cluster, _) = adapter_tokio::talk::member("swim", "alice", read_keys()?).spawn()?;
         reload_keys_at_sighup(cluster.clone())?;
         let ids: Vec<_> = cluster.with_node(|node| node.keyring().key_ids().collect());
