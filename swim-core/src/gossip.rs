@@ -26,6 +26,8 @@ const AGREEMENTS_MIN: u8 = 3;
 const CONFIRMATION_REPEATS: u8 = 3;
 /// While fewer updates are in its queue, an update gets [early rounds](crate::pace). More would fill the rounds anyway.
 const QUIET_MAX: usize = 16;
+/// Number of rare updates of a kind that are never [demoted](Gossip::demote_old_news), so that single news gets all its repetitions.
+const NEWS_KEPT: usize = 2;
 /// Average number of nodes that do work which not every node of a cluster has to do. In a smaller cluster each node
 /// sends all updates as often as the limit allows: that is cheap, and a single member may be the only path between two
 /// halves.
@@ -205,6 +207,7 @@ impl Gossip {
             order.sort_by_key(|&index| yields(index));
         }
         let mut has_all = true;
+        let mut lacked_room = [false; QUEUES.len()];
         for (turn, &index) in order.iter().enumerate() {
             let queued = self.queues[index].len();
             // So many routine updates would fill each early round, and multiply the cost of news.
@@ -235,11 +238,28 @@ impl Gossip {
                 }
             }
             has_all &= is_whole;
+            lacked_room[index] = !is_whole;
+        }
+        if !has_all && matches!(weight, Weight::Times(_)) {
+            self.demote_old_news(lacked_room, config);
         }
         if self.queued_claims() <= table.len() / 32 {
             table.shrink();
         }
         has_all
+    }
+
+    /// Moves rare updates that have had a regular round to the routine queue of their kind, if that has lacked room. The least
+    /// sent come first there. Otherwise the last repetitions of a stream of news would displace the first copy of a routine value.
+    fn demote_old_news(&mut self, lacked_room: [bool; QUEUES.len()], config: &Config) {
+        for (index, (kind, class)) in QUEUES.into_iter().enumerate() {
+            if class == Class::Routine
+                && lacked_room[index]
+                && let Ok([rare, routine]) = self.queues.get_disjoint_mut([kind as usize, index])
+            {
+                rare.move_most_sent(routine, config.gossip_fanout.into(), NEWS_KEPT);
+            }
+        }
     }
 }
 
@@ -441,6 +461,19 @@ impl Broadcasts {
         }
     }
 
+    /// Moves updates that were sent at least `sent_min` times to another queue, with their counts, until only `kept` remain.
+    fn move_most_sent(&mut self, other: &mut Self, sent_min: usize, kept: usize) {
+        for sent in (sent_min..self.lists.len()).rev() {
+            while self.len() > kept {
+                let subject = self.lists[sent].first;
+                let Some(&entry) = self.entries.get(subject) else { break };
+                self.remove(subject);
+                let moved = other.append(subject, entry.turn.get() - 1, entry.received);
+                other.entries.insert(subject, Entry { free_copies: entry.free_copies, ..moved });
+            }
+        }
+    }
+
     #[cfg(test)]
     fn is_queued(&self, subject: u32) -> bool {
         self.entries.get(subject).is_some()
@@ -596,6 +629,25 @@ mod tests {
             });
         }
         assert_eq!((copies, broadcasts.len()), (52, 0));
+    }
+
+    #[test]
+    fn the_most_sent_updates_move_to_another_queue_and_are_sent_as_often_in_all() {
+        for (sent_min, kept, moved) in [(3, 0, 3), (3, 4, 1), (6, 0, 0)] {
+            let [mut rare, mut routine] = [Broadcasts::default(), Broadcasts::default()];
+            let mut sent = vec![];
+            for subject in 0..5 {
+                rare.push(subject);
+                sent.extend(take(&mut rare, 8, 10));
+            }
+            rare.move_most_sent(&mut routine, sent_min, kept);
+            assert!((0..5).all(|subject| routine.is_queued(subject) == (subject < moved)));
+            for _ in 0..8 {
+                sent.extend(take(&mut rare, 8, 10));
+                sent.extend(take(&mut routine, 8, 10));
+            }
+            assert!((0..5).all(|subject| sent.iter().filter(|&&it| it == subject).count() == 8), "{sent:?}");
+        }
     }
 
     #[test]

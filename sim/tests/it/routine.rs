@@ -11,7 +11,7 @@ use std::time::Duration;
 use sim::{Cluster, NodeId};
 use swim_core::{Instant, Node, State};
 
-use crate::spreading::Drawn;
+use crate::spreading::{Drawn, LATE_MEMBERS};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -24,6 +24,8 @@ enum Value {
     OwnChannel,
     /// A channel that nobody has written before, so it is never routine.
     NewChannel,
+    /// Another tag in each second, so it is not routine within a test.
+    NewTag,
 }
 
 /// Key-values travel on links. Gossip has only this register, with their version.
@@ -40,6 +42,7 @@ impl Value {
             Self::Channel(channel) => node.set_state(now, channel, &bytes),
             Self::OwnChannel => node.set_state(now, name.as_str(), &bytes),
             Self::NewChannel => node.set_state(now, &format!("{name}/{now}"), &bytes),
+            Self::NewTag => node.set(now, &format!("job{}", now.since(Instant::ZERO).as_secs() % 40), &bytes),
         };
         written.unwrap();
         bytes
@@ -50,7 +53,7 @@ impl Value {
             Self::Tag(key) => node.member(writer)?.register(key),
             Self::Channel(channel) => Some(node.channel(channel)?.value),
             Self::OwnChannel => Some(node.channel(writer)?.value),
-            Self::NewChannel => None,
+            Self::NewChannel | Self::NewTag => None,
         }
     }
 }
@@ -176,6 +179,34 @@ fn a_flood_of_news_does_not_starve_routine_values() {
         let times = (0..7).map(|_| drawn.time_of_write(author, value, len)).collect();
         // Five regular rounds. A comparison of tables would begin only after a dozen.
         demand("fed", &format!("{value:?}"), times, SECOND);
+    }
+}
+
+#[depth::large_test]
+fn repetitions_of_short_news_do_not_displace_a_long_routine_value() {
+    for seed in crate::seeds(2) {
+        let mut drawn = Drawn::new(seed & !LATE_MEMBERS);
+        let author = drawn.author();
+        let value = Value::Tag("load");
+        let len = 400 + drawn.rng.index(100);
+        for _ in 0..4 {
+            drawn.time_of_write(author, value, len);
+        }
+        // About as much news as regular rounds have room for.
+        let members = u32::try_from(drawn.nodes.machines().nodes().len()).unwrap();
+        drawn.let_all_write(Writes { value: Value::NewTag, len: 8, period: SECOND * members / 70 });
+        drawn.nodes.run_for(SECOND * 2);
+        let writer = author.to_string();
+        let mut reached = 0;
+        for _ in 0..20 {
+            let written = drawn.nodes.with(author, |node, now| value.write(node, now, len)).unwrap();
+            drawn.nodes.run_for(drawn.rng.duration(&(MS * 400..=MS * 500)));
+            let nodes = drawn.prompt.iter().map(|&node| drawn.nodes.machines().get(node).unwrap());
+            reached += nodes.filter(|node| value.read(node, &writer) == Some(&written[..])).count();
+        }
+        assert_eq!(drawn.nodes.explain(), None);
+        let percent = 100 * reached / (20 * drawn.prompt.len());
+        assert!(percent >= 50, "broken law: fed: two rounds reach {percent} % of the members");
     }
 }
 

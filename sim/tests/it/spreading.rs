@@ -11,6 +11,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const FAR: Duration = Duration::from_millis(10);
 /// Time in which gossip ends, and the budget of early rounds fills.
 const PAUSE: Duration = Duration::from_secs(4);
+/// The bit of a seed that makes some members late.
+pub(crate) const LATE_MEMBERS: u64 = 2;
 
 /// A quiet cluster under drawn conditions.
 pub(crate) struct Drawn {
@@ -29,7 +31,7 @@ impl Drawn {
         println!("seed {seed}");
         let mut rng = Rng::new(Seed::from(seed));
         let count = u32::try_from(rng.number(12..=24)).unwrap();
-        let (has_zones, has_late_members) = (seed & 1 > 0, seed & 2 > 0);
+        let (has_zones, has_late_members) = (seed & 1 > 0, seed & LATE_MEMBERS > 0);
         let loss = if seed & 4 > 0 { 0.05 } else { 0.0 };
         let mut nodes = Nodes::new(seed).sealed(Suite::Aes256Gcm).watching().judged().start(count);
         nodes.run_for(SECOND * 5);
