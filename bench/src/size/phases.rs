@@ -13,7 +13,7 @@ use crate::figures::digits;
 /// Estimated memory of a node for each member that it knows, at the peak.
 const BYTES_PER_PAIR: u64 = 140;
 /// The same for the rest of a node, mostly the keys and replay windows of the members that it has heard from.
-const BYTES_PER_NODE: u64 = 650_000;
+const BYTES_PER_NODE: u64 = 1_100_000;
 /// Time in which a tenth of the members is replaced.
 const DEPLOYMENT: Duration = Duration::from_secs(60);
 /// Maximum time for which a phase waits for the end of its gossip.
