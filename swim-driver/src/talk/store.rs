@@ -66,7 +66,7 @@ impl Handle<Talk> {
     /// # Errors
     ///
     /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::NotJoined`] if no seed has responded within
-    /// 4 s (the member goes on trying, so a later call can succeed),
+    /// 4 s (the member goes on trying, and later calls fail at once until it has joined, so sleep between them),
     /// [`StoreError::Refused`] if the values of a member exceed a limit, and [`StoreError::Register`] if this member ends first.
     pub async fn stores_ready(&self) -> Result<(), StoreError> {
         self.wait_for_stores(StoresWait::default()).await
