@@ -432,7 +432,7 @@ impl Broadcasts {
     /// Queues a new update of a subject.
     fn push(&mut self, subject: u32) {
         self.remove(subject);
-        let entry = self.append(subject, 0, 0);
+        let entry = self.append(subject, 0, 0, 0);
         self.entries.insert(subject, entry);
     }
 
@@ -443,7 +443,7 @@ impl Broadcasts {
         let sent = sent.min(limit.saturating_sub(more.into()));
         let received = received.min(received_by_all(limit).saturating_sub(more));
         self.remove(subject);
-        let entry = self.append(subject, sent, received);
+        let entry = self.append(subject, sent, received, 0);
         self.entries.insert(subject, entry);
     }
 
@@ -468,8 +468,8 @@ impl Broadcasts {
                 let subject = self.lists[sent].first;
                 let Some(&entry) = self.entries.get(subject) else { break };
                 self.remove(subject);
-                let moved = other.append(subject, entry.turn.get() - 1, entry.received);
-                other.entries.insert(subject, Entry { free_copies: entry.free_copies, ..moved });
+                let moved = other.append(subject, entry.turn.get() - 1, entry.received, entry.free_copies);
+                other.entries.insert(subject, moved);
             }
         }
     }
@@ -532,9 +532,9 @@ impl Broadcasts {
         let sent = entry.turn.get();
         if sent < limit {
             self.unlink(entry);
-            let moved = self.append(subject, sent, entry.received);
+            let moved = self.append(subject, sent, entry.received, entry.free_copies);
             if let Some(entry) = self.entries.get_mut(subject) {
-                *entry = Entry { free_copies: entry.free_copies, ..moved };
+                *entry = moved;
             }
         } else {
             self.remove(subject);
@@ -542,7 +542,7 @@ impl Broadcasts {
     }
 
     /// Appends a subject to the list of those that were sent as often, and returns its entry.
-    fn append(&mut self, subject: u32, sent: u16, received: u8) -> Entry {
+    fn append(&mut self, subject: u32, sent: u16, received: u8, free_copies: u8) -> Entry {
         if self.lists.len() <= usize::from(sent) {
             self.lists.resize(usize::from(sent) + 1, EMPTY);
         }
@@ -552,7 +552,7 @@ impl Broadcasts {
             None => list.first = subject,
             Some(previous) => previous.next = subject,
         }
-        Entry { turn: NonZeroU16::MIN.saturating_add(sent), received, free_copies: 0, previous, next: NONE }
+        Entry { turn: NonZeroU16::MIN.saturating_add(sent), received, free_copies, previous, next: NONE }
     }
 
     /// Links the neighbours of an entry with each other.

@@ -154,18 +154,16 @@ impl Balance {
 
     /// Returns the time since which a member owes this one a response; `None` without an open request.
     pub(super) fn owes_since(&self, topic: TopicKey, member: MemberId) -> Option<Instant> {
-        self.handlers
-            .get(&(topic, member))
-            .filter(|handler| handler.open > 0)
-            .map(|handler| handler.owes_since)
+        self.with_open_requests(topic, member).map(|handler| handler.owes_since)
     }
 
     /// Returns the time of the latest request to a member; `None` without an open request.
     pub(super) fn last_request(&self, topic: TopicKey, member: MemberId) -> Option<Instant> {
-        self.handlers
-            .get(&(topic, member))
-            .filter(|handler| handler.open > 0)
-            .map(|handler| handler.last_request)
+        self.with_open_requests(topic, member).map(|handler| handler.last_request)
+    }
+
+    fn with_open_requests(&self, topic: TopicKey, member: MemberId) -> Option<&Handler> {
+        self.handlers.get(&(topic, member)).filter(|handler| handler.open > 0)
     }
 
     /// Records the end of a request; `response` is `None` if it was cancelled or has failed.
