@@ -25,31 +25,31 @@ enum Workload {
     Deployment,
 }
 
-/// Members, seconds between the writes of each, and the datagrams and bytes of a node-second with release 0.7.0, if they are known.
-type Case = (u32, u32, Workload, Option<[f64; 2]>);
+/// Members, seconds between the writes of each, and the datagrams and bytes of a node-second with release 0.7.0.
+type Case = (u32, u32, Workload, [f64; 2]);
 
 const CASES: &[Case] = &[
-    (16, 1, Workload::Tag, Some([31.9, 16_473.0])),
-    (16, 1, Workload::KeyValue, Some([31.9, 18_629.0])),
-    (16, 10, Workload::Tag, Some([24.0, 3_239.0])),
-    (16, 10, Workload::KeyValue, Some([24.0, 3_474.0])),
-    (16, 60, Workload::Tag, Some([13.0, 1_346.0])),
-    (16, 60, Workload::KeyValue, Some([13.0, 1_386.0])),
-    (64, 1, Workload::Tag, Some([30.9, 32_829.0])),
-    (64, 1, Workload::KeyValue, Some([31.0, 33_138.0])),
-    (64, 10, Workload::Tag, Some([28.4, 9_380.0])),
-    (64, 10, Workload::KeyValue, Some([28.1, 10_340.0])),
-    (64, 60, Workload::Tag, Some([21.9, 2_984.0])),
-    (64, 60, Workload::KeyValue, Some([22.0, 3_190.0])),
-    (256, 1, Workload::Tag, Some([33.0, 35_106.0])),
-    (256, 1, Workload::KeyValue, Some([32.5, 34_761.0])),
-    (256, 10, Workload::Tag, Some([22.6, 25_383.0])),
-    (256, 10, Workload::KeyValue, Some([22.6, 25_425.0])),
-    (256, 60, Workload::Tag, Some([26.4, 8_250.0])),
-    (256, 60, Workload::KeyValue, Some([26.4, 9_134.0])),
-    (1_000, 60, Workload::Tag, None),
-    (1_000, 60, Workload::KeyValue, None),
-    (64, 10, Workload::Deployment, Some([28.9, 9_730.0])),
+    (16, 1, Workload::Tag, [31.9, 16_473.0]),
+    (16, 1, Workload::KeyValue, [31.9, 18_629.0]),
+    (16, 10, Workload::Tag, [24.0, 3_239.0]),
+    (16, 10, Workload::KeyValue, [24.0, 3_474.0]),
+    (16, 60, Workload::Tag, [13.0, 1_346.0]),
+    (16, 60, Workload::KeyValue, [13.0, 1_386.0]),
+    (64, 1, Workload::Tag, [30.9, 32_829.0]),
+    (64, 1, Workload::KeyValue, [31.0, 33_138.0]),
+    (64, 10, Workload::Tag, [28.4, 9_380.0]),
+    (64, 10, Workload::KeyValue, [28.1, 10_340.0]),
+    (64, 60, Workload::Tag, [21.9, 2_984.0]),
+    (64, 60, Workload::KeyValue, [22.0, 3_190.0]),
+    (256, 1, Workload::Tag, [33.0, 35_106.0]),
+    (256, 1, Workload::KeyValue, [32.5, 34_761.0]),
+    (256, 10, Workload::Tag, [22.6, 25_383.0]),
+    (256, 10, Workload::KeyValue, [22.6, 25_425.0]),
+    (256, 60, Workload::Tag, [26.4, 8_250.0]),
+    (256, 60, Workload::KeyValue, [26.4, 9_134.0]),
+    (1_000, 60, Workload::Tag, [21.3, 23_549.0]),
+    (1_000, 60, Workload::KeyValue, [21.2, 23_663.0]),
+    (64, 10, Workload::Deployment, [28.9, 9_730.0]),
 ];
 
 pub(super) fn run(effort: Effort) -> Vec<Row> {
@@ -83,12 +83,9 @@ fn measure(&(members, seconds, workload, earlier): &Case) -> [Row; 3] {
         news = news
             .demand("p50 25, 25, 50, 50 ms", targets.iter().all(|&(time, most)| at_most(time, MS * most)));
     }
-    let mut cost =
-        Row::new("  datagrams and bytes per node-second", 1, format!("{datagrams:.1}, {bytes:.0}"));
-    if let Some(earlier) = earlier {
-        let is_met = datagrams <= TRAFFIC_MAX * earlier[0] && bytes <= TRAFFIC_MAX * earlier[1];
-        cost = cost.demand(format!("<= {TRAFFIC_MAX} x ({:.1}, {:.0})", earlier[0], earlier[1]), is_met);
-    }
+    let is_met = datagrams <= TRAFFIC_MAX * earlier[0] && bytes <= TRAFFIC_MAX * earlier[1];
+    let cost = Row::new("  datagrams and bytes per node-second", 1, format!("{datagrams:.1}, {bytes:.0}"))
+        .demand(format!("<= {TRAFFIC_MAX} x ({:.1}, {:.0})", earlier[0], earlier[1]), is_met);
     [news, Row::new("  a routine value, or a later one", samples, format!("p50 {} ms", ms(routine))), cost]
 }
 
