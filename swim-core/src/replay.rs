@@ -114,10 +114,14 @@ impl ReplayProtection {
         self.pending.iter().filter(is_pending)
     }
 
-    fn pending_query_to(&self, nonce: Nonce, to: &Addr, now: Instant) -> Option<Query> {
+    /// Returns the request that a challenge answers: the one to its source, or else the one to the known address of its
+    /// sender, because a host with several addresses may respond from another one.
+    fn challenged(&self, cx: &Context, sender: MemberId, from: &Addr, nonce: Nonce) -> Option<&PendingQuery> {
+        let queries = || self.pending_queries(nonce, cx.now);
         // References have no scope of a link-local address, which the system may add.
-        let mut pending = self.pending_queries(nonce, now);
-        pending.find(|pending| pending.to.as_ref() == to.as_ref()).map(|pending| pending.query)
+        queries()
+            .find(|pending| pending.to.as_ref() == from.as_ref())
+            .or_else(|| queries().find(|pending| cx.table.is_at(sender, &pending.to)))
     }
 
     /// Handles the ack of a ping that introduced this node, which the member already knew. Returns `false` if it does
@@ -162,7 +166,7 @@ impl ReplayProtection {
             Some(Ok(Message::Ack(ack))) => self.pending_queries(ack.nonce, cx.now).next().is_some(),
             Some(Ok(Message::Nack(nack))) => self.pending_queries(nack.nonce, cx.now).next().is_some(),
             Some(Ok(Message::Challenge(challenge))) => {
-                self.pending_query_to(challenge.nonce, from, cx.now).is_some()
+                self.challenged(cx, frame.header.sender, from, challenge.nonce).is_some()
             }
             _ => false,
         }
@@ -252,8 +256,7 @@ impl ReplayProtection {
         Verdict::Drop
     }
 
-    /// Responds to a challenge of `len` bytes. If it answers a pending request to this address, the request is
-    /// repeated, with gossip.
+    /// Responds to a challenge of `len` bytes. If it answers a pending request, the request is repeated, with gossip.
     ///
     /// Otherwise the peer has challenged gossip. If its address is known, the response includes this node's claim: the
     /// peer may know this node with an earlier epoch at a former address, and would challenge all gossip until this node
@@ -262,12 +265,17 @@ impl ReplayProtection {
     pub(crate) fn on_challenge(
         &mut self,
         cx: &mut Context,
-        to: Recipient,
+        mut to: Recipient,
         challenge: &Challenge,
         len: usize,
     ) {
         let Challenge { nonce, cookie } = *challenge;
-        let query = self.pending_query_to(nonce, &to.addr, cx.now);
+        let pending = self.challenged(cx, to.id, &to.addr, nonce);
+        // Another source may be forged, so the request is repeated where it went.
+        if let Some(pending) = pending.filter(|pending| pending.to.as_ref() != to.addr.as_ref()) {
+            to.addr = pending.to.clone();
+        }
+        let query = pending.map(|pending| pending.query);
         let piggyback = match cx.piggyback_for(&to) {
             piggyback if query.is_some() => piggyback,
             // The challenge may be a recording, so the response has room for the claim, but no gossip.

@@ -1,9 +1,12 @@
 //! Clusters of real nodes: pauses, restarts from snapshots, traffic, and network coordinates.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use sim::{Cluster, Link, NodeId, Nodes, Rng, Seed, Verdict};
-use swim_core::{Config, Fact, Instant, Node, State};
+use swim_core::{
+    Addr, ClusterId, Config, Epoch, Fact, Instant, Key, Keyring, Local, Name, Node, OperatorKey, State,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -216,4 +219,40 @@ fn any_member_can_estimate_the_round_trip_between_any_two() {
     let at = |percent: usize| errors[errors.len() * percent / 100];
     println!("relative error: p50 {:.3}, p90 {:.3}, p99 {:.3}", at(50), at(90), at(99));
     assert!(at(50) < 0.05 && at(90) < 0.15);
+}
+
+/// Starts nodes with a key. Some are known at one address, and send from another.
+fn multihomed(seed: u64, has_identities: bool) -> Cluster<Node> {
+    let (mut cluster, mut rng) = (Cluster::new(seed), Rng::new(Seed::from(seed)));
+    let addr = |network, number| Addr::from(SocketAddr::from(([10, network, 0, number + 1], 7946)));
+    for number in 0..24 {
+        let name = Name::new(&format!("n{number}")).unwrap();
+        let mut keyring = Keyring::sealed(Key::from_bytes([7; 32]));
+        if has_identities {
+            let identity = OperatorKey::new([9; 32], 0).identity(name.clone(), [number; 32], 1);
+            keyring.set_identity(identity, true).unwrap();
+        }
+        let has_two = number > 0 && rng.chance(0.5);
+        let known = addr(has_two.into(), number);
+        let local = Local::new(ClusterId::from_name("n"), name, known.clone(), Epoch::new(1).unwrap());
+        let node = cluster
+            .add(addr(0, number), |seed, now| Node::new(Config::lan(), local, keyring, seed, now).unwrap());
+        if has_two {
+            cluster.add_addr(node, known);
+        }
+        cluster.with(node, |node, now| node.join(now, &[addr(0, 0)]));
+    }
+    cluster
+}
+
+#[depth::large_test]
+fn members_that_send_from_a_second_address_are_probed_without_helpers() {
+    for (seed, has_identities) in (0..8).flat_map(|seed| [(seed, false), (seed, true)]) {
+        println!("seed {seed}, identities: {has_identities}");
+        let mut cluster = multihomed(seed, has_identities);
+        cluster.run_for(SECOND * 60);
+        cluster.agreement().unwrap();
+        let indirect: u64 = cluster.machines().iter().map(|(_, node)| node.stats().probes_indirect).sum();
+        assert_eq!(indirect, 0);
+    }
 }

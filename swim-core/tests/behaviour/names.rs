@@ -455,6 +455,23 @@ fn a_node_that_challenges_a_ping_learns_the_epoch_with_the_echo() {
 }
 
 #[test]
+fn a_ping_that_is_challenged_from_a_second_address_is_repeated_at_the_first() {
+    let (mut lab, all) = Lab::in_group(2);
+    let second = all[0].at(9_999);
+    let nonce = lab.until_pinged(all[0], &all[1..]);
+    let challenge = [Message::Challenge(Challenge { nonce, cookie: Cookie::from_bytes([9; 8]) })];
+    lab.clear();
+    lab.receive_at(&second.addr, all[0], &challenge);
+    let sent = lab.messages_to(all[0]);
+    let [Message::Echo(_), Message::Ping(ping), ..] = sent[..] else { panic!("{sent:?}") };
+    assert_eq!((ping.nonce, lab.sent.len()), (nonce, 1));
+
+    lab.clear();
+    lab.receive_at(&second.addr, all[1], &challenge);
+    assert_eq!(lab.pings(all[0]), [], "the challenger is not the member that was pinged");
+}
+
+#[test]
 fn a_member_that_challenges_gossip_learns_the_address_with_the_echo() {
     let (mut lab, [carol]) = Lab::among(["carol"]);
     // Gossip has no nonce that the challenge could repeat.
