@@ -74,7 +74,7 @@ impl Detector {
             Some(State::Suspect) => self.confirm_suspicion(cx, member, cx.id()),
             Some(State::Dead | State::Left) | None => {}
         }
-        self.dial_suspects(cx);
+        self.dial_suspect(cx, member);
     }
 
     /// Changes a known member. No other function changes the row of another member.

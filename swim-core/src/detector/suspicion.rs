@@ -477,6 +477,13 @@ impl Detector {
         }
     }
 
+    /// Does so at once for a member that this node accuses. The others wait for their round, because a datagram can end a probe.
+    pub(super) fn dial_suspect(&mut self, cx: &mut Context, member: MemberIndex) {
+        if self.suspicions.undialed.remove(&member) {
+            send_suspicion_over_stream(cx, member);
+        }
+    }
+
     /// Handles the deadline of a member. A suspect is probed a last time, and then declared dead; a tombstone is
     /// removed.
     pub(crate) fn on_member_timeout(&mut self, cx: &mut Context, member: MemberIndex) {
@@ -535,14 +542,11 @@ fn needs_stream(cx: &Context, member: MemberIndex) -> bool {
 
 fn send_suspicion_over_stream(cx: &mut Context, member: MemberIndex) {
     let Some((suspect, addr)) = cx.table.row(member).map(|row| (row.id, row.addr())) else { return };
+    let state = |id| cx.table.find_id(id).and_then(|index| cx.table.get(index)).map(|row| row.state());
     // An earlier stream to this member may wait for seconds until TCP repeats a packet that a partition has dropped.
-    let is_obsolete = |other: MemberId| {
-        let state = cx.table.find_id(other).and_then(|index| cx.table.get(index)).map(|row| row.state());
-        other == suspect || state != Some(State::Suspect)
-    };
-    let streams = cx.exchanges.to_suspects();
-    let obsolete: Vec<u8> = streams.filter(|&(_, to, _)| is_obsolete(to)).map(|(slot, ..)| slot).collect();
-    for slot in obsolete {
+    let earlier = cx.exchanges.to_suspects().find(|&(_, to, _)| to == suspect);
+    let obsolete = cx.exchanges.to_suspects().find(|&(_, to, _)| state(to) != Some(State::Suspect));
+    if let Some((slot, ..)) = earlier.or(obsolete) {
         cx.cancel_exchange(slot);
     }
     if cx.exchanges.to_suspects().count() < STREAMS_MAX {

@@ -276,3 +276,27 @@ fn suspects_that_a_datagram_names_are_dialed_in_the_next_gossip_round() {
     assert_eq!(lab.connects().len(), 8);
     assert!(!lab.connects().contains(&all[2].addr));
 }
+
+#[test]
+fn a_nack_that_ends_a_probe_dials_only_its_target_and_replaces_one_stream() {
+    let (mut lab, all) = Lab::settled(18);
+    let (target, accuser, refuted, waiting) = (all[0], all[1], &all[2..10], &all[10..]);
+    let (nonce, stream) = asked(&mut lab, target, &all[1..]);
+    answer(&mut lab, stream, target, nonce);
+    lab.clear();
+    lab.pass(MS * 500);
+    let nonce = lab.pings(target)[0].nonce;
+    lab.receive_suspicions(accuser, refuted);
+    lab.pass(MS * 500 * (u32::from(lab.node.health()) + 1));
+    lab.stream(lab.last_dialed(&target.addr), StreamInput::Failed);
+    let obsolete: Vec<_> = refuted.iter().map(|it| lab.last_dialed(&it.addr)).collect();
+    lab.receive(accuser, &refuted.iter().map(|it| it.alive(1)).collect::<Vec<_>>());
+    lab.receive_suspicions(accuser, waiting);
+
+    lab.clear();
+    all[1..].iter().for_each(|&helper| lab.receive(helper, &[nack(nonce)]));
+    assert_eq!(lab.connects(), from_ref(&target.addr));
+    assert_eq!(obsolete.iter().filter(|&&stream| lab.is_aborted(stream)).count(), 1);
+    lab.pass(MS * 200);
+    assert_eq!(lab.connects().len(), 8, "the gossip round replaces the other streams");
+}
