@@ -37,8 +37,10 @@ pub(crate) const FEW: usize = 32;
 #[derive(Default)]
 pub(crate) struct Gossip {
     queues: [Broadcasts; QUEUES.len()],
-    /// The queue that came first in the last frame.
+    /// The queue that came first in the last frame that counted towards the limit of its updates.
     first: usize,
+    /// The same for other frames. They repeat the head of a queue, so they must not use up the turn in which it advances.
+    first_uncounted: usize,
     pub(crate) proofs: ProofQueue,
     /// Number of consecutive pings and acks with this node's fingerprint since its last new claim.
     agreements: u8,
@@ -200,8 +202,10 @@ impl Gossip {
         }
         let is_small = table.live() <= FEW;
         let all_agree = self.agreements >= AGREEMENTS_MIN && !is_small;
-        let mut order: [usize; QUEUES.len()] = array::from_fn(|turn| (self.first + 1 + turn) % QUEUES.len());
-        self.first = order.into_iter().find(|&index| self.queues[index].len() > 0).unwrap_or(0);
+        let is_counted = matches!(weight, Weight::Times(_));
+        let first = if is_counted { &mut self.first } else { &mut self.first_uncounted };
+        let mut order: [usize; QUEUES.len()] = array::from_fn(|turn| (*first + 1 + turn) % QUEUES.len());
+        *first = order.into_iter().find(|&index| self.queues[index].len() > 0).unwrap_or(0);
         let yields = |index: usize| weight == Weight::Early && QUEUES[index].1 == Class::Routine;
         if weight == Weight::Early {
             order.sort_by_key(|&index| yields(index));
@@ -240,7 +244,7 @@ impl Gossip {
             has_all &= is_whole;
             lacked_room[index] = !is_whole;
         }
-        if !has_all && matches!(weight, Weight::Times(_)) {
+        if !has_all && is_counted {
             self.demote_old_news(lacked_room, config);
         }
         if self.queued_claims() <= table.len() / 32 {

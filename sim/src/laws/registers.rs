@@ -95,11 +95,11 @@ pub(super) fn only_registers_of_announced_members_are_sent(
     Ok(())
 }
 
-/// Gossip rounds within which an own register is sent for the first time.
+/// Gossip rounds within which an own register is sent for the first time, if its queue has a turn in each.
 const ROUNDS: u32 = 5;
 /// With a longer name, a frame may have room for one record only.
 const SHORT_NAME: usize = 100;
-/// Queues that take turns then: own registers, registers of other members, and claims.
+/// Queues that take turns to come first in a frame: own registers, registers of other members, and claims.
 const QUEUES: u32 = 3;
 
 /// Own registers of a node that were never sent.
@@ -107,8 +107,8 @@ const QUEUES: u32 = 3;
 pub(super) struct Unsent {
     /// By key, with the start of the wait.
     since: BTreeMap<String, Instant>,
-    /// Gossip interval at the last call.
-    interval: Duration,
+    /// Time between two turns of their queue, at the last call.
+    turn: Duration,
 }
 
 /// L8: a node's own registers are gossiped within a few rounds, whatever else is queued.
@@ -117,9 +117,11 @@ pub(super) fn own_registers_are_sent_soon(
     step: &NodeStep<'_>,
 ) -> Result<(), String> {
     let interval = step.config.gossip_interval;
-    let Unsent { since: unsent, interval: last_interval } = nodes.entry(step.node).or_default();
-    let has_new_interval = std::mem::replace(last_interval, interval) != interval;
-    if step.is_late || has_new_interval {
+    // A large register has room only if its queue comes first. With the default fanout, that happens in each round.
+    let turn = interval * QUEUES.div_ceil(step.config.gossip_fanout.into());
+    let Unsent { since: unsent, turn: last_turn } = nodes.entry(step.node).or_default();
+    let has_new_turn = std::mem::replace(last_turn, turn) != turn;
+    if step.is_late || has_new_turn {
         restart(unsent, step.latest);
     }
     if step.input == Input::Start || !step.is_running() || step.live < 2 {
@@ -153,20 +155,20 @@ pub(super) fn own_registers_are_sent_soon(
             && owner == step.observer
             && (unsent.remove(key).is_some() || is_channel(key))
         {
-            // A large register fills a frame, so each one delays the others by a round. So do the dozens of channels
+            // A large register fills a frame, so each one delays the others by a turn. So do the dozens of channels
             // that a member has written while it was alone.
-            unsent.values_mut().for_each(|since| *since = (*since + interval).min(step.latest));
+            unsent.values_mut().for_each(|since| *since = (*since + turn).min(step.latest));
         }
     }
 
-    let queues = if has_long_name { QUEUES } else { 1 };
+    let turn = if has_long_name { interval * QUEUES } else { turn };
     // An attacker may have set as many registers in the node's name as a member can have, and each has to be overwritten.
     let forged = if has_long_name && step.attacker != Attacker::None {
         u32::try_from(REGISTERS_MAX).unwrap_or(u32::MAX)
     } else {
         0
     };
-    let bound = interval * (ROUNDS + forged) * queues;
+    let bound = turn * (ROUNDS + forged);
     match unsent.iter().find(|(_, since)| step.now.since(**since) > bound) {
         Some((key, since)) if step.input == Input::Timeout => {
             Err(format!("has not sent its register {key} since {since}"))
@@ -325,6 +327,18 @@ mod tests {
         after(1).datagram(addr(2), sends_role()).obeys(law);
         after(ROUNDS + 1).obeys(law);
         after(ROUNDS + 2).violates(law, "not sent its register zone");
+    }
+
+    #[test]
+    fn with_a_fanout_of_one_own_registers_have_every_third_round() {
+        let law = &mut all_nodes(own_registers_are_sent_soon);
+        let narrow = |mut step: TestStep| {
+            step.config.gossip_fanout = 1;
+            step
+        };
+        narrow(sets(&["role"])).obeys(law);
+        narrow(woken(13)).obeys(law);
+        narrow(woken(14)).violates(law, "not sent its register role since 10.0");
     }
 
     #[test]

@@ -197,6 +197,26 @@ fn no_register_waits_for_the_large_ones_before_it() {
 }
 
 #[test]
+fn early_rounds_do_not_use_up_the_turns_of_a_queue() {
+    let (all, interval) = (group(300), MS * 20);
+    let config = Config::lan().with(|config| (config.gossip_fanout, config.gossip_interval) = (1, interval));
+    // Early and regular rounds alternate, and so do the two queues. The start decides which queue meets which round.
+    for start in 0..8 {
+        let mut lab = Lab::with_members(config.clone(), &all);
+        for round in 0..start + 2 * 8 + 2 {
+            if round == start {
+                (0..8).for_each(|i| lab.set(&format!("large-{i}"), &[7; 500]));
+            }
+            if round != 1 || start % 2 == 0 {
+                lab.set("news", &[round]);
+            }
+            lab.pass(interval);
+        }
+        assert!(is_sent(&lab, "large-7"), "start {start}");
+    }
+}
+
+#[test]
 fn the_largest_claim_and_the_largest_register_fit_the_smallest_datagram() {
     let name = "n".repeat(255);
     let path = Addr::unix_path(&[b'p'; 107]).expect("a valid path");
