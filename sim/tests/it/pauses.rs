@@ -41,7 +41,7 @@ fn a_member_that_only_streams_reach_refutes_a_suspicion_without_a_tolerated_paus
         let text = format!(
             "cluster {count}\nexpect agreement within 10 s\nblock n1 | rest\nrun {} ms\npause n1\nrun 2500 ms\nresume n1\n\
              expect no false deaths for 60 s",
-            60_000 + seed * 137
+            60_000 + seed % 100 * 137
         );
         run(seed, &text, Vec::new());
     }

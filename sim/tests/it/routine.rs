@@ -148,7 +148,7 @@ fn rare_news_is_as_quick_among_routine_writes_as_in_a_quiet_cluster() {
         let mut joins = Vec::new();
         let mut leaves = Vec::new();
         for _ in 0..7 {
-            let guest = drawn.nodes.add();
+            let guest = drawn.begin_join();
             let name = guest.to_string();
             joins.push(drawn.time_until(|node| node.member(&name).is_some()));
             drawn.nodes.with(guest, Node::leave);
