@@ -1,7 +1,7 @@
 //! The differences for the worse that are intended. Each is a line of docs/upgrading.md, and goes when its release does.
 
 use crate::judge::Difference;
-use crate::plan::{Lengths, To};
+use crate::plan::{Fault, Lengths, To};
 use crate::seen::Measure::{Error, Failed, Seconds};
 
 pub fn is_intended(it: &Difference<'_>) -> bool {
@@ -16,6 +16,11 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     // A wrong verdict idles a worker for a quarter of a timeout. A queue that is overloaded anyway cannot make up for that.
     let share = if failed.before() > 0.05 * failed.attempts() { 0.1 } else { 0.05 };
     let cost_of_trials = share * failed.attempts();
+    // A worker on trial idles until two calls for each worker have arrived. A nearly full queue keeps that backlog.
+    let keeps_backlog = app.to == To::Any && app.refused > 0.0 && app.load >= 0.85;
+    let backlog = 2 * (app.members - app.callers);
+    let hits_caller = |fault: &&Fault| fault.members.iter().any(|&member| member < app.callers);
+    let lost_with_callers = (backlog * it.plan.faults.iter().filter(hits_caller).count()) as f64;
     match (it.version, it.measure) {
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
@@ -23,6 +28,11 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         ("0.6.0", Failed("call") | Error("call", _) | Seconds("call"))
             if is_on_trial && failed.rise() < cost_of_trials =>
         {
+            true
+        }
+        // That backlog takes the time of two jobs, and ends with its caller.
+        ("0.6.0", Seconds("call")) if keeps_backlog && it.rise() <= 2.0 * app.job => true,
+        ("0.6.0", Failed("call") | Error("call", _)) if keeps_backlog && it.rise() <= lost_with_callers => {
             true
         }
         // An overloaded queue refuses jobs in place of cutting them off. Long jobs then use their time, so fewer can finish.
