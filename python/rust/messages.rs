@@ -342,7 +342,15 @@ fn tell_long(
             }
         }
     };
-    let tell_many = |names: &[String]| handle.tell(OwnedDest::Where(among(names)).dest(), topic, body);
+    // Under one lock: if the join ended after the check, the message would skip the members without room.
+    let tell_if_joining = |talk: &mut Talk, now| {
+        if !talk.is_joining() {
+            return None;
+        }
+        let to = OwnedDest::Where(among(to));
+        let sent = talk.tell_named(now, to.dest(), topic.message_id(), topic.as_str(), body.clone());
+        Some(sent.map_err(TellError::Send))
+    };
     let subscribers =
         || names_of(handle, receivers(handle, topic)).into_iter().filter(|name| to.contains(name));
 
@@ -350,8 +358,7 @@ fn tell_long(
         tell_one(one)?.map_err(|error| send_error_to(&error, one))?;
         return Ok(subscribers().count());
     }
-    while handle.with(|talk, _| talk.is_joining()) {
-        let sent = tell_many(to);
+    while let Some(sent) = handle.with(tell_if_joining) {
         if !wait(&sent)? {
             return sent.map_err(|error| send_error(&error));
         }
@@ -366,7 +373,8 @@ fn tell_long(
         }
     }
     // This records their loss for `flush`, and fails if this member has left.
-    Ok(count + tell_many(&skipped).map_err(|error| send_error(&error))?)
+    let sent = handle.tell(OwnedDest::Where(among(&skipped)).dest(), topic, body);
+    Ok(count + sent.map_err(|error| send_error(&error))?)
 }
 
 fn delivered(handle: &Handle<Talk>, is_json: bool, topic: TopicName, received: Received<Bytes>) -> Delivered {

@@ -4,6 +4,7 @@ import asyncio
 import signal
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -66,11 +67,11 @@ async def test_a_subscriber_with_backpressure_misses_nothing(size):
 
 
 READER = """
-import swim.blocking
+import itertools, swim.blocking
 with swim.blocking.member("tests", "bob", key=None, bind="127.0.0.1:0") as bob:
     large, models = bob.subscribe("large"), bob.subscribe("models")
     print(bob.address, flush=True)
-    for message in map(next, [models, large, models]):
+    for message in itertools.chain([next(models), next(large)], models):
         print(message.value[0], len(message.value), message.missed, flush=True)
 """
 
@@ -78,6 +79,7 @@ with swim.blocking.member("tests", "bob", key=None, bind="127.0.0.1:0") as bob:
 @pytest.mark.parametrize("to", [["bob"], ["bob", "carol"]], ids=["one", "many"])
 @pytest.mark.parametrize("has_joined", [True, False], ids=["joined", "joining"])
 async def test_a_long_message_waits_for_room_in_the_queue_to_its_member(process, to, has_joined):
+    large = value(2, 125 * MIB)  # this can take long, and a message waits only 4 s for the join
     async with process(sys.executable, "-c", READER) as bob:
         if not has_joined:
             bob.process.send_signal(signal.SIGSTOP)
@@ -86,11 +88,27 @@ async def test_a_long_message_waits_for_room_in_the_queue_to_its_member(process,
                 await asyncio.gather(alice.reading("large"), alice.reading("models"))
                 bob.process.send_signal(signal.SIGSTOP)
             alice.tell("models", value(1, 2 * MIB), to=to)
-            alice.tell("large", value(2, 125 * MIB), to=to)
+            alice.tell("large", large, to=to)
             threading.Timer(0.05, bob.process.send_signal, [signal.SIGCONT]).start()
             assert alice.tell("models", value(3, 2 * MIB), to=to) == 1 or not has_joined
             assert [await bob.read() for _ in range(3)] == [f"1 {2 * MIB} 0", f"2 {125 * MIB} 0", f"3 {2 * MIB} 0"]
             await alice.flush()
+
+
+async def test_no_long_message_is_dropped_at_the_moment_of_the_join(process):
+    # With so many threads, the join often ends during an attempt.
+    to, threads, model, large = ["bob", "carol"], 60, value(1, 2 * MIB), value(2, 125 * MIB)
+    async with process(sys.executable, "-c", READER) as bob:
+        bob.process.send_signal(signal.SIGSTOP)
+        async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0", join=bob.address) as alice:
+            alice.tell("models", model, to=to)
+            alice.tell("large", large, to=to)
+            with ThreadPoolExecutor(threads) as pool:
+                told = [pool.submit(alice.tell, "models", model, to=to) for _ in range(threads)]
+                bob.process.send_signal(signal.SIGCONT)
+            assert [each.result() for each in told] == [1] * threads
+            lines = [await bob.read() for _ in range(2 + threads)]
+            assert lines[2:] == [f"1 {2 * MIB} 0"] * threads
 
 
 async def test_a_message_that_is_lost_in_a_partition_is_reported_although_none_follows(caplog):
