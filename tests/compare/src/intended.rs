@@ -1,7 +1,7 @@
 //! The differences for the worse that are intended. Each is a line of docs/upgrading.md, and goes when its release does.
 
 use crate::judge::Difference;
-use crate::plan::{Fault, Lengths, To};
+use crate::plan::{Fault, FaultKind, Lengths, To};
 use crate::seen::Measure::{Error, Failed, Seconds};
 
 pub fn is_intended(it: &Difference<'_>) -> bool {
@@ -19,8 +19,12 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     // A worker on trial idles until two calls for each worker have arrived. A nearly full queue keeps that backlog.
     let keeps_backlog = app.to == To::Any && app.refused > 0.0 && app.load >= 0.85;
     let backlog = 2 * (app.members - app.callers);
-    let hits_caller = |fault: &&Fault| fault.members.iter().any(|&member| member < app.callers);
-    let lost_with_callers = (backlog * it.plan.faults.iter().filter(hits_caller).count()) as f64;
+    let ends_caller = |fault: &&Fault| {
+        matches!(fault.kind, FaultKind::Deployment | FaultKind::Kill)
+            && fault.members.iter().any(|&member| member < app.callers)
+    };
+    let lost_with_callers = (backlog * it.plan.faults.iter().filter(ends_caller).count()) as f64;
+    let loses_backlog = keeps_backlog && it.rise() <= lost_with_callers;
     match (it.version, it.measure) {
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
@@ -32,9 +36,8 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         }
         // That backlog takes the time of two jobs, and ends with its caller.
         ("0.6.0", Seconds("call")) if keeps_backlog && it.rise() <= 2.0 * app.job => true,
-        ("0.6.0", Failed("call") | Error("call", _)) if keeps_backlog && it.rise() <= lost_with_callers => {
-            true
-        }
+        ("0.6.0", Error("call", kind)) if kind == "Lost" && loses_backlog => true,
+        ("0.6.0", Failed("call")) if loses_backlog && it.of(&lost).rise() > 0.0 => true,
         // An overloaded queue refuses jobs in place of cutting them off. Long jobs then use their time, so fewer can finish.
         ("0.6.0", Error("call", kind)) if kind == "Busy" => is_overloaded,
         ("0.6.0", Failed("call")) => {
