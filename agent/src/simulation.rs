@@ -364,12 +364,14 @@ fn killed_processes_are_named_with_their_cause_however_many_they_are() {
             }
         }
         runs += 1;
-        if (0..count).any(has_missed_exits) {
+        let (misled, informed): (Vec<_>, Vec<_>) =
+            (0..count).filter(|host| !killed.contains(host)).partition(|host| has_missed_exits(*host));
+        if !misled.is_empty() {
             excused.push(seed);
-            continue;
+            hosts.troubles.retain(|host, _| informed.contains(host));
         }
         hosts.expect_failed(killed, &story);
-        for host in (0..count).filter(|host| !killed.contains(host)) {
+        for host in informed {
             let Series { troubles, missing } = hosts.series(host);
             assert!(missing.is_empty(), "{story}: n{host} misses {missing:?}");
             for text in troubles.iter().map(Trouble::text) {
