@@ -11,7 +11,7 @@ use std::time::Duration;
 use sim::{Cluster, NodeId};
 use swim_core::{Instant, Node, State};
 
-use crate::spreading::{Drawn, LATE_MEMBERS};
+use crate::spreading::{Drawn, LATE_MEMBERS, SAMPLES, demand};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -108,15 +108,6 @@ impl Drawn {
     }
 }
 
-/// Gossip is random, so the laws judge the median.
-fn demand(law: &str, what: &str, mut times: Vec<Duration>, bound: Duration) {
-    times.sort();
-    assert!(
-        times[times.len() / 2] <= bound,
-        "broken law: {law}: {what} takes {times:?}, the bound is {bound:?}"
-    );
-}
-
 #[depth::large_test]
 fn rare_news_is_as_quick_among_routine_writes_as_in_a_quiet_cluster() {
     for seed in crate::seeds(5) {
@@ -147,7 +138,7 @@ fn rare_news_is_as_quick_among_routine_writes_as_in_a_quiet_cluster() {
 
         let mut joins = Vec::new();
         let mut leaves = Vec::new();
-        for _ in 0..7 {
+        for _ in 0..SAMPLES {
             let guest = drawn.begin_join();
             let name = guest.to_string();
             joins.push(drawn.time_until(|node| node.member(&name).is_some()));

@@ -13,6 +13,8 @@ const FAR: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_secs(4);
 /// The bit of a seed that makes some members late.
 pub(crate) const LATE_MEMBERS: u64 = 2;
+/// Beside late members one update in 14 needs a regular round. The median of so many then does with one seed in 20 000.
+pub(crate) const SAMPLES: u8 = 11;
 
 /// A quiet cluster under drawn conditions.
 pub(crate) struct Drawn {
@@ -89,17 +91,19 @@ impl Drawn {
         self.spread(|node, now| node.set(now, "tag", &[number]).unwrap(), is_known)
     }
 
-    /// Gossip is random, so a single update may need a regular round.
     fn assert_usually_soon(&mut self, spread: impl Fn(&mut Self, u8) -> Duration) {
-        let mut times: Vec<_> = (0..7).map(|number| spread(self, number)).collect();
-        times.sort();
-        // Beside late members one update in 14 does, so the median of seven is late by chance with one seed in 1 400.
-        if times[3] > self.soon {
-            times.extend((7..15).map(|number| spread(self, number)));
-            times.sort();
-        }
-        assert!(times[times.len() / 2] <= self.soon, "{times:?}");
+        let times = (0..SAMPLES).map(|number| spread(self, number)).collect();
+        demand("soon", "news", times, self.soon);
     }
+}
+
+/// Gossip is random, so the laws judge the median.
+pub(crate) fn demand(law: &str, what: &str, mut times: Vec<Duration>, bound: Duration) {
+    times.sort();
+    assert!(
+        times[times.len() / 2] <= bound,
+        "broken law: {law}: {what} takes {times:?}, the bound is {bound:?}"
+    );
 }
 
 #[test]
