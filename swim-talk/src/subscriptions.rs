@@ -80,6 +80,8 @@ pub(crate) struct Receivers {
     pub(crate) parents: Vec<TopicKey>,
     /// Subscribers that were declared dead. They may only be cut off, and then count what they have missed.
     pub(crate) failed: Vec<MemberId>,
+    /// Those of them that serve the topic, and were not seen to exit.
+    pub(crate) silent_servers: Vec<MemberId>,
 }
 
 #[derive(Default)]
@@ -357,6 +359,9 @@ impl Receivers {
             let Some(Usage { backpressure, serves }) = usage else { continue };
             if member.state() == State::Dead {
                 receivers.failed.push(member.name().id());
+                if serves && !member.has_exited() {
+                    receivers.silent_servers.push(member.name().id());
+                }
                 continue;
             }
             let in_other_zone = match (local_zone, member.zone()) {

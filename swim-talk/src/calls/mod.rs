@@ -21,7 +21,7 @@
 //! run. `repeats` bounds the number of members that such a call can crash.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,7 +33,7 @@ use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
 use crate::calls::history::History;
-use crate::calls::table::{Binding, Call, CallTable, Callee, Rejection, SentRequest};
+use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
 use crate::context::{Context, Ready};
 use crate::dest::{Dest, OwnedDest, SendError};
 use crate::header::{Header, LateBinding, Payload, encode_topics};
@@ -50,6 +50,7 @@ mod balance;
 mod failures;
 mod history;
 mod options;
+mod owner;
 mod repeats;
 mod responses;
 mod slots;
@@ -65,6 +66,8 @@ pub(crate) struct Calls {
     history: History,
     /// Numbers of the requests that wait after their last loss, with the time at which they look at their losses again.
     paused: VecDeque<(Instant, u32)>,
+    /// Keys of the calls that wait for their owner after an outage, by the end of that wait and the call. Some have gone on.
+    awaiting_return: BTreeMap<(Instant, u64), ShardKey>,
     /// Set while requests from the backlog are sent, which do not wait behind the others again.
     is_draining: bool,
     /// Members that have just offered slots, and have not got a request since.
@@ -80,6 +83,7 @@ impl Calls {
             backlog: Backlog::default(),
             history: History::default(),
             paused: VecDeque::new(),
+            awaiting_return: BTreeMap::new(),
             is_draining: false,
             offers: Vec::new(),
         }
@@ -260,28 +264,6 @@ impl Calls {
             return false;
         }
         self.table.wait(cx.now, id)
-    }
-
-    /// Sends a request to the current owner of a key. If that has rejected it in this epoch, waits for another owner: a
-    /// member that rejects requests may be leaving.
-    fn request_owner(&mut self, cx: &mut Context, id: u64, key: ShardKey) {
-        let Some(call) = self.table.get(id) else { return violated!("only an open call sends requests") };
-        let serving = cx.subscriptions.serving(&cx.node, cx.now, &call.topic);
-        let owner = key.owner(serving.filter(|member| !call.tried.contains(member)));
-        // One that could not be reached has rejected nothing, and is asked again when it is back.
-        let is_back = |it: &Rejection| it.error.kind() == CallErrorKind::Unreachable && cx.is_live(it.member);
-        let rejected = call
-            .rejection
-            .as_ref()
-            .filter(|it| !is_back(it))
-            .map(|rejection| (rejection.member, rejection.epoch));
-        match owner {
-            Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => {
-                self.request(cx, id, owner, Binding::Early);
-            }
-            _ if self.wait(cx, id) => {}
-            _ => self.time_out(cx, id, CallErrorKind::NoHandler),
-        }
     }
 
     /// Sends a request to all members of a call's destination, or waits until there are some.
@@ -511,7 +493,7 @@ impl Calls {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let deadline = self.table.next_deadline();
+        let deadline = earlier(self.table.next_deadline(), self.next_return_deadline());
         let retry = earlier(self.table.unbound.next_deadline(), self.next_resumption());
         earlier(deadline, earlier(retry, self.backlog.next_deadline()))
     }
@@ -523,6 +505,7 @@ impl Calls {
             self.send_waiting(cx, due);
         }
         self.resume(cx);
+        self.give_up_returns(cx);
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
             if self.table.get(id).is_some_and(|call| call.caller.is_some()) {
                 // The caller has the same deadline, and needs no reply.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
 use super::options::{CallEvent, CallOptions};
+use super::owner::Outage;
 use super::repeats::Repeats;
 use super::unbound::{Group, Unbound};
 use crate::call_error::{CallError, CallErrorKind};
@@ -29,7 +30,7 @@ pub(crate) struct Call {
     pub(crate) options: CallOptions,
     pub(crate) deadline: Instant,
     /// Time until which the call waits for a member that serves the topic.
-    handler_deadline: Instant,
+    pub(super) handler_deadline: Instant,
     /// Members that have not accepted the request, and are not asked again.
     pub(crate) tried: Vec<MemberId>,
     /// Number of members that were busy or could not be reached.
@@ -46,6 +47,8 @@ pub(crate) struct Call {
     pub(crate) has_waited_for_room: bool,
     /// The last rejection by the owner of the key.
     pub(crate) rejection: Option<Rejection>,
+    /// Of a call to the owner of a key.
+    pub(super) outage: Option<Outage>,
     /// The member for which this one calls; `None` for a call of the program.
     pub(crate) caller: Option<Caller>,
     /// Numbers of the requests without a response.
@@ -120,6 +123,7 @@ impl Call {
             number: 0,
             has_waited_for_room: false,
             rejection: None,
+            outage: None,
             caller: None,
             open: Vec::new(),
             replies: VecDeque::new(),
@@ -263,8 +267,9 @@ impl CallTable {
         true
     }
 
-    pub(crate) fn stop_waiting(&mut self, id: u64) {
-        self.waiting.remove(&id);
+    /// Returns whether the call has waited for a member to ask.
+    pub(crate) fn stop_waiting(&mut self, id: u64) -> bool {
+        self.waiting.remove(&id)
     }
 
     /// Extends the time for which a call waits for a member to its deadline.

@@ -8,7 +8,7 @@ use swim_talk::{Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Dest, Subs
 
 use crate::app::{App, Apps as _, ECHO, Runs, cluster, for_each_seed, id, ms, run};
 
-const JOBS: TopicId = TopicId::new("test/jobs", "raw");
+pub(crate) const JOBS: TopicId = TopicId::new("test/jobs", "raw");
 
 /// Returns the time that a job takes.
 pub(crate) fn length_of(body: &Bytes) -> Duration {

@@ -1,10 +1,11 @@
 //! Services, and the owners of keys.
 
-use sim::{Cluster, NodeId};
-use swim_core::MemberId;
+use sim::{Cluster, NodeId, Rng, Seed};
+use swim_core::{Instant, MemberId};
 use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions, TopicId};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, ms, run};
+use crate::jobs::{JOBS, Queue};
 
 const KEY: &str = "carol";
 
@@ -130,4 +131,73 @@ fn a_call_that_keeps_trying_is_answered_by_the_next_owner_after_a_crash() {
     let call = ask(&mut cluster, nodes[0], CallOptions::keep_trying(ms(60_000)));
     run(&mut cluster, ms(40_000));
     assert_eq!(reply(&cluster, nodes[0], call), Some(Ok(next)));
+}
+
+/// Cuts two callers off from their workers, and makes 40 calls once no worker is known. Returns the earlier owner of each.
+fn wait_through_an_outage(seed: u64) -> (Queue, Vec<MemberId>) {
+    println!("seed {seed}");
+    let mut queue = Queue::new(seed, 2, 3 + Rng::new(Seed::from(seed)).index(4), 40);
+    let keys: Vec<String> = (0..40).map(|key| format!("{seed}/{key}")).collect();
+    let owners = queue.cluster.with(queue.nodes[0], |app, now| {
+        keys.iter().map(|key| app.talk.owners(now, JOBS, key.as_bytes(), 1)[0]).collect()
+    });
+    queue.cluster.network.partition(&[&queue.nodes[..2], &queue.nodes[2..]]);
+    queue.run(100_000);
+    assert!(!has_worker(&mut queue));
+    for key in &keys {
+        queue.submit_with(0, Dest::owner(key), ms(1), CallOptions::keep_trying(ms(300_000)));
+    }
+    (queue, owners.unwrap())
+}
+
+fn has_worker(queue: &mut Queue) -> bool {
+    queue.cluster.with(queue.nodes[0], |app, now| !app.talk.serving(now, JOBS).is_empty()).unwrap()
+}
+
+/// Returns the time at which the caller knows a worker again.
+fn first_return(queue: &mut Queue) -> Instant {
+    for _ in 0..20_000 {
+        if has_worker(queue) {
+            return queue.cluster.now();
+        }
+        queue.run(10);
+    }
+    panic!("no worker has returned");
+}
+
+#[test]
+fn calls_that_have_waited_through_an_outage_go_to_their_owners_and_not_to_the_first_member_that_returns() {
+    let (mut calls, mut at_owner) = (0, 0);
+    for seed in depth::seeds([1, 20, 200, 1_000]) {
+        let (mut queue, owners) = wait_through_an_outage(seed);
+        queue.cluster.network.repair();
+        first_return(&mut queue);
+        queue.run(5_000);
+        for (&(_, call, _), owner) in queue.calls.iter().zip(owners) {
+            let from = reply(&queue.cluster, queue.nodes[0], call).unwrap().unwrap();
+            calls += 1;
+            at_owner += usize::from(from == owner);
+        }
+    }
+    // Gossip is random, so a member can return later.
+    println!("{at_owner} of {calls} calls have reached their owners");
+    assert!(10 * at_owner >= 9 * calls);
+}
+
+#[test]
+fn an_owner_that_does_not_return_from_an_outage_delays_only_its_own_calls_and_only_for_half_a_second() {
+    for seed in depth::seeds([1, 20, 200, 1_000]) {
+        let (mut queue, owners) = wait_through_an_outage(seed);
+        for &worker in &queue.nodes[3..] {
+            queue.cluster.vanish(worker);
+        }
+        queue.run(60_000);
+        queue.cluster.network.repair();
+        let returned = first_return(&mut queue);
+        queue.run(1_000);
+        for (answered, owner) in queue.answered().into_iter().zip(owners) {
+            let bound = if owner == id(2) { ms(100) } else { ms(600) };
+            assert!(answered.is_some_and(|at| at.since(returned) < bound), "{answered:?}, {returned:?}");
+        }
+    }
 }
