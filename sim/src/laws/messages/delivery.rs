@@ -21,6 +21,10 @@ struct Series {
     missed: u64,
     /// Sent while the laws did not judge, before the first of the expected ones.
     unjudged: u64,
+    /// Sent by the current run of the sender.
+    sent: u64,
+    /// Time at which the sender has raised its epoch, and the number of messages that may be counted again for that.
+    raised: Option<(Instant, u64)>,
     last_read: Option<Position>,
     /// Last message that an earlier run of the reader has read.
     read_before: Option<Position>,
@@ -52,6 +56,8 @@ pub(super) struct Gap {
     /// Number of messages in the gap that an earlier run of the reader may have read. If a message arrives too late for that
     /// run, the next run receives it, and counts from it.
     read_before: u64,
+    /// Number of messages from before the sender has raised its epoch.
+    before_raise: u64,
     rules: Option<Rules>,
     /// The messages before and after the gap.
     between: [Option<Position>; 2],
@@ -84,9 +90,20 @@ impl Ledger {
             for message in &mut series.expected {
                 message.exemption = message.exemption.or(exemption);
             }
+            if *from == member {
+                series.sent = 0;
+            }
             if *reader == member {
                 series.read_before = series.read_before.max(series.last_read);
                 (series.missed, series.last_read) = (0, None);
+            }
+        }
+    }
+
+    pub(super) fn raise_epoch(&mut self, now: Instant, member: u32) {
+        for ((_, from, _), series) in &mut self.series {
+            if *from == member {
+                series.raised = Some((now, series.before_raise() + series.sent));
             }
         }
     }
@@ -95,7 +112,9 @@ impl Ledger {
     pub(super) fn record_unjudged(&mut self, by: MemberRun, note: &Note) {
         if let Note::Sent { topic, .. } = *note {
             for &member in &self.members {
-                self.series.entry((member, by.member, topic)).or_default().unjudged += 1;
+                let series = self.series.entry((member, by.member, topic)).or_default();
+                series.unjudged += 1;
+                series.sent += 1;
             }
         }
     }
@@ -117,6 +136,7 @@ impl Ledger {
                         is_certain && to.iter().any(|to| to.member == member && running.contains(to));
                     if is_for_all || to.iter().any(|known| known.member == member) {
                         let series = self.series.entry((member, by.member, topic)).or_default();
+                        series.sent += 1;
                         series.expected.push_back(Expected {
                             position: (by.run, number),
                             is_certain,
@@ -154,6 +174,7 @@ impl Ledger {
             next: None,
             missed: series.missed_among(series.expected.len()),
             read_before: series.read_before_in([series.last_read, None]),
+            before_raise: series.before_raise(),
             rules: series.rules.or(usual_rules),
             between: [series.last_read, None],
         });
@@ -176,7 +197,13 @@ impl Series {
             self.unjudged = 0;
         }
         let read_before = self.read_before_in(between);
-        Gap { from, topic, messages, next, missed, read_before, rules: self.rules, between }
+        let before_raise = self.before_raise();
+        self.raised.take_if(|(at, _)| next.is_some_and(|message| message.at > *at));
+        Gap { from, topic, messages, next, missed, read_before, before_raise, rules: self.rules, between }
+    }
+
+    fn before_raise(&self) -> u64 {
+        self.raised.map_or(0, |(_, count)| count)
     }
 
     /// Returns the number of reported messages, without those that can only be unjudged ones, if so many are missing.
@@ -197,7 +224,7 @@ impl Gap {
     fn bounds(&self) -> (u64, u64) {
         let certain = self.messages.iter().filter(|it| it.is_certain && it.exemption.is_none()).count();
         let lowest = if self.rules == Some(Rules::Coalesces) { 0 } else { certain };
-        (lowest as u64, self.messages.len() as u64 + self.read_before)
+        (lowest as u64, self.messages.len() as u64 + self.read_before + self.before_raise)
     }
 
     /// Whether the reader was told of each message that it certainly misses, and of no other ones than those in the gap.
@@ -208,7 +235,9 @@ impl Gap {
 
     /// Returns why a count that is not exact is within the [bounds](Self::bounds).
     fn exemption(&self) -> Exemption {
-        if self.missed > self.messages.len() as u64 {
+        if self.missed > self.messages.len() as u64 + self.read_before {
+            Exemption::RaisedEpoch
+        } else if self.missed > self.messages.len() as u64 {
             Exemption::ReceiverGone
         } else {
             self.messages.iter().find_map(|message| message.exemption).unwrap_or(Exemption::Coalescing)

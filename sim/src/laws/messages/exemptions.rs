@@ -205,6 +205,11 @@ exemptions! {
         end: "It ends when one of them is back.",
         reason: "They may be running, so a flush fails for each write and broadcast that none of them is known to have.",
     }
+    RaisedEpoch = "raised-epoch" {
+        cause: "A running sender has raised its epoch, to refute a claim about a later start.",
+        end: "It covers only the messages before that, and ends when a later one is read.",
+        reason: "A reader takes that for a restart, and may count those messages as missed although it has read them.",
+    }
 }
 
 /// Time after a fault within which connections may still break, or be missing.

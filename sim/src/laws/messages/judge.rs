@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swim_core::{Fact, Instant};
+use swim_core::{Fact, Incarnation, Instant};
 use swim_talk::StoreConfig;
 
 use super::delivery::{Gap, Ledger};
@@ -277,6 +277,12 @@ impl Checker<Program> for MessageJudge {
             self.start(step.now, by);
         }
         for event in step.events.iter().filter(|event| !matches!(event.fact, Fact::Updated { .. })) {
+            // Each other refutation raises the incarnation.
+            if let Fact::SelfRefuted { member } = &event.fact
+                && member.incarnation == Incarnation::default()
+            {
+                self.ledger.raise_epoch(step.now, by.member);
+            }
             if let Some((subject, state)) = event.fact.member().and_then(|name| step.machine.view_of(name))
                 && subject.member != by.member
             {

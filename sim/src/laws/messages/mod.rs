@@ -322,7 +322,7 @@ fn laws() -> Vec<MessageLaw> {
         law("order", Box::new(delivery::order), &[], &[]),
         law("sequence", with_memory(order::sequence), FAULTS, &[DeadLink, Relay, Forwarded, Coalescing]),
         law("count", Box::new(delivery::count), &[],
-            &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing]),
+            &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing, RaisedEpoch]),
         law("wait", with_memory(delivery::wait), FAULTS,
             &[Leave, WrongView, SenderGone, ReceiverGone, LostFarewell, LongPause]),
         law("broadcast", with_memory(delivery::broadcast), &[], &[SenderGone, Old]),
