@@ -19,7 +19,7 @@ use crate::sha256::first_bits;
 /// The hash of a key that a member owns: text, bytes, or a number.
 ///
 /// Numbers are hashed by their `to_be_bytes`, so `7_u32` and `7_u64` are different keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardKey(u64);
 
 macro_rules! numbers {

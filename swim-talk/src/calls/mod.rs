@@ -21,7 +21,7 @@
 //! run. `repeats` bounds the number of members that such a call can crash.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,6 +33,7 @@ use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
 use crate::calls::history::History;
+use crate::calls::owner::Holds;
 use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
 use crate::context::{Context, Ready};
 use crate::dest::{Dest, OwnedDest, SendError};
@@ -66,8 +67,7 @@ pub(crate) struct Calls {
     history: History,
     /// Numbers of the requests that wait after their last loss, with the time at which they look at their losses again.
     paused: VecDeque<(Instant, u32)>,
-    /// Keys of the calls that wait for their owner after an outage, by the end of that wait and the call. Some have gone on.
-    awaiting_return: BTreeMap<(Instant, u64), ShardKey>,
+    holds: Holds,
     /// Set while requests from the backlog are sent, which do not wait behind the others again.
     is_draining: bool,
     /// Members that have just offered slots, and have not got a request since.
@@ -83,7 +83,7 @@ impl Calls {
             backlog: Backlog::default(),
             history: History::default(),
             paused: VecDeque::new(),
-            awaiting_return: BTreeMap::new(),
+            holds: Holds::default(),
             is_draining: false,
             offers: Vec::new(),
         }
@@ -493,7 +493,7 @@ impl Calls {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let deadline = earlier(self.table.next_deadline(), self.next_return_deadline());
+        let deadline = earlier(self.table.next_deadline(), self.holds.next_deadline());
         let retry = earlier(self.table.unbound.next_deadline(), self.next_resumption());
         earlier(deadline, earlier(retry, self.backlog.next_deadline()))
     }
@@ -505,7 +505,7 @@ impl Calls {
             self.send_waiting(cx, due);
         }
         self.resume(cx);
-        self.give_up_returns(cx);
+        self.release_due(cx);
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
             if self.table.get(id).is_some_and(|call| call.caller.is_some()) {
                 // The caller has the same deadline, and needs no reply.

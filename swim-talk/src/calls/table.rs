@@ -3,13 +3,13 @@
 use alloc::boxed::Box;
 use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
 use super::options::{CallEvent, CallOptions};
-use super::owner::Outage;
 use super::repeats::Repeats;
 use super::unbound::{Group, Unbound};
 use crate::call_error::{CallError, CallErrorKind};
@@ -17,6 +17,7 @@ use crate::dest::OwnedDest;
 use crate::earlier::barrier;
 use crate::owners::{ShardKey, mix};
 use crate::parts::{ReceivedParts, part_size};
+use crate::subscriptions::Receivers;
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum number of calls that are open, or have replies that were not read.
@@ -47,8 +48,8 @@ pub(crate) struct Call {
     pub(crate) has_waited_for_room: bool,
     /// The last rejection by the owner of the key.
     pub(crate) rejection: Option<Rejection>,
-    /// Of a call to the owner of a key.
-    pub(super) outage: Option<Outage>,
+    /// The receivers at the last attempt, if that has found no owner.
+    pub(super) during_outage: Option<Arc<Receivers>>,
     /// The member for which this one calls; `None` for a call of the program.
     pub(crate) caller: Option<Caller>,
     /// Numbers of the requests without a response.
@@ -123,7 +124,7 @@ impl Call {
             number: 0,
             has_waited_for_room: false,
             rejection: None,
-            outage: None,
+            during_outage: None,
             caller: None,
             open: Vec::new(),
             replies: VecDeque::new(),

@@ -133,6 +133,10 @@ fn a_call_that_keeps_trying_is_answered_by_the_next_owner_after_a_crash() {
     assert_eq!(reply(&cluster, nodes[0], call), Some(Ok(next)));
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    depth::seeds([1, 20, 200, 1_000])
+}
+
 /// Cuts two callers off from their workers, and makes 40 calls once no worker is known. Returns the earlier owner of each.
 fn wait_through_an_outage(seed: u64) -> (Queue, Vec<MemberId>) {
     println!("seed {seed}");
@@ -168,7 +172,7 @@ fn first_return(queue: &mut Queue) -> Instant {
 #[test]
 fn calls_that_have_waited_through_an_outage_go_to_their_owners_and_not_to_the_first_member_that_returns() {
     let (mut calls, mut at_owner) = (0, 0);
-    for seed in depth::seeds([1, 20, 200, 1_000]) {
+    for seed in seeds() {
         let (mut queue, owners) = wait_through_an_outage(seed);
         queue.cluster.network.repair();
         first_return(&mut queue);
@@ -184,20 +188,54 @@ fn calls_that_have_waited_through_an_outage_go_to_their_owners_and_not_to_the_fi
     assert!(10 * at_owner >= 9 * calls);
 }
 
+/// Ends the outage for the first worker alone, and returns when the caller knows it.
+fn return_one_worker(queue: &mut Queue) -> Instant {
+    for &worker in &queue.nodes[3..] {
+        queue.cluster.vanish(worker);
+    }
+    queue.run(60_000);
+    queue.cluster.network.repair();
+    first_return(queue)
+}
+
 #[test]
-fn an_owner_that_does_not_return_from_an_outage_delays_only_its_own_calls_and_only_for_half_a_second() {
-    for seed in depth::seeds([1, 20, 200, 1_000]) {
+fn an_owner_that_does_not_return_from_an_outage_delays_only_its_own_calls_and_only_briefly() {
+    for seed in seeds() {
         let (mut queue, owners) = wait_through_an_outage(seed);
-        for &worker in &queue.nodes[3..] {
-            queue.cluster.vanish(worker);
-        }
-        queue.run(60_000);
-        queue.cluster.network.repair();
-        let returned = first_return(&mut queue);
+        let returned = return_one_worker(&mut queue);
         queue.run(1_000);
         for (answered, owner) in queue.answered().into_iter().zip(owners) {
-            let bound = if owner == id(2) { ms(100) } else { ms(600) };
+            let bound = if owner == id(2) { ms(150) } else { ms(400) };
             assert!(answered.is_some_and(|at| at.since(returned) < bound), "{answered:?}, {returned:?}");
         }
+    }
+}
+
+#[test]
+fn a_new_call_does_not_overtake_one_that_waits_for_the_owner_of_its_key() {
+    for seed in seeds() {
+        let (mut queue, owners) = wait_through_an_outage(seed);
+        return_one_worker(&mut queue);
+        let mut rng = Rng::new(Seed::from(seed));
+        for key in 0..owners.len() {
+            let options = CallOptions::new().wait_for_handler(ms([0, 1, 1_000, 5_000][rng.index(4)]));
+            queue.submit_with(0, Dest::owner(&format!("{seed}/{key}")), ms(1), options);
+            queue.run(rng.number(0..=15));
+        }
+        queue.run(1_000);
+        let answered: Vec<_> = queue.answered().into_iter().map(Option::unwrap).collect();
+        let (old, new) = answered.split_at(owners.len());
+        assert!(old.iter().zip(new).all(|(old, new)| old <= new), "{old:?}, then {new:?}");
+    }
+}
+
+#[test]
+fn a_caller_that_leaves_does_not_wait_for_silent_owners() {
+    for seed in seeds() {
+        let (mut queue, owners) = wait_through_an_outage(seed);
+        return_one_worker(&mut queue);
+        queue.cluster.with(queue.nodes[0], |app, now| app.talk.leave(now));
+        queue.run(150);
+        assert_eq!(queue.runs.borrow().len(), owners.len());
     }
 }

@@ -26,6 +26,12 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     let lost_with_callers = (backlog * it.plan.faults.iter().filter(ends_caller).count()) as f64;
     let loses_backlog = keeps_backlog && it.rise() <= lost_with_callers;
     match (it.version, it.measure) {
+        // Calls that timed out at the first owner after an outage are now answered, so their wait counts in the median.
+        ("0.6.0" | "0.7.0", Seconds("call"))
+            if app.to == To::Owner && app.keeps_trying && failed.rise() < 0.0 =>
+        {
+            true
+        }
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
         // A worker that has just refused several requests in a row gets few calls, and the others may have long jobs.
