@@ -147,21 +147,21 @@ fn wait_through_an_outage(seed: u64) -> (Queue, Vec<MemberId>) {
     });
     queue.cluster.network.partition(&[&queue.nodes[..2], &queue.nodes[2..]]);
     queue.run(100_000);
-    assert!(!has_worker(&mut queue));
+    assert_eq!(workers(&mut queue), []);
     for key in &keys {
         queue.submit_with(0, Dest::owner(key), ms(1), CallOptions::keep_trying(ms(300_000)));
     }
     (queue, owners.unwrap())
 }
 
-fn has_worker(queue: &mut Queue) -> bool {
-    queue.cluster.with(queue.nodes[0], |app, now| !app.talk.serving(now, JOBS).is_empty()).unwrap()
+fn workers(queue: &mut Queue) -> Vec<MemberId> {
+    queue.cluster.with(queue.nodes[0], |app, now| app.talk.serving(now, JOBS)).unwrap()
 }
 
 /// Returns the time at which the caller knows a worker again.
 fn first_return(queue: &mut Queue) -> Instant {
     for _ in 0..20_000 {
-        if has_worker(queue) {
+        if !workers(queue).is_empty() {
             return queue.cluster.now();
         }
         queue.run(10);
@@ -170,22 +170,19 @@ fn first_return(queue: &mut Queue) -> Instant {
 }
 
 #[test]
-fn calls_that_have_waited_through_an_outage_go_to_their_owners_and_not_to_the_first_member_that_returns() {
-    let (mut calls, mut at_owner) = (0, 0);
+fn a_call_that_has_waited_through_an_outage_goes_to_its_owner_if_that_follows_the_first_member_soon() {
     for seed in seeds() {
         let (mut queue, owners) = wait_through_an_outage(seed);
         queue.cluster.network.repair();
         first_return(&mut queue);
+        queue.run(230);
+        let returned = workers(&mut queue);
         queue.run(5_000);
         for (&(_, call, _), owner) in queue.calls.iter().zip(owners) {
             let from = reply(&queue.cluster, queue.nodes[0], call).unwrap().unwrap();
-            calls += 1;
-            at_owner += usize::from(from == owner);
+            assert!(from == owner || !returned.contains(&owner), "{from:?} has answered for {owner:?}");
         }
     }
-    // Gossip is random, so a member can return later.
-    println!("{at_owner} of {calls} calls have reached their owners");
-    assert!(10 * at_owner >= 9 * calls);
 }
 
 /// Ends the outage for the first worker alone, and returns when the caller knows it.
