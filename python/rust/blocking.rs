@@ -9,8 +9,9 @@ use std::task::{Wake, Waker};
 use std::time::{Duration, Instant};
 
 use pyo3::exceptions::{PyStopIteration, PyTimeoutError};
-use pyo3::intern;
 use pyo3::prelude::*;
+
+use crate::constants::constants;
 
 thread_local! {
     /// Set while this thread runs a coroutine in [`run`].
@@ -91,7 +92,7 @@ fn now() -> Instant {
 pub(crate) fn run(py: Python<'_>, coroutine: &Bound<'_, PyAny>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
     let result = run_until(py, coroutine, timeout);
     if result.is_err() {
-        coroutine.call_method0(intern!(py, "close"))?;
+        coroutine.call_method0("close")?;
     }
     result
 }
@@ -103,12 +104,12 @@ fn run_until(py: Python<'_>, coroutine: &Bound<'_, PyAny>, timeout: Option<f64>)
     let deadline = timeout.and_then(|timeout| now().checked_add(timeout));
     loop {
         let was_running = RUNNING.replace(true);
-        let step = coroutine.call_method1(intern!(py, "send"), (py.None(),));
+        let step = coroutine.call_method1(&constants(py)?.send, (py.None(),));
         RUNNING.set(was_running);
         match step {
             Ok(_yielded) => {}
             Err(error) if error.is_instance_of::<PyStopIteration>(py) => {
-                return Ok(error.value(py).getattr(intern!(py, "value"))?.unbind());
+                return Ok(error.value(py).getattr(&constants(py)?.value)?.unbind());
             }
             Err(error) => return Err(error),
         }

@@ -17,9 +17,7 @@ use std::time::{Duration, Instant};
 
 use pyo3::IntoPyObjectExt as _;
 use pyo3::exceptions::{PyRuntimeError, PyStopIteration};
-use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::sync::PyOnceLock;
 use pyo3::types::PyWeakrefReference;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -27,12 +25,13 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::blocking;
-use crate::fork::ForkGuard;
+use crate::constants::constants;
+use crate::fork::{ForkGuard, ProcessLocal};
 
 /// Time after which tasks whose futures are always ready yield to others.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
-static NOTIFIERS: Mutex<Vec<ForkGuard<Weak<Waiters>>>> = Mutex::new(Vec::new());
+static NOTIFIERS: ProcessLocal<Vec<Weak<Waiters>>> = ProcessLocal::new(Vec::new());
 
 #[allow(clippy::disallowed_methods, reason = "this measures the time of Python's tasks, not of a machine")]
 pub(crate) fn now() -> Instant {
@@ -83,9 +82,9 @@ impl Notifier {
         let (all, next_id, woken) = Default::default();
         let waiters =
             Arc::new(Waiters { all, next_id, woken, slice_start: Mutex::new(now()), writer, reader });
-        let mut notifiers = lock(&NOTIFIERS);
-        notifiers.retain(|notifier| notifier.get().is_ok_and(|notifier| notifier.strong_count() > 0));
-        notifiers.push(ForkGuard::new(Arc::downgrade(&waiters)));
+        let mut notifiers = NOTIFIERS.lock();
+        notifiers.retain(|notifier| notifier.strong_count() > 0);
+        notifiers.push(Arc::downgrade(&waiters));
         Ok(Self(waiters))
     }
 
@@ -116,11 +115,11 @@ impl Waiter {
         match self {
             Self::Future(future) => {
                 // It is already done if its task was cancelled.
-                if !future.call_method0(py, intern!(py, "done"))?.is_truthy(py)? {
-                    future.call_method1(py, intern!(py, "set_result"), (py.None(),))?;
+                if !future.call_method0(py, &constants(py)?.done)?.is_truthy(py)? {
+                    future.call_method1(py, &constants(py)?.set_result, (py.None(),))?;
                 }
             }
-            Self::Handler(task) => drop(task.call_method0(py, intern!(py, "cancel"))?),
+            Self::Handler(task) => drop(task.call_method0(py, "cancel")?),
         }
         Ok(())
     }
@@ -237,8 +236,7 @@ impl EventLoop {
 }
 
 fn running_loop(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
-    static GET: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    GET.import(py, "asyncio", "get_running_loop")?.call0()
+    constants(py)?.get_running_loop.bind(py).call0()
 }
 
 fn closed() -> PyErr {
@@ -288,10 +286,10 @@ impl Awaitable {
             Poll::Ready(value) => Err(PyStopIteration::new_err((value?,))),
             Poll::Pending => {
                 // If it is woken before `register`, nothing is lost: this thread resumes tasks only later.
-                let future = running_loop(py)?.call_method0(intern!(py, "create_future"))?;
+                let future = running_loop(py)?.call_method0(&constants(py)?.create_future)?;
                 self.handle.register(Waiter::Future(future.clone().unbind()))?;
                 let yielded =
-                    future.call_method0(intern!(py, "__await__"))?.call_method0(intern!(py, "__next__"))?;
+                    future.call_method0(&constants(py)?.r#await)?.call_method0(&constants(py)?.next)?;
                 Ok(yielded.unbind())
             }
         }
@@ -322,16 +320,12 @@ impl Drop for Awaitable {
 /// Maximum number of queued warnings. The oldest are dropped while no event loop runs.
 const WARNINGS_MAX: usize = 1_000;
 
-static WARNINGS: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
+static WARNINGS: ProcessLocal<VecDeque<String>> = ProcessLocal::new(VecDeque::new());
 
 /// Logs the queued warnings with `logging.getLogger("swim")`.
 fn log_warnings(py: Python<'_>) -> PyResult<()> {
-    static GET: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let queue = mem::take(&mut *lock(&WARNINGS));
-    if queue.is_empty() {
-        return Ok(());
-    }
-    let logger = GET.import(py, "logging", "getLogger")?.call1(("swim",))?;
+    let queue = mem::take(&mut *WARNINGS.lock());
+    let logger = constants(py)?.logger.bind(py);
     queue.iter().try_for_each(|text| logger.call_method1("warning", ("%s", text)).map(drop))
 }
 
@@ -351,16 +345,14 @@ impl Subscriber for Warnings {
     fn event(&self, event: &Event<'_>) {
         let mut text = Text::default();
         event.record(&mut text);
-        let mut queue = lock(&WARNINGS);
+        let mut queue = WARNINGS.lock();
         queue.push_back(text.message + &text.fields);
         if queue.len() > WARNINGS_MAX {
             queue.pop_front();
         }
         drop(queue);
         // Any event loop can log them.
-        if let Some(waiters) =
-            lock(&NOTIFIERS).iter().find_map(|waiters| waiters.get().ok().and_then(Weak::upgrade))
-        {
+        if let Some(waiters) = NOTIFIERS.lock().iter().find_map(Weak::upgrade) {
             waiters.notify();
         }
     }

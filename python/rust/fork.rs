@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::mem;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use adapter_std::talk::Talk;
 use pyo3::exceptions::PyRuntimeError;
@@ -52,6 +52,27 @@ pub(crate) fn after_fork_in_child() -> Vec<RawFd> {
     FORKS.fetch_add(1, Ordering::Relaxed);
     // Leaked, so that no socket closes its descriptor a second time.
     SOCKETS.take().leak().iter().map(|socket| socket.as_raw_fd()).collect()
+}
+
+/// A static mutex of which a forked process has a new one, because the thread of a member may hold it at the fork.
+pub(crate) struct ProcessLocal<T> {
+    value: Mutex<T>,
+    /// The one for a process with one more fork.
+    of_child: OnceLock<Box<Self>>,
+}
+
+impl<T: Default> ProcessLocal<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self { value: Mutex::new(value), of_child: OnceLock::new() }
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        let mut own = self;
+        for _ in 0..FORKS.load(Ordering::Relaxed) {
+            own = own.of_child.get_or_init(|| Box::new(Self::new(T::default())));
+        }
+        lock(&own.value)
+    }
 }
 
 /// Keeps an object of a running member from being used in a forked process.

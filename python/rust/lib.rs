@@ -2,6 +2,7 @@
 //! those here.
 
 mod blocking;
+mod constants;
 mod error;
 mod event_loop;
 mod fork;
@@ -41,7 +42,8 @@ mod _swim {
     const OTHER_FORMAT: &[u8] = crate::messages::OTHER_FORMAT;
 
     #[pymodule_init]
-    fn init(_module: &Bound<'_, PyModule>) -> PyResult<()> {
+    fn init(module: &Bound<'_, PyModule>) -> PyResult<()> {
+        crate::constants::constants(module.py())?;
         let _first = tracing::subscriber::set_global_default(crate::event_loop::Warnings);
         Ok(())
     }

@@ -101,6 +101,34 @@ with swim.blocking.member("tests", "alice", key=None, bind="127.0.0.1:0") as ali
     assert told == "this process was forked after the member was started: start another member here\n1\n0\n"
 
 
+def test_a_process_that_is_forked_while_the_first_member_starts_runs_its_own(run_python):
+    statuses = run_python("""
+import os, signal, threading, time, swim.blocking
+
+def use(name):
+    with swim.blocking.member("tests", name, key=None, bind="127.0.0.1:0") as member:
+        member.serve("echo", str)
+        assert member.ask("echo", 1) == "1"
+
+# The thread does everything for the first time. This one forks whenever it gets the GIL.
+parent = threading.Thread(target=use, args=["parent"])
+parent.start()
+children, (reader, writer) = [], os.pipe()
+while not children or (parent.is_alive() and len(children) < 40):
+    children.append(os.fork())
+    if not children[-1]:
+        os.close(writer)
+        os.read(reader, 1)
+        signal.alarm(60)
+        use("child")
+        os._exit(0)
+    time.sleep(0)
+os.close(writer)
+print({os.waitpid(child, 0)[1] for child in children})
+""")
+    assert statuses == "{0}\n"
+
+
 def test_polling_receives_messages_whose_value_or_topic_is_requested_from_their_sender(start):
     with start("alice") as alice, start("bob", alice) as bob:
         stream, long = alice.subscribe("cache/"), "cache/" + "a" * 300

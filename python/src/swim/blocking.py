@@ -274,12 +274,13 @@ _ends_with = dict[int, Finalize]()
 _running = WeakSet[swim.Cluster]()
 """Not their blocking handles: a member runs on after the program has dropped those."""
 _loops = dict[int, asyncio.AbstractEventLoop]()
-_starting = Lock()
+_starting = dict[int, Lock]()
+"""One for each process, because another thread may hold it at a fork."""
 
 
 def _event_loop() -> asyncio.AbstractEventLoop:
     """Return the event loop of this process, which runs in a daemon thread."""
-    with _starting:
+    with _starting.setdefault(os.getpid(), Lock()):
         loop = _loops.get(os.getpid())
         if loop is None:
             loop = _loops[os.getpid()] = asyncio.new_event_loop()
