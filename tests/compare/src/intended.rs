@@ -25,13 +25,11 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     };
     let lost_with_callers = (backlog * it.plan.faults.iter().filter(ends_caller).count()) as f64;
     let loses_backlog = keeps_backlog && it.rise() <= lost_with_callers;
+    let has_outage = it.plan.faults.iter().any(|fault| fault.kind == FaultKind::Outage);
+    let waits_for_owners = app.to == To::Owner && app.keeps_trying && has_outage;
     match (it.version, it.measure) {
         // Calls that timed out at the first owner after an outage are now answered, so their wait counts in the median.
-        ("0.6.0" | "0.7.0", Seconds("call"))
-            if app.to == To::Owner && app.keeps_trying && failed.rise() < 0.0 =>
-        {
-            true
-        }
+        ("0.6.0" | "0.7.0", Seconds("call")) if waits_for_owners && failed.rise() < 0.0 => true,
         // A member whose peers have fallen silent no longer reports a success.
         ("0.6.0", Failed(what) | Seconds(what)) if what.ends_with("without peers") => true,
         // A worker that has just refused several requests in a row gets few calls, and the others may have long jobs.
