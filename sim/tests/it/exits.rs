@@ -72,7 +72,8 @@ fn gossip_about_an_exit_causes_no_suspicion() {
 #[depth::large_test]
 fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() {
     let mut excused = Vec::new();
-    for seed in crate::seeds(24) {
+    // With the last seed, the survivor checks all members while half of them still run, and has to repeat that.
+    for seed in crate::seeds(24).chain([4_959_432_777_236]) {
         let mut rng = Rng::new(Seed::from(seed));
         let count = [6, 12, 12, 30, 60][rng.index(5)];
         let mut all: Vec<_> = (0..count).map(NodeId).collect();
@@ -90,8 +91,10 @@ fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() 
         nodes.until_agreed(SECOND * 30).expect(&story);
         for &survivor in survivors {
             let node = nodes.machines().get(survivor).unwrap();
-            // The limit in docs/algorithm.md: with one live neighbour and no hint, a node sees too few exits to check all members.
-            if survivors.len() > 1 && node.departed().filter(Member::has_exited).count() == 3 {
+            // Two limits in docs/algorithm.md. With one live neighbour and no hint, a node sees too few exits to check all members.
+            // And if a process ends during its check, the refusal can overtake its last datagram.
+            let exits = node.departed().filter(Member::has_exited).count();
+            if (survivors.len() > 1 && exits == 3) || (!gap.is_zero() && exits + 1 == killed.len()) {
                 excused.push(seed);
                 continue;
             }
@@ -104,7 +107,7 @@ fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() 
         assert_eq!(nodes.explain(), None, "{story}");
     }
     assert!(
-        excused.len() <= crate::seeds(24).count() / 12,
+        excused.len() <= crate::seeds(24).count() / 18,
         "survivors miss exits with the seeds {excused:?}"
     );
 }

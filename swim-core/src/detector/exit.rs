@@ -217,7 +217,8 @@ impl Detector {
                 let Some(check) = self.exits.get_mut(slot) else { return };
                 let is_resting = matches!(check.stage, Stage::Resting);
                 let is_new_sign = check.sign == Sign::Others && sign != Sign::Others;
-                if !is_new_sign && (!is_resting || sign != Sign::Fin) {
+                // A rest only keeps hints off. The previous sweep may have found the process still running.
+                if !is_new_sign && (!is_resting || sign == Sign::Hint) {
                     return;
                 }
                 // The check starts again, because its pings have to follow the sign.
