@@ -40,7 +40,7 @@ impl Costs {
     fn with(members: u32) -> Self {
         let (mut swim, mut foca) = (Node::calls(members), FocaPeer::calls(members));
         let mut costs = Self { members, swim: [0.0; 3], foca: [0.0; 3] };
-        for (i, (_, rounds)) in CALLS.into_iter().enumerate() {
+        for (i, (_, rounds)) in CALLS.into_iter().enumerate().take(costs.count()) {
             let turns = (0..5).map(|_| (nanos(rounds, swim.get(i)), nanos(rounds, foca.get(i))));
             let (swim, foca) = turns.unzip();
             (costs.swim[i], costs.foca[i]) = (median(swim), median(foca));

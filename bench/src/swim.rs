@@ -38,7 +38,7 @@ impl Peer for Node {
         Calls {
             ping: respond_to(node_without_gossip(members), &[]),
             known: respond_to(node_without_gossip(members), &known),
-            fill: respond_to(node_with_gossip(members), &[]),
+            fill: respond_with_gossip(node_with_gossip(members)),
         }
     }
 
@@ -149,6 +149,19 @@ fn respond_to(mut node: Node, messages: &[Message<'_>]) -> Box<dyn FnMut()> {
     })
 }
 
+/// Handles a ping from member 1, whose table differs. Among equal tables the node would drop its gossip, and not send it.
+fn respond_with_gossip(mut node: Node) -> Box<dyn FnMut()> {
+    let (from, mut packet, mut buf) = (addr(1), datagram(&[ping(Fingerprint::default())]), Vec::new());
+    Box::new(move || {
+        node.handle_datagram(Instant::ZERO, &from, &mut packet);
+        let mut bytes = 0;
+        while node.poll_transmit(&mut buf).is_some() {
+            bytes += buf.len();
+        }
+        assert!(bytes >= FULL_LEN_MIN, "the gossip has run out: a response of {bytes} bytes");
+    })
+}
+
 /// [`Calls::ping`] with sealed frames. Prepares `rounds` different datagrams, since repeated ones are dropped as
 /// replays.
 pub(crate) fn sealed(members: u32, rounds: u32, keyring: Keyring) -> Box<dyn FnMut()> {
@@ -235,6 +248,8 @@ fn node_without_gossip(members: u32) -> Node {
 
 /// Maximum length of a response without gossip, in bytes. One with gossip is longer.
 const ACK_LEN_MAX: usize = 130;
+/// Minimum length of a response that is full of gossip, in bytes.
+const FULL_LEN_MIN: usize = 1_100;
 
 fn claim(name: &Name) -> Message<'_> {
     let number: u32 = name.as_str()[5..].parse().expect("a number");
