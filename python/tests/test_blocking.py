@@ -103,7 +103,10 @@ with swim.blocking.member("tests", "alice", key=None, bind="127.0.0.1:0") as ali
 
 def test_a_process_that_is_forked_while_the_first_member_starts_runs_its_own(run_python):
     statuses = run_python("""
-import os, signal, threading, time, swim.blocking
+import asyncio, os, signal, threading, time, swim.blocking
+
+# asyncio holds a lock of its own while it prepares its first loop, and a child could inherit that.
+asyncio.new_event_loop().close()
 
 def use(name):
     with swim.blocking.member("tests", name, key=None, bind="127.0.0.1:0") as member:
