@@ -32,6 +32,7 @@ use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::backlog::Backlog;
 use crate::calls::balance::{Balance, Response};
+use crate::calls::cancellations::Cancellations;
 use crate::calls::history::History;
 use crate::calls::owner::Holds;
 use crate::calls::table::{Binding, Call, CallTable, Callee, SentRequest};
@@ -48,6 +49,7 @@ use crate::topic::{TopicId, TopicKey};
 mod any;
 mod backlog;
 mod balance;
+mod cancellations;
 mod failures;
 mod history;
 mod options;
@@ -65,6 +67,7 @@ pub(crate) struct Calls {
     balance: Balance,
     backlog: Backlog,
     history: History,
+    cancellations: Cancellations,
     /// Numbers of the requests that wait after their last loss, with the time at which they look at their losses again.
     paused: VecDeque<(Instant, u32)>,
     holds: Holds,
@@ -82,6 +85,7 @@ impl Calls {
             balance: Balance::default(),
             backlog: Backlog::default(),
             history: History::default(),
+            cancellations: Cancellations::default(),
             paused: VecDeque::new(),
             holds: Holds::default(),
             is_draining: false,
@@ -179,7 +183,13 @@ impl Calls {
     }
 
     pub(crate) fn cancel(&mut self, cx: &mut Context, id: u64) {
-        let runs_to_end = self.table.get(id).is_some_and(|call| call.options.runs_to_end);
+        let call = self.table.get(id);
+        let runs_to_end = call.is_some_and(|call| call.options.runs_to_end);
+        if call.is_some_and(|call| !call.open.is_empty()) {
+            for (number, sent) in self.table.requests_of(id) {
+                self.keep_cancellation(cx, number, &sent);
+            }
+        }
         for (number, sent) in self.table.remove(id) {
             if runs_to_end {
                 for &member in &sent.to {
@@ -204,6 +214,23 @@ impl Calls {
             let cancel = Payload::new(Header::Cancel { call: number }, Bytes::new());
             let _sent = cx.send(sent.peer, Lane::Quick, cancel);
         }
+    }
+
+    /// Notes that a request is about to be cancelled, if its member would wait for credit without that message.
+    fn keep_cancellation(&mut self, cx: &Context, number: u32, sent: &SentRequest) {
+        if let Some(call) = self.table.get(sent.call)
+            // Only the response shows that a call for another member has parts.
+            && (call.options.in_parts || !call.parts.is_empty())
+            && !call.options.runs_to_end
+            && sent.waits_for.is_none()
+        {
+            self.cancellations.add(cx, sent.peer, number, call.deadline);
+        }
+    }
+
+    /// Repeats the cancellations for members that have returned after a verdict.
+    pub(crate) fn repeat_cancellations(&mut self, cx: &mut Context) {
+        self.cancellations.on_members_changed(cx);
     }
 
     /// Chooses the receiver of a message to [`Dest::Any`] or [`Dest::AnyWhere`].

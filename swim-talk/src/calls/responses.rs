@@ -78,6 +78,7 @@ impl Calls {
                 "more parts arrived than the caller has read"
             }
         };
+        self.keep_cancellation(cx, number, &sent);
         self.cancel_request(cx, number, &sent);
         for &member in &sent.to {
             self.table.end_request(number, sent.peer, member);
@@ -259,6 +260,7 @@ impl Calls {
             if cx.links.lanes.has_request(peer, number) {
                 continue;
             }
+            self.keep_cancellation(cx, number, &sent);
             self.cancel_lost(cx, number, &sent);
             for &member in &sent.to {
                 self.end_request(cx, number, peer, member, None);
