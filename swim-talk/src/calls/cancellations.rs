@@ -9,7 +9,7 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
-use crate::context::Context;
+use crate::context::{Context, Lifecycle};
 use crate::header::{Header, Payload};
 use crate::links::Lane;
 
@@ -29,8 +29,15 @@ struct Cancellation {
     number: u32,
     /// The peer ends the request itself then.
     deadline: Instant,
-    /// Set from the verdict on the peer until the cancellation is repeated.
-    may_be_lost: bool,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Sent,
+    /// The peer was declared dead since it was last sent.
+    MaybeLost,
+    Repeated,
 }
 
 impl Cancellations {
@@ -38,10 +45,11 @@ impl Cancellations {
         let Some(epoch) = cx.epoch_of(peer) else { return };
         if self.kept.len() == KEPT_MAX {
             // Cancellations for live members must not displace those that wait for a return.
-            let oldest = self.kept.iter().position(|kept| !kept.may_be_lost);
+            let oldest = self.kept.iter().position(|kept| kept.state != State::MaybeLost);
             self.kept.remove(oldest.unwrap_or(0));
         }
-        self.kept.push_back(Cancellation { peer, epoch, number, deadline, may_be_lost: !cx.is_live(peer) });
+        let state = if cx.is_live(peer) { State::Sent } else { State::MaybeLost };
+        self.kept.push_back(Cancellation { peer, epoch, number, deadline, state });
     }
 
     pub(super) fn on_members_changed(&mut self, cx: &mut Context) {
@@ -50,11 +58,27 @@ impl Cancellations {
         });
         for kept in &mut self.kept {
             if !cx.is_live(kept.peer) {
-                kept.may_be_lost = true;
-            } else if kept.may_be_lost {
-                let cancel = Payload::new(Header::Cancel { call: kept.number }, Bytes::new());
-                kept.may_be_lost = cx.send(kept.peer, Lane::Quick, cancel).is_err();
+                kept.state = State::MaybeLost;
+            } else if kept.state == State::MaybeLost && cx.lifecycle == Lifecycle::Running {
+                // On both lanes: a new link shows the peer that its old one has broken. If it noticed that later, it would
+                // end the requests that have arrived meanwhile, too.
+                for lane in Lane::ALL {
+                    let cancel = Payload::new(Header::Cancel { call: kept.number }, Bytes::new());
+                    if cx.push(kept.peer, lane, cancel).is_ok() {
+                        kept.state = State::Repeated;
+                    }
+                }
             }
+        }
+    }
+
+    /// Withdraws the repetitions that are still queued. A leave would wait for them if the peer has failed again.
+    pub(super) fn on_leave(&mut self, cx: &mut Context) {
+        for kept in self.kept.drain(..).filter(|kept| kept.state == State::Repeated) {
+            cx.links.withdraw(
+                kept.peer,
+                |payload| matches!(payload.header, Header::Cancel { call } if call == kept.number),
+            );
         }
     }
 }

@@ -233,6 +233,11 @@ impl Calls {
         self.cancellations.on_members_changed(cx);
     }
 
+    pub(crate) fn on_leave(&mut self, cx: &mut Context) {
+        self.cancellations.on_leave(cx);
+        self.release_due(cx);
+    }
+
     /// Chooses the receiver of a message to [`Dest::Any`] or [`Dest::AnyWhere`].
     pub(crate) fn choose_receiver(
         &mut self,

@@ -115,7 +115,7 @@ impl Calls {
     }
 
     /// Sends the calls whose owners have not returned in time to the next ones. A member that leaves has no time to wait.
-    pub(crate) fn release_due(&mut self, cx: &mut Context) {
+    pub(super) fn release_due(&mut self, cx: &mut Context) {
         while let Some(&(until, shard)) = self.holds.ends.first()
             && (until <= cx.now || !cx.is_running())
         {

@@ -142,8 +142,13 @@ impl<T: Transport> Links<T> {
 
     /// Removes the queued replies to a call that was cancelled.
     pub(crate) fn withdraw_replies(&mut self, to: MemberId, call: u32) {
+        self.withdraw(to, |payload| payload.reply() == Some(call));
+    }
+
+    /// Removes the queued messages to a member that match.
+    pub(crate) fn withdraw(&mut self, to: MemberId, matches: impl Fn(&Payload) -> bool) {
         for lane in Lane::ALL {
-            if !self.lanes.take_where((to, lane), |payload| payload.reply() == Some(call)).is_empty() {
+            if !self.lanes.take_where((to, lane), &matches).is_empty() {
                 self.schedule_lane((to, lane));
             }
         }

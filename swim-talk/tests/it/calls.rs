@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use sim::{Cluster, Link, NodeId, StreamFaults};
-use swim_core::{Instant, State};
+use swim_core::Instant;
 use swim_talk::{
     Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, RawResponse, SubscribeOptions,
     Talk, TalkConfig, TopicId, TraceContext,
 };
 
-use crate::app::{
-    App, Apps as _, ECHO, addr, cluster, cluster_of, for_each_seed, id, member, ms, run, run_until_whole,
-};
+use crate::app::{App, Apps as _, ECHO, addr, cluster, cluster_of, id, member, ms, run};
 
 /// Returns the duration of a call in milliseconds, with a latency of 10 ms in each direction.
 fn duration_of_a_call(cluster: &mut Cluster<App>, node: NodeId) -> u64 {
@@ -138,38 +136,6 @@ fn a_cancelled_request_is_closed_for_its_handler() {
         assert!(!app.talk.is_open(request));
         assert!(app.talk.answer(now, request, RawResponse::Last("late".into())).is_err());
         assert_eq!(app.talk.next_delivery(now, inbox), None, "the other request was not delivered yet");
-    });
-}
-
-#[test]
-fn a_response_in_parts_ends_when_its_member_returns_after_a_false_verdict() {
-    for_each_seed(100, |seed, rng| {
-        let size = 2 + rng.index(3);
-        let (mut cluster, nodes, _) = cluster(seed, size);
-        cluster.with(nodes[1], |app, _| app.reads = false);
-        let inbox = cluster.app(nodes[1]).inboxes[0];
-        let options = CallOptions::new().in_parts().timeout(ms(3_600_000));
-        let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "x", options);
-        run(&mut cluster, ms(rng.number(100..=3_000)));
-        let delivery = cluster.with(nodes[1], |app, now| app.talk.next_delivery(now, inbox)).flatten();
-        let Some(Delivery::Message(message)) = delivery else { panic!("{delivery:?}") };
-        let request = message.request().unwrap().id();
-
-        // Neither a `Cancel` nor a reset gets through, and the callee hears of its death before it notices a break.
-        cluster.black_hole(nodes[0]);
-        cluster.pause(nodes[1]);
-        if rng.index(2) == 0 {
-            cluster.with(nodes[0], |app, now| app.talk.cancel(now, call));
-        }
-        let has_verdict = |cluster: &Cluster<App>| {
-            let callee = cluster.app(nodes[0]).talk.node().member_by_id(id(1));
-            callee.is_some_and(|callee| callee.state() == State::Dead)
-        };
-        assert!(cluster.run_until(cluster.now() + ms(120_000), has_verdict).is_some());
-        cluster.resume(nodes[1]);
-        run_until_whole(&mut cluster, size);
-        run(&mut cluster, ms(10_000));
-        assert!(!cluster.app(nodes[1]).talk.is_open(request));
     });
 }
 

@@ -5,6 +5,7 @@ mod backlog;
 mod balance;
 mod broadcasts;
 mod calls;
+mod cancellations;
 mod cut_off;
 mod departed;
 mod flow;

@@ -72,7 +72,7 @@ impl Talk {
             let goal = Goal::of_leave(self.recent_write());
             self.leaving = Some(Leaving { leave, goal, lost: Lost::default() });
             self.cx.subscriptions.clear(&mut self.cx.node, self.cx.now);
-            self.calls.release_due(&mut self.cx);
+            self.calls.on_leave(&mut self.cx);
             self.cx.links.start_flushing();
             if let Some(locks) = &mut self.locks {
                 locks.on_leave(&mut self.cx, self.responder.oldest_request());
