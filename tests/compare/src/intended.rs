@@ -7,7 +7,8 @@ use crate::seen::Measure::{Error, Failed, Seconds};
 pub fn is_intended(it: &Difference<'_>) -> bool {
     let app = &it.plan.app;
     let failed = it.of(&Failed("call"));
-    let [lost, busy, no_handler] = ["Lost", "Busy", "NoHandler"].map(|kind| Error("call", kind.into()));
+    let [lost, busy, no_handler, timed_out] =
+        ["Lost", "Busy", "NoHandler", "TimedOut"].map(|kind| Error("call", kind.into()));
     // A queue in which healthy jobs fail with the earlier release, too.
     let is_overloaded = app.to == To::Any && failed.before() > 0.0;
     let has_long_jobs = matches!(app.lengths, Lengths::Exponential | Lengths::FewLong) || app.hung > 0.0;
@@ -53,12 +54,15 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         ("0.6.0", Error("call", kind)) if kind == "TimedOut" && it.rise() <= -it.of(&no_handler).rise() => {
             finishes_more
         }
-        // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them, and a fault can take
-        // their responses, which one flush of each worker reports.
+        // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them.
         ("0.6.0", Seconds("call" | "leave")) => finishes_more,
         ("0.6.0", Error("call", _)) => finishes_more && app.has_broken_worker,
+        // A fault can take their responses; a job that was cut off had none. All flushes that are open at the verdict report
+        // that, or else the next one: fewer than two for each worker, on average.
         ("0.6.0", Failed("flush" | "leave")) => {
-            finishes_more && it.rise() <= ((app.members - app.callers) * it.plan.faults.len()) as f64
+            let cuts_off_fewer = is_overloaded && it.of(&timed_out).rise() < 0.0;
+            let reports = 2 * (app.members - app.callers) * it.plan.faults.len();
+            (finishes_more || cuts_off_fewer) && it.rise() <= reports as f64
         }
         // A call that has ended early with `Lost` now keeps trying, possibly until its timeout.
         ("0.7.0", Error("call", _) | Seconds("call")) if app.keeps_trying && it.of(&lost).rise() < 0.0 => {
