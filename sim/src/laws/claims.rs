@@ -99,8 +99,9 @@ pub(super) fn members_return_with_newer_versions(
 ) -> Result<(), String> {
     for change in step.changes {
         let Some(after) = &change.after else {
-            // Without events, `Forgotten` cannot end this memory below.
-            if !step.takes_events {
+            // `Forgotten` cannot end this memory below if events are not taken, or did not fit their queue.
+            let has_lagged = step.events.iter().any(|event| matches!(event.fact, Fact::Lagged { .. }));
+            if !step.takes_events || has_lagged {
                 departed.swap_remove(&change.subject);
             }
             continue;
@@ -277,6 +278,14 @@ mod tests {
         assert_eq!(returns(row(1, 3, Dead), &forget, row(1, 3, Alive)), [true; 3]);
         let restart = TestStep { input: Input::Start, ..TestStep::new() };
         assert_eq!(returns(row(1, 3, Dead), &restart, row(1, 3, Alive)), [true; 3]);
+    }
+
+    #[test]
+    fn a_member_whose_row_is_removed_while_events_are_missed_counts_as_forgotten() {
+        let lag = || TestStep::new().event(Fact::Lagged { missed: 10 });
+        let removal = lag().change("x", Some(row(1, 3, Left)), None);
+        assert_eq!(returns(row(1, 3, Left), &removal, row(1, 3, Alive)), [true; 3]);
+        assert_eq!(returns(row(1, 3, Left), &lag(), row(1, 3, Alive)), [true, true, false]);
     }
 
     #[test]
