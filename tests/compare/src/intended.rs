@@ -28,6 +28,7 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     let loses_backlog = keeps_backlog && it.rise() <= lost_with_callers;
     let has_outage = it.plan.faults.iter().any(|fault| fault.kind == FaultKind::Outage);
     let waits_for_owners = app.to == To::Owner && app.keeps_trying && has_outage;
+    let workers_times_faults = || ((app.members - app.callers) * it.plan.faults.len()) as f64;
     match (it.version, it.measure) {
         // Calls that timed out at the first owner after an outage are now answered, so their wait counts in the median.
         ("0.6.0" | "0.7.0", Seconds("call")) if waits_for_owners && failed.rise() < 0.0 => true,
@@ -59,11 +60,11 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         ("0.6.0", Error("call", _)) => finishes_more && app.has_broken_worker,
         // A fault can take their responses; a job that was cut off had none. All flushes that are open at the verdict report
         // that, or else the next one: fewer than two for each worker, on average.
-        ("0.6.0", Failed("flush" | "leave")) => {
+        ("0.6.0", Failed("flush")) => {
             let cuts_off_fewer = is_overloaded && it.of(&timed_out).rise() < 0.0;
-            let reports = 2 * (app.members - app.callers) * it.plan.faults.len();
-            (finishes_more || cuts_off_fewer) && it.rise() <= reports as f64
+            (finishes_more || cuts_off_fewer) && it.rise() <= 2.0 * workers_times_faults()
         }
+        ("0.6.0", Failed("leave")) => finishes_more && it.rise() <= workers_times_faults(),
         // A call that has ended early with `Lost` now keeps trying, possibly until its timeout.
         ("0.7.0", Error("call", _) | Seconds("call")) if app.keeps_trying && it.of(&lost).rise() < 0.0 => {
             true
