@@ -24,10 +24,12 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         matches!(fault.kind, FaultKind::Deployment | FaultKind::Kill)
             && fault.members.iter().any(|&member| member < app.callers)
     };
-    let lost_with_callers = (backlog * it.plan.faults.iter().filter(ends_caller).count()) as f64;
+    let ends_of_callers = it.plan.faults.iter().filter(ends_caller).count();
+    let lost_with_callers = (backlog * ends_of_callers) as f64;
     let loses_backlog = keeps_backlog && it.rise() <= lost_with_callers;
     let has_outage = it.plan.faults.iter().any(|fault| fault.kind == FaultKind::Outage);
     let waits_for_owners = app.to == To::Owner && app.keeps_trying && has_outage;
+    let outlasting = if is_overloaded { -it.of(&no_handler).rise() } else { 0.0 };
     let workers_times_faults = || ((app.members - app.callers) * it.plan.faults.len()) as f64;
     match (it.version, it.measure) {
         // Calls that timed out at the first owner after an outage are now answered, so their wait counts in the median.
@@ -51,10 +53,14 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
                 if app.load > 1.0 { 0.25 * it.attempts() } else { it.before().min(0.25 * it.attempts()) };
             is_overloaded && has_long_jobs && it.rise() < most
         }
-        // Waiting calls outlast an outage that ended them with `NoHandler`, and some of them then run out of time.
-        ("0.6.0", Error("call", kind)) if kind == "TimedOut" && it.rise() <= -it.of(&no_handler).rise() => {
-            finishes_more
+        // Waiting calls outlast an outage that ended them with `NoHandler`. They then run out of time, end with their caller, or
+        // lengthen the queue. This does not excuse more failures in all.
+        ("0.6.0", Error("call", kind))
+            if (kind == "TimedOut" || kind == "Lost" && ends_of_callers > 0) && it.rise() <= outlasting =>
+        {
+            true
         }
+        ("0.6.0", Seconds("call")) if it.rise() <= outlasting * app.job => true,
         // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them.
         ("0.6.0", Seconds("call" | "leave")) => finishes_more,
         ("0.6.0", Error("call", _)) => finishes_more && app.has_broken_worker,
