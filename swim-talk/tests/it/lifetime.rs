@@ -298,6 +298,29 @@ fn a_flush_does_not_wait_for_the_copy_of_a_member_that_leaves() {
 }
 
 #[test]
+fn what_a_member_has_missed_during_its_leave_fails_no_flush_after_its_restart() {
+    for_each_seed(40, |seed, rng| {
+        let (mut cluster, nodes, runs) = cluster(seed, 3 + rng.index(3));
+        let (callee, leaver) = (nodes[1], nodes[2]);
+        cluster.network.set_kernel(Kernel::Linux);
+        cluster.ask(leaver, Dest::One(id(1)), ECHO, "before", CallOptions::new());
+        run(&mut cluster, ms(1_000));
+        cluster.with(leaver, |app, now| app.talk.leave(now));
+        let pause = ms(rng.number(1..=20));
+        for _ in 0..rng.number(10..=110) {
+            cluster
+                .with(leaver, |app, now| app.ask(now, Dest::One(id(1)), ECHO, "during", CallOptions::new()));
+            run(&mut cluster, pause);
+        }
+        cluster.crash(leaver);
+        run(&mut cluster, ms(1_000));
+        cluster.restart(leaver, |seed, now| member(2, 2, true, &runs, seed, now));
+        run(&mut cluster, ms(5_000));
+        assert_eq!(flush(&mut cluster, callee, ms(3_000)).1, Ok(()));
+    });
+}
+
+#[test]
 fn what_a_member_does_before_its_join_has_its_effect_after_it() {
     for late in [0, 1_200] {
         let (mut cluster, nodes, runs) = with_stores(10, 3);

@@ -69,7 +69,11 @@ impl Losses {
     /// Takes over the losses that the links have recorded.
     pub(in crate::talk) fn collect(&mut self, cx: &mut Context) {
         for (member, lost) in mem::take(&mut cx.links.lost) {
-            if lost.messages > 0 && !is_excused(cx, member) {
+            // Decided now, because the member may have restarted by the next flush.
+            if is_excused(cx, member) {
+                continue;
+            }
+            if lost.messages > 0 {
                 let cause = "it cannot be reached, its connection broke, or the queue to it was full";
                 cx.discard(Discard::Undelivered, member, lost.messages, &cause);
             }
