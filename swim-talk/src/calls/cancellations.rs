@@ -9,7 +9,7 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
-use crate::context::{Context, Lifecycle};
+use crate::context::Context;
 use crate::header::{Header, Payload};
 use crate::links::Lane;
 
@@ -59,7 +59,7 @@ impl Cancellations {
         for kept in &mut self.kept {
             if !cx.is_live(kept.peer) {
                 kept.state = State::MaybeLost;
-            } else if kept.state == State::MaybeLost && cx.lifecycle == Lifecycle::Running {
+            } else if kept.state == State::MaybeLost && cx.is_running() {
                 // On both lanes: a new link shows the peer that its old one has broken. If it noticed that later, it would
                 // end the requests that have arrived meanwhile, too.
                 for lane in Lane::ALL {
