@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swim_core::{Addr, Event, Fact, Instant, Transmit};
+use swim_codec::Status;
+use swim_core::{Addr, Event, Fact, Instant, State, Transmit};
 
 use super::step::{Attacker, Input, NodeStep};
 use super::wire::WireMessage;
@@ -178,6 +179,8 @@ pub(super) struct Storms {
     reconnects: u64,
     /// Last second in which a node received a backlog. Its responses cause further ones.
     last_backlog: Option<u64>,
+    /// Datagrams from the gossip rounds of leaving nodes that may still arrive.
+    announcements: u64,
 }
 
 /// Traffic of one node in one second.
@@ -202,6 +205,7 @@ pub(super) fn outputs_per_second_are_bounded(storms: &mut Storms, step: &NodeSte
     let number = step.time.as_nanos() / 1_000_000_000;
     let reconnects = TIMEOUT_WEIGHT * RECONNECTS * times_per_second(config.heal_interval / HEAL_TURNS);
     storms.reconnects = storms.reconnects.max(reconnects);
+    let confirmations = storms.count_confirmations(step);
 
     let second = storms.seconds.entry(step.node).or_default();
     if second.number != number {
@@ -212,7 +216,7 @@ pub(super) fn outputs_per_second_are_bounded(storms: &mut Storms, step: &NodeSte
         (second.weight, second.scheduled) = (0, 0);
     }
     let outputs = step.sent.len() as u64;
-    second.weight += outputs * second.weight_of_output(step);
+    second.weight += (outputs - confirmations) * second.weight_of_output(step);
     second.outputs += outputs;
     let probes = times_per_second(config.probe_interval) * (1 + u64::from(config.indirect_probes));
     let gossip = times_per_second(config.gossip_interval) * (u64::from(config.gossip_fanout) + EXTRA_FANOUT);
@@ -243,6 +247,21 @@ fn times_per_second(interval: Duration) -> u64 {
 }
 
 impl Storms {
+    /// Returns how many outputs of a call confirm a leave. A leaving node announces itself in each gossip round, and members
+    /// respond each time, so its settings determine that rate and theirs do not. A loop would use up the announcements.
+    fn count_confirmations(&mut self, step: &NodeStep<'_>) -> u64 {
+        if step.input == Input::Timeout && step.own.is_some_and(|own| own.state == State::Left) {
+            self.announcements += COPIES_MAX * step.datagrams.iter().flatten().count() as u64;
+        }
+        let is_leave = |message: &_| matches!(message, WireMessage::Claim { status: Status::Left, .. });
+        if self.announcements > 0 && step.received.unwrap_or_default().iter().any(is_leave) {
+            self.announcements -= 1;
+            u64::from(!step.sent.is_empty())
+        } else {
+            0
+        }
+    }
+
     /// Whether a node has received more than the other nodes sent in the last two seconds: a link had held those datagrams
     /// back, and the node responds to all of them at once.
     fn receives_backlog(&self, node: NodeId, number: u64) -> bool {
@@ -474,6 +493,26 @@ mod tests {
         (0..2_024)
             .for_each(|nanos| [1, 0].iter().for_each(|&node| responds(node, 10, nanos).obeys(in_a_loop)));
         responds(0, 10, 2_024).violates(in_a_loop, "sends 2025 times in a second, the bound is 2024");
+    }
+
+    #[test]
+    fn a_node_may_confirm_each_announcement_of_a_leave_but_not_in_a_loop() {
+        let law = &mut all_nodes(outputs_per_second_are_bounded);
+        let leaving = TestStep { node: NodeId(2), now: at(10), input: Input::Timeout, ..TestStep::new() };
+        let announces =
+            leaving.change("me", None, Some(row(1, 0, State::Left))).datagram(addr(2), frame(&[ping()]));
+        (0..100).for_each(|_| announces.obeys(law));
+        let confirms = |node, nanos| {
+            let left = WireMessage::Claim {
+                member: name("x"),
+                addr: addr(2),
+                version: version(1, 0),
+                status: Status::Left,
+            };
+            TestStep { received: Some(vec![left]), ..responds(node, 10, nanos) }
+        };
+        (0..2_124).for_each(|nanos| [1, 0].iter().for_each(|&node| confirms(node, nanos).obeys(law)));
+        confirms(0, 2_124).violates(law, "sends 2025 times in a second, the bound is 2024");
     }
 
     #[test]
