@@ -287,11 +287,18 @@ fn any_other_slow_subscriber_learns_how_many_messages_it_missed(adapters: Adapte
     assert_eq!([(); 3].map(|()| next_word(&mut reader)), ["word 8", "word 9", "word 10"]);
 }
 
-/// Number of members on one host, and of messages by each.
-const MEMBERS: usize = 40;
-const SENT: usize = 20;
-
 fn members_that_all_start_to_send_to_one_at_once_lose_nothing(adapters: Adapters) {
+    // The members on smol share one thread. Unoptimised and on a busy machine, it falls so far behind with many identities to
+    // verify that their dials time out. The smaller cluster still exceeds `streams_per_source`.
+    if depth::is_quick() {
+        send_to_one_at_once::<16>(adapters);
+    } else {
+        send_to_one_at_once::<40>(adapters);
+    }
+}
+
+fn send_to_one_at_once<const MEMBERS: usize>(adapters: Adapters) {
+    const SENT: usize = 20;
     // Each has four of its own, and both ends of two watches, a link and a join.
     tests::require::descriptors(12 * MEMBERS);
     let names: [&str; MEMBERS] = std::array::from_fn(|number| &*format!("member-{number}").leak());
