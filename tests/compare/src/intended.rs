@@ -30,6 +30,12 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
     let has_outage = it.plan.faults.iter().any(|fault| fault.kind == FaultKind::Outage);
     let waits_for_owners = app.to == To::Owner && app.keeps_trying && has_outage;
     let outlasting = if is_overloaded { -it.of(&no_handler).rise() } else { 0.0 };
+    // All slots share those jobs, and the queue has lost no more time than the faults took.
+    let delay_by_outlasting = || {
+        let slots = (app.members - app.callers) * app.slots;
+        let downtime: f64 = it.plan.faults.iter().map(|fault| fault.time.end - fault.time.start).sum();
+        (outlasting * app.job / slots as f64).min(downtime)
+    };
     let workers_times_faults = || ((app.members - app.callers) * it.plan.faults.len()) as f64;
     match (it.version, it.measure) {
         // Calls that timed out at the first owner after an outage are now answered, so their wait counts in the median.
@@ -55,12 +61,13 @@ pub fn is_intended(it: &Difference<'_>) -> bool {
         }
         // Waiting calls outlast an outage that ended them with `NoHandler`. They then run out of time, end with their caller, or
         // lengthen the queue. This does not excuse more failures in all.
+        ("0.6.0", Error("call", kind)) if kind == "TimedOut" && it.rise() <= outlasting => finishes_more,
         ("0.6.0", Error("call", kind))
-            if (kind == "TimedOut" || kind == "Lost" && ends_of_callers > 0) && it.rise() <= outlasting =>
+            if kind == "Lost" && ends_of_callers > 0 && it.rise() <= outlasting =>
         {
             true
         }
-        ("0.6.0", Seconds("call")) if it.rise() <= outlasting * app.job => true,
+        ("0.6.0", Seconds("call")) if it.rise() <= delay_by_outlasting() => true,
         // Jobs that were cut off, or failed at a broken worker, now wait and run. A leave waits for them.
         ("0.6.0", Seconds("call" | "leave")) => finishes_more,
         ("0.6.0", Error("call", _)) => finishes_more && app.has_broken_worker,
