@@ -41,7 +41,7 @@ fn the_nodes_of_the_readme_find_each_other_and_notice_a_kill() {
         if command.starts_with("swim run ") {
             cluster.start(command);
         } else if command.starts_with("swim members ") {
-            let both = ["alice 127.0.0.1:7001 alive 1s 0.8.0", "bob 127.0.0.1:7002 alive 1s role=db 0.8.0"];
+            let both = ["alice 127.0.0.1:7001 alive 1s 0.9.0", "bob 127.0.0.1:7002 alive 1s role=db 0.9.0"];
             cluster.run_until(command, &both);
         } else {
             let output = cluster.command(command).output().expect("the program starts");

@@ -53,7 +53,7 @@ const OF_THE_FIRST: &[Test] = &[
 /// The commit of a release, the version that its members publish (the first ones publish none), and its tests.
 type TestedRelease = (&'static str, Option<&'static str>, &'static [&'static [Test]]);
 
-const RELEASES: [TestedRelease; 8] = [
+const RELEASES: [TestedRelease; 9] = [
     ("81cf4bb", None, &[TESTS, OF_THE_FIRST]),
     ("7fba5368", None, &[TESTS, OF_COMMANDS]),
     ("4af54013", Some("0.2.0"), &[TESTS, OF_COMMANDS]),
@@ -62,6 +62,7 @@ const RELEASES: [TestedRelease; 8] = [
     ("56150805", Some("0.5.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
     ("8a46cbec", Some("0.6.0"), &[TESTS, OF_COMMANDS]),
     ("9f9b690c", Some("0.7.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
+    ("705f8595", Some("0.8.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
 ];
 
 /// The program of a release.
@@ -117,6 +118,6 @@ pub(crate) fn trials() -> Vec<Trial> {
             })
         })
     });
-    let [.., older, last] = RELEASES;
-    trials.chain([mixed(), three(older), three(last)]).collect()
+    let since_0_6 = RELEASES.into_iter().skip_while(|(commit, ..)| *commit != "8a46cbec");
+    trials.chain([mixed()]).chain(since_0_6.map(three)).collect()
 }
