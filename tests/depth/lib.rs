@@ -1,4 +1,4 @@
-//! How deeply the tests search.
+//! How deeply the tests search, and the search loop of the model checkers ([`explore`]).
 //!
 //! | `TEST_DEPTH` | used by | searches and models |
 //! |---|---|---|
@@ -8,6 +8,8 @@
 //! | `weekly` | the weekly job | as many as fit into some hours |
 //!
 //! `TEST_SEED` is the first seed of each search, so it repeats a seed that a failure has printed.
+
+pub mod explore;
 
 use std::env;
 use std::ops::Range;
