@@ -21,7 +21,7 @@ mod tests {
     use swim_core::State;
 
     use crate::actor::{Actor, Belief, Input, Role, real_step};
-    use crate::search::Search;
+    use crate::search::Claims;
 
     const STATES: [State; 4] = [State::Alive, State::Suspect, State::Dead, State::Left];
     const INCARNATIONS: u8 = 3;
@@ -29,16 +29,17 @@ mod tests {
     #[depth::large_test]
     fn every_law_holds_in_every_order_of_steps_of_three_nodes() {
         let incarnations = depth::pick([1, INCARNATIONS, 4, 5]);
-        let found = Search::new(incarnations, real_step).run().unwrap_or_else(|broken| panic!("{broken}"));
-        println!("incarnations up to {incarnations}: {} worlds, {} steps", found.worlds, found.steps);
-        assert!(found.worlds > depth::pick([1_000, 10_000]), "the search hardly began");
+        let mut model = Claims::new(incarnations, real_step);
+        let states = model.search().unwrap_or_else(|broken| panic!("{broken}"));
+        println!("incarnations up to {incarnations}: {states} states, {} steps", model.steps);
+        assert!(states > depth::pick([1_000, 10_000]), "the search hardly began");
     }
 
     /// Each pair of claims in both orders, and each claim twice, from any belief. So any permutation and repetition of
     /// claims gives the same belief, after suspected members had time to refute.
     #[test]
     fn claims_may_come_in_any_order_and_any_number_of_times() {
-        let mut steps = Search::new(INCARNATIONS, real_step);
+        let mut steps = Claims::new(INCARNATIONS, real_step);
         let mut receive = |belief, claim| steps.after(Role::Observer, belief, Input::Receive(claim));
         for belief in beliefs() {
             for one in beliefs() {
@@ -70,8 +71,8 @@ mod tests {
 
     #[track_caller]
     fn assert_found(wrong: impl FnMut(Role, Belief, Input) -> Belief, law: &str) {
-        let broken = Search::new(INCARNATIONS, wrong).run().err().expect("a bug that is not found");
-        assert!(broken.starts_with(law), "not {law}, but {broken}");
+        let broken = Claims::new(INCARNATIONS, wrong).search().expect_err("a bug that is not found");
+        assert!(broken.starts_with(&format!("broken law: {law}")), "not {law}, but {broken}");
     }
 
     /// An observer that accepts a claim without a check if `when` returns true.

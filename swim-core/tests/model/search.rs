@@ -1,16 +1,15 @@
-//! All orders of steps, the laws, and the shortest path to a state that breaks one.
+//! The states, steps and laws of the model.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Write as _;
 use std::iter;
 
+use depth::explore::{Model, Search};
 use swim_core::State;
 
 use crate::actor::{Belief, Input, Role};
 
 /// A state of the model.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct World {
+pub(crate) struct World {
     subject: Belief,
     /// In ascending order, because the observers are interchangeable.
     observers: [Belief; 2],
@@ -74,35 +73,28 @@ fn number(input: Input) -> usize {
 }
 
 /// A possible step.
-#[derive(Clone, Copy)]
-enum Move {
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Move {
     Subject(Input),
     Observer(usize, Input),
     Restart,
 }
 
-/// The first step to each state, and the state before it.
-type Found = BTreeMap<World, Option<(World, Move)>>;
-
-/// The size of the search.
-pub(crate) struct Extent {
-    pub(crate) worlds: usize,
-    pub(crate) steps: usize,
-}
-
-pub(crate) struct Search<F> {
+pub(crate) struct Claims<F> {
     incarnations: u8,
     step: F,
     /// Results of earlier steps, by belief and input.
     known: Vec<Option<Belief>>,
+    /// Number of steps that the search has tried.
+    pub(crate) steps: usize,
 }
 
-impl<F: FnMut(Role, Belief, Input) -> Belief> Search<F> {
+impl<F: FnMut(Role, Belief, Input) -> Belief> Claims<F> {
     /// Subjects do not refute beyond `incarnations`.
     pub(crate) fn new(incarnations: u8, step: F) -> Self {
         let greatest = INCARNATIONS - 3;
         assert!(usize::from(incarnations) <= greatest, "there is room for incarnations up to {greatest}");
-        Self { incarnations, step, known: vec![None; 2 * BELIEFS * INPUTS] }
+        Self { incarnations, step, known: vec![None; 2 * BELIEFS * INPUTS], steps: 0 }
     }
 
     /// The belief of a node after an input.
@@ -111,34 +103,29 @@ impl<F: FnMut(Role, Belief, Input) -> Belief> Search<F> {
         *self.known[number].get_or_insert_with(|| (self.step)(role, belief, input))
     }
 
-    /// Visits every reachable state. Fails with the first law that is broken, and the steps to that state.
-    pub(crate) fn run(&mut self) -> Result<Extent, String> {
+    /// Visits every reachable state. Returns their number, or the first broken law with the steps to it.
+    pub(crate) fn search(&mut self) -> Result<usize, String> {
         let alive = Belief::alive(1);
         let first = World { subject: alive, observers: [alive; 2], sent: Sent(0).with(alive) };
-        let (mut found, mut waiting, mut steps) = (Found::from([(first, None)]), VecDeque::from([first]), 0);
-        while let Some(world) = waiting.pop_front() {
-            let mut rest = Rest { after_claims: true, after_silence: true };
-            for step in self.moves(world) {
-                let next = self.apply(world, step);
-                keeps_the_laws(world, next)
-                    .map_err(|law| format!("{law}\n{}", path(&found, world, Some(step))))?;
-                steps += 1;
-                if next == world {
-                    continue;
-                }
-                rest.end(step);
-                let next = next.sorted();
-                if next.subject.incarnation <= self.incarnations && !found.contains_key(&next) {
-                    found.insert(next, Some((world, step)));
-                    waiting.push_back(next);
-                }
-            }
-            rest.keeps_the_laws(world).map_err(|law| format!("{law}\n{}", path(&found, world, None)))?;
-        }
-        Ok(Extent { worlds: found.len(), steps })
+        Search::default().try_run(self, [first])
     }
 
-    fn moves(&self, world: World) -> Vec<Move> {
+    /// Returns whether no claim that was sent changes this belief.
+    fn is_stable(&mut self, role: Role, belief: Belief, sent: Sent) -> bool {
+        sent.claims().all(|claim| self.after(role, belief, Input::Receive(claim)) == belief)
+    }
+}
+
+impl<F: FnMut(Role, Belief, Input) -> Belief> Model for Claims<F> {
+    type State = World;
+    type Step = Move;
+    type Key = World;
+
+    fn key(&self, world: &World) -> World {
+        *world
+    }
+
+    fn steps(&mut self, world: &World) -> Result<Vec<Move>, String> {
         let mut moves = vec![];
         for claim in world.sent.claims() {
             let receive = Input::Receive(claim);
@@ -152,11 +139,12 @@ impl<F: FnMut(Role, Belief, Input) -> Belief> Search<F> {
         if world.subject.epoch == 1 {
             moves.push(Move::Restart);
         }
-        moves
+        Ok(moves)
     }
 
-    /// The state after a step, with the observers in order.
-    fn apply(&mut self, mut world: World, step: Move) -> World {
+    fn apply(&mut self, &before: &World, step: Move) -> Result<Option<World>, String> {
+        self.steps += 1;
+        let mut world = before;
         let changed = match step {
             Move::Subject(input) => {
                 world.subject = self.after(Role::Subject, world.subject, input);
@@ -173,47 +161,49 @@ impl<F: FnMut(Role, Belief, Input) -> Belief> Search<F> {
             }
         };
         world.sent = world.sent.with(changed);
-        world
-    }
-}
-
-/// Whether a state is stable under further claims, and under silence. By S1 and S3 beliefs only rise, so every order of
-/// steps ends in a stable state.
-struct Rest {
-    after_claims: bool,
-    after_silence: bool,
-}
-
-impl Rest {
-    fn end(&mut self, step: Move) {
-        match step {
-            Move::Subject(Input::Receive(_)) => self.after_claims = false,
-            Move::Observer(_, Input::Receive(_)) => (self.after_claims, self.after_silence) = (false, false),
-            Move::Observer(..) => self.after_silence = false,
-            Move::Subject(_) | Move::Restart => {}
+        keeps_the_laws(before, world)?;
+        // Most steps change nothing, and need no lookup.
+        if world == before || world.subject.incarnation > self.incarnations {
+            return Ok(None);
         }
+        world.observers.sort();
+        Ok(Some(world))
     }
 
-    fn keeps_the_laws(&self, world: World) -> Result<(), String> {
-        let World { subject, observers: [one, other], .. } = world;
-        if self.after_claims && [one, other] != [subject; 2] {
+    /// Checks a state that is stable under further claims, or under silence. By S1 and S3 beliefs only rise, so every
+    /// order of steps ends in a stable state.
+    fn check(&mut self, world: &World) -> Result<(), String> {
+        let World { subject, observers: [one, other], sent } = *world;
+        if !self.is_stable(Role::Observer, one, sent) || !self.is_stable(Role::Observer, other, sent) {
+            return Ok(());
+        }
+        if self.is_stable(Role::Subject, subject, sent) && [one, other] != [subject; 2] {
             return Err(format!(
                 "agreement: all claims have arrived, and {subject} is seen as {one} and {other}"
             ));
         }
-        if self.after_silence && (one != other || one.state < State::Dead) {
+        let after_silence = [one, other].map(|belief| self.after(Role::Observer, belief, Input::Silence));
+        if after_silence == [one, other] && (one != other || one.state < State::Dead) {
             return Err(format!(
                 "completeness: after a long silence the subject is seen as {one} and {other}"
             ));
         }
         Ok(())
     }
-}
 
-impl World {
-    fn sorted(mut self) -> Self {
-        self.observers.sort();
-        self
+    fn describe(&self, world: &World, step: Move) -> String {
+        let input = |input| match input {
+            Input::Receive(claim) => format!("receives {claim}"),
+            Input::Silence => "receives nothing until a deadline".to_owned(),
+            Input::Leave => "leaves".to_owned(),
+        };
+        match step {
+            Move::Subject(what) => format!("the subject, {}, {}", world.subject, input(what)),
+            Move::Observer(number, what) => {
+                format!("an observer that believes {} {}", world.observers[number], input(what))
+            }
+            Move::Restart => format!("the subject, {}, restarts", world.subject),
+        }
     }
 }
 
@@ -238,32 +228,4 @@ fn keeps_the_laws(before: World, after: World) -> Result<(), &'static str> {
     let (old, new) = (before.subject, after.subject);
     check(new.version() >= old.version(), "S1, the subject never falls back")?;
     check(new.state == State::Alive || new.state == State::Left, "S7, the subject knows that it is alive")
-}
-
-/// Describes the steps to a state.
-fn path(found: &Found, mut world: World, last: Option<Move>) -> String {
-    let mut steps: Vec<String> = last.into_iter().map(|step| describe(world, step)).collect();
-    while let Some((before, step)) = found[&world] {
-        steps.push(describe(before, step));
-        world = before;
-    }
-    steps.iter().rev().fold(String::new(), |mut path, step| {
-        let _ = writeln!(path, "  {step}");
-        path
-    })
-}
-
-fn describe(world: World, step: Move) -> String {
-    let input = |input| match input {
-        Input::Receive(claim) => format!("receives {claim}"),
-        Input::Silence => "receives nothing until a deadline".to_owned(),
-        Input::Leave => "leaves".to_owned(),
-    };
-    match step {
-        Move::Subject(what) => format!("the subject, {}, {}", world.subject, input(what)),
-        Move::Observer(number, what) => {
-            format!("an observer that believes {} {}", world.observers[number], input(what))
-        }
-        Move::Restart => format!("the subject, {}, restarts", world.subject),
-    }
 }

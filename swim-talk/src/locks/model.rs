@@ -13,7 +13,6 @@
 
 extern crate std;
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
@@ -23,13 +22,13 @@ use core::ops::Deref;
 use core::time::Duration;
 use std::println;
 
+use depth::explore::{Model, Search, fingerprint};
 use swim_core::{Instant, MemberId};
 
 use super::holder::{self, Failure, Holder, Patience, State, Timeout};
 use super::record::Saved;
 use super::voter::{self, Setup, Voter};
 use super::wire::{Claims, Verdicts};
-use crate::owners::mix;
 
 const LEASE: Duration = Duration::from_secs(10);
 const CLAIMANT_TICK: Duration = Duration::from_secs(4);
@@ -424,62 +423,52 @@ impl<T> Hash for Shared<T> {
     }
 }
 
-struct Fingerprint(u64);
+struct Checker<'a> {
+    bounds: &'a Bounds,
+    states: usize,
+    /// Number of states after a second grant.
+    handovers: usize,
+}
 
-impl Hasher for Fingerprint {
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            self.write_u64(chunk.iter().fold(0, |word, &byte| word << 8 | u64::from(byte)));
+impl Model for Checker<'_> {
+    type State = World;
+    type Step = Step;
+    type Key = u64;
+
+    fn key(&self, world: &World) -> u64 {
+        fingerprint(world)
+    }
+
+    fn steps(&mut self, world: &World) -> Result<Vec<Step>, String> {
+        Ok(world.steps(self.bounds))
+    }
+
+    fn apply(&mut self, world: &World, step: Step) -> Result<Option<World>, String> {
+        let mut next = world.clone();
+        Ok(next.take(step, self.bounds)?.then_some(next))
+    }
+
+    fn check(&mut self, world: &World) -> Result<(), String> {
+        if self.states.is_multiple_of(REST_INTERVAL) {
+            world.clone().rest(self.bounds)?;
         }
-    }
-
-    fn write_u64(&mut self, word: u64) {
-        self.0 = mix(self.0.wrapping_add(0x9e37_79b9_7f4a_7c15) ^ word);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
+        self.states += 1;
+        self.handovers += usize::from(world.tokens.len() > 1);
+        Ok(())
     }
 }
 
-fn fingerprint(value: &impl Hash) -> u64 {
-    let mut hasher = Fingerprint(0);
-    value.hash(&mut hasher);
-    hasher.finish()
-}
-
-/// Each further step multiplies the number of worlds by about five.
+/// Each further step multiplies the number of states by about five.
 const QUICK_STEPS: usize = 3;
 
-/// Searches breadth first, so a failure shows a shortest order of steps.
 #[track_caller]
 fn check(bounds: &Bounds) {
-    let depth = depth::pick([QUICK_STEPS, bounds.steps, bounds.steps + 1, bounds.steps + 2]);
-    let mut seen = BTreeSet::new();
-    let mut level = alloc::vec![(World::new(bounds), Vec::new())];
-    let mut handovers = 0;
-    for steps in 1..=depth {
-        let mut next_level = Vec::new();
-        for (world, path) in level {
-            for step in world.steps(bounds) {
-                let mut next = world.clone();
-                let mut taken = next.take(step, bounds);
-                let is_new = taken == Ok(true) && seen.insert(fingerprint(&next));
-                if is_new && seen.len() % REST_INTERVAL == 0 {
-                    taken = next.clone().rest(bounds).map(|()| true);
-                }
-                if let Err(law) = taken {
-                    panic!("broken law: {law}, after {:?}, {path:?} and {step:?}", bounds.start);
-                }
-                handovers += usize::from(is_new && next.tokens.len() > 1);
-                if is_new && steps < depth {
-                    next_level.push((next, [&path[..], &[step]].concat()));
-                }
-            }
-        }
-        level = next_level;
-    }
-    println!("{} worlds within {depth} steps, {handovers} of them after a handover", seen.len());
+    let steps = depth::pick([QUICK_STEPS, bounds.steps, bounds.steps + 1, bounds.steps + 2]);
+    let mut checker = Checker { bounds, states: 0, handovers: 0 };
+    println!("start: {:?}", bounds.start);
+    Search { max_steps: Some(steps), ..Search::default() }.run(&mut checker, [World::new(bounds)]);
+    let Checker { states, handovers, .. } = checker;
+    println!("{states} states within {steps} steps, {handovers} of them after a handover");
     assert!(handovers > 0 || depth::is_quick(), "the search ends before the second grant");
 }
 

@@ -14,17 +14,18 @@ extern crate std;
 pub(super) mod end;
 mod world;
 
-use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
-use std::{println, thread};
+use std::println;
 
+use depth::explore::{Fingerprint, Model, Order, Search};
 use swim_core::Instant;
 
 use self::world::{Step, World};
-use crate::owners::mix;
 
-/// Start of time: so late that [`Fingerprint`] can tell instants from all other numbers.
+/// Start of time: so late that [`RelativeTime`] can tell instants from all other numbers.
 const ORIGIN: Instant = Instant::from_nanos(1 << 60);
 
 /// Bounds of a search. Each message and each fault can occur in any state.
@@ -67,81 +68,75 @@ enum Peer {
     WithoutConfirmation,
 }
 
-struct Search {
+struct Checker {
     scenario: Scenario,
-    seen: BTreeSet<u64>,
-    /// Steps to the current state, each with the time before it.
-    path: Vec<(Instant, Step)>,
+    /// Number of states in which no step is due.
     rests: usize,
 }
 
-impl Search {
-    fn visit(&mut self, world: &World) {
-        let mut fingerprint = Fingerprint { now: world.now, hash: 0 };
-        world.hash(&mut fingerprint);
-        if self.seen.len() >= depth::max_states() || !self.seen.insert(fingerprint.finish()) {
-            return;
-        }
+impl Model for Checker {
+    type State = World;
+    type Step = Step;
+    type Key = u64;
+
+    fn key(&self, world: &World) -> u64 {
+        let mut hasher = RelativeTime { now: world.now, hasher: Fingerprint::default() };
+        world.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    fn steps(&mut self, world: &World) -> Result<Vec<Step>, String> {
         let mut steps = world.due_steps(&self.scenario);
         if steps.is_empty() {
             world.check_rest();
             self.rests += 1;
         }
         steps.extend(world.optional_steps(&self.scenario));
-        for step in steps {
-            self.path.push((world.now, step));
-            let mut next = world.clone();
-            next.apply(&self.scenario, step);
-            self.visit(&next);
-            self.path.pop();
-        }
+        Ok(steps)
     }
-}
 
-/// Prints the steps to a broken rule, or to a broken invariant of the links.
-impl Drop for Search {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            for (now, step) in &self.path {
-                println!("{:>9.3} s  {step:?}", now.since(ORIGIN).as_secs_f64());
-            }
-        }
+    fn apply(&mut self, world: &World, step: Step) -> Result<Option<World>, String> {
+        let mut next = world.clone();
+        next.apply(&self.scenario, step);
+        Ok(Some(next))
+    }
+
+    fn describe(&self, world: &World, step: Step) -> String {
+        format!("{:>9.3} s  {step:?}", world.now.since(ORIGIN).as_secs_f64())
     }
 }
 
 /// Hashes instants relative to the present: links behave alike at all times.
-struct Fingerprint {
+struct RelativeTime {
     now: Instant,
-    hash: u64,
+    hasher: Fingerprint,
 }
 
-impl Hasher for Fingerprint {
+impl Hasher for RelativeTime {
     fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.hash = mix(self.hash.wrapping_add(1) ^ u64::from_le_bytes(word));
-        }
+        self.hasher.write(bytes);
     }
 
     fn write_u64(&mut self, value: u64) {
         let is_instant = value >= ORIGIN.as_nanos();
         let value =
             if is_instant { value.wrapping_sub(self.now.as_nanos()) ^ ORIGIN.as_nanos() } else { value };
-        self.write(&value.to_le_bytes());
+        self.hasher.write_u64(value);
     }
 
     fn finish(&self) -> u64 {
-        self.hash
+        self.hasher.finish()
     }
 }
 
 fn check(mut scenario: Scenario) {
     scenario.max_faults += depth::pick([0, 0, 0, 1]);
-    let mut search = Search { scenario, seen: BTreeSet::new(), path: Vec::new(), rests: 0 };
-    search.visit(&World::new(&scenario));
-    println!("{} states, {} at rest", search.seen.len(), search.rests);
-    assert!(search.seen.len() > 100 && search.rests > 1, "the search hardly began");
+    // Depth first, so that the few states of the quick depth include some at rest.
+    let search = Search { order: Order::DepthFirst, max_states: Some(depth::max_states()), max_steps: None };
+    let mut checker = Checker { scenario, rests: 0 };
+    let states = search.run(&mut checker, [World::new(&scenario)]);
+    println!("{states} states, {} at rest", checker.rests);
+    assert!(states > 100 && checker.rests > 1, "the search hardly began");
 }
 
 const ONE_FAULT: Scenario = Scenario {

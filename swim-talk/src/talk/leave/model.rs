@@ -5,12 +5,12 @@
 
 extern crate std;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::{Hash, Hasher as _};
 use core::time::Duration;
-use std::hash::DefaultHasher;
 
+use depth::explore::{Model, Search, fingerprint};
 use swim_core::Instant;
 
 use super::state::{Action, Command, Facts, Input, Leave};
@@ -257,52 +257,70 @@ impl World {
             End::TimeIsUp => law(self.promise.until <= self.now, "the end `TimeIsUp` is true"),
         }
     }
+}
 
-    fn fingerprint(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        self.hash(&mut hasher);
-        hasher.finish()
+#[derive(Default)]
+struct Checker {
+    /// The ends that were reached.
+    ends: Vec<End>,
+}
+
+impl Model for Checker {
+    type State = World;
+    type Step = Step;
+    type Key = u64;
+
+    fn key(&self, world: &World) -> u64 {
+        fingerprint(world)
+    }
+
+    fn steps(&mut self, _: &World) -> Result<Vec<Step>, String> {
+        Ok(STEPS.into())
+    }
+
+    fn apply(&mut self, world: &World, step: Step) -> Result<Option<World>, String> {
+        let mut next = world.clone();
+        let Some(verdict) = next.take(step) else { return Ok(None) };
+        verdict.map_err(|law| format!("{law}, in {next:#?}"))?;
+        Ok(Some(next))
+    }
+
+    fn check(&mut self, world: &World) -> Result<(), String> {
+        self.ends.extend(world.leave.end().filter(|end| !self.ends.contains(end)));
+        Ok(())
+    }
+
+    fn describe(&self, world: &World, step: Step) -> String {
+        let World { now, request, message, has_chore, .. } = world;
+        format!("{step:?} at {now}, with request {request:?}, message {message:?}, chore {has_chore}")
     }
 }
 
-/// Searches breadth first, so a failure shows a shortest order of steps. Returns the ends that were reached.
-fn search(command: Command) -> Vec<End> {
-    let mut open = VecDeque::new();
+/// Returns the worlds right after the first command.
+fn starts(command: Command) -> Vec<World> {
+    let mut starts = Vec::new();
     for request in [Request::Queued, Request::Running, Request::Ended] {
         for message in [Message::Held, Message::OnLink, Message::Arrived, Message::Stranded] {
             for has_chore in [false, true] {
                 let mut world = World::new(command, request, message, has_chore);
-                let verdict = world.review();
-                open.push_back((world, Vec::new(), verdict));
+                world.review().unwrap_or_else(|law| panic!("broken law: {law}, in {world:#?}"));
+                starts.push(world);
             }
         }
     }
-    let (mut seen, mut ends) = (BTreeSet::new(), Vec::new());
-    while seen.len() < depth::max_states()
-        && let Some((world, steps, verdict)) = open.pop_front()
-    {
-        if let Err(law) = verdict {
-            panic!("broken law: {law}, after {command:?} and {steps:?}: {world:#?}");
-        }
-        if !seen.insert(world.fingerprint()) {
-            continue;
-        }
-        ends.extend(world.leave.end().filter(|end| !ends.contains(end)));
-        for step in STEPS {
-            let mut next = world.clone();
-            if let Some(verdict) = next.take(step) {
-                open.push_back((next, [&steps[..], &[step]].concat(), verdict));
-            }
-        }
-    }
-    std::println!("{command:?}: {} states", seen.len());
-    ends
+    starts
 }
 
 #[test]
 fn a_leave_keeps_its_rules_in_all_orders_of_steps_and_reaches_each_end() {
-    let ends: Vec<End> = FIRST_COMMANDS.into_iter().flat_map(search).collect();
+    let search = Search { max_states: Some(depth::max_states()), ..Search::default() };
+    let mut checker = Checker::default();
+    for command in FIRST_COMMANDS {
+        // Printed first, so that a counterexample follows its command.
+        std::print!("{command:?}: ");
+        std::println!("{} states", search.run(&mut checker, starts(command)));
+    }
     for end in [End::Arrived, End::NoPeer, End::NoProgress, End::TimeIsUp] {
-        assert!(ends.contains(&end) || depth::is_quick(), "{end:?}");
+        assert!(checker.ends.contains(&end) || depth::is_quick(), "{end:?}");
     }
 }

@@ -17,13 +17,13 @@ mod search;
 use std::println;
 
 use self::holder::TICK;
-use self::search::{Bounds, Search};
+use self::search::{Bounds, Checker};
 
 #[track_caller]
 fn check(bounds: Bounds) {
-    let worlds = Search::new(bounds).run().unwrap_or_else(|broken| panic!("{broken}"));
-    println!("{worlds} worlds");
-    assert!(worlds > 1_000, "the search hardly began");
+    let states = Checker::new(bounds).search();
+    println!("{states} states");
+    assert!(states > 1_000, "the search hardly began");
 }
 
 #[test]

@@ -1,11 +1,12 @@
-//! Breadth-first search over an owner and two holders, and the rules that hold once they have come to rest.
+//! The steps of an owner and two holders, and the rules that hold once they have come to rest.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt::Write as _;
 use core::time::Duration;
+
+use depth::explore::{Model, Search};
 
 use super::holder::{Event, Holder, Message, NOW, Reaction, id};
 use crate::store::copy::{Owner, Provenance, Record, RunEpoch, Start, State};
@@ -42,14 +43,14 @@ struct History {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Id(usize);
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct World {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct World {
     history: History,
     /// Sorted, because the holders are interchangeable.
     holders: [Id; 2],
 }
 
-pub(super) struct Search {
+pub(super) struct Checker {
     bounds: Bounds,
     holders: Vec<Holder>,
     ids: BTreeMap<Holder, Id>,
@@ -62,8 +63,6 @@ pub(super) struct Search {
     own_steps: BTreeMap<(History, Id), Vec<Id>>,
     /// Pairs of holders that are known to agree at rest, after so many runs.
     agreeing: BTreeSet<(usize, [Id; 2])>,
-    /// Each world, with the one before it.
-    seen: BTreeMap<World, Option<World>>,
 }
 
 impl History {
@@ -105,7 +104,7 @@ impl History {
     }
 }
 
-impl Search {
+impl Checker {
     pub(super) fn new(bounds: Bounds) -> Self {
         Self {
             bounds,
@@ -117,29 +116,14 @@ impl Search {
             reactions: BTreeMap::new(),
             own_steps: BTreeMap::new(),
             agreeing: BTreeSet::new(),
-            seen: BTreeMap::new(),
         }
     }
 
-    /// Returns the number of worlds, or a broken rule with the shortest way to it.
-    pub(super) fn run(mut self) -> Result<usize, String> {
+    /// Returns the number of states, or panics with a broken rule and the shortest way to it.
+    pub(super) fn search(mut self) -> usize {
         let holder = self.intern(Holder::new(self.bounds.keep));
         let first = World { history: History { written: [0; 3], runs: 1 }, holders: [holder; 2] };
-        self.seen.insert(first, None);
-        let mut queue = alloc::collections::VecDeque::from([first]);
-        while self.seen.len() < depth::max_states()
-            && let Some(world) = queue.pop_front()
-        {
-            let next = self.check_rest(world).and_then(|()| self.successors(world));
-            for mut next in next.map_err(|broken| self.explain(world, broken))? {
-                next.holders.sort_unstable();
-                self.seen.entry(next).or_insert_with(|| {
-                    queue.push_back(next);
-                    Some(world)
-                });
-            }
-        }
-        Ok(self.seen.len())
+        Search { max_states: Some(depth::max_states()), ..Search::default() }.run(&mut self, [first])
     }
 
     fn successors(&mut self, world: World) -> Result<Vec<World>, String> {
@@ -379,14 +363,31 @@ impl Search {
             Id(self.holders.len() - 1)
         })
     }
+}
 
-    fn explain(&self, last: World, mut text: String) -> String {
-        text.push_str("\nafter these worlds, the latest first:");
-        for world in core::iter::successors(Some(last), |world| self.seen[world]) {
-            let [a, b] = world.holders.map(|holder| self.holders[holder.0]);
-            write!(text, "\n{:?}\n  {a:?}\n  {b:?}", world.history).expect("a string");
-        }
-        text
+impl Model for Checker {
+    type State = World;
+    /// The next world: many events lead to the same one, so they are merged in `own_steps`.
+    type Step = World;
+    type Key = World;
+
+    fn key(&self, world: &World) -> World {
+        *world
+    }
+
+    fn steps(&mut self, &world: &World) -> Result<Vec<World>, String> {
+        self.check_rest(world)?;
+        self.successors(world)
+    }
+
+    fn apply(&mut self, _: &World, mut next: World) -> Result<Option<World>, String> {
+        next.holders.sort_unstable();
+        Ok(Some(next))
+    }
+
+    fn describe(&self, _: &World, next: World) -> String {
+        let [a, b] = next.holders.map(|holder| self.holders[holder.0]);
+        format!("{:?}\n      {a:?}\n      {b:?}", next.history)
     }
 }
 
