@@ -1,4 +1,5 @@
 //! A program around a [`Talk`]: it reads its inboxes and replies, serves requests, and records the results.
+//! Other simulated programs share its [`impl_machine`].
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +9,7 @@ use std::time::Duration;
 
 use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{
-    Addr, ClusterId, Config, Epoch, Event, Instant, Key, Keyring, Local, Machine, MemberId, Name, Node,
-    StreamId, StreamInput, Suite, Transmit,
+    Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Machine as _, MemberId, Name, Node, Suite,
 };
 use swim_talk::{
     Bytes, CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, Message,
@@ -120,6 +120,10 @@ impl App {
                 return;
             }
         }
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        self.running.first_key_value().map(|(&(at, _), _)| at)
     }
 
     fn collect_ready(&mut self) {
@@ -242,46 +246,57 @@ impl App {
     }
 }
 
-impl Machine for App {
-    type Event = Event;
+/// Implements `Machine` for a program with the fields `talk` and `bytes_sent`. Each input goes to `talk`, and then the
+/// program's `step` runs. Its `next_deadline` returns when it needs a step without an input.
+// A macro, because the orphan rule forbids a blanket implementation, and a wrapper would hide the program's fields.
+macro_rules! impl_machine {
+    ($program:ty) => {
+        impl swim_core::Machine for $program {
+            type Event = swim_core::Event;
 
-    fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
-        self.talk.handle_datagram(now, from, datagram);
-        self.step(now);
-    }
+            fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
+                self.talk.handle_datagram(now, from, datagram);
+                self.step(now);
+            }
 
-    fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
-        self.talk.handle_stream(now, stream, input);
-        self.step(now);
-    }
+            fn handle_stream(
+                &mut self,
+                now: Instant,
+                stream: swim_core::StreamId,
+                input: swim_core::StreamInput<'_>,
+            ) {
+                self.talk.handle_stream(now, stream, input);
+                self.step(now);
+            }
 
-    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
-        self.talk.handle_refusal(now, stream);
-        self.step(now);
-    }
+            fn handle_refusal(&mut self, now: Instant, stream: swim_core::StreamId) {
+                self.talk.handle_refusal(now, stream);
+                self.step(now);
+            }
 
-    fn handle_timeout(&mut self, now: Instant) {
-        self.talk.handle_timeout(now);
-        self.step(now);
-    }
+            fn handle_timeout(&mut self, now: Instant) {
+                self.talk.handle_timeout(now);
+                self.step(now);
+            }
 
-    fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
-        let before = buf.len();
-        let transmit = self.talk.poll_transmit(buf);
-        self.bytes_sent += buf.len() - before;
-        transmit
-    }
+            fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<swim_core::Transmit> {
+                self.talk.poll_transmit(buf).inspect(|_| self.bytes_sent += buf.len())
+            }
 
-    fn poll_event(&mut self) -> Option<Event> {
-        self.talk.poll_event()
-    }
+            fn poll_event(&mut self) -> Option<Self::Event> {
+                self.talk.poll_event()
+            }
 
-    fn poll_timeout(&self) -> Option<Instant> {
-        let talk = self.talk.poll_timeout()?;
-        let own = self.running.first_key_value().map(|(&(at, _), _)| at);
-        Some(own.map_or(talk, |own| own.min(talk)))
-    }
+            fn poll_timeout(&self) -> Option<Instant> {
+                let talk = self.talk.poll_timeout()?;
+                Some(self.next_deadline().map_or(talk, |own| own.min(talk)))
+            }
+        }
+    };
 }
+pub(crate) use impl_machine;
+
+impl_machine!(App);
 
 pub(crate) fn addr(number: usize) -> Addr {
     let number = u16::try_from(number).unwrap();

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use sim::{Rng, Seed};
-use swim_core::{Addr, Event, Instant, Machine, StreamId, StreamInput, Transmit};
+use swim_core::{Addr, Instant, Machine as _};
 use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, TalkConfig, VoterRecord};
 
-use crate::app::{id, ms, node, sealed};
+use crate::app::{id, impl_machine, ms, node, sealed};
 
 /// The longest one on the network of these tests.
 const ROUND_TRIP: Duration = Duration::from_millis(4);
@@ -226,6 +226,16 @@ impl Program {
         self.step(now);
     }
 
+    fn next_deadline(&self) -> Option<Instant> {
+        let workers = self.workers.iter().filter_map(|(_, worker)| match *worker {
+            Worker::Resting { until } | Worker::Working { until, .. } | Worker::Stopping { until, .. } => {
+                Some(until)
+            }
+            Worker::Waiting(_) | Worker::Done => None,
+        });
+        workers.chain(self.writing.as_ref().map(|&(_, at)| at)).min()
+    }
+
     fn write_file(&mut self, now: Instant) -> bool {
         let mut host = self.host.borrow_mut();
         if let Some((record, _)) = self.writing.take_if(|(_, at)| *at <= now) {
@@ -382,45 +392,4 @@ impl Drop for Program {
     }
 }
 
-impl Machine for Program {
-    type Event = Event;
-
-    fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
-        self.talk.handle_datagram(now, from, datagram);
-        self.step(now);
-    }
-
-    fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
-        self.talk.handle_stream(now, stream, input);
-        self.step(now);
-    }
-
-    fn handle_refusal(&mut self, now: Instant, stream: StreamId) {
-        self.talk.handle_refusal(now, stream);
-        self.step(now);
-    }
-
-    fn handle_timeout(&mut self, now: Instant) {
-        self.talk.handle_timeout(now);
-        self.step(now);
-    }
-
-    fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
-        self.talk.poll_transmit(buf).inspect(|_| self.bytes_sent += buf.len())
-    }
-
-    fn poll_event(&mut self) -> Option<Event> {
-        self.talk.poll_event()
-    }
-
-    fn poll_timeout(&self) -> Option<Instant> {
-        let workers = self.workers.iter().filter_map(|(_, worker)| match *worker {
-            Worker::Resting { until } | Worker::Working { until, .. } | Worker::Stopping { until, .. } => {
-                Some(until)
-            }
-            Worker::Waiting(_) | Worker::Done => None,
-        });
-        let writing = self.writing.as_ref().map(|&(_, at)| at);
-        Some(workers.chain(writing).fold(self.talk.poll_timeout()?, Instant::min))
-    }
-}
+impl_machine!(Program);
