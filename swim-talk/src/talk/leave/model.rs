@@ -317,7 +317,7 @@ fn a_leave_keeps_its_rules_in_all_orders_of_steps_and_reaches_each_end() {
     let mut checker = Checker::default();
     for command in FIRST_COMMANDS {
         // Printed first, so that a counterexample follows its command.
-        std::print!("{command:?}: ");
+        std::println!("{command:?}:");
         std::println!("{} states", search.run(&mut checker, starts(command)));
     }
     for end in [End::Arrived, End::NoPeer, End::NoProgress, End::TimeIsUp] {
