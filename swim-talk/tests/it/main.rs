@@ -23,6 +23,7 @@ mod owners;
 mod parts;
 mod prefixes;
 mod properties;
+mod recorded;
 mod schemas;
 mod stores;
 mod turns;
