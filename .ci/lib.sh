@@ -13,6 +13,14 @@ export CARGO_INCREMENTAL=0
 
 # --- Builds
 
+# unpack_commit COMMIT FOLDER replaces a folder with the sources of a commit.
+unpack_commit() {
+    rm -rf "$2"
+    mkdir -p "$2"
+    # The files get the current time, because cargo takes older ones for those of the previous commit.
+    git archive "$1" | tar -xm -C "$2"
+}
+
 # optimized COMMAND OPTION… runs cargo on the one optimised build, which has the packages whose tests depend on the depth. With
 # other packages, cargo would select other features and build again.
 optimized() {
@@ -115,8 +123,7 @@ need_released() {
             xz -dc "$kept/$commit/swim.xz" >"$folder/swim"
             chmod +x "$folder/swim"
         else
-            # The files get the current time, because cargo takes older ones for those of the previous commit.
-            git archive "$commit" | tar -xm -C "$folder"
+            unpack_commit "$commit" "$folder"
             (cd "$folder" && CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p agent --target-dir ../target)
             cp "$SWIM_RELEASED/target/debug/swim" "$folder"
         fi

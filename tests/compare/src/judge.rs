@@ -1,12 +1,12 @@
-//! Decides whether a difference between two releases is more than one between two schedules.
+//! Compares the runs of one seed with two releases: exactly, or beyond the variation between two schedules.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use crate::Release;
-use crate::plan::{Draw, Plan};
-use crate::seen::{Figure, Figures, Measure};
+use crate::plan::Draw;
+use crate::seen::{Figure, Measure, Run};
 
 /// Numbers of runs, each with the standard errors by which a difference must exceed its floor to be pursued. Most plans
 /// need only the first. With these, a release beside itself shows no difference; the command `itself` checks that.
@@ -17,49 +17,43 @@ pub struct Runs {
     pub release: &'static Release,
     draw: Draw,
     seed: u64,
-    figures: Vec<Figures>,
+    runs: Vec<Run>,
 }
 
 impl Runs {
     pub fn new(release: &'static Release, draw: Draw, seed: u64) -> Self {
-        Self { release, draw, seed, figures: Vec::new() }
+        Self { release, draw, seed, runs: Vec::new() }
     }
 
     fn play(&mut self, count: usize) {
-        for run in self.figures.len() as u64..count as u64 {
+        for run in self.runs.len() as u64..count as u64 {
             let plan = Arc::new((self.draw)(self.seed, run));
-            self.figures.push((self.release.play)(&plan, self.seed.wrapping_add(run)));
+            self.runs.push((self.release.play)(&plan, self.seed.wrapping_add(run)));
         }
     }
 
     pub fn first(&self, measure: &Measure) -> Figure {
-        self.figures[0].get(measure).copied().unwrap_or_default()
+        self.runs[0].figures.get(measure).copied().unwrap_or_default()
     }
 
     pub fn measures(&self) -> BTreeSet<&Measure> {
-        self.figures.iter().flat_map(Figures::keys).collect()
+        self.runs.iter().flat_map(|run| run.figures.keys()).collect()
     }
 }
 
 /// One measure in the same runs with two releases.
-pub struct Difference<'a> {
-    pub plan: &'a Plan,
-    pub version: &'static str,
-    pub measure: &'a Measure,
-    new: &'a [Figures],
-    old: &'a [Figures],
+struct Difference<'a> {
+    version: &'static str,
+    measure: &'a Measure,
+    new: &'a [Run],
+    old: &'a [Run],
 }
 
-impl<'a> Difference<'a> {
-    /// Returns another measure in the same runs.
-    pub fn of(&self, measure: &'a Measure) -> Self {
-        Self { measure, ..*self }
-    }
-
+impl Difference<'_> {
     /// Returns the new and the old figure of each run. What has never succeeded has no time.
     fn pairs(&self) -> impl Iterator<Item = (Figure, Figure)> {
         let absent = (!matches!(self.measure, Measure::Seconds(_))).then(Figure::default);
-        let figure = move |run: &Figures| run.get(self.measure).copied().or(absent);
+        let figure = move |run: &Run| run.figures.get(self.measure).copied().or(absent);
         self.new.iter().zip(self.old).filter_map(move |(new, old)| figure(new).zip(figure(old)))
     }
 
@@ -67,15 +61,15 @@ impl<'a> Difference<'a> {
         self.pairs().map(|(new, old)| value(new, old)).sum::<f64>() / self.pairs().count().max(1) as f64
     }
 
-    pub fn before(&self) -> f64 {
+    fn before(&self) -> f64 {
         self.mean(|_, old| old.value)
     }
 
-    pub fn rise(&self) -> f64 {
+    fn rise(&self) -> f64 {
         self.mean(|new, old| new.value - old.value)
     }
 
-    pub fn attempts(&self) -> f64 {
+    fn attempts(&self) -> f64 {
         self.pairs().map(|(new, _)| new.of).max().unwrap_or(0) as f64
     }
 
@@ -100,20 +94,38 @@ impl fmt::Display for Difference<'_> {
     }
 }
 
-/// Returns a line for each difference for the worse that is not intended.
-pub fn worse(new: &mut Runs, old: &mut Runs, is_intended: fn(&Difference<'_>) -> bool) -> Vec<String> {
-    let (plan, version) = (&(new.draw)(new.seed, 0), old.release.version);
+/// Returns a line for each measure that is worse with the new release.
+pub fn regressions(new: &mut Runs, old: &mut Runs) -> Vec<String> {
+    let version = old.release.version;
     let mut lines = Vec::new();
     for (runs, errors) in ROUNDS {
         new.play(runs);
         old.play(runs);
         let all = new.measures().into_iter();
-        let (new, old) = (&new.figures[..runs], &old.figures[..runs]);
-        let all = all.map(|measure| Difference { plan, version, measure, new, old });
-        lines = all.filter(|it| it.exceeds(errors) && !is_intended(it)).map(|it| it.to_string()).collect();
+        let all = all.map(|measure| Difference { version, measure, new: &new.runs, old: &old.runs });
+        lines = all.filter(|it| it.exceeds(errors)).map(|it| it.to_string()).collect();
         if lines.is_empty() {
             break;
         }
     }
     lines
+}
+
+/// Returns lines that show the first difference between the two releases, if there is any.
+pub fn differences(new: &mut Runs, old: &mut Runs) -> Vec<String> {
+    new.play(1);
+    old.play(1);
+    let [is, was] = [&new.runs[0], &old.runs[0]];
+    let count = is.outcomes.len().max(was.outcomes.len());
+    let line = |runs: &Runs, at: usize| {
+        let outcome = runs.runs[0].outcomes.get(at).map_or("no further outcome", String::as_str);
+        format!("{}: {outcome}", runs.release.version)
+    };
+    match (0..count).find(|&at| is.outcomes.get(at) != was.outcomes.get(at)) {
+        Some(at) => vec![line(new, at), line(old, at)],
+        None if is.trace_hash != was.trace_hash => {
+            vec!["the outcomes are the same, but the packets or the timers differ".into()]
+        }
+        None => Vec::new(),
+    }
 }

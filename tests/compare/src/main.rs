@@ -1,19 +1,21 @@
-//! Runs the same drawn programs with today's sources and with the last two releases, and fails if a user would see anything
-//! worse today. A law judges what its author has thought of; this judges what has worked before.
+//! Runs the same random applications with today's sources and with the last release, and fails if a user would see a
+//! regression. An invariant checks what its author has thought of; this checks what has worked before.
+//!
+//! There is no list of accepted differences. If a change alters a behaviour, `program.rs` sets the option that restores the old
+//! one. If it corrects a wrong result, `program.rs` counts that result as a failure.
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rayon::prelude::*;
 
-use crate::intended::is_intended;
-use crate::judge::{Runs, worse};
+use crate::judge::{Runs, differences, regressions};
 use crate::plan::{Draw, Plan};
-use crate::seen::{Figures, Measure};
+use crate::seen::Run;
 
-mod intended;
 mod judge;
 mod plan;
 mod seen;
@@ -27,19 +29,21 @@ mod drawn;
 mod types;
 
 const USAGE: &str = "\
-usage: tests/compare/run COMMAND SEEDS...    for example: days 0..1000, or queues 7 12
+usage: tests/compare/run [--strict] COMMAND SEEDS...    for example: days 0..1000, or --strict queues 7 12
 
-  days      drawn applications under drawn faults
+  days      random applications under random faults
   queues    job queues below their capacity
-  values    drawn values, in postcard and JSON
+  values    random values, in postcard and JSON
   itself    days with the last release beside itself, which checks the tolerance
-  last      days with the last release beside the one before it
 
-A single seed also prints the figures of its first run. The exit code is 1 if anything is worse than with a release.";
+  --strict  requires the same outcomes, at the same times, and the same bytes on the network
+
+A single seed also prints the figures of its first run. The exit code is 1 if a seed is worse than with the last release, or
+with --strict if it differs.";
 
 struct Release {
     version: &'static str,
-    play: fn(&Arc<Plan>, u64) -> Figures,
+    play: fn(&Arc<Plan>, u64) -> Run,
 }
 
 macro_rules! release {
@@ -56,35 +60,43 @@ macro_rules! release {
 }
 
 release!(TODAY, with_today, today, "today");
-release!(LAST, with_last, last, env!("RELEASE_1"));
-release!(PREVIOUS, with_previous, previous, env!("RELEASE_2"));
+release!(LAST, with_last, last, env!("LAST_RELEASE"));
 static LAST_AGAIN: Release =
     Release { version: "other schedules", play: |plan, schedule| (LAST.play)(plan, !schedule) };
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// Accepts improvements, and differences like those between two schedules.
+    Tolerant,
+    Strict,
+}
+
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+    let mut args: Vec<String> = std::env::args().skip(1).collect();
+    let mode = if args.iter().any(|arg| arg == "--strict") { Mode::Strict } else { Mode::Tolerant };
+    args.retain(|arg| arg != "--strict");
     let ranges: Option<Vec<Range<u64>>> = args.iter().skip(1).map(|text| parse_seeds(text)).collect();
     let seeds: Vec<u64> = ranges.into_iter().flatten().flatten().collect();
-    let (count, behind) = (seeds.len() as u64, [AtomicU64::new(0), AtomicU64::new(0)]);
-    let days = |release, seed| Runs::new(release, Plan::day, seed);
+    let count = seeds.len() as u64;
     let compare: &(dyn Fn(u64) -> Vec<String> + Sync) =
         match args.first().filter(|_| count > 0).map(String::as_str) {
-            Some("days") => &|seed| compare_runs(Plan::day, seed, count == 1, &behind),
-            Some("queues") => &|seed| compare_runs(Plan::queue, seed, count == 1, &behind),
-            Some("values") => &values::compare,
-            Some("itself") => &|seed| worse(&mut days(&LAST, seed), &mut days(&LAST_AGAIN, seed), |_| false),
-            Some("last") => &|seed| worse(&mut days(&LAST, seed), &mut days(&PREVIOUS, seed), is_intended),
+            Some("days") => &|seed| compare_runs([&TODAY, &LAST], Plan::day, seed, mode, count == 1),
+            Some("queues") => &|seed| compare_runs([&TODAY, &LAST], Plan::queue, seed, mode, count == 1),
+            Some("itself") => &|seed| compare_runs([&LAST, &LAST_AGAIN], Plan::day, seed, mode, count == 1),
+            Some("values") => &|seed| values::compare(seed, mode),
             _ => {
                 eprintln!("{USAGE}");
                 return ExitCode::from(2);
             }
         };
-    let (command, done) = (&args[0], AtomicU64::new(0));
-    let is_worse = |&seed: &u64| {
-        let compare = std::panic::AssertUnwindSafe(|| compare(seed));
-        let lines = std::panic::catch_unwind(compare).unwrap_or_else(|_| vec!["a run has panicked".into()]);
+    let (verdict, flag) = if mode == Mode::Strict { ("different", "--strict ") } else { ("worse", "") };
+    let command = &args[0];
+    let done = AtomicU64::new(0);
+    let fails = |&seed: &u64| {
+        let lines = catch_unwind(AssertUnwindSafe(|| compare(seed)));
+        let lines = lines.unwrap_or_else(|_| vec!["a run has panicked".into()]);
         if !lines.is_empty() {
-            println!("worse: tests/compare/run {command} {seed}\n  {}", lines.join("\n  "));
+            println!("{verdict}: tests/compare/run {flag}{command} {seed}\n  {}", lines.join("\n  "));
         }
         let done = done.fetch_add(1, Relaxed) + 1;
         if done % (count / 10).max(100) == 0 {
@@ -92,17 +104,9 @@ fn main() -> ExitCode {
         }
         !lines.is_empty()
     };
-    let failed = seeds.into_iter().par_bridge().filter(is_worse).count();
-    println!("{command}: {failed} of {count} seeds are worse");
-    let mut passes = failed == 0;
-    if command == "queues" {
-        for (release, behind) in [&LAST, &PREVIOUS].into_iter().zip(behind.map(AtomicU64::into_inner)) {
-            println!("{behind} finish over 1 % fewer jobs than with {}", release.version);
-            // A share of fewer queues says little.
-            passes &= count < 300 || 8 * behind <= count;
-        }
-    }
-    if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let failed = seeds.into_iter().par_bridge().filter(fails).count();
+    println!("{command}: {failed} of {count} seeds are {verdict}");
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn parse_seeds(text: &str) -> Option<Range<u64>> {
@@ -112,25 +116,28 @@ fn parse_seeds(text: &str) -> Option<Range<u64>> {
     }
 }
 
-/// `behind` counts the seeds that finish over 1 % fewer jobs than with each release, whether that is intended or not.
-fn compare_runs(draw: Draw, seed: u64, prints_all: bool, behind: &[AtomicU64; 2]) -> Vec<String> {
-    let [mut today, mut last, mut previous] = [&TODAY, &LAST, &PREVIOUS].map(|it| Runs::new(it, draw, seed));
-    let mut lines = Vec::new();
-    for (old, behind) in [&mut last, &mut previous].into_iter().zip(behind) {
-        lines.extend(worse(&mut today, old, is_intended));
-        let [is, was] = [&today, old].map(|runs| runs.first(&Measure::Failed("call")));
-        behind.fetch_add(u64::from(is.value - was.value > 0.01 * (was.of as f64 - was.value)), Relaxed);
-    }
+/// Returns a line for each finding, and then the plan.
+fn compare_runs(
+    releases: [&'static Release; 2],
+    draw: Draw,
+    seed: u64,
+    mode: Mode,
+    prints_figures: bool,
+) -> Vec<String> {
+    let [mut new, mut old] = releases.map(|release| Runs::new(release, draw, seed));
+    let mut lines = match mode {
+        Mode::Tolerant => regressions(&mut new, &mut old),
+        Mode::Strict => differences(&mut new, &mut old),
+    };
     let Plan { app, faults, .. } = draw(seed, 0);
-    let story = format!("{app:?}\n  {faults:.1?}");
-    if prints_all {
-        println!("{story}\n{:>9} {:>9} {:>9}", TODAY.version, LAST.version, PREVIOUS.version);
-        for measure in &(&today.measures() | &last.measures()) | &previous.measures() {
-            let [a, b, c] = [&today, &last, &previous].map(|runs| runs.first(measure).value);
-            println!("{a:9.3} {b:9.3} {c:9.3}  {measure:?}");
+    let plan = format!("{app:?}\n  {faults:.1?}");
+    if prints_figures {
+        println!("{plan}\n{:>9} {:>9}", new.release.version, old.release.version);
+        for measure in &new.measures() | &old.measures() {
+            println!("{:9.3} {:9.3}  {measure:?}", new.first(measure).value, old.first(measure).value);
         }
     } else if !lines.is_empty() {
-        lines.push(story);
+        lines.push(plan);
     }
     lines
 }

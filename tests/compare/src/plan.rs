@@ -104,6 +104,12 @@ fn exponential(rng: &mut Rng, mean: f64) -> f64 {
     -mean * (1.0 - rng.unit()).ln()
 }
 
+/// Returns the restart of a member that has this position in a rolling deployment.
+fn deployment(member: usize, position: usize) -> Fault {
+    let at = START + 10.0 + position as f64 * (GRACE + 3.0);
+    Fault { kind: FaultKind::Deployment, members: vec![member], time: at..at + GRACE + 1.0 }
+}
+
 impl Plan {
     /// The seed decides the application and the faults. Each run of them has other arrivals and lengths of jobs.
     pub fn day(seed: u64, run: u64) -> Self {
@@ -136,6 +142,15 @@ impl Plan {
             2 => {
                 let time = 30.0..30.0 + one_of(rng, [5.0, 20.0, 60.0]);
                 faults = vec![Fault { kind: FaultKind::Outage, members: (0..app.callers).collect(), time }];
+            }
+            // A rolling deployment under calls that no other worker can take.
+            3 => {
+                app.to = one_of(rng, [To::Owner, To::Name]);
+                app.keeps_trying = false;
+                app.load = app.load.min(0.5);
+                app.timeout = app.timeout.max(2.0 * GRACE);
+                faults =
+                    (app.callers..members).map(|worker| deployment(worker, worker - app.callers)).collect();
             }
             _ => {}
         }
@@ -184,22 +199,6 @@ impl Plan {
         }
         let end = faults.iter().map(|fault| fault.time.end).fold(START + length, f64::max);
         Self { end: end + app.timeout.max(30.0) + 1.0, app, faults, steps }
-    }
-
-    /// Returns whether a member may have had no peer during this time, other than by leaves and by kills before it.
-    pub fn may_be_cut_off(&self, member: usize, time: &Range<f64>) -> bool {
-        // A member finds its peers again within this time after an outage.
-        const HEALING: f64 = 30.0;
-        self.faults.iter().any(|fault| {
-            let is_alone = fault.members == [member]
-                || fault.members.len() + 1 == self.app.members && !fault.members.contains(&member);
-            let until = match fault.kind {
-                FaultKind::Deployment => return false,
-                FaultKind::Kill => fault.time.start + 1.0,
-                FaultKind::Pause | FaultKind::Outage => fault.time.end + HEALING,
-            };
-            is_alone && fault.time.start <= time.end && time.start <= until
-        })
     }
 }
 

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future::pending;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::adapter::talk::{
-    CallError, CallOptions, Dest, LockConfig, Locks, OwnStore, StoreConfig, SubscribeOptions, Talk, Topic,
+    CallError, CallOptions, Dest, Lease, LockConfig, Locks, OwnStore, StoreConfig, SubscribeOptions, Talk, Topic,
     TypedDelivery,
 };
 use super::adapter::{Cluster, Handle, Instant, Kernel, NodeId, Outcome};
 use crate::plan::{FaultKind, GRACE, Job, Plan, Step, To};
-use crate::seen::{Figures, Seen};
+use crate::seen::{Run, Seen};
 
 /// A job with its number, which is the response.
 const WORK: Topic<(Job, usize), usize> = Topic::new("work");
@@ -35,11 +35,11 @@ fn kind(error: impl Debug) -> String {
 }
 
 /// Plays a plan. The schedule decides the delays of the network and the random choices of the members.
-pub fn play(plan: &Arc<Plan>, schedule: u64) -> Figures {
+pub fn play(plan: &Arc<Plan>, schedule: u64) -> Run {
     let mut cluster = Cluster::new(schedule);
     cluster.network.set_kernel(Kernel::Linux);
     cluster.keep_events(false);
-    let day = Arc::new(Day { plan: Arc::clone(plan), seen: Seen::default(), truth: Mutex::default() });
+    let day = Arc::new(Day { plan: Arc::clone(plan), seen: Mutex::default(), truth: Mutex::default() });
     let mut nodes = Vec::new();
     for index in 0..plan.app.members {
         let day = Arc::clone(&day);
@@ -66,12 +66,13 @@ pub fn play(plan: &Arc<Plan>, schedule: u64) -> Figures {
         }
     }
     run_until(&mut cluster, plan.end);
-    day.seen.figures()
+    let seen = std::mem::take(&mut *day.seen.lock().unwrap());
+    seen.into_run(cluster.trace_hash().0)
 }
 
 struct Day {
     plan: Arc<Plan>,
-    seen: Seen,
+    seen: Mutex<Seen>,
     truth: Mutex<Truth>,
 }
 
@@ -91,7 +92,7 @@ struct Member {
 
 impl Member {
     async fn run(self) -> Outcome {
-        let Day { plan, seen, truth } = &*self.day;
+        let Day { plan, truth, .. } = &*self.day;
         let uses = |step| plan.app.uses.contains(&step);
         if self.index >= plan.app.callers {
             let member = self.clone();
@@ -118,11 +119,9 @@ impl Member {
                 Step::SetKey => self.write(store.as_ref())?,
                 Step::Lock => _ = self.handle.spawn(member.lock(locks.clone().unwrap())),
                 Step::Leave => {
-                    let is_cut_off = plan.may_be_cut_off(self.index, &(at..at + GRACE));
-                    let what = if is_cut_off { "leave without peers" } else { "leave" };
-                    seen.expect(what, 1);
-                    if self.handle.leave_within(secs(GRACE)).await {
-                        seen.end(what, Ok(self.now() - at));
+                    self.seen().expect("leave", 1);
+                    if self.log("leave", self.handle.leave_within(secs(GRACE)).await) {
+                        self.seen().end("leave", Ok(self.now() - at));
                     }
                     break;
                 }
@@ -133,6 +132,15 @@ impl Member {
 
     fn now(&self) -> f64 {
         self.handle.now().since(Instant::ZERO).as_secs_f64()
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.day.seen.lock().unwrap()
+    }
+
+    fn log<T: Debug>(&self, what: &str, result: T) -> T {
+        self.seen().log(self.now(), self.index, what, &result);
+        result
     }
 
     async fn work(self, job: Job, number: usize) -> Result<usize, CallError> {
@@ -149,8 +157,7 @@ impl Member {
     }
 
     async fn call(self, job: Job, number: usize, timeout: f64) {
-        let Day { plan, seen, .. } = &*self.day;
-        let app = &plan.app;
+        let app = &self.day.plan.app;
         let (key, worker) = (number.to_string(), name(app.callers + number % (app.members - app.callers)));
         let options = match app.keeps_trying {
             true => CallOptions::keep_trying(secs(timeout)),
@@ -162,17 +169,19 @@ impl Member {
             To::Owner => ask(Dest::owner(&key)),
             To::Name => ask(Dest::named(&worker)),
         };
+        // As text, because a later release may give the error more fields.
+        let call = async { self.log("call", call.await.map_err(|error| (kind(error.kind()), error.to_string()))) };
         let Job::Takes(_) = job else { return drop(call.await) };
         let start = self.now();
-        seen.expect("call", 1);
+        self.seen().expect("call", 1);
         let result = call.await.inspect(|&response| assert_eq!(response, number));
-        seen.end("call", result.map(|_| self.now() - start).map_err(|error| kind(error.kind())));
+        self.seen().end("call", result.map(|_| self.now() - start).map_err(|(kind, _)| kind));
     }
 
     async fn publish(self) {
-        self.day.seen.expect("publication", self.day.plan.app.members);
-        if let Err(error) = self.handle.publish(&NEWS, &self.now()).await {
-            self.day.seen.end("publication", Err(kind(error)));
+        self.seen().expect("publication", self.day.plan.app.members);
+        if let Err(kind) = self.log("publication", self.handle.publish(&NEWS, &self.now()).await.map_err(kind)) {
+            self.seen().end("publication", Err(kind));
         }
         self.flush().await;
     }
@@ -181,7 +190,8 @@ impl Member {
         let mut news = self.handle.subscribe(&[&NEWS], SubscribeOptions::new()).unwrap();
         while let Some(delivery) = news.next().await {
             if let TypedDelivery::Message { value, .. } = delivery {
-                self.day.seen.end("publication", Ok(self.now() - value));
+                self.log("delivery", value);
+                self.seen().end("publication", Ok(self.now() - value));
             }
         }
     }
@@ -206,7 +216,8 @@ impl Member {
                     Some(owner) => ("read of a key", self.handle.store_of(&name(owner)).get("key").map(Vec::from)),
                     None => ("read of a channel", self.handle.state(CHANNEL).map(|state| state.value.to_vec())),
                 };
-                self.day.seen.check(what, read.is_some_and(|read| read == written.to_be_bytes()));
+                let read = self.log(what, read.and_then(|read| read.try_into().ok()).map(f64::from_be_bytes));
+                self.seen().check(what, read == Some(*written));
             }
             self.handle.sleep(secs(1.0)).await;
         }
@@ -214,25 +225,24 @@ impl Member {
 
     async fn flush(self) {
         let start = self.now();
-        let is_cut_off = self.day.plan.may_be_cut_off(self.index, &(start..start + FLUSH_TIMEOUT));
-        let what = if is_cut_off { "flush without peers" } else { "flush" };
-        self.day.seen.expect(what, 1);
-        if self.handle.flush(secs(FLUSH_TIMEOUT)).await.is_ok() {
-            self.day.seen.end(what, Ok(self.now() - start));
+        self.seen().expect("flush", 1);
+        let result = self.handle.flush(secs(FLUSH_TIMEOUT)).await;
+        if self.log("flush", result.map_err(|error| error.to_string())).is_ok() {
+            self.seen().end("flush", Ok(self.now() - start));
         }
     }
 
     async fn lock(self, locks: Locks) {
-        let (start, seen) = (self.now(), &self.day.seen);
-        seen.expect("lock", 1);
-        let lease = match locks.lock_within("lock", secs(10.0)).await {
-            Ok(lease) => lease,
-            Err(error) => return seen.end("lock", Err(kind(error))),
-        };
-        seen.end("lock", Ok(self.now() - start));
+        let start = self.now();
+        self.seen().expect("lock", 1);
+        let result = locks.lock_within("lock", secs(10.0)).await;
+        let outcome = self.log("lock", result.as_ref().map(Lease::token).map_err(kind));
+        self.seen().end("lock", outcome.map(|_| self.now() - start));
+        let Ok(lease) = result else { return };
         let before = std::mem::replace(&mut self.day.truth.lock().unwrap().token, lease.token());
-        seen.check("rise of the token", lease.token() > before);
+        self.seen().check("rise of the token", lease.token() > before);
         self.handle.sleep(secs(1.0)).await;
-        seen.check("work under a lease", lease.is_held());
+        let is_held = self.log("work under a lease", lease.is_held());
+        self.seen().check("work under a lease", is_held);
     }
 }

@@ -1,15 +1,23 @@
-//! What the user of a program sees in one run. Each figure is better if it is lower.
+//! Records what the user of an application sees in one run.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::fmt::Debug;
+
+pub struct Run {
+    /// Each figure is better if it is lower.
+    pub figures: BTreeMap<Measure, Figure>,
+    /// The result of each attempt, in order.
+    pub outcomes: Vec<String>,
+    pub trace_hash: u128,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Measure {
     /// Number of attempts at something that have not succeeded, for whatever reason.
     Failed(&'static str),
-    /// Number of those that have ended with this kind of error.
+    /// Number of attempts that have failed with this kind of error.
     Error(&'static str, String),
-    /// Median time of those that have succeeded.
+    /// Median time of the successful attempts.
     Seconds(&'static str),
 }
 
@@ -20,10 +28,11 @@ pub struct Figure {
     pub of: usize,
 }
 
-pub type Figures = BTreeMap<Measure, Figure>;
-
 #[derive(Default)]
-pub struct Seen(Mutex<BTreeMap<&'static str, Attempts>>);
+pub struct Seen {
+    attempts: BTreeMap<&'static str, Attempts>,
+    outcomes: Vec<String>,
+}
 
 #[derive(Default)]
 struct Attempts {
@@ -34,14 +43,13 @@ struct Attempts {
 
 impl Seen {
     /// Counts attempts at their start, so that one which never ends has failed.
-    pub fn expect(&self, what: &'static str, count: usize) {
-        self.0.lock().unwrap().entry(what).or_default().count += count;
+    pub fn expect(&mut self, what: &'static str, count: usize) {
+        self.attempts.entry(what).or_default().count += count;
     }
 
     /// Records the time that an attempt has taken, or its kind of error.
-    pub fn end(&self, what: &'static str, result: Result<f64, String>) {
-        let mut all = self.0.lock().unwrap();
-        let attempts = all.entry(what).or_default();
+    pub fn end(&mut self, what: &'static str, result: Result<f64, String>) {
+        let attempts = self.attempts.entry(what).or_default();
         match result {
             Ok(time) => attempts.times.push(time),
             Err(kind) => *attempts.errors.entry(kind).or_default() += 1,
@@ -49,26 +57,31 @@ impl Seen {
     }
 
     /// Records an attempt that takes no time.
-    pub fn check(&self, what: &'static str, is_right: bool) {
+    pub fn check(&mut self, what: &'static str, is_right: bool) {
         self.expect(what, 1);
         if is_right {
             self.end(what, Ok(0.0));
         }
     }
 
-    pub fn figures(&self) -> Figures {
-        let mut figures = Figures::new();
-        for (what, Attempts { count, times, errors }) in self.0.lock().unwrap().iter_mut() {
-            let mut add = |measure, value| figures.insert(measure, Figure { value, of: *count });
+    /// Records a whole result, for the strict comparison.
+    pub fn log(&mut self, now: f64, member: usize, what: &str, result: &dyn Debug) {
+        self.outcomes.push(format!("at {now:.9} s, {what} of m{member}: {result:?}"));
+    }
+
+    pub fn into_run(self, trace_hash: u128) -> Run {
+        let mut figures = BTreeMap::new();
+        for (what, Attempts { count, mut times, errors }) in self.attempts {
+            let mut add = |measure, value| figures.insert(measure, Figure { value, of: count });
             add(Measure::Failed(what), count.abs_diff(times.len()) as f64);
             for (kind, count) in errors {
-                add(Measure::Error(what, kind.clone()), *count as f64);
+                add(Measure::Error(what, kind), count as f64);
             }
             times.sort_by(f64::total_cmp);
             if let Some(&median) = times.get(times.len() / 2) {
                 add(Measure::Seconds(what), median);
             }
         }
-        figures
+        Run { figures, outcomes: self.outcomes, trace_hash }
     }
 }

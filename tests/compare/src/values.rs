@@ -9,7 +9,7 @@ use sim::{Rng, Seed};
 
 use crate::drawn::Value;
 use crate::types::{Skip, Type};
-use crate::{LAST, PREVIOUS, with_last, with_previous, with_today};
+use crate::{LAST, Mode, with_last, with_today};
 
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 enum Fate {
@@ -18,37 +18,42 @@ enum Fate {
     Intact,
 }
 
-/// Returns a line for each value whose fate is worse than with a release.
-pub fn compare(seed: u64) -> Vec<String> {
+/// Returns a line for each value whose fate is worse than with the last release, or in strict mode differs.
+pub fn compare(seed: u64, mode: Mode) -> Vec<String> {
     let rng = &mut Rng::new(Seed::from(seed));
     let (value, types) = draw_types(rng);
-    let carriers =
-        [with_today::formats::postcard, with_last::formats::postcard, with_previous::formats::postcard];
-    let mut lines = judge(&(&value, types), carriers.map(|carry| carry(&value, types)), |read| {
+    let carriers = [with_today::formats::postcard, with_last::formats::postcard];
+    let postcard = judge(mode, &(&value, types), carriers.map(|carry| carry(&value, types)), |read| {
         let read = read.meaning(Skip::Deserializing);
         // A field that its own type does not write is not sent, and one that it does not read may be meant for others.
         [Skip::Deserializing, Skip::Serializing]
             .into_iter()
             .any(|without| read.equals(&value.meaning(without)))
     });
-    lines.extend(compare_json(&Document::draw(rng, 2)));
-    lines
+    postcard.into_iter().chain(compare_json(mode, &Document::draw(rng, 2))).collect()
 }
 
-fn compare_json<T: Serialize + DeserializeOwned + Debug>(value: &T) -> Vec<String> {
-    let carriers = [with_today::formats::json, with_last::formats::json, with_previous::formats::json];
+fn compare_json<T: Serialize + DeserializeOwned + Debug>(mode: Mode, value: &T) -> Option<String> {
+    let carriers = [with_today::formats::json, with_last::formats::json];
     // As text, in which a NaN equals itself.
-    judge(value, carriers.map(|carry| carry(value)), |read: &T| format!("{read:?}") == format!("{value:?}"))
+    judge(mode, value, carriers.map(|carry| carry(value)), |read: &T| {
+        format!("{read:?}") == format!("{value:?}")
+    })
 }
 
-fn judge<T>(value: &dyn Debug, read: [Option<T>; 3], is_intact: impl Fn(&T) -> bool) -> Vec<String> {
-    let [today, last, previous] = read.map(|read| match read {
+fn judge<T>(
+    mode: Mode,
+    value: &dyn Debug,
+    read: [Option<T>; 2],
+    is_intact: impl Fn(&T) -> bool,
+) -> Option<String> {
+    let [today, last] = read.map(|read| match read {
         None => Fate::Refused,
         Some(read) if is_intact(&read) => Fate::Intact,
         Some(_) => Fate::Changed,
     });
-    let better = [(LAST.version, last), (PREVIOUS.version, previous)].into_iter().filter(|it| it.1 > today);
-    better.map(|(version, fate)| format!("{today:?}, but {fate:?} with {version}: {value:?}")).collect()
+    let fails = if mode == Mode::Strict { today != last } else { today < last };
+    fails.then(|| format!("{today:?}, but {last:?} with {}: {value:?}", LAST.version))
 }
 
 /// Returns a value with its type, and the receiver's version of that type.
