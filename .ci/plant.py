@@ -4,7 +4,8 @@
     .ci/plant.py           checks that all patches apply and merge
     .ci/plant.py FOLDER    also writes the copy, to a folder below target
 
-A bug is a plain diff in .ci/planted*/NAME.patch. In the copy, the body of each function that it changes becomes
+A bug is a plain diff in .ci/planted/NAME.patch, after a line such as `Search: class t` that names the search which must find
+it. In the copy, the body of each function that it changes becomes
 
     match crate::planted_bug() { "NAME" => { patched body } _ => { original body } }
 
@@ -86,11 +87,10 @@ def merge_file(original: str, mutants: dict[Path, str]) -> str:
 
 def merge(patches: list[Path]) -> dict[Path, str]:
     """Returns the text of each file that gets a bug or the switch."""
-    names = [patch.stem for patch in patches]
     mutants: dict[Path, dict[Path, str]] = defaultdict(dict)
     for patch in patches:
-        if names.count(patch.stem) > 1:
-            sys.exit(f"{patch} has the name of another bug; rename it")
+        if not patch.read_text().startswith("Search: "):
+            sys.exit(f"{patch} must begin with a line such as 'Search: class t'; .ci/steps/planted lists the searches")
         for path, text in apply(patch).items():
             mutants[path][patch] = text
     merged = {path: merge_file(path.read_text(), mutants[path]) for path in mutants}
@@ -123,7 +123,7 @@ def main() -> None:
     os.chdir(Path(__file__).resolve().parent.parent)
     if len(folders) > 1 or any(Path("target").resolve() not in folder.parents for folder in folders):
         sys.exit(__doc__)
-    patches = sorted(Path(".ci").glob("planted*/*.patch"))
+    patches = sorted(Path(".ci/planted").glob("*.patch"))
     merged = merge(patches)
     if folders:
         write_copy(folders[0], merged | SEARCHES_ONLY)
