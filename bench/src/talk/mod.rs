@@ -59,11 +59,10 @@ const ALL: [(Work, &str); 5] = [
     (Work::Events, "events to 64 members, per second"),
 ];
 
-const CARRIERS: [(&str, Carrier); 11] = [
+const CARRIERS: [(&str, Carrier); 10] = [
     ("bare TCP", Carrier::Bare),
     ("NATS", Carrier::Peer("nats")),
     ("ZeroMQ", Carrier::Peer("zeromq")),
-    ("zenoh", Carrier::Peer("zenoh")),
     ("tarpc", Carrier::Peer("tarpc")),
     ("swim, plain", Carrier::Ours(None)),
     ("NATS, TLS", Carrier::PeerWithTls("nats")),
