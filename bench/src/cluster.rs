@@ -84,21 +84,15 @@ impl<P: Peer + 'static> TestCluster<P> {
         cluster.keep_events(false);
         for number in 0..nodes {
             let begin = Instant::ZERO + START * number / nodes;
-            cluster.at(begin, move |cluster| Self::add_to(cluster, number, nodes));
+            cluster.at(begin, move |cluster| {
+                let node =
+                    cluster.add(addr(number), |seed, now| Metered::new(P::start(number, nodes, seed, now)));
+                if number > 0 {
+                    cluster.with(node, |metered, now| metered.peer.join(now, 0));
+                }
+            });
         }
         Self { sim: cluster, nodes }
-    }
-
-    /// Starts one more member.
-    pub(crate) fn add(&mut self, number: u32) {
-        Self::add_to(&mut self.sim, number, self.nodes);
-    }
-
-    fn add_to(cluster: &mut Cluster<Metered<P>>, number: u32, nodes: u32) {
-        let node = cluster.add(addr(number), |seed, now| Metered::new(P::start(number, nodes, seed, now)));
-        if number > 0 {
-            cluster.with(node, |metered, now| metered.peer.join(now, 0));
-        }
     }
 
     /// Runs until all nodes know each other, and returns the time since the start.

@@ -239,7 +239,6 @@ pub(crate) const SWIM: RGBColor = RGBColor(0x2f, 0x81, 0xf7);
 pub(crate) const SWIM_TUNED: RGBColor = RGBColor(0x2d, 0xa4, 0x4e);
 pub(crate) const FOCA: RGBColor = RGBColor(0xdb, 0x6d, 0x28);
 pub(crate) const SERF: RGBColor = RGBColor(0xa3, 0x71, 0xf7);
-pub(crate) const KINSHIP: RGBColor = RGBColor(0x2d, 0xa4, 0x4e);
 const INK: RGBColor = RGBColor(0x1f, 0x23, 0x28);
 const GRID: RGBColor = RGBColor(0xd1, 0xd9, 0xe0);
 

@@ -5,7 +5,7 @@
 mod attacks;
 mod calls;
 mod cluster;
-mod exits;
+mod failures;
 mod figures;
 mod foca;
 mod instructions;
@@ -13,7 +13,6 @@ mod locks;
 mod pings;
 mod processes;
 mod programs;
-mod silence;
 mod simulated;
 mod size;
 mod spread;
@@ -185,10 +184,10 @@ pub(crate) enum Part {
     Real,
     /// `kill -9` of one of sixteen processes, compared with the Debian packages serf and erlang-base; takes eight minutes
     Exits,
-    /// A host that falls silent: simulated beside foca, and as a stopped process beside serf; takes a quarter of an hour
+    /// A stopped process, compared with serf; takes a quarter of an hour. `sim quality --only silence` simulates larger clusters
     Silence,
     /// A tag, a join and a leave until all know, beside foca, the Debian package serf, and kinship, which bench/peers/build
-    /// builds; takes ten minutes
+    /// builds; takes ten minutes. The sections `registers`, `join` and `leave` of `sim quality` simulate larger clusters
     Spread,
     /// Like `spread`, while each of sixteen members rewrites a tag every second, and beside chitchat; takes four minutes
     Busy,
@@ -249,9 +248,9 @@ impl Part {
             Self::Locks => locks::measure(effort).into(),
             Self::Stores => stores::measure(effort).into(),
             Self::Real => processes::measure(effort).into(),
-            Self::Exits => exits::measure(effort).into(),
-            Self::Silence => silence::measure(effort),
-            Self::Spread => spread::measure(effort),
+            Self::Exits => failures::measure_exits(effort).into(),
+            Self::Silence => failures::measure_silence(effort).into(),
+            Self::Spread => spread::measure(effort).into(),
             Self::Busy => spread::measure_busy(effort).into(),
             Self::Writes => size::writes::measure(effort),
         }

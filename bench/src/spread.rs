@@ -1,23 +1,16 @@
-//! The time until all members know of a tag, a join and a leave, against the size of the cluster, and under routine writes.
+//! The time until all processes of a cluster know of a tag, a join and a leave, when it is quiet and under routine writes.
 
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use plotters::prelude::RGBColor;
-use sim::{NodeId, Rng, Seed};
-use swim_core::Node;
+use sim::{Rng, Seed};
 
-use crate::cluster::{Metered, TestCluster, time_until_all};
-use crate::figures::{Axis, FOCA, KINSHIP, Line, Panel, Plot, SERF, SWIM, Scale, Table, digits, median};
+use crate::Effort;
+use crate::figures::{Table, digits, median};
 use crate::programs::{Cluster, System};
-use crate::{Effort, Outcome};
 
-const SYSTEMS: [(&str, RGBColor, System); 4] = [
-    ("swim", SWIM, System::Swim),
-    ("kinship", KINSHIP, System::Kinship),
-    ("foca", FOCA, System::Foca),
-    ("Serf", SERF, System::Serf),
-];
+const SYSTEMS: [(&str, System); 4] =
+    [("swim", System::Swim), ("kinship", System::Kinship), ("foca", System::Foca), ("Serf", System::Serf)];
 const BUSY_SYSTEMS: [(&str, System); 4] = [
     ("swim", System::Swim),
     ("kinship", System::Kinship),
@@ -28,10 +21,8 @@ const BUSY_MEMBERS: u8 = 16;
 /// Time between two routine writes of a member.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const HEAD: &str = "ms until all know: median, maximum";
-const SIMULATED: (&str, RGBColor) = ("swim, simulated", RGBColor(0x8c, 0x95, 0x9f));
 /// Minimum time between two changes of one cluster, in which the gossip about the first one ends.
 const SETTLE: Duration = Duration::from_secs(3);
-const BOOT_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, PartialEq)]
 enum News {
@@ -48,47 +39,21 @@ type Times = [Vec<f64>; NEWS.len()];
 /// A cluster with its times so far, or the error that has ended it.
 type Run = io::Result<(Cluster, Times)>;
 
-pub(crate) fn measure(effort: Effort) -> Outcome {
+pub(crate) fn measure(effort: Effort) -> Table {
     let head = [HEAD].into_iter().chain(NEWS.map(|(name, _)| name));
     let mut table = Table::new(&head.collect::<Vec<_>>());
-    let mut panels = NEWS.map(|(title, _)| {
-        let styles = SYSTEMS.iter().map(|&(name, color, _)| (name, color)).chain([SIMULATED]);
-        let lines = styles.map(|(name, color)| Line { name, color, points: Vec::new() }).collect();
-        Panel { title: title.into(), lines }
-    });
-    let mut show = |line: usize, size: u32, times: io::Result<Times>| {
-        let what = format!("{size} members: {}", panels[0].lines[line].name);
-        let times = match times {
-            Ok(times) => times,
-            Err(error) => return table.push_missing(&what, &error.to_string()),
-        };
-        let cells = panels.iter_mut().zip(times).map(|(panel, times)| {
-            if !times.is_empty() {
-                panel.lines[line].points.push((f64::from(size), median(times.clone())));
-            }
-            cell(times)
-        });
-        table.push([what].into_iter().chain(cells));
-    };
     for &size in effort.pick(&[12][..], &[4, 12, 48]) {
-        let runs = start_all(SYSTEMS.map(|(.., system)| system), size);
+        let runs = start_all(SYSTEMS.map(|(_, system)| system), size);
         let times = in_turns(runs, size, effort.pick(2, 9), |newcomer| newcomer % size);
-        for (line, times) in times.into_iter().enumerate() {
-            show(line, size.into(), times);
+        for ((name, _), times) in SYSTEMS.into_iter().zip(times) {
+            let what = format!("{size} members: {name}");
+            match times {
+                Ok(times) => table.push([what].into_iter().chain(times.map(cell))),
+                Err(error) => table.push_missing(&what, &error.to_string()),
+            }
         }
     }
-    for &size in effort.pick(&[12][..], &[4, 12, 48, 250, 1_000]) {
-        show(SYSTEMS.len(), size, Ok(simulate(size, effort.pick(2, 9))));
-    }
-
-    let marks = |values: &[f64]| values.iter().map(|&value| (value, value.to_string())).collect();
-    let plot = Plot {
-        title: "Milliseconds until all members know",
-        x: Axis { title: "members", scale: Scale::Log, marks: marks(&[4.0, 12.0, 48.0, 250.0, 1_000.0]) },
-        y: Axis { title: "", scale: Scale::Log, marks: marks(&[0.1, 1.0, 10.0, 100.0, 1_000.0, 10_000.0]) },
-        panels: panels.into(),
-    };
-    Outcome { table, plots: vec![("spread.svg", plot.svg())] }
+    table
 }
 
 /// Measures the same news while each member rewrites a tag.
@@ -197,41 +162,4 @@ fn in_turns(mut runs: Vec<Run>, size: u8, trials: u8, writer: impl Fn(u8) -> u8)
         }
     }
     runs.into_iter().map(|run| run.map(|(_, times)| times)).collect()
-}
-
-/// Measures the same on the virtual network.
-fn simulate(size: u32, trials: u8) -> Times {
-    let (mut cluster, mut times) = (TestCluster::<Node>::start(size, 1), Times::default());
-    cluster.boot(BOOT_MAX);
-    for trial in 0..trials {
-        let (new, value) = (NodeId(size + u32::from(trial)), [trial]);
-        for (kind, (_, news)) in NEWS.into_iter().enumerate() {
-            cluster.run_for(SETTLE * 2);
-            let members = |metered: &Metered<Node>| metered.peer.members().len();
-            let time = match news {
-                News::Join => {
-                    cluster.add(new.0);
-                    time_until_all(&mut cluster.sim, |it| members(it) > size as usize)
-                }
-                News::Tag => {
-                    let owner = cluster.sim.with(new, |it, now| {
-                        it.peer.set(now, "tag", &value).expect("a short tag");
-                        it.peer.local().name().clone()
-                    });
-                    let owner = owner.expect("it runs");
-                    time_until_all(&mut cluster.sim, |it| {
-                        it.peer.member(owner.as_str()).is_some_and(|owner| owner.register("tag").is_some())
-                    })
-                }
-                News::Leave => {
-                    cluster.sim.with(new, |it, now| it.peer.leave(now));
-                    time_until_all(&mut cluster.sim, |it| members(it) <= size as usize)
-                }
-            };
-            times[kind].push(time.map_or(f64::INFINITY, |time| time.as_secs_f64() * 1e3));
-        }
-        cluster.run_for(SETTLE);
-        cluster.sim.crash(new);
-    }
-    times
 }
