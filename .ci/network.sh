@@ -1,0 +1,42 @@
+# shellcheck shell=bash
+# Hosts on a virtual network, for the scripts that source this file. Each host is a network namespace. Needs root.
+
+# isolate SECONDS ARGUMENT… restarts the script with these arguments in new network, mount and PID namespaces, and creates the
+# bridge `switch` there. Call it first. However the script exits, the kernel then removes its processes, hosts and mounts, and
+# its files in /run. The script is killed after SECONDS.
+isolate() {
+    if [ -z "${IS_ISOLATED-}" ]; then
+        IS_ISOLATED=1 exec timeout --signal KILL "$1" \
+            unshare --net --mount --pid --fork --kill-child --mount-proc "$(realpath "$0")" "${@:2}"
+    fi
+    unset IS_ISOLATED
+    # The script is PID 1 now, which ignores a signal unless it has a handler.
+    trap 'exit 130' HUP INT TERM
+    # `ip netns` keeps its names in /run.
+    mount -t tmpfs hosts /run || exit
+    add_bridge switch
+}
+
+add_bridge() { ip link add "$1" up type bridge || exit; }
+
+# add_host NAME [ADDRESS/PREFIX] creates a host for `ip netns exec NAME` and `ip -n NAME`. Its `eth0` leads to the port `to-NAME`
+# of `switch`, so NAME has at most 12 characters.
+add_host() {
+    ip netns add "$1" &&
+        ip link add "to-$1" up master switch type veth peer name eth0 netns "$1" &&
+        ip -n "$1" link set lo up &&
+        ip -n "$1" link set eth0 up || exit
+    [ $# = 1 ] || ip -n "$1" address add "$2" dev eth0 || exit
+}
+
+# soon COMMAND… repeats a command until it succeeds, and prints how long that took. After `soon_timeout` seconds, it fails the
+# script and prints the command's output, which is kept in the file `last`.
+soon_timeout=90
+soon() {
+    local begun=$SECONDS
+    until "$@" >last 2>&1; do
+        [ $((SECONDS - begun)) -lt "$soon_timeout" ] || { echo "still not: $*" && cat last; exit 1; }
+        sleep 0.2
+    done
+    echo "$((SECONDS - begun)) s: $*"
+}
