@@ -34,7 +34,7 @@ jobs:
     outputs:
       steps: ${{ steps.list.outputs.steps }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: list
         env:
           THOROUGH: ${{ github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
@@ -60,10 +60,10 @@ jobs:
       image: rust:1.95.0-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests build earlier releases from their commits
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # A test needs a link-local address. Docker turns IPv6 off for the interface that it adds to a container.
@@ -83,7 +83,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - run: git config --global core.autocrlf false # tests compare files
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: bash .ci/run native
 
@@ -92,8 +92,8 @@ jobs:
     timeout-minutes: 30
     container: rust:1.95.0-bookworm
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/checkout@v7
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: git config --global --add safe.directory '*'
@@ -107,19 +107,19 @@ jobs:
     timeout-minutes: 120
     container: rust:1.95.0-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory '*'
       - run: .ci/need - python3-venv musl-gcc musl-tools umoci umoci busybox busybox-static
       - name: Wheels and source archive
         run: python/wheels --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - name: Packages and image
         run: packaging/build
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: python
           path: target/wheels/swim_cluster-*
           if-no-files-found: error
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: |
