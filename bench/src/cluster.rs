@@ -95,6 +95,14 @@ impl<P: Peer + 'static> TestCluster<P> {
         Self { sim: cluster, nodes }
     }
 
+    /// Returns a cluster that has booted, and has had 30 s for the gossip about its boot.
+    pub(crate) fn booted(nodes: u32, seed: u64) -> Self {
+        let mut cluster = Self::start(nodes, seed);
+        cluster.boot(Duration::from_secs(300));
+        cluster.run_for(Duration::from_secs(30));
+        cluster
+    }
+
     /// Runs until all nodes know each other, and returns the time since the start.
     pub(crate) fn boot(&mut self, timeout: Duration) -> Option<Duration> {
         let (nodes, mut behind) = (self.nodes, NodeId(0));
@@ -137,9 +145,7 @@ impl<P: Peer + 'static> TestCluster<P> {
     pub(crate) fn run_for(&mut self, duration: Duration) {
         self.sim.run_for(duration);
     }
-}
 
-impl<P: Peer + 'static> TestCluster<P> {
     /// Starts to measure all nodes.
     pub(crate) fn start_measuring(&mut self) {
         for node in (0..self.nodes).map(NodeId) {
@@ -156,6 +162,13 @@ impl<P: Peer + 'static> TestCluster<P> {
 
     pub(crate) fn counters(&self) -> impl Iterator<Item = &Counters> {
         self.sim.machines().iter().map(|(_, metered)| &metered.counters)
+    }
+
+    /// Returns the datagrams and the bytes that a node has sent per second, in a measurement of this duration.
+    pub(crate) fn traffic(&self, duration: Duration) -> [f64; 2] {
+        let node_seconds = f64::from(self.nodes) * duration.as_secs_f64();
+        let rate = |of: fn(&Counters) -> u64| self.counters().map(of).sum::<u64>() as f64 / node_seconds;
+        [rate(|counters| counters.sent), rate(|counters| counters.bytes)]
     }
 }
 

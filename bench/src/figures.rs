@@ -53,6 +53,19 @@ impl Table {
         self.rows.push(row.into_iter().collect());
     }
 
+    /// Adds a row whose cells are computed from the successful runs, or one with the first error if all failed.
+    pub(crate) fn push_runs<T, C: IntoIterator<Item = String>>(
+        &mut self,
+        name: &str,
+        runs: &[io::Result<T>],
+        cells: impl FnOnce(&[&T]) -> C,
+    ) {
+        match succeeded(runs) {
+            Ok(values) => self.push([name.to_owned()].into_iter().chain(cells(&values))),
+            Err(why) => self.push_missing(name, &why),
+        }
+    }
+
     /// Returns the table, or one with the error as its only row.
     pub(crate) fn or_missing(what: &str, measured: io::Result<Self>) -> Self {
         measured.unwrap_or_else(|error| {
@@ -187,6 +200,11 @@ pub(crate) fn succeeded<T, E: fmt::Display>(runs: &[Result<T, E>]) -> Result<Vec
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+}
+
+/// Returns the median of one figure of each run.
+pub(crate) fn median_of<T>(runs: &[T], figure: impl Fn(&T) -> f64) -> f64 {
+    median(runs.iter().map(figure).collect())
 }
 
 /// Panels side by side, with common axes and legend.

@@ -10,7 +10,7 @@ use adapter_std::talk::{LockConfig, LockError, Locks, member};
 use swim_codec::Suite;
 
 use crate::Effort;
-use crate::figures::{Table, digits, median, succeeded};
+use crate::figures::{Table, digits, median, median_of};
 use crate::programs::Process;
 use crate::swim::keyring;
 
@@ -50,14 +50,10 @@ pub(crate) fn measure(effort: Effort) -> Table {
     }
     let mut table = Table::new(&["", "a free lock, ms", "a handover, ms", "grants a second"]);
     for (runs, (name, _)) in runs.iter().zip(SYSTEMS) {
-        match succeeded(runs) {
-            Ok(runs) => {
-                let [free, handover, grants] =
-                    [0, 1, 2].map(|at| median(runs.iter().map(|run| run[at]).collect()));
-                table.push([name.into(), digits(free * 1e3), digits(handover * 1e3), digits(grants)]);
-            }
-            Err(why) => table.push_missing(name, &why),
-        }
+        table.push_runs(name, runs, |runs| {
+            let [free, handover, grants] = [0, 1, 2].map(|at| median_of(runs, |run| run[at]));
+            [free * 1e3, handover * 1e3, grants].map(digits)
+        });
     }
     table
 }

@@ -11,7 +11,7 @@ use swim_codec::{Keyring, Suite};
 use swim_core::{Instant, Machine as _, Node};
 
 use crate::Effort;
-use crate::figures::{Table, digits, median, succeeded};
+use crate::figures::{Table, digits, median_of, succeeded};
 use crate::swim::{RemoteMember, keyring, node};
 
 /// Number of pings in flight: enough to keep the server busy, and few enough for the buffer of its socket.
@@ -55,22 +55,16 @@ pub(crate) fn measure(effort: Effort) -> Table {
             rates.push(server.measure(pings));
         }
     }
-    let middle = |rates: &[&Rate], of: fn(&Rate) -> f64| median(rates.iter().map(|rate| of(rate)).collect());
     let bare = succeeded(&rates[0]).unwrap_or_default();
     let mut table = Table::new(&["", "pings/s", "share", "pings per CPU second", "share"]);
     for (rates, (name, _)) in rates.iter().zip(SERVERS) {
-        let rates = match succeeded(rates) {
-            Ok(rates) => rates,
-            Err(why) => {
-                table.push_missing(name, &why);
-                continue;
-            }
-        };
-        let figures = [|rate: &Rate| rate.wall, |rate: &Rate| rate.cpu].map(|of| {
-            let rate = middle(&rates, of);
-            [digits(rate), format!("{:.0} %", 100.0 * rate / middle(&bare, of))]
+        table.push_runs(name, rates, |rates| {
+            let cells = |of: fn(&&Rate) -> f64| {
+                let rate = median_of(rates, of);
+                [digits(rate), format!("{:.0} %", 100.0 * rate / median_of(&bare, of))]
+            };
+            [cells(|rate| rate.wall), cells(|rate| rate.cpu)].concat()
         });
-        table.push([name.to_owned()].into_iter().chain(figures.into_iter().flatten()));
     }
     table
 }

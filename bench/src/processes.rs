@@ -4,7 +4,7 @@
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant as Clock};
 use std::{env, fs, thread};
@@ -16,8 +16,9 @@ use swim_core::{Instant, Machine, Node};
 
 use crate::Effort;
 use crate::cluster::Peer;
-use crate::figures::{Table, digits, median, succeeded};
+use crate::figures::{Table, digits, median_of};
 use crate::foca::FocaPeer;
+use crate::programs::Process;
 use crate::swim::{keyring, node};
 
 /// A cluster to measure.
@@ -85,29 +86,27 @@ pub(crate) fn measure(effort: Effort) -> Table {
 impl Cluster {
     /// Adds a row with the medians of all runs, or with the error if all failed.
     fn show(&self, runs: &[io::Result<NodeCost>], table: &mut Table) {
-        let costs = match succeeded(runs) {
-            Ok(costs) => costs,
-            Err(why) => return table.push_missing(self.name, &why),
-        };
-        let middle = |of: fn(&NodeCost) -> f64| digits(median(costs.iter().map(|cost| of(cost)).collect()));
-        let figures = [
-            |c: &NodeCost| c.micros,
-            |c: &NodeCost| c.packets,
-            |c: &NodeCost| c.bytes,
-            |c: &NodeCost| c.kibibytes,
-        ];
-        let head = [self.name.to_owned(), self.nodes.to_string()];
-        table.push(head.into_iter().chain(figures.map(middle)));
+        table.push_runs(self.name, runs, |costs| {
+            let middle = |of: fn(&&NodeCost) -> f64| digits(median_of(costs, of));
+            [
+                self.nodes.to_string(),
+                middle(|c| c.micros),
+                middle(|c| c.packets),
+                middle(|c| c.bytes),
+                middle(|c| c.kibibytes),
+            ]
+        });
     }
 
+    #[allow(clippy::disallowed_methods, reason = "the cluster runs in real time")]
     fn cost(&self, effort: Effort) -> io::Result<NodeCost> {
         let (settle, measured) = effort.pick((3, 5), (15, 30));
         let (program, arguments) = self.command()?;
         let process = ClusterProcess::start(&program, &arguments)
             .map_err(|error| io::Error::other(format!("did not start: {error}")))?;
-        process.run_for(Duration::from_secs(settle));
+        thread::sleep(Duration::from_secs(settle));
         let before = process.usage()?;
-        process.run_for(Duration::from_secs(measured));
+        thread::sleep(Duration::from_secs(measured));
         Ok(self.cost_between(before, process.usage()?, measured))
     }
 
@@ -143,9 +142,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A running cluster. Its program takes the number of nodes as the last argument, prints `ready` once all nodes know
 /// each other, and runs until its standard input ends.
-struct ClusterProcess {
-    child: Child,
-}
+struct ClusterProcess(Process);
 
 /// Resources used since the start of the process.
 #[derive(Clone, Copy)]
@@ -163,15 +160,15 @@ struct Usage {
 impl ClusterProcess {
     /// Starts a program in its own network namespace, and waits until it is ready.
     fn start(program: &Path, arguments: &[String]) -> io::Result<Self> {
-        let child = Command::new("unshare")
+        let mut child = Command::new("unshare")
             .args(["--map-root-user", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"])
             .arg(program)
             .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        let mut process = Self { child };
-        let output = process.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let output = child.stdout.take().expect("it is piped");
+        let process = Self(Process(child));
         // The thread ends with the process that it reads from.
         let (sender, ready) = mpsc::channel();
         thread::spawn(move || {
@@ -185,23 +182,12 @@ impl ClusterProcess {
         }
     }
 
-    #[allow(clippy::disallowed_methods, reason = "the cluster runs in real time")]
-    fn run_for(&self, duration: Duration) {
-        thread::sleep(duration);
-    }
-
     fn usage(&self) -> io::Result<Usage> {
-        let proc = PathBuf::from(format!("/proc/{}", self.child.id()));
+        let Self(Process(child)) = self;
+        let proc = PathBuf::from(format!("/proc/{}", child.id()));
         let devices = fs::read_to_string(proc.join("net/dev"))?;
         let [bytes, packets] = loopback_traffic(&devices).ok_or(unexpected("net/dev"))?;
         Ok(Usage { cpu: cpu(&proc.join("task"))?, packets, bytes, resident: resident(&proc)? })
-    }
-}
-
-impl Drop for ClusterProcess {
-    fn drop(&mut self) {
-        let _gone = self.child.kill();
-        let _status = self.child.wait();
     }
 }
 

@@ -17,7 +17,7 @@ use swim_core::{Fact, Key};
 use crate::foca::{FocaEvent, FocaPeer};
 
 /// Directory of the programs that `bench/peers/build` builds with cargo.
-pub(crate) const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/target/release");
+const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/target/release");
 /// Maximum time until all members have printed an event.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -245,6 +245,18 @@ impl Cluster {
         }
         Ok(last)
     }
+}
+
+/// Runs a program that `bench/peers/build` has built, and returns what it prints.
+pub(crate) fn output_of(
+    name: &str,
+    kind: &str,
+    numbers: impl IntoIterator<Item = String>,
+) -> io::Result<String> {
+    let output = Command::new(format!("{PEERS}/{name}")).arg(kind).args(numbers).output();
+    let output = output
+        .map_err(|error| io::Error::other(format!("{name}: not built: run bench/peers/build: {error}")))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Runs a member with the defaults of the builder until it is killed.

@@ -12,7 +12,7 @@ use swim_core::{Addr, Instant, Keyring, MemberId, Node};
 use crate::cluster::{
     Counters, Metered, Peer, TestCluster, VIRTUAL_TIMEOUT, addr, measure_allocations, time_until_all,
 };
-use crate::figures::{Axis, Figure, Panel, Plot, Row, Scale, Table, median};
+use crate::figures::{Axis, Figure, Panel, Plot, Row, Scale, Table, median, median_of};
 use crate::foca::FocaPeer;
 use crate::swim::node;
 use crate::{Effort, Outcome};
@@ -77,8 +77,7 @@ pub(crate) fn measure_idle(effort: Effort) -> Table {
             |seed| measure_cluster::<FocaPeer>(nodes, seed),
         );
         let row = |when: &str, what: &str, of: fn(&Run) -> f64| {
-            let middle = |runs: &[Run]| median(runs.iter().map(of).collect());
-            Row::new(format!("{when}, {nodes} nodes: {what}"), middle(&swim), middle(&foca))
+            Row::new(format!("{when}, {nodes} nodes: {what}"), median_of(&swim, of), median_of(&foca, of))
         };
         let rows = [
             row("idle", "ns for a packet and its answer, mean", |run| run.idle.packet_mean),
@@ -163,7 +162,6 @@ fn bytes<P: Peer>(members: u32) -> f64 {
     (full - alone) as f64 / f64::from(members - 1)
 }
 
-const SETTLE: Duration = Duration::from_secs(300);
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of one run.
@@ -251,9 +249,7 @@ fn plot_crash(all: &[Crashes]) -> String {
 }
 
 fn crash<P: Peer + 'static>(nodes: u32, seed: u64) -> Crash {
-    let mut cluster = TestCluster::<P>::start(nodes, seed);
-    cluster.boot(SETTLE);
-    cluster.run_for(Duration::from_secs(30));
+    let mut cluster = TestCluster::<P>::booted(nodes, seed);
     let count = nodes.div_ceil(100);
     let targets: Vec<u32> = (1..=count).map(|i| i * (nodes / (count + 1))).collect();
     let begin = cluster.sim.now();
@@ -271,9 +267,7 @@ fn crash<P: Peer + 'static>(nodes: u32, seed: u64) -> Crash {
     }
     let expected = targets.len() * (nodes as usize - targets.len());
     cluster.sim.run_until(begin + TIMEOUT, |_| detections.borrow().len() >= expected);
-    let node_seconds = f64::from(nodes) * cluster.sim.now().since(begin).as_secs_f64();
-    let sum = |of: fn(&Counters) -> u64| cluster.counters().map(of).sum::<u64>() as f64 / node_seconds;
-    let (packets, bytes) = (sum(|counters| counters.sent), sum(|counters| counters.bytes));
+    let [packets, bytes] = cluster.traffic(cluster.sim.now().since(begin));
     let detections = detections.borrow();
     let times = |member: u32| detections.iter().filter(move |(who, _)| *who == member).map(|&(_, at)| at);
     let delays = targets.iter().filter_map(|&target| {
@@ -320,23 +314,18 @@ fn sent(percent: u32, effort: Effort) -> [Row; 2] {
     let (swim, foca) =
         effort.turns(|seed| sent_by::<Node>(share, seed), |seed| sent_by::<FocaPeer>(share, seed));
     let row = |what: &str, of: fn(&[f64; 2]) -> f64| {
-        let middle = |runs: &[[f64; 2]]| median(runs.iter().map(of).collect());
         let what = format!("{percent} % loss, no TCP, {NODES} nodes: {what} per node and second");
-        Row::new(what, middle(&swim), middle(&foca))
+        Row::new(what, median_of(&swim, of), median_of(&foca, of))
     };
     [row("packets", |&[packets, _]| packets), row("bytes", |&[_, bytes]| bytes)]
 }
 
 fn sent_by<P: Peer + 'static>(share: f64, seed: u64) -> [f64; 2] {
-    let mut cluster = TestCluster::<P>::start(NODES, seed);
-    cluster.boot(SETTLE);
-    cluster.run_for(Duration::from_secs(30));
+    let mut cluster = TestCluster::<P>::booted(NODES, seed);
     cluster.set_loss_without_streams(share);
     cluster.start_measuring();
     cluster.run_for(MEASURED);
-    let node_seconds = f64::from(NODES) * MEASURED.as_secs_f64();
-    let sum = |of: fn(&Counters) -> u64| cluster.counters().map(of).sum::<u64>() as f64 / node_seconds;
-    [sum(|counters| counters.sent), sum(|counters| counters.bytes)]
+    cluster.traffic(MEASURED)
 }
 
 impl Deaths {
@@ -377,9 +366,7 @@ fn plot_loss(all: &[Deaths]) -> String {
 }
 
 fn deaths<P: Peer + 'static>(share: f64, seed: u64) -> u64 {
-    let mut cluster = TestCluster::<P>::start(NODES, seed);
-    cluster.boot(SETTLE);
-    cluster.run_for(Duration::from_secs(30));
+    let mut cluster = TestCluster::<P>::booted(NODES, seed);
     cluster.set_loss(share);
     let deaths: Rc<Cell<u64>> = Rc::default();
     let counter = deaths.clone();

@@ -3,7 +3,6 @@
 
 use std::cell::Cell;
 use std::io;
-use std::process::Command;
 use std::rc::Rc;
 use std::time::{Duration, Instant as Clock};
 
@@ -16,7 +15,8 @@ use tokio::runtime::Builder;
 
 use crate::Effort;
 use crate::cluster::{VIRTUAL_TIMEOUT, addr, time_until_all};
-use crate::figures::{Table, digits, median, succeeded};
+use crate::figures::{Table, digits, median_of};
+use crate::programs::output_of;
 use crate::swim::{keyring, node};
 
 const MEMBERS: usize = 11;
@@ -24,8 +24,6 @@ const KEYS: usize = 4_545;
 /// Length of a value, in bytes.
 const VALUE: usize = 160;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A program built by `bench/peers/build`.
-const CHITCHAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/target/release/chitchat");
 
 /// Seconds until the first member has all keys, until a new member has, and until all have one more.
 type Times = [f64; 3];
@@ -40,14 +38,9 @@ pub(crate) fn measure(effort: Effort) -> Table {
     let mut table =
         Table::new(&["ms until", "the first member has all", "a new member has all", "all have a change"]);
     for (name, runs) in ["swim, plain", "swim, AES-256-GCM", "chitchat 0.13, plain"].into_iter().zip(runs) {
-        match succeeded(&runs) {
-            Ok(times) => {
-                let middle = |at: usize| median(times.iter().map(|times: &&Times| times[at]).collect()) * 1e3;
-                let figures = [0, 1, 2].map(|at| format!("{:.1}", middle(at)));
-                table.push([name.to_owned()].into_iter().chain(figures));
-            }
-            Err(why) => table.push_missing(name, &why),
-        }
+        table.push_runs(name, &runs, |runs| {
+            [0, 1, 2].map(|at| format!("{:.1}", median_of(runs, |run| run[at]) * 1e3))
+        });
     }
     table
 }
@@ -120,10 +113,7 @@ fn time_after(act: impl FnOnce() -> io::Result<()>, is_true: impl Fn() -> bool) 
 }
 
 fn chitchat() -> io::Result<Times> {
-    let output = Command::new(CHITCHAT).arg("store").output();
-    let output =
-        output.map_err(|error| io::Error::other(format!("not built: run bench/peers/build: {error}")))?;
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = output_of("chitchat", "store", [])?;
     let times = text.split_whitespace().map(str::parse).collect::<Result<Vec<f64>, _>>();
     let times = times.ok().and_then(|times| times.try_into().ok());
     times.ok_or_else(|| io::Error::other("the program did not print three numbers"))

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use sim::{Rng, Seed};
 
-use super::{load, output_of, swim};
+use super::{load, swim};
 use crate::Effort;
-use crate::figures::{Table, median, succeeded};
+use crate::figures::{Table, median_of};
+use crate::programs::output_of;
 
 pub(super) const WORKERS: usize = 8;
 
@@ -34,14 +35,10 @@ pub(crate) fn measure(effort: Effort) -> Table {
     }
     let mut table = Table::new(&["time until all are done, beside the ideal", "median", "worst"]);
     for (runs, (name, _)) in runs.iter().zip(QUEUES) {
-        match succeeded(runs) {
-            Ok(ratios) => {
-                let ratios: Vec<f64> = ratios.into_iter().copied().collect();
-                let worst = ratios.iter().copied().fold(0.0, f64::max);
-                table.push([name.into(), format!("{:.3} ×", median(ratios)), format!("{worst:.3} ×")]);
-            }
-            Err(why) => table.push_missing(name, &why),
-        }
+        table.push_runs(name, runs, |ratios| {
+            let worst = ratios.iter().map(|ratio| **ratio).fold(0.0, f64::max);
+            [median_of(ratios, |ratio| **ratio), worst].map(|ratio| format!("{ratio:.3} ×"))
+        });
     }
     load::add_rows(&mut table, effort);
     table

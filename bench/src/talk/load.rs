@@ -6,9 +6,10 @@ use std::time::Duration;
 use sim::{Rng, Seed};
 
 use super::jobs::WORKERS;
-use super::{output_of, swim};
+use super::swim;
 use crate::Effort;
-use crate::figures::{Table, median, succeeded};
+use crate::figures::{Table, median};
+use crate::programs::output_of;
 
 pub(super) const TIMEOUT: Duration = Duration::from_millis(400);
 /// Time for the queue to reach the deadlines at the lowest overload. Earlier jobs do not count.
@@ -56,16 +57,12 @@ pub(super) fn add_rows(table: &mut Table, effort: Effort) {
         }
         table.push([heading.into(), String::new(), String::new()]);
         for (runs, (name, _)) in runs.iter().zip(QUEUES) {
-            let name = format!("  {name}");
-            match succeeded(runs) {
-                Ok(shares) => {
-                    let percents: Vec<f64> = shares.into_iter().map(|share| share * 100.0).collect();
-                    let worse = if broken == 0 { f64::min } else { f64::max };
-                    let worst = percents.iter().copied().reduce(worse).unwrap_or_default();
-                    table.push([name, format!("{:.1} %", median(percents)), format!("{worst:.1} %")]);
-                }
-                Err(why) => table.push_missing(&name, &why),
-            }
+            table.push_runs(&format!("  {name}"), runs, |shares| {
+                let percents: Vec<f64> = shares.iter().map(|share| *share * 100.0).collect();
+                let worse = if broken == 0 { f64::min } else { f64::max };
+                let worst = percents.iter().copied().reduce(worse).unwrap_or_default();
+                [median(percents), worst].map(|percent| format!("{percent:.1} %"))
+            });
         }
     }
 }

@@ -7,7 +7,6 @@ mod swim;
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant as Clock};
 
@@ -16,7 +15,7 @@ use swim_codec::Suite;
 
 use crate::Effort;
 use crate::figures::{Table, digits, median, succeeded};
-use crate::programs::PEERS;
+use crate::programs::output_of;
 
 /// Lengths of small and large messages, in bytes.
 const SMALL: usize = 100;
@@ -187,14 +186,6 @@ fn run_peer(name: &str, work: Work, count: usize, option: Option<&str>) -> io::R
         Ok(&[speed, cpu]) => Ok(Figures { speed: work.speed(speed), cpu }),
         _ => Err(io::Error::other(format!("{name}: the program did not print two numbers"))),
     }
-}
-
-/// Runs a program in `bench/peers/talk`, and returns what it prints.
-fn output_of(name: &str, kind: &str, numbers: impl IntoIterator<Item = String>) -> io::Result<String> {
-    let output = Command::new(format!("{PEERS}/{name}")).arg(kind).args(numbers).output();
-    let output = output
-        .map_err(|error| io::Error::other(format!("{name}: not built: run bench/peers/build: {error}")))?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 const BUFFER: usize = 64 * 1024;
