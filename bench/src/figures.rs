@@ -53,6 +53,19 @@ impl Table {
         self.rows.push(row.into_iter().collect());
     }
 
+    /// Adds a row whose cells are computed from the successful runs, or one with the first error if all failed.
+    pub(crate) fn push_runs<T, C: IntoIterator<Item = String>>(
+        &mut self,
+        name: &str,
+        runs: &[io::Result<T>],
+        cells: impl FnOnce(&[&T]) -> C,
+    ) {
+        match succeeded(runs) {
+            Ok(values) => self.push([name.to_owned()].into_iter().chain(cells(&values))),
+            Err(why) => self.push_missing(name, &why),
+        }
+    }
+
     /// Returns the table, or one with the error as its only row.
     pub(crate) fn or_missing(what: &str, measured: io::Result<Self>) -> Self {
         measured.unwrap_or_else(|error| {
@@ -189,6 +202,11 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
+/// Returns the median of one figure of each run.
+pub(crate) fn median_of<T>(runs: &[T], figure: impl Fn(&T) -> f64) -> f64 {
+    median(runs.iter().map(figure).collect())
+}
+
 /// Panels side by side, with common axes and legend.
 pub(crate) struct Plot<'a> {
     pub(crate) title: &'a str,
@@ -239,7 +257,6 @@ pub(crate) const SWIM: RGBColor = RGBColor(0x2f, 0x81, 0xf7);
 pub(crate) const SWIM_TUNED: RGBColor = RGBColor(0x2d, 0xa4, 0x4e);
 pub(crate) const FOCA: RGBColor = RGBColor(0xdb, 0x6d, 0x28);
 pub(crate) const SERF: RGBColor = RGBColor(0xa3, 0x71, 0xf7);
-pub(crate) const KINSHIP: RGBColor = RGBColor(0x2d, 0xa4, 0x4e);
 const INK: RGBColor = RGBColor(0x1f, 0x23, 0x28);
 const GRID: RGBColor = RGBColor(0xd1, 0xd9, 0xe0);
 
