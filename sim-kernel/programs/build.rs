@@ -3,18 +3,13 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-const MANUAL: &str = "../../docs/sim-kernel.md";
-
 fn main() {
     println!("cargo::rerun-if-changed=greeter.proto");
     let files = protox::compile(["greeter.proto"], ["."]).expect("a valid file");
     tonic_prost_build::configure().compile_fds(files).expect("code from the file");
 
-    println!("cargo::rerun-if-changed={MANUAL}");
-    let page = fs::read_to_string(MANUAL).expect("the manual");
-    let (_, rest) = page.split_once("```rust").expect("an example");
-    let (_attributes, rest) = rest.split_once('\n').expect("an example");
-    let (example, _) = rest.split_once("```").expect("the end of the example");
+    blocks::rerun_if_changed();
+    let example = blocks::code("sim-kernel/example");
     let (programs, test) = example.split_once("// In a `#[test]`:").expect("a test in the example");
     let folder = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
     fs::write(folder.join("programs.rs"), programs).expect("a writable folder");

@@ -79,8 +79,8 @@ fn client() -> adapter_std::Handle<Talk> {
 mod production {
     use super::{Instance, NAMES, SECOND, restart_and_replace_each, sleep};
 
-    example!("docs/guides/production.md/run-it/1");
-    example!("docs/guides/production.md/run-it/2");
+    example!("production/rust");
+    example!("production/work");
 
     #[test]
     fn the_log_names_a_missing_seed_and_a_deployment_is_no_failure() {
@@ -88,7 +88,7 @@ mod production {
             let alice = Instance::start(sim, NAMES[0], main);
             sleep(15 * SECOND);
             let log = alice.host.output();
-            assert!(log.contains(output!("docs/guides/production.md/run-it/2")), "{log}");
+            assert!(log.contains(output!("production/work")), "{log}");
             assert!(log.contains("joining through 10.0.0.2:7946 failed"), "{log}");
 
             let seeds = [alice, Instance::start(sim, NAMES[1], main)];
@@ -112,12 +112,12 @@ mod production {
 mod flags {
     use super::{Instance, NAMES, SECOND, client, restart_and_replace_each, sleep};
 
-    example!("docs/guides/production.md/run-it/1");
+    example!("production/rust");
 
     async fn work(cluster: &Handle<Talk>) -> Result<(), Error> {
         cluster.joined().await?;
         #[allow(clippy::let_and_return, reason = "the page has a statement")]
-        let mode = example!("docs/guides/flags.md/give-a-flag-a-default/1");
+        let mode = example!("flags/default");
         println!("mode {mode}");
         std::future::pending().await
     }
@@ -147,7 +147,7 @@ mod jobs {
 
     use super::{Instance, NAMES, SECOND, client, restart_and_replace_each, sleep};
 
-    example!("docs/guides/production.md/run-it/1");
+    example!("production/rust");
 
     const JOB: Topic<(), ()> = Topic::new("job");
     const JOBS: usize = 18;
@@ -185,8 +185,8 @@ mod caches {
 
     use super::{Instance, NAMES, SECOND, sleep};
 
-    example!("docs/guides/production.md/run-it/1");
-    example!("docs/guides/pubsub.md/invalidate-a-cache/1");
+    example!("production/rust");
+    example!("pubsub/invalidate");
 
     async fn work(cluster: &Handle<Talk>) -> Result<(), Error> {
         if cluster.name().as_str() == "script" {
@@ -221,20 +221,20 @@ mod leader {
 
     use super::{Instance, NAMES, SECOND, restart_and_replace_each, sleep};
 
-    example!("docs/guides/production.md/run-it/1");
+    example!("production/rust");
 
     /// The version of the program. Each start of a simulated process has its own statics.
     static HAS_LONGER_LEASE: AtomicBool = AtomicBool::new(false);
 
     mod guide {
-        example!("docs/guides/leader.md/run-it/1");
+        example!("leader/rust");
 
         pub(super) async fn run(
             cluster: &super::Handle<super::Talk>,
             has_longer_lease: bool,
         ) -> Result<(), Error> {
             #[allow(clippy::let_and_return, reason = "the page has a statement")]
-            let mut config = example!("docs/guides/leader.md/in-production/1");
+            let mut config = example!("leader/config");
             if has_longer_lease {
                 config = config.lease(Duration::from_secs(15));
             }
@@ -249,7 +249,7 @@ mod leader {
 
         #[test]
         fn it_prints_what_its_page_shows() {
-            crate::guide::prints(main, output!("docs/guides/leader.md/run-it/1"));
+            crate::guide::prints(main, output!("leader/rust"));
         }
     }
 

@@ -12,7 +12,7 @@ mod cluster;
 mod guide;
 mod port;
 
-/// Includes the example `PAGE/HEADING/NUMBER`.
+/// Includes the example with this name.
 macro_rules! example {
     ($name:literal) => {
         include! { concat!(env!("OUT_DIR"), "/", $name, ".rs") }
@@ -34,10 +34,10 @@ include!(concat!(env!("OUT_DIR"), "/guides.rs"));
 /// Examples that do not run here.
 const EXEMPT: [&str; 3] = [
     // Programs of other libraries.
-    "docs/migrating.md/foca/1",
-    "docs/migrating.md/chitchat/1",
+    "foca/before",
+    "chitchat/before",
     // It has no member, and `sim-kernel/programs` runs it.
-    "docs/sim-kernel.md/test-a-program-under-faults/1",
+    "sim-kernel/example",
 ];
 
 #[test]
@@ -55,21 +55,21 @@ fn each_example_of_the_manual_has_a_test() {
 
 /// The program has its own test.
 mod guide_testing {
-    example!("docs/guides/testing.md/run-it/1");
+    example!("testing/rust");
 }
 
 /// The page has two programs.
 mod guide_event_loop_with_the_driver {
-    example!("docs/guides/event-loop.md/let-the-driver-own-the-sockets/1");
+    example!("event-loop/driver");
 
     #[test]
     fn it_prints_what_its_page_shows() {
-        crate::guide::prints(main, output!("docs/guides/event-loop.md/let-the-driver-own-the-sockets/1"));
+        crate::guide::prints(main, output!("event-loop/driver"));
     }
 }
 
 mod guide_scripts {
-    example!("docs/guides/scripts.md/run-it/1");
+    example!("scripts/rust");
 
     /// The member stands for the node that the page starts.
     fn beside_a_node() -> Result<(), Error> {
@@ -82,12 +82,12 @@ mod guide_scripts {
 
     #[test]
     fn it_prints_what_its_page_shows_and_its_value_stays() {
-        crate::guide::prints(beside_a_node, output!("docs/guides/scripts.md/run-it/1"));
+        crate::guide::prints(beside_a_node, output!("scripts/rust"));
     }
 }
 
 mod guide_containers {
-    example!("docs/guides/containers.md/a-program-that-is-a-member/1");
+    example!("containers/rust");
 
     const MANIFEST: &str = include_str!("../../packaging/kubernetes-app/member.yaml");
 
@@ -119,7 +119,7 @@ mod guide_containers {
             // The lines of the log name a module of swim.
             let printed: String =
                 pod.output().split_inclusive('\n').filter(|line| !line.contains("swim_")).collect();
-            assert_eq!(printed, output!("docs/guides/containers.md/a-program-that-is-a-member/1"));
+            assert_eq!(printed, output!("containers/rust"));
             assert!(voter.output().contains("left Some(\"worker-x2k4p\")"), "{}", voter.output());
         });
     }
@@ -127,7 +127,7 @@ mod guide_containers {
 
 /// `.ci/guides/follow` runs all three rounds, with real signals.
 mod guide_keys {
-    example!("docs/guides/keys.md/if-your-own-programs-are-members/1");
+    example!("keys/rust");
 
     #[tokio::main]
     async fn main() -> Result<(), Error> {
@@ -154,7 +154,7 @@ mod guide_keys {
 }
 
 mod readme_member {
-    example!("README.md/a-program/1");
+    example!("readme/member");
 
     #[test]
     fn the_others_see_its_register_and_the_end_of_its_process() {
@@ -168,7 +168,7 @@ mod readme_member {
 }
 
 mod readme_call {
-    example!("README.md/a-program/2");
+    example!("readme/call");
 
     /// It serves its own call, so it ends before its join.
     #[test]
@@ -187,7 +187,7 @@ mod guide_transport {
     async fn main() -> Result<(), Error> {
         let key = crate::cluster::key();
         let port = crate::port::Port::bind("10.0.0.1:443").await?;
-        let cluster = example!("docs/guide.md/a-port-of-your-program/1");
+        let cluster = example!("config/transport");
         cluster.set("role", "primary")?;
         cluster.joined().await?;
         assert!(cluster.leave().await);
@@ -209,7 +209,7 @@ mod guide_config {
 
     #[tokio::main]
     async fn main() -> Result<(), Error> {
-        let config = example!("docs/guide.md/preset-and-zone/1");
+        let config = example!("config/preset");
         let (cluster, _) = member("orders", "alice", key()).config(config).join(SEED).spawn()?;
         cluster.joined().await?;
         assert!(cluster.leave().await);
@@ -227,7 +227,7 @@ mod guide_config {
 mod messaging_short_program {
     use adapter_std::talk::TypedDelivery;
 
-    example!("docs/flush.md/join-flush-and-leave/1");
+    example!("flush/short-program");
 
     #[test]
     fn a_subscriber_receives_its_report() {
@@ -242,7 +242,7 @@ mod messaging_short_program {
 mod messaging_key_values {
     use crate::cluster::{SEED, key, until_stopped};
 
-    example!("docs/state.md/key-values/1");
+    example!("key-values/index");
 
     #[tokio::main]
     async fn main() -> Result<(), Error> {
@@ -266,7 +266,7 @@ mod messaging_key_values {
 mod messaging_handler {
     use crate::cluster::{SEED, key};
 
-    example!("docs/calls.md/errors-and-retries/1");
+    example!("calls/handler");
 
     const TOTAL: Topic<String, u64> = Topic::new("shop/total");
 
@@ -296,7 +296,7 @@ mod messaging_handler {
 }
 
 mod migrating_foca {
-    example!("docs/migrating.md/foca/2");
+    example!("foca/after");
 
     #[tokio::main]
     async fn main() -> Result<(), Error> {
@@ -315,7 +315,7 @@ mod migrating_foca {
 }
 
 mod migrating_chitchat {
-    example!("docs/migrating.md/chitchat/2");
+    example!("chitchat/after");
 
     #[tokio::main]
     async fn main() -> Result<(), Error> {

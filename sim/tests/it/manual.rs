@@ -1,27 +1,18 @@
-//! The commands and scenarios of `docs/simulator.md` and the README do what the pages say.
+//! The commands and scenarios of the manual and the README do what the pages say.
 
 use std::fs;
 
 use crate::command_line::{Ended, folder, program};
 use crate::scenarios::{parse, run};
 
-const PAGE: &str = include_str!("../../../docs/simulator.md");
-
-/// Returns the block of text that contains this line.
-fn block_with(line: &str) -> &'static str {
-    let mut blocks = PAGE.split("```text\n").skip(1).filter_map(|rest| rest.split("```").next());
-    blocks.find(|block| block.contains(line)).expect("a block with that line")
-}
-
 #[depth::large_test]
 fn each_command_succeeds() {
     let folder = folder("manual");
-    fs::write(folder.join("mine.txt"), block_with("cluster 5\n")).unwrap();
-    let commands = PAGE
-        .lines()
-        .filter_map(|line| line.strip_prefix("cargo run ")?.split_once(" -p sim -- "))
-        .map(|(_, it)| it);
-    for command in commands {
+    fs::write(folder.join("mine.txt"), blocks::code("simulator/scenario")).unwrap();
+    let scripts = blocks::all().iter().filter(|block| block.language == "sh");
+    let lines = scripts.flat_map(|block| block.code.lines());
+    let commands = lines.filter_map(|line| line.strip_prefix("cargo run ")?.split_once(" -p sim -- "));
+    for (_, command) in commands {
         let command = command.split(['#', '>']).next().unwrap_or_default().replace("0..500", "0..5");
         let mut args: Vec<&str> = command.split_whitespace().collect();
         // These take minutes, so only their arguments are checked. Other tests run them at a smaller size.
@@ -37,19 +28,19 @@ fn each_command_succeeds() {
 
 #[depth::large_test]
 fn the_command_of_the_readme_succeeds() {
-    let mut spans = include_str!("../../../README.md").split('`');
-    let command = spans.find_map(|span| span.strip_prefix("cargo run -p sim -- ")).expect("a command");
+    let commands = blocks::readme_commands();
+    let command = commands.iter().find_map(|it| it.strip_prefix("cargo run -p sim -- ")).expect("a command");
     assert_ne!(Ended::of(program().args(command.split_whitespace())).printed(0), "", "{command}");
 }
 
 #[depth::large_test]
 fn the_output_of_the_crash_scenario_is_current() {
-    let shown = block_with("crash last\n");
+    let shown = blocks::code("simulator/crash-output");
     let (transcript, _) = parse(include_str!("../../scenarios/crash.txt")).transcript(1);
     assert!(transcript.contains(shown), "{transcript}");
 }
 
 #[test]
 fn the_example_of_a_saved_failure_can_be_played() {
-    run(1, block_with("cluster 3 with seed"), Vec::new());
+    run(1, blocks::code("simulator/saved-failure"), Vec::new());
 }

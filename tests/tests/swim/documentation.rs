@@ -61,10 +61,10 @@ fn the_examples_of_every_command_work_when_pasted() {
 
 #[test]
 fn web_hooks_receive_troubles_as_json() {
-    let page = include_str!("../../../docs/guides/monitoring.md");
+    let rules = ["monitoring/curl-hook", "monitoring/wget-hook"].map(blocks::code).concat();
     let hook = "https://chat.example.org/hook";
     let commands: Vec<&str> =
-        page.lines().filter(|line| line.starts_with("run = ") && line.contains(hook)).collect();
+        rules.lines().filter(|line| line.starts_with("run = ") && line.contains(hook)).collect();
     assert_eq!(commands.len(), 2);
     for line in commands {
         let command = line["run = ".len()..].trim_matches(['"', '\'']);

@@ -11,6 +11,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
+use blocks::readme_commands;
 use swim_driver::Key;
 
 use crate::process::{PATIENT, PROGRAM, TIMEOUT, free_addr};
@@ -20,11 +21,12 @@ fn each_command_of_the_readme_is_run_by_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let has =
         |file: &str, text: &str| fs::read_to_string(root.join(file)).is_ok_and(|all| all.contains(text));
-    // The next two tests run the commands of `swim` and `openssl`. `.ci/run readme` runs those that this script prints.
-    let mut commands = readme_commands();
-    commands.retain(|command| !command.starts_with("swim ") && !command.starts_with("openssl "));
-    let listed = Command::new("bash").arg(root.join(".ci/readme")).output().expect("a shell");
-    assert_eq!(String::from_utf8_lossy(&listed.stdout).lines().collect::<Vec<_>>(), commands);
+    // The next two tests run the commands of `swim` and `openssl`, and `.ci/run readme` runs those of `cargo` and `pip`.
+    let commands = readme_commands();
+    for command in &commands {
+        let is_run = ["swim ", "openssl ", "cargo ", "pip "].iter().any(|start| command.starts_with(start));
+        assert!(is_run, "no test runs the command {command} of the README");
+    }
 
     for example in commands.iter().filter_map(|command| command.strip_prefix("cargo run --example ")) {
         // With these lines, `cargo test` runs the `main` of an example.
@@ -67,7 +69,7 @@ fn a_node_accepts_the_key_that_the_readme_creates_with_openssl() {
 #[test]
 fn the_tutorial_shows_what_happens() {
     let mut cluster = Cluster::new("tutorial", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
-    for Shown { command, output } in commands(include_str!("../../../docs/tutorial.md")) {
+    for Shown { command, output } in commands("tutorial") {
         if command.starts_with("swim run ") {
             cluster.start(command.trim_end_matches(" &"));
         } else if command == "kill -9 $!" {
@@ -90,8 +92,8 @@ fn operators_see_what_the_manual_shows() {
     let mut cluster = Cluster::new("operation", ["10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946"]);
     // No node is declared dead because it waits for a processor. Watches detect the kills.
     cluster.node_options = PATIENT;
-    let pages = ["first-cluster", "keys", "maintenance", "identities", "monitoring"].map(guide).concat();
-    let commands = commands(&pages);
+    let groups = ["first-cluster", "keys", "maintenance", "identities", "monitoring"];
+    let commands: Vec<_> = groups.into_iter().flat_map(commands).collect();
     let check =
         commands.iter().find(|shown| shown.command.starts_with("swim check --wait")).expect("a check");
     let mut run = String::new();
@@ -151,8 +153,7 @@ fn operators_see_what_the_manual_shows() {
 fn the_guides_for_one_machine_show_what_happens() {
     for name in ["flags", "cloud"] {
         let mut cluster = Cluster::new(name, ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
-        let script = guide(name);
-        for Shown { command, output } in commands(&script) {
+        for Shown { command, output } in commands(name) {
             match command.strip_suffix(" &") {
                 Some(node) => cluster.start(node),
                 None => cluster.run_until(command, &output),
@@ -165,7 +166,7 @@ fn the_guides_for_one_machine_show_what_happens() {
 fn three_hosts_get_a_lock_as_the_guide_to_cron_shows() {
     let mut cluster = Cluster::new("cron", ["10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946"]);
     cluster.node_options = PATIENT;
-    for Shown { command, output } in commands(&guide("cron")) {
+    for Shown { command, output } in commands("cron") {
         match command.strip_suffix(" &") {
             Some(node) => (1..=3).for_each(|host| {
                 cluster.run_until("swim keygen --suite aes-256-gcm cluster.key", &[]);
@@ -179,16 +180,9 @@ fn three_hosts_get_a_lock_as_the_guide_to_cron_shows() {
 /// A shell reads the commands of all pages, with their quotes and line breaks. `--help` keeps them from doing anything.
 #[test]
 fn the_program_knows_each_command_of_the_documents() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
-    let pages = ["docs", "docs/guides"].map(|folder| fs::read_dir(root.join(folder)).expect("a folder"));
-    let pages = pages.into_iter().flatten().map(|page| page.expect("a file").path());
-    let pages = pages.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let mut script = String::from("swim() { \"$SWIM\" \"$@\" --help >/dev/null || echo \"swim $*\"; }\n");
-    for page in pages.chain([root.join("README.md"), root.join("python/README.md")]) {
-        let text = fs::read_to_string(&page).expect("a page").replace("\\\n", " ");
-        for line in
-            ["```sh\n", "```console\n"].iter().flat_map(|start| blocks(&text, start)).flat_map(str::lines)
-        {
+    for block in blocks::all().iter().filter(|block| ["sh", "console"].contains(&&*block.language)) {
+        for line in block.code.replace("\\\n", " ").lines() {
             let line = line.trim().trim_start_matches("$ ").trim_end_matches(" &");
             if line.starts_with("swim ") {
                 // After `--`, the option would belong to another program.
@@ -211,49 +205,19 @@ fn the_program_knows_each_command_of_the_documents() {
 #[test]
 fn the_program_accepts_each_settings_file_of_the_documents() {
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("documents-{}.toml", std::process::id()));
-    for page in [
-        include_str!("../../../docs/configuration.md"),
-        include_str!("../../../docs/operations.md"),
-        include_str!("../../../docs/services.md"),
-        &["first-cluster", "cloud", "flags", "monitoring", "routing"].map(guide).concat(),
-    ] {
-        assert!(blocks(page, "```toml\n").next().is_some(), "the page has no settings");
-        for settings in blocks(page, "```toml\n") {
-            fs::write(&file, settings).expect("a file");
-            // Unlike `--check`, this does not open the files that the settings name.
-            let mut show = Command::new(PROGRAM);
-            let output = show.args(["config", "--show"]).arg(&file).output().expect("the program starts");
-            let errors = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success() && errors.is_empty(), "{settings}\n{errors}");
-        }
+    // The group `cargo` has manifests, and the reference of settings is generated from the program.
+    let mut files: Vec<_> = blocks::all().iter().filter(|block| block.language == "toml").collect();
+    files.retain(|block| !block.name.starts_with("cargo/") && block.page != "docs/settings.md");
+    assert!(!files.is_empty(), "the manual has no settings");
+    for settings in files.iter().map(|block| &block.code) {
+        fs::write(&file, settings).expect("a file");
+        // Unlike `--check`, this does not open the files that the settings name.
+        let mut show = Command::new(PROGRAM);
+        let output = show.args(["config", "--show"]).arg(&file).output().expect("the program starts");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && errors.is_empty(), "{settings}\n{errors}");
     }
     fs::remove_file(&file).expect("the file exists");
-}
-
-/// Returns the commands of the README in order: each line for a shell, and each code span with a program and arguments.
-fn readme_commands() -> Vec<String> {
-    let mut commands = Vec::new();
-    for (index, part) in include_str!("../../../README.md").split("```").enumerate() {
-        if index % 2 == 0 {
-            // A span that begins with a dash is an option. The two exceptions are names, without their arguments.
-            let spans = part.split('`').skip(1).step_by(2);
-            commands.extend(spans.filter(|span| {
-                span.starts_with(|first: char| first.is_alphabetic() || first == '.')
-                    && span.contains(char::is_whitespace)
-                    && !["kill -9", "swim run"].contains(span)
-            }));
-        } else if let Some(script) = part.strip_prefix("sh\n") {
-            commands.extend(script.lines().filter_map(|line| line.split('#').next()));
-        } else if let Some(session) = part.strip_prefix("console\n") {
-            commands.extend(session.lines().filter_map(|line| line.strip_prefix("$ ")));
-        }
-    }
-    let commands = commands.iter().map(|command| command.split_whitespace().collect::<Vec<_>>().join(" "));
-    commands.filter(|command| !command.is_empty()).collect()
-}
-
-fn guide(name: &str) -> String {
-    fs::read_to_string(format!("{}/../docs/guides/{name}.md", env!("CARGO_MANIFEST_DIR"))).expect("a guide")
 }
 
 /// The command of the first host, for another one.
@@ -262,14 +226,17 @@ fn on_host(host: usize, command: &str) -> String {
 }
 
 /// A command in a document, and its output there.
-struct Shown<'a> {
-    command: &'a str,
-    output: Vec<&'a str>,
+struct Shown {
+    command: &'static str,
+    output: Vec<&'static str>,
 }
 
-fn commands(page: &str) -> Vec<Shown<'_>> {
-    let mut commands: Vec<Shown<'_>> = Vec::new();
-    let lines = blocks(page, "```console\n").flat_map(str::lines).map(str::trim);
+/// Returns the commands in the `console` blocks of a group, in the order of their page.
+fn commands(group: &str) -> Vec<Shown> {
+    let mut commands: Vec<Shown> = Vec::new();
+    let sessions = blocks::all().iter().filter(|block| block.language == "console");
+    let sessions = sessions.filter(|block| block.name.starts_with(&format!("{group}/")));
+    let lines = sessions.flat_map(|block| block.code.lines()).map(str::trim);
     for line in lines.filter(|line| !line.is_empty()) {
         match (line.strip_prefix("$ "), commands.last_mut()) {
             (Some(command), _) => commands.push(Shown { command, output: Vec::new() }),
@@ -277,13 +244,8 @@ fn commands(page: &str) -> Vec<Shown<'_>> {
             (None, None) => panic!("{line:?} has no command"),
         }
     }
-    assert!(!commands.is_empty(), "the page has no commands");
+    assert!(!commands.is_empty(), "the manual has no console block named {group}/…");
     commands
-}
-
-/// The blocks of a page that begin with this line.
-fn blocks<'a>(page: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
-    page.split(start).skip(1).filter_map(|rest| rest.split("```").next())
 }
 
 /// The nodes of one page, with a folder for their files and sockets.

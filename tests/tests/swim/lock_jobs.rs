@@ -25,8 +25,8 @@ fn require_linux() {
 
 #[test]
 fn the_nightly_job_of_the_manual_runs_once_and_its_skips_are_silent() {
-    let manual = include_str!("../../../docs/guides/cron.md");
-    let line = manual.lines().find_map(|line| line.strip_prefix("0 3 * * * swim ")).expect("a line for cron");
+    let line =
+        blocks::code("cron/crontab").trim_end().strip_prefix("0 3 * * * swim ").expect("a line for cron");
     let voters = format!("--plain {PATIENT} --lock-voters alice,bob,carol --lock-lease 10s");
     let nodes = Swim::cluster([("alice", &*voters), ("bob", &voters), ("carol", &voters)]);
     nodes[0].output("check --wait 2m");
@@ -200,6 +200,6 @@ fn the_unit_of_the_manual_takes_a_stop_for_a_success() {
     command.signal(Signal::TERM);
     let ended = command.end();
     let line = format!("\nSuccessExitStatus={}\n", ended.code().expect("an exit"));
-    assert!(include_str!("../../../docs/guides/cron.md").contains(&line), "{line}");
+    assert!(blocks::code("cron/unit").contains(&line), "{line}");
     assert_eq!(ended.stderr, "");
 }

@@ -64,8 +64,8 @@ fn posted(hook: &TcpListener) -> Value {
 #[test]
 fn a_web_hook_is_called_when_a_trouble_begins_and_ends() {
     tests::require::program("curl");
-    let manual = include_str!("../../../docs/guides/monitoring.md");
-    let rule = manual.split("[[on]]").find(|rule| rule.contains("event = \"trouble\"")).expect("an example");
+    let rule = blocks::code("monitoring/curl-hook");
+    assert!(rule.contains("[[on]]\nevent = \"trouble\""), "{rule}");
     let command = rule.split('"').find(|text| text.starts_with("curl ")).expect("a command");
     let hook = TcpListener::bind("127.0.0.1:0").expect("a port");
     let addr = hook.local_addr().expect("it is bound");
