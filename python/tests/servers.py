@@ -11,13 +11,13 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from pathlib import Path
 
+import manual
 import pytest
 
 import swim.blocking
 
-PAGE = (Path(__file__).parents[2] / "docs/guides/python-servers.md").read_text()
+SPANS = {name: code.strip() for name, code in manual.group("python-servers", "span").items()}
 FAR_AWAY = 90  # seconds
 REPORT = "tea costs 250\n" * 500_000
 WEB_SERVERS = ["uvicorn", "gunicorn api", "gunicorn web"]
@@ -40,9 +40,14 @@ class Reader:
                 port: str(sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
                 for port in ("7946", "8000", "6379")
             }
-        self.page = re.sub("|".join(ports), lambda port: ports[port[0]], PAGE).replace("10.0.0.", "127.0.0.")
-        for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", self.page, re.DOTALL):
-            (folder / name).write_text(code)
+
+        def here(code):
+            return re.sub("|".join(ports), lambda port: ports[port[0]], code).replace("10.0.0.", "127.0.0.")
+
+        self.commands = here("".join(manual.group("python-servers", "sh").values())).splitlines()
+        self.session = here("".join(manual.group("python-servers", "console").values()))
+        for name, code in manual.group("python-servers").items():
+            (folder / name).write_text(here(code))
         # gunicorn creates a socket in one of these folders.
         self.variables = os.environ | {"HOME": str(folder), "XDG_RUNTIME_DIR": str(folder), "no_proxy": "*"}
         # On a busy machine, a worker needs more than the 5 s after which uvicorn gives up its restart.
@@ -55,13 +60,8 @@ class Reader:
         )
 
     def command(self, start):
-        lines = "".join(re.findall(r"```sh\n(.*?)```", self.page, re.DOTALL)).splitlines()
-        [line] = [line for line in lines if line.startswith(start)]
+        [line] = [line for line in self.commands if line.startswith(start)]
         return line
-
-    def quoted(self, text):
-        assert f"`{text}`" in self.page
-        return text
 
     def edit(self, name, old, new):
         code = (self.folder / name).read_text()
@@ -81,7 +81,7 @@ class Reader:
 
     def shown(self, start):
         """Return the commands that begin with these words, each with its output on the page."""
-        found = re.findall(rf"^\$ ({start}.*)\n([^$`]*)\n", self.page, re.MULTILINE)
+        found = re.findall(rf"^\$ ({start}.*)\n([^$]*)\n", self.session, re.MULTILINE)
         assert found
         return found
 
@@ -169,7 +169,7 @@ def test_workers_are_replaced_without_a_failure_and_no_request_fails_while_seeds
 
     first, second = reader.start_seed(1), reader.start_seed(2)
     web = reader.start(reader.command(server), host=3)
-    reader.page = reader.page.replace('"prices-1: we', '"prices-2: we')
+    reader.session = reader.session.replace('"prices-1: we', '"prices-2: we')
     reader.stop_seed(first)
     until(reader.responds)
     serve_until(lambda: len(reader.workers()) == 2)
@@ -181,7 +181,7 @@ def test_workers_are_replaced_without_a_failure_and_no_request_fails_while_seeds
     serve_until(lambda: len(reader.workers()) == 2)
 
     # Either seed may refuse the coffee from here on.
-    reader.page = re.sub(r"\$ curl .*coffee\n.*\n", "", reader.page)
+    reader.session = re.sub(r"\$ curl .*coffee\n.*\n", "", reader.session)
     serve_during(reader.start_seed, 1)
     serve_during(reader.stop_seed, second, "prices-2")
     serve_during(reader.start_seed, 2)
@@ -222,7 +222,7 @@ def test_a_flag_outlasts_all_members_and_the_first_request_of_a_worker_reads_it(
     seed.wait(FAR_AWAY)
 
     reader.start(reader.command("python prices"))
-    wait, read = reader.quoted("cluster().joined(None)"), reader.quoted('cluster().state("mode")')
+    wait, read = SPANS["wait"], SPANS["read"]
     reader.edit("web.py", "    try:", f"    {wait}\n    return 'mode ' + str({read})\n    try:")
     reader.start(reader.command("gunicorn web"))
     [(command, _)] = reader.shown("curl .*tea")
@@ -251,7 +251,7 @@ def test_each_report_of_celery_arrives_and_each_member_leaves(reader, options, k
 
 def test_without_the_signal_a_process_of_celery_fails_but_what_it_has_flushed_arrives(reader):
     reader.edit("tasks.py", "worker_process_shutdown.connect(leave)", "")
-    reader.edit("tasks.py", "return cents", reader.quoted("cluster().flush()"))
+    reader.edit("tasks.py", "return cents", SPANS["flush"])
     reports = reader.watcher.subscribe("shop/report")
     reader.start_celery("--max-tasks-per-child 1", tasks=1)
     assert len(reports.next(FAR_AWAY).value) == len(REPORT)
@@ -261,20 +261,20 @@ def test_without_the_signal_a_process_of_celery_fails_but_what_it_has_flushed_ar
 def test_a_member_from_before_the_fork_is_refused(reader):
     reader.edit("web.py", "app = ", "cluster()\napp = ")
     reader.start(reader.command("gunicorn web"))
-    symptom = reader.quoted("this process was forked after the member was started")
+    symptom = SPANS["fork-error"]
     until(lambda: not reader.responds() and symptom in reader.log())
 
 
 @pytest.mark.parametrize("preload", ["--preload", ""])
 def test_gevent_is_refused_in_gunicorn(reader, preload):
     reader.start(reader.command("gunicorn web").replace("--threads 4 --preload", f"--worker-class gevent {preload}"))
-    symptom = reader.quoted("swim.blocking does not work under gevent")
+    symptom = SPANS["gevent-error"]
     until(lambda: not reader.responds() and symptom in reader.log())
 
 
 def test_gevent_is_refused_in_celery(reader):
     reader.start_celery("--pool gevent", tasks=1)
-    until(lambda: reader.quoted("swim.blocking does not work under gevent") in reader.log())
+    until(lambda: SPANS["gevent-error"] in reader.log())
 
 
 def test_a_request_over_three_members_is_one_trace(reader):

@@ -9,19 +9,11 @@ import re
 import socket
 import subprocess
 import sys
-from pathlib import Path
 
+import manual
 import pytest
 
-HERE = Path(__file__).parents[1]
-
-
-def programs(file):
-    """Return the programs of a document in order."""
-    return re.findall(r"```python\n(.*?)```", file.read_text(), re.DOTALL)
-
-
-SERVICE, NOTEBOOK, SCRIPT, BACKUP, STORE, TYPES = programs(HERE / "README.md")
+PACKAGE = manual.group("package")
 
 
 @pytest.mark.parametrize(
@@ -34,7 +26,7 @@ def test_examples_in_the_package_run(module):
 
 
 async def test_the_program_of_the_readme_finds_a_member_in_rust(key, rust_member, process):
-    [program] = programs(HERE.parent / "README.md")
+    program = manual.CODE["readme/watch"]
     async with rust_member("alice") as alice:
         for there, here in (
             ('"orders"', '"tests"'),
@@ -67,12 +59,11 @@ async def test_the_service_the_notebook_and_the_script_of_the_package_meet(key, 
         assert ended.returncode == 0
         return printed.decode()
 
-    service = (
-        here(SERVICE).replace('key="cluster.key"', "").replace(f"{str(key)!r})", f"{str(key)!r}, bind={address!r})")
-    )
+    service = here(PACKAGE["A service"]).replace('key="cluster.key"', "")
+    service = service.replace(f"{str(key)!r})", f"{str(key)!r}, bind={address!r})")
     async with process(sys.executable, "-c", service) as alice:
         assert "alice" in alice.address  # the first event
-        assert await prints(sys.executable, "-c", here(SCRIPT)) == "3\n"
+        assert await prints(sys.executable, "-c", here(PACKAGE["A script"])) == "3\n"
 
         # Each statement has a cell of its own.
         cells = [
@@ -84,7 +75,7 @@ async def test_the_service_the_notebook_and_the_script_of_the_package_meet(key, 
                 "outputs": [],
                 "source": line,
             }
-            for number, line in enumerate(here(NOTEBOOK).splitlines())
+            for number, line in enumerate(here(PACKAGE["A notebook"]).splitlines())
         ]
         notebook = tmp_path / "notebook.ipynb"
         notebook.write_text(json.dumps({"cells": cells, "metadata": {}, "nbformat": 4, "nbformat_minor": 5}))
@@ -151,10 +142,10 @@ REFUSED = [
 @pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]])
 def test_type_checkers_accept_the_examples_and_topics_of_all_types_and_refuse_mistakes(checker, tmp_path):
     # One run for all, because a checker spends its time on the libraries.
-    examples = {"service": SERVICE, "script": SCRIPT, "backup": BACKUP, "store": STORE, "typed": TYPES}
-    examples |= {f"testing_{number}": program for number, program in enumerate(programs(HERE / "testing.md"))}
-    for name, program in examples.items():
-        (tmp_path / f"{name}.py").write_text(program)
+    # A notebook awaits outside of a function.
+    examples = [code for name, code in (PACKAGE | manual.group("pytest")).items() if name != "A notebook"]
+    for number, program in enumerate(examples):
+        (tmp_path / f"example_{number}.py").write_text(program)
     mistakes = [f"async def mistake_{n}(cluster: swim.Cluster) -> None:\n    {line}" for n, line in enumerate(REFUSED)]
     (tmp_path / "accepted.py").write_text(ACCEPTED)
     (tmp_path / "refused.py").write_text("\n\n".join([ACCEPTED, *mistakes]))
@@ -169,9 +160,8 @@ def test_type_checkers_accept_the_examples_and_topics_of_all_types_and_refuse_mi
 
 
 def test_the_page_on_tests_has_a_test_that_passes(tmp_path):
-    conftest, test = programs(HERE / "testing.md")
-    (tmp_path / "conftest.py").write_text(conftest)
-    (tmp_path / "test_prices.py").write_text(test)
+    for name, program in manual.group("pytest").items():
+        (tmp_path / name).write_text(program)
     ran = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "."], cwd=tmp_path, capture_output=True, text=True, check=False
     )

@@ -5,21 +5,14 @@ import asyncio
 import re
 import sys
 from asyncio.subprocess import PIPE
-from pathlib import Path
 
+import manual
 import pytest
 
 import swim
 import swim.testing
 
-HERE = Path(__file__).parents[1]
-EXAMPLES = {
-    title: program
-    for page in (HERE / "README.md", HERE / "recipes.md")
-    for title, program in re.findall(
-        r"^## ([^\n]+)\n(?:(?!^## ).)*?```python\n(.*?)```", page.read_text(), re.DOTALL | re.MULTILINE
-    )
-}
+EXAMPLES = manual.group("package") | manual.group("recipe")
 CHECKS = {}
 
 # Tests have no screen.

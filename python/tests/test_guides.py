@@ -7,18 +7,13 @@ import sys
 from asyncio.subprocess import PIPE
 from pathlib import Path
 
+import manual
 import pytest
 
 import swim
 
-GUIDES = {page.stem: page.read_text() for page in sorted((Path(__file__).parents[2] / "docs/guides").glob("*.md"))}
-OWN_TESTS = ("containers", "keys", "production", "python-servers")
-
-
-def program_and_output(page):
-    """Return the program, and the text below it. Without one, it prints the same as the Rust program above."""
-    found = re.search(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", page, re.DOTALL)
-    return found[1], found[2] or re.search(r"```rust\n.*?```\n\n```text\n(.*?)```", page, re.DOTALL)[1]
+GUIDES = [name.removesuffix("/python") for name in manual.CODE if name.endswith("/python")]
+OWN_TESTS = ("containers", "keys", "production")
 
 
 def without_tokens(text):
@@ -26,9 +21,11 @@ def without_tokens(text):
     return re.sub(r"\d{16}", "TOKEN", text)
 
 
-@pytest.mark.parametrize("name", [name for name in GUIDES if "```python" in GUIDES[name] and name not in OWN_TESTS])
+@pytest.mark.parametrize("name", [name for name in GUIDES if name not in OWN_TESTS])
 async def test_the_program_of_a_guide_prints_what_its_page_shows(name):
-    program, output = program_and_output(GUIDES[name])
+    program = manual.CODE[f"{name}/python"]
+    # Without an output of its own, it prints the same as the Rust program.
+    output = manual.OUTPUT.get(f"{name}/python") or manual.OUTPUT[f"{name}/rust"]
     # The node that the guide to scripts starts first.
     async with swim.member("swim", "db-1", key=None, bind="127.0.0.1:0") as node:
         program = program.replace("127.0.0.1:7001", node.address)
@@ -40,7 +37,7 @@ async def test_the_program_of_a_guide_prints_what_its_page_shows(name):
 
 
 async def test_the_program_for_containers_joins_with_the_variables_of_its_manifest_and_leaves_at_sigterm(key):
-    program, _ = program_and_output(GUIDES["containers"])
+    program = manual.CODE["containers/python"]
     manifest = (Path(__file__).parents[2] / "packaging/kubernetes-app/member.yaml").read_text()
     variables = dict(re.findall(r'name: (MEMBER_\w+), value: "?([^" ]+)', manifest))
     async with swim.member("swim", "swim-0", key=key, bind="127.0.0.1:0") as seed:

@@ -1,12 +1,11 @@
 """Locks with a fencing token."""
 
 import asyncio
-import re
 import sqlite3
 from contextlib import closing
 from itertools import combinations
-from pathlib import Path
 
+import manual
 import pytest
 
 import swim
@@ -29,8 +28,7 @@ async def test_a_second_member_gets_the_lock_after_the_block_with_a_larger_token
 
 
 async def test_the_fencing_of_the_manual_loses_no_update_wherever_a_holder_is_paused(member):
-    manual = (Path(__file__).parents[2] / "docs/guides/leader.md").read_text()
-    statements = re.search(r"```sql\n(.*?)```", manual, re.DOTALL)[1].splitlines()
+    statements = manual.CODE["leader/fencing"].splitlines()
     tokens = []
     async with member("alice", **LOCKS) as alice:
         for _ in range(2):

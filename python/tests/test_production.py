@@ -6,12 +6,12 @@ import re
 import sys
 from asyncio.subprocess import PIPE
 from contextlib import asynccontextmanager
-from pathlib import Path
+
+import manual
 
 import swim
 
-PAGE = (Path(__file__).parents[2] / "docs/guides/production.md").read_text()
-PROGRAM = re.search(r"```python\n(.*?)```", PAGE, re.DOTALL)[1]
+PROGRAM = manual.CODE["production/python"]
 
 
 @asynccontextmanager

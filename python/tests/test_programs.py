@@ -1,19 +1,14 @@
 """The programs of the recipes, and those that have moved here from other libraries, print what the pages say."""
 
 import re
-from pathlib import Path
 
+import manual
 import pytest
 
-HERE = Path(__file__).parents[1]
 PROGRAMS = {
-    title: (program, output)
-    for page in (HERE / "recipes.md", HERE.parent / "docs/migrating.md")
-    for title, program, output in re.findall(
-        r"^##+ ([^\n]+)\n(?:(?!^##+ ).)*?```python\n(.*?)```\n\n```text\n(.*?)```",
-        page.read_text(),
-        re.DOTALL | re.MULTILINE,
-    )
+    title: (program, manual.OUTPUT[f"{group}/{title}"])
+    for group in ("recipe", "migrated")
+    for title, program in manual.group(group).items()
 }
 
 WINDOW = """
@@ -34,6 +29,11 @@ class Label:
 
 def test_each_page_has_its_programs():
     assert len(PROGRAMS) == 8
+    # Tests run each program of these groups, each `GUIDE/python`, and `readme/watch`.
+    groups = ("migrated/", "package/", "pytest/", "python-servers/", "recipe/")
+    names = [name for name, language in manual.LANGUAGE.items() if language == "python"]
+    others = [name for name in names if not name.startswith(groups) and not name.endswith("/python")]
+    assert others == ["readme/watch"], "a Python example of the manual has no test"
 
 
 @pytest.mark.parametrize("title", PROGRAMS)
