@@ -1,11 +1,10 @@
-"""Hosts with systemd in namespaces, and the pages from which their operator takes commands."""
+"""Hosts with systemd in namespaces, and the manual from which their operator takes commands."""
 
 import json
 import os
 import re
 import signal
 import subprocess
-import textwrap
 import time
 from pathlib import Path
 
@@ -16,29 +15,14 @@ SHARED = DISKS / "shared"
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class Page:
-    """A guide. A lookup fails unless the page has that text, so that no test outlives its advice."""
+def block(name: str) -> str:
+    """Returns the code with this name in the manual, as `build` has extracted it; of a session, only the commands."""
+    code = (HERE.parents[1] / "target/ci/guides/blocks" / name).read_text()
+    return "\n".join(re.findall(r"^\$ (.*)", code, re.MULTILINE)) or code
 
-    def __init__(self, name):
-        self.name = name
-        self.text = (HERE.parents[1] / f"docs/guides/{name}.md").read_text()
 
-    def first(self, candidates, part):
-        found = [candidate for candidate in candidates if part in candidate]
-        assert found, f"{self.name}.md no longer has {part!r}"
-        return found[0]
-
-    def block(self, part):
-        """Returns the first block of code with this text; of a session, only the commands."""
-        block = textwrap.dedent(self.first(re.findall(r"```\w+\n(.*?) *```", self.text, re.DOTALL), part))
-        return "\n".join(re.findall(r"^\$ (.*)", block, re.MULTILINE)) or block
-
-    def span(self, part):
-        return self.first(re.sub(r"```.*?```", "", self.text, flags=re.DOTALL).split("`")[1::2], part)
-
-    def row(self, start):
-        """Returns the spans of code in a row of a table."""
-        return self.first(self.text.splitlines(), f"| {start}").split("`")[1::2]
+def span(name: str) -> str:
+    return block(name).removesuffix("\n")
 
 
 def sh(script):
