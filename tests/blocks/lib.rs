@@ -149,13 +149,17 @@ fn parse_spans(page: &str, prose: &str, blocks: &mut Vec<Block>) -> Result<(), S
     for paragraph in prose.split("\n\n") {
         let parts: Vec<&str> = paragraph.split('`').collect();
         let mut row = Vec::new();
+        // Text and spans alternate.
         for index in (0..parts.len()).step_by(2) {
             let mut text = parts[index];
             if index > 0 {
                 let name = comment(text, "name");
                 push(blocks, span(name.unwrap_or_default(), &[parts[index - 1]]))?;
                 row.push(parts[index - 1]);
-                text = &text[usize::from(name.is_some())..];
+                if name.is_some() {
+                    // Otherwise the loop below would report this comment as misplaced.
+                    text = text.trim_start_matches("<!--");
+                }
             }
             for (at, character) in text.char_indices() {
                 match (character, comment(&text[at..], "name"), comment(&text[at..], "row")) {
