@@ -37,6 +37,7 @@ impl PartNumber {
 
 /// The parts received from one member.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone))]
 pub(crate) struct ReceivedParts {
     /// `None` before the first part, and for a member that does not number them.
     next: Option<PartNumber>,

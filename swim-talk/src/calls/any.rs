@@ -12,7 +12,7 @@
 //! ```
 //!
 //! `slots` has the room at each member, `unbound` the calls that wait, and `responder::callers` the member's side.
-//! `history` changes the order of calls under overload, and spares members that keep failing.
+//! `policy` sheds calls under overload, and spares members that keep failing.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -22,15 +22,18 @@ use bytes::Bytes;
 use swim_core::MemberId;
 
 use super::balance::{Candidate, Choice};
-use super::table::{Binding, Call, Callee};
-use super::{Calls, explain, unbound};
-use crate::call_error::{CallError, CallErrorKind};
+use super::call::{Call, Callee};
+use super::state::{Binding, Input, Outcome, Route, explain};
+use super::{Calls, unbound};
+use crate::call_error::CallErrorKind;
 use crate::context::Context;
 use crate::header::{Header, Payload, Received};
 use crate::links::Lane;
 use crate::subscriptions::Receivers;
 use crate::topic::TopicKey;
 
+/// Maximum number of members that are asked one after the other, while each is busy or cannot be reached.
+const TRIES_MAX: usize = 3;
 /// Time that a call needs to be worth sending, after it has waited.
 const TIME_LEFT_MIN: Duration = Duration::from_millis(10);
 
@@ -61,52 +64,80 @@ pub(super) fn candidates(
 
 impl Calls {
     /// Sends a request to a member with room, or lets the call wait for one. Returns `false` if it waits for room.
-    pub(super) fn request_any(&mut self, cx: &mut Context, id: u64) -> bool {
-        // Otherwise the next change of the members would send a second request.
-        self.table.stop_waiting(id);
+    pub(super) fn route_to_any(&mut self, cx: &mut Context, id: u64) -> bool {
         self.select(cx, id);
-        let Some(call) = self.table.get(id).filter(|call| call.open.is_empty()) else {
-            violated!("only an open call without a request sends one to any member");
+        let Some(call) = self.table.get(id) else {
+            violated!("only an open call is routed");
             return true;
         };
         // Waiting brings no other member after a rejection.
-        let may_wait = call.tried.is_empty() || call.has_waited_for_room;
-        let choice = if self.table.has_unbound_before(id) { Choice::AllBusy } else { self.choose(cx, call) };
+        let may_wait = call.to.tried().is_empty() || call.has_waited_for_slot;
+        let choice = if self.has_older_unbound(id, call) { Choice::AllBusy } else { self.choose(cx, call) };
         match choice {
             Choice::Member(member, binding) => self.request(cx, id, member, binding),
-            Choice::AllBusy => self.table.unbind(cx.now, id),
+            Choice::AllBusy => _ = self.enter(cx, id, Route::AwaitSlot),
             // The others have gone since some have rejected it, and those may accept it by now.
             Choice::None if !may_wait && call.options.is_idempotent => {
-                if let Some(call) = self.table.get_mut(id) {
-                    call.tried.clear();
-                }
-                return self.request_any(cx, id);
+                self.clear_tried(id);
+                return self.route_to_any(cx, id);
             }
-            Choice::None if may_wait && self.wait(cx, id) => {
-                if let Some(call) = self.table.get_mut(id) {
-                    call.tried.clear();
-                }
-            }
-            Choice::None => self.fail(cx, id, None, explain(cx, CallErrorKind::NoHandler)),
+            Choice::None if may_wait && self.await_handler(cx, id) => self.clear_tried(id),
+            Choice::None => self.fail(cx, id, None, explain(&cx.join, CallErrorKind::NoHandler)),
         }
         choice != Choice::AllBusy
     }
 
-    pub(super) fn choose(&self, cx: &mut Context, call: &Call) -> Choice {
+    /// Returns whether an older call waits for room at the same members.
+    fn has_older_unbound(&self, id: u64, call: &Call) -> bool {
+        let unbound = &self.table.index.unbound;
+        if unbound.is_empty() || call.options.runs_to_end {
+            return false;
+        }
+        unbound.first_of(&call.group()).is_some_and(|first| first < id)
+    }
+
+    /// Routes a call to any member to another one after a rejection, or lets it wait for one. Returns `false` if it does
+    /// neither, or has another destination.
+    pub(super) fn try_other_member(
+        &mut self,
+        cx: &mut Context,
+        id: u64,
+        member: MemberId,
+        kind: CallErrorKind,
+    ) -> bool {
+        let Some(Callee::Any(to)) = self.table.get_mut(id).map(|call| &mut call.to) else { return false };
+        let has_no_handler = kind == CallErrorKind::NoHandler;
+        to.tried.push(member);
+        // A missing handler does not count as a try: the member has replied at once.
+        to.tries += usize::from(!has_no_handler);
+        let may_retry = has_no_handler || to.tries < TRIES_MAX;
+        if may_retry && self.table.get(id).is_some_and(|call| self.choose(cx, call) != Choice::None) {
+            self.route_to_any(cx, id);
+            return true;
+        }
+        // No member serves the topic yet. All may be asked again when their topics have changed.
+        if has_no_handler && self.await_handler(cx, id) {
+            self.clear_tried(id);
+            return true;
+        }
+        false
+    }
+
+    fn choose(&self, cx: &mut Context, call: &Call) -> Choice {
         let (topic, random) = (call.topic.raw(), cx.node.random());
         let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
-        let mut candidates = candidates(cx, &receivers, call.among.as_deref(), &call.tried);
+        let mut candidates = candidates(cx, &receivers, call.to.among(), call.to.tried());
         let mut capacity = None;
         if candidates.len() > 1 && !call.options.ignores_failures {
             // While its own probes fail, the caller may be cut off. A member behind a relay would then get the whole queue once
-            // all others are on trial. At other times it must not be limited to the slots of a broken member.
+            // the circuits of all others are open. At other times it must not be limited to the slots of a broken member.
             if cx.node.health() > 0 {
                 capacity = self.balance.capacity(topic, &candidates);
             }
-            self.spare_failing(cx, call, &mut candidates);
+            self.policies.spare_failing(cx.now, &self.balance, call, &mut candidates);
         }
         // A member with a backlog is chosen only if there is no other.
-        let is_open = |candidate: &Candidate| !self.backlog.contains((candidate.id, topic));
+        let is_open = |candidate: &Candidate| !self.table.index.backlog.contains((candidate.id, topic));
         if candidates.len() > 1 && candidates.iter().any(is_open) {
             candidates.retain(is_open);
         }
@@ -115,7 +146,7 @@ impl Calls {
             let member = self.balance.choose(cx.now, topic, &candidates, random);
             return member.map_or(Choice::None, |member| Choice::Member(member, Binding::Early));
         }
-        let has_waited = cx.now.since(call.deadline - call.options.timeout) >= unbound::RETRY;
+        let has_waited = cx.now.since(call.started()) >= unbound::RETRY;
         self.balance.choose_with_room(cx.now, topic, candidates, capacity, has_waited, random)
     }
 
@@ -125,7 +156,7 @@ impl Calls {
     /// It follows all messages of an input, so that a response and the withdrawal of its slot count together.
     #[inline]
     pub(crate) fn bind_waiting(&mut self, cx: &mut Context) -> bool {
-        let has_work = self.table.unbound.has_changed() || !self.offers.is_empty();
+        let has_work = self.table.index.unbound.has_changed() || !self.offers.is_empty();
         if has_work {
             self.bind_changed(cx);
         }
@@ -133,19 +164,19 @@ impl Calls {
     }
 
     fn bind_changed(&mut self, cx: &mut Context) {
-        let mut groups = self.table.unbound.take_changed();
+        let mut groups = self.table.index.unbound.take_changed();
         loop {
             let firsts = groups.iter().map(|group| {
-                self.table.unbound.next_of(cx.now, group, self.history.time_needed(group.topic))
+                self.table.index.unbound.next_of(cx.now, group, self.policies.time_needed(group.topic))
             });
             let firsts = firsts.zip(0..).filter_map(|(first, at)| Some((first?, at)));
             let Some(((_, id), at)) = firsts.min() else { break };
             if self.table.get(id).is_some_and(|call| self.is_too_late(cx, call)) {
-                self.time_out(cx, id, CallErrorKind::TimedOut);
+                self.expire(cx, id, CallErrorKind::TimedOut);
                 continue;
             }
-            self.table.take_unbound(id);
-            if !self.request_any(cx, id) {
+            self.table.step(cx.now, id, Input::Wake);
+            if !self.route_to_any(cx, id) {
                 groups.swap_remove(at);
             }
         }
@@ -162,38 +193,34 @@ impl Calls {
         let is_over = left < TIME_LEFT_MIN.min(call.options.timeout / 10);
         // It keeps its deadline until it would take a slot.
         let is_hopeless = !call.options.keeps_order
-            && left < self.history.least_time(call.topic.raw())
+            && left < self.policies.least_time(call.topic.raw())
             && matches!(self.choose(cx, call), Choice::Member(..));
-        call.caller.is_none() && (is_over || is_hopeless)
+        is_over || is_hopeless
     }
 
     /// Tries all calls again after the members have changed, also at those that had rejected them.
     pub(super) fn retry_unbound(&mut self, cx: &Context) {
-        for id in self.table.unbound.with_exceptions() {
-            self.table.take_unbound(id);
-            if let Some(call) = self.table.get_mut(id) {
-                call.tried.clear();
-            }
-            self.table.unbind(cx.now, id);
+        for id in self.table.index.unbound.with_exceptions() {
+            self.table.step(cx.now, id, Input::Wake);
+            self.clear_tried(id);
+            self.enter(cx, id, Route::AwaitSlot);
         }
-        self.table.unbound.mark_all_changed();
+        self.table.index.unbound.mark_all_changed();
     }
 
     /// Handles a request that a member has not started, because it has no free slot.
     pub(crate) fn on_returned(&mut self, cx: &mut Context, received: &Received, number: u32) {
         let Received { peer, from, .. } = *received;
-        let is_late = self.table.request_to(number, peer).is_some_and(|sent| sent.binding == Binding::Late);
-        if !is_late {
+        let open = self.table.request_to(number, peer).filter(|it| it.request.binding == Binding::Late);
+        let Some(topic) = open.map(|it| it.call.topic.raw()) else {
             return self.on_rejected(cx, number, peer, from, CallErrorKind::Busy.into());
-        }
-        let Some(sent) = self.end_request(cx, number, peer, from, None) else { return };
-        if let Some(slots) = self.balance.slots_mut(sent.topic, from) {
+        };
+        let Some((id, ..)) = self.end_request(cx, number, peer, from, Outcome::Rejected) else { return };
+        if let Some(slots) = self.balance.slots_mut(topic, from) {
             slots.on_full(cx.now);
         }
-        if self.table.get(sent.call).is_some_and(|call| call.to == Callee::Any) {
-            self.table.unbind(cx.now, sent.call);
-            self.table.unbound.mark_changed(sent.topic);
-        }
+        self.enter(cx, id, Route::AwaitSlot);
+        self.table.index.unbound.mark_changed(topic);
     }
 
     pub(crate) fn on_slots(&mut self, cx: &Context, from: MemberId, topic: TopicKey, free: u16, total: u16) {
@@ -203,11 +230,6 @@ impl Calls {
         }
         slots.on_offer(cx.now, free, total);
         self.offers.push((from, topic));
-        self.table.unbound.mark_changed(topic);
+        self.table.index.unbound.mark_changed(topic);
     }
-}
-
-/// Returns the error of a call that has waited for room until its deadline.
-pub(super) fn all_busy() -> CallError {
-    CallError::new(CallErrorKind::Busy, "all members that serve the topic are busy")
 }

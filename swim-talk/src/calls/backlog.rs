@@ -24,10 +24,12 @@ const BATCH_MAX: usize = 256;
 pub(super) type Service = (MemberId, TopicKey);
 
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone))]
 pub(super) struct Backlog {
     services: BTreeMap<Service, Waiting>,
 }
 
+#[cfg_attr(test, derive(Clone))]
 struct Waiting {
     /// Numbers of the requests. Some may have ended.
     requests: VecDeque<u32>,
@@ -40,8 +42,8 @@ struct Waiting {
 }
 
 impl Backlog {
-    /// Adds a request that a member has rejected.
-    pub(super) fn add(&mut self, now: Instant, service: Service, number: u32, error: CallError) {
+    /// Records that a member has rejected a request, which then waits here.
+    pub(super) fn on_rejected(&mut self, now: Instant, service: Service, error: CallError) {
         let waiting = self.services.entry(service).or_insert_with(|| Waiting {
             requests: VecDeque::new(),
             error: CallErrorKind::Busy.into(),
@@ -49,7 +51,6 @@ impl Backlog {
             delay: RETRY,
             batch: 1,
         });
-        waiting.requests.push_back(number);
         waiting.error = error;
         // Only once for all requests that were sent before the first rejection.
         if waiting.batch > 1 {
@@ -60,7 +61,7 @@ impl Backlog {
     }
 
     /// Adds a request behind those that wait for the member.
-    pub(super) fn add_behind(&mut self, service: Service, number: u32) {
+    pub(super) fn insert(&mut self, service: Service, number: u32) {
         let Some(waiting) = self.services.get_mut(&service) else {
             return violated!("requests wait for the member");
         };

@@ -23,7 +23,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 use super::slots::{Slots, patience};
-use super::table::Binding;
+use super::state::Binding;
 use crate::header::LateBinding;
 use crate::owners::mix;
 use crate::topic::TopicKey;

@@ -9,6 +9,8 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
+use super::call::Call;
+use super::state::Request;
 use crate::context::Context;
 use crate::header::{Header, Payload};
 use crate::links::Lane;
@@ -41,7 +43,13 @@ enum State {
 }
 
 impl Cancellations {
-    pub(super) fn add(&mut self, cx: &Context, peer: MemberId, number: u32, deadline: Instant) {
+    /// Notes that a request is about to be cancelled, if its member would wait for credit without that message.
+    pub(super) fn keep(&mut self, cx: &Context, call: &Call, Request { peer, number, .. }: Request) {
+        // Only the response shows that a call for another member has parts.
+        let has_parts = call.options.in_parts || !call.parts.is_empty();
+        if !has_parts || call.options.runs_to_end {
+            return;
+        }
         let Some(epoch) = cx.epoch_of(peer) else { return };
         if self.kept.len() == KEPT_MAX {
             // Cancellations for live members must not displace those that wait for a return.
@@ -49,7 +57,7 @@ impl Cancellations {
             self.kept.remove(oldest.unwrap_or(0));
         }
         let state = if cx.is_live(peer) { State::Sent } else { State::MaybeLost };
-        self.kept.push_back(Cancellation { peer, epoch, number, deadline, state });
+        self.kept.push_back(Cancellation { peer, epoch, number, deadline: call.deadline, state });
     }
 
     pub(super) fn on_members_changed(&mut self, cx: &mut Context) {

@@ -17,7 +17,7 @@ use crate::topic::TopicKey;
 pub(super) const RETRY: Duration = Duration::from_millis(100);
 
 /// Calls that can go to the same members. If the first one finds no room, the others would not, either.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Group {
     pub(super) topic: TopicKey,
     pub(super) among: Option<Vec<MemberId>>,
@@ -26,6 +26,7 @@ pub(super) struct Group {
 
 /// The calls of one group.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone))]
 struct Line {
     /// Their deadlines by their ids; `None` for a call that keeps its place with any time.
     in_order: BTreeMap<u64, Option<Instant>>,
@@ -41,6 +42,7 @@ pub(super) enum Rank {
 }
 
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone))]
 pub(super) struct Unbound {
     /// No line is empty.
     groups: BTreeMap<Group, Line>,

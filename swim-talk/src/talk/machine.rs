@@ -147,8 +147,7 @@ impl Talk {
         }
         let (links, mut cx) = self.cx.split_links();
         links.check_addresses(&mut cx);
-        self.calls.repeat_cancellations(&mut self.cx);
-        self.calls.retry_waiting(&mut self.cx);
+        self.calls.on_members_changed(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
         self.losses.on_members_changed(&self.cx);
         let stranded = self.own_broadcasts.on_members_changed(&self.cx);

@@ -1,0 +1,220 @@
+//! Sends requests, credit and cancellations.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use swim_core::MemberId;
+
+use super::Calls;
+use super::state::{Binding, Request, Route, State, explain};
+use super::table::OpenRequest;
+use crate::call_error::{CallError, CallErrorKind};
+use crate::context::Context;
+use crate::dest::SendError;
+use crate::header::{Header, LateBinding, Payload, encode_topics};
+use crate::links::{Lane, lane_for};
+use crate::parts::{INITIAL_WINDOW, part_size};
+use crate::topic::TopicKey;
+
+/// Requests.
+impl Calls {
+    /// Sends a request to a member, or lets it wait behind those that the member has rejected.
+    pub(super) fn request(&mut self, cx: &mut Context, id: u64, member: MemberId, binding: Binding) {
+        let service = (member, self.table.get(id).map_or(0, |call| call.topic.raw()));
+        match self.table.index.backlog.error(service) {
+            Some(error) if !self.is_draining => self.back_off(cx, id, member, error.clone()),
+            _ => self.request_now(cx, id, member, binding),
+        }
+    }
+
+    pub(super) fn request_now(&mut self, cx: &mut Context, id: u64, member: MemberId, binding: Binding) {
+        let peer = self.relay_for(cx, id, member).unwrap_or(member);
+        let number = self.add_request(cx, id, peer, alloc::vec![member], 0, binding);
+        self.send_request(cx, number, peer);
+    }
+
+    /// Sends a request to each group of members. The first member of a group forwards it to the others.
+    pub(super) fn request_all(&mut self, cx: &mut Context, id: u64, members: Vec<MemberId>) {
+        // First all attempts, then all requests: an immediate error must not end the call before the last member is asked.
+        let mut requests = Vec::new();
+        for group in cx.groups(0, members) {
+            let Some(&first) = group.first() else {
+                violated!("no group is empty");
+                continue;
+            };
+            let relay = if group.len() == 1 { self.relay_for(cx, id, first) } else { None };
+            let peer = relay.unwrap_or(first);
+            requests.push((self.add_request(cx, id, peer, group, 0, Binding::Early), peer));
+        }
+        for (number, peer) in requests {
+            self.send_request(cx, number, peer);
+        }
+    }
+
+    /// Returns the relay for a request. There is none for a forwarded call, whose caller chooses the relays.
+    fn relay_for(&self, cx: &Context, id: u64, member: MemberId) -> Option<MemberId> {
+        cx.relay_to(member, Lane::Quick)
+            .filter(|_| self.table.get(id).is_some_and(|call| call.forwarded().is_none()))
+    }
+
+    /// Begins an attempt at the members `to`, over the link to `peer`. Returns its number.
+    pub(super) fn add_request(
+        &mut self,
+        cx: &Context,
+        id: u64,
+        peer: MemberId,
+        to: Vec<MemberId>,
+        relays: u8,
+        binding: Binding,
+    ) -> u32 {
+        if let Some(call) = self.table.get_mut(id).filter(|call| call.options.is_idempotent) {
+            call.crash_limit.on_request(cx, &to);
+        }
+        let number = self.table.next_number();
+        self.enter(cx, id, Route::Send(Request { number, peer, sent: cx.now, relays, binding }, to));
+        number
+    }
+
+    pub(super) fn send_request(&mut self, cx: &mut Context, number: u32, peer: MemberId) {
+        let Some(open) = self.table.request_to(number, peer) else {
+            return violated!("a request is open until it is sent");
+        };
+        let OpenRequest { call, request, to, .. } = open;
+        let is_direct = to == [peer];
+        let topic = call.topic.raw();
+        let mut terms = None;
+        for &member in to {
+            let round_trip = cx.node.round_trip(member);
+            terms = self.balance.on_request(
+                cx.now,
+                topic,
+                member,
+                request.binding,
+                round_trip,
+                call.options.timeout,
+            );
+        }
+        if terms.is_some() {
+            self.offers.retain(|&offer| offer != (peer, topic));
+        }
+        let (ids, parents) = encode_topics(call.topic.parents(), terms.map(LateBinding::to_id));
+        // At least 1 ms, because a timeout of 0 would end a request to this member before it starts.
+        let timeout = call.deadline.since(cx.now).as_millis().max(1);
+        let timeout = u32::try_from(timeout).unwrap_or(u32::MAX);
+        let header = Header::Ask { call: number, topic, timeout, acks: call.options.acks, ids: parents };
+        let mut payload = Payload::with_ids(header, ids, call.body.clone());
+        if !is_direct || call.forwarded().is_some() {
+            payload = open.forward(cx, if is_direct { &[] } else { to }, &payload);
+        }
+        // A forwarder would not pass the trace on.
+        let trace = if is_direct { call.options.trace } else { None };
+        let len = call.body.len();
+        let lane = lane_for(len);
+        // The member would discard it, and reply that it is busy.
+        let max = if is_direct && lane == Lane::Bulk { cx.max_message_of(peer) } else { None };
+        if let Some(max) = max
+            && len > max
+        {
+            let why = alloc::format!("it has {len} bytes, and the member accepts {max}");
+            return self.on_unsent(cx, number, peer, &CallError::new(CallErrorKind::TooLong, &why));
+        }
+        let queued = if cx.node.member_by_id(peer).is_some() {
+            if let Some(trace) = trace {
+                let trace = Payload::new(Header::Trace { call: number, trace }, Bytes::new()).on_topic(topic);
+                // If it does not fit the queue, the request does not, either.
+                let _sent = cx.push(peer, lane, trace);
+            }
+            cx.push(peer, lane, payload)
+        } else {
+            Err(SendError::UnknownMember)
+        };
+        match queued {
+            Ok(()) if call.options.in_parts => open.send_credit(cx, lane, to, INITIAL_WINDOW),
+            Ok(()) => {}
+            Err(SendError::Full) => {
+                let busy = CallError::new(CallErrorKind::Busy, "the send queue to this member is full");
+                self.on_unsent(cx, number, peer, &busy);
+            }
+            Err(_) => {
+                let error = explain(&cx.join, CallErrorKind::Unreachable);
+                self.on_unsent(cx, number, peer, &error);
+            }
+        }
+    }
+
+    /// Records that the program has read a part, and sends new credit if the member needs it.
+    pub(super) fn on_part_read(&mut self, cx: &mut Context, id: u64, from: MemberId, body: &Bytes) {
+        let Some(call) = self.table.get_mut(id) else { return };
+        let members = call.parts.len();
+        let credit = call.parts.get_mut(&from).and_then(|parts| parts.on_read(part_size(body), members));
+        // Without flow control, the member expects no credit.
+        if let Some(credit) = credit.filter(|_| call.options.in_parts)
+            && let Some((request, to)) = call.state.requests().find(|(_, to)| to.contains(&from))
+        {
+            OpenRequest { id, call, request, to }.send_credit(cx, Lane::Quick, &[from], credit);
+        }
+    }
+}
+
+/// Cancellations.
+impl Calls {
+    /// Cancels a request at the members that have not responded.
+    pub(super) fn cancel_request(
+        &mut self,
+        cx: &mut Context,
+        topic: TopicKey,
+        request: Request,
+        to: &[MemberId],
+    ) {
+        for &member in to {
+            self.free_slot(topic, member, request.binding, None);
+        }
+        // A request that was still queued here needs no message to the member.
+        if !cx.links.withdraw_request(request.peer, request.number) {
+            let cancel = Payload::new(Header::Cancel { call: request.number }, Bytes::new());
+            let _sent = cx.send(request.peer, Lane::Quick, cancel);
+        }
+    }
+
+    /// Stops expecting the responses to an attempt, whose handlers keep running.
+    pub(super) fn abandon_attempt(&mut self, topic: TopicKey, attempt: &State) {
+        let binding = attempt.requests().next().map_or(Binding::Early, |(request, _)| request.binding);
+        for member in attempt.members() {
+            self.free_slot(topic, member, binding, None);
+        }
+    }
+}
+
+impl OpenRequest<'_> {
+    /// Sends credit to some callees: the total number of bytes that the caller accepts from each.
+    pub(super) fn send_credit(&self, cx: &mut Context, lane: Lane, to: &[MemberId], bytes: u64) {
+        let Request { number, peer, .. } = self.request;
+        let mut credit = Payload::new(Header::Credit { call: number, bytes }, Bytes::new());
+        if self.to != [peer] {
+            credit = self.forward(cx, to, &credit);
+        }
+        // If it is lost, the call ends at its deadline.
+        let _sent = cx.push(peer, lane, credit.on_topic(self.call.topic.raw()));
+    }
+
+    /// Cancels a request that is given up after a break. The peer ends the requests that it has when it notices the break,
+    /// but this one may arrive later, over the other link. A response in parts would wait for credit until its deadline.
+    pub(super) fn cancel_after_break(&self, cx: &mut Context) {
+        let Request { number, peer, .. } = self.request;
+        if self.call.options.runs_to_end {
+            return;
+        }
+        // Behind the request, if possible. Without any link, the peer has yet to notice the end of the request's link.
+        let lanes = [lane_for(self.call.body.len()), Lane::Quick, Lane::Bulk];
+        if let Some(lane) = lanes.into_iter().find(|&lane| cx.links.has_link(peer, lane)) {
+            let cancel = Payload::new(Header::Cancel { call: number }, Bytes::new());
+            let _sent = cx.push(peer, lane, cancel.on_topic(self.call.topic.raw()));
+        }
+    }
+
+    /// Wraps a message of the call's author for the members `to`, or for the peer itself if there are none.
+    fn forward(&self, cx: &Context, to: &[MemberId], payload: &Payload) -> Payload {
+        let (author, hops) = self.call.forwarded().map_or((cx.id, 0), |it| (it.author, it.hops));
+        Payload::forward(author, hops + 1, to, payload.encode())
+    }
+}

@@ -1,0 +1,214 @@
+//! Chooses the next state of a call in `Routing`. `any` and `owner` have the rules of those two destinations.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use swim_core::{Member, MemberId};
+
+use super::Calls;
+use super::call::{AnyMember, Callee, Filter};
+use super::state::{Binding, Input, Outcome, Retry, Route, State};
+use crate::call_error::{CallError, CallErrorKind};
+use crate::context::Context;
+use crate::dest::{Dest, OwnedDest};
+use crate::subscriptions::may_restart;
+use crate::topic::TopicId;
+
+/// Maximum number of relays tried for one request.
+const RELAYS_MAX: u8 = 2;
+
+impl Filter {
+    pub(super) fn new(cx: &mut Context, to: Dest<'_>, topic: &TopicId) -> Self {
+        match to {
+            // A borrowed condition selects the members now, and a selection does at each attempt.
+            Dest::Where(matches) | Dest::AnyWhere(matches) => {
+                let mut among = cx.receivers_where(topic, matches);
+                if among.is_empty() {
+                    // None of them serves the topic now, but one may be restarting.
+                    let all = cx.node.members().chain(cx.node.departed());
+                    let restarting =
+                        all.filter(|member| may_restart(cx.now, member, topic) && matches(member));
+                    among.extend(restarting.map(|member| member.name().id()));
+                }
+                Self { among: Some(among), selection: None }
+            }
+            Dest::Owned(_) | Dest::Matching(_) | Dest::Nearest(_) => {
+                Self { among: None, selection: to.to_owned() }
+            }
+            _ => Self::default(),
+        }
+    }
+
+    /// Returns whether a member could be asked once it serves the topic.
+    fn admits(&self, member: &Member<'_>) -> bool {
+        match &self.selection {
+            Some(OwnedDest::Where(matches) | OwnedDest::AnyWhere(matches)) => matches(member),
+            Some(_) => true,
+            None => self.among.as_ref().is_none_or(|among| among.contains(&member.name().id())),
+        }
+    }
+}
+
+impl Calls {
+    pub(super) fn route(&mut self, cx: &mut Context, id: u64) {
+        match self.table.get(id).map(|call| &call.to) {
+            // It has waited for its member to rejoin.
+            Some(&Callee::One { member, rejection: Some(_) }) if cx.is_live(member) => {
+                self.request_now(cx, id, member, Binding::Early);
+            }
+            Some(Callee::One { rejection: Some(_), .. }) => _ = self.await_handler(cx, id),
+            Some(&Callee::One { member, rejection: None }) => self.request(cx, id, member, Binding::Early),
+            Some(Callee::Any(_)) => _ = self.route_to_any(cx, id),
+            Some(Callee::Owner(_)) => self.route_to_owner(cx, id),
+            Some(Callee::Many(_)) => self.route_to_many(cx, id),
+            None => violated!("only an open call is routed"),
+        }
+    }
+
+    /// Repeats an attempt at its member, unless the destination chooses members itself.
+    pub(super) fn repeat(&mut self, cx: &mut Context, id: u64, member: MemberId) {
+        match self.table.get(id).map(|call| &call.to) {
+            Some(Callee::One { .. } | Callee::Many(_)) => self.request(cx, id, member, Binding::Early),
+            _ => self.route(cx, id),
+        }
+    }
+
+    /// Repeats attempts that have waited in `Backoff` or `Paused`.
+    pub(super) fn retry(&mut self, cx: &mut Context, numbers: Vec<u32>) {
+        self.is_draining = true;
+        for number in numbers {
+            if let Some((id, _, State::Backoff(retry) | State::Paused { retry, .. })) =
+                self.table.attempt(number)
+            {
+                let member = retry.member;
+                self.table.step(cx.now, id, Input::Retry(number));
+                self.repeat(cx, id, member);
+            }
+        }
+        self.is_draining = false;
+    }
+
+    /// Sends a request to all members of a call's destination, or waits until there are some.
+    fn route_to_many(&mut self, cx: &mut Context, id: u64) {
+        self.select(cx, id);
+        let Some(call) = self.table.get(id) else { return violated!("only an open call is routed") };
+        let mut members = cx.receivers_where(&call.topic, &|_| true);
+        if let Some(among) = call.to.among() {
+            let receivers: BTreeSet<MemberId> = members.into_iter().collect();
+            members = among.iter().copied().filter(|member| receivers.contains(member)).collect();
+        }
+        // Members that only subscribe would reject it at once.
+        if !cx.is_served_by(&call.topic, &members) && self.await_handler(cx, id) {
+            return;
+        }
+        if members.is_empty() {
+            self.expire(cx, id, CallErrorKind::NoHandler);
+        } else {
+            self.request_all(cx, id, members);
+        }
+    }
+
+    /// Applies the selection of a call to the members that are known now.
+    pub(super) fn select(&mut self, cx: &mut Context, id: u64) {
+        if let Some(call) = self.table.get_mut(id)
+            && let Callee::Any(AnyMember { filter, .. }) | Callee::Many(filter) = &mut call.to
+            && let Some(selection) = &filter.selection
+        {
+            filter.among = cx.receivers_among(selection.borrowed(), &call.topic);
+        }
+    }
+
+    pub(super) fn clear_tried(&mut self, id: u64) {
+        if let Some(call) = self.table.get_mut(id) {
+            call.to.clear_tried();
+        }
+    }
+
+    /// Lets a call wait for a member to ask. Returns `false` if it may not wait any longer.
+    pub(super) fn await_handler(&mut self, cx: &Context, id: u64) -> bool {
+        let Some(call) = self.table.get(id) else { return false };
+        let is_candidate = |candidate: &Member<'_>| match &call.to {
+            Callee::One { member, .. } => candidate.name().id() == *member,
+            to => to.filter().is_none_or(|filter| filter.admits(candidate)),
+        };
+        let mut others = cx.node.members().skip(1).chain(cx.node.departed());
+        // The first two conditions only save the search.
+        let expects_restart = call.options.waits_for_restart
+            && !call.has_waited_for_slot
+            && others.any(|member| may_restart(cx.now, &member, &call.topic) && is_candidate(&member));
+        self.enter(cx, id, Route::AwaitHandler { expects_restart })
+    }
+
+    /// Handles a request that has not run. The call tries another member, a relay, the same member later, or the next owner,
+    /// in this order and as far as its destination allows.
+    pub(super) fn on_rejected(
+        &mut self,
+        cx: &mut Context,
+        number: u32,
+        peer: MemberId,
+        from: MemberId,
+        error: CallError,
+    ) {
+        let Some((id, request, _)) = self.end_request(cx, number, peer, from, Outcome::Rejected) else {
+            return;
+        };
+        let Some(call) = self.table.get(id) else { return violated!("a rejection does not end a call") };
+        let topic = call.topic.raw();
+        let kind = error.kind();
+        if kind == CallErrorKind::NoHandler {
+            self.balance.on_no_handler(cx.now, topic, from);
+        }
+        // Its caller chooses the relays, and waits.
+        if call.forwarded().is_some() {
+            return self.fail(cx, id, Some(from), error);
+        }
+        if self.try_other_member(cx, id, from, kind) {
+            return;
+        }
+        if kind == CallErrorKind::Unreachable
+            && request.relays < RELAYS_MAX
+            && let Some(relay) = cx.choose_relay(from)
+        {
+            let number =
+                self.add_request(cx, id, relay, alloc::vec![from], request.relays + 1, Binding::Early);
+            return self.send_request(cx, number, relay);
+        }
+        let is_transient = matches!(kind, CallErrorKind::Busy | CallErrorKind::Unreachable);
+        if is_transient {
+            self.clear_tried(id);
+            if cx.is_live(from) {
+                self.table.index.backlog.on_rejected(cx.now, (from, topic), error.clone());
+                return self.back_off(cx, id, from, error);
+            }
+        }
+        match self.table.get_mut(id).map(|call| &mut call.to) {
+            Some(Callee::Owner(_)) => self.on_rejected_by_owner(cx, id, from, error),
+            Some(Callee::One { rejection, .. }) if is_transient => {
+                *rejection = Some(error.clone());
+                if self.await_handler(cx, id) {
+                    // Each wait for a member counts as an attempt.
+                    self.table.next_number();
+                } else {
+                    self.fail(cx, id, Some(from), error);
+                }
+            }
+            // No other member accepts it now. One may join, or rejoin.
+            Some(Callee::Any(to)) if is_transient => {
+                if to.filter.among.is_some() {
+                    if !self.await_handler(cx, id) {
+                        return self.fail(cx, id, Some(from), error);
+                    }
+                    self.table.step(cx.now, id, Input::Wake);
+                }
+                self.route_to_any(cx, id);
+            }
+            _ => self.fail(cx, id, Some(from), error),
+        }
+    }
+
+    /// Lets an attempt wait in the backlog of its member.
+    pub(super) fn back_off(&mut self, cx: &Context, id: u64, member: MemberId, error: CallError) {
+        let number = self.table.next_number();
+        self.enter(cx, id, Route::BackOff(Retry { number, member, error }));
+    }
+}

@@ -1,0 +1,451 @@
+//! The states of a call, and its transitions, as a pure function.
+//!
+//! ```text
+//!              ┌───────────────── the wait is over ────────────────────┐
+//!              ▼                                                       │
+//!  new ──► Routing ──► BeforeJoin, NoHandler, Held, AllBusy, Backoff, Paused
+//!           │ │ ▲
+//!           │ ▼ │ rejected, or lost and idempotent
+//!           │ Sent ── response, error, or lost ──► Ended ◄── any state: deadline, or cancellation
+//!           │                                        ▲
+//!           └──────── no member is left to ask ──────┘
+//! ```
+//!
+//! | state | the call waits because | until |
+//! |---|---|---|
+//! | `BeforeJoin` | this member has not joined, so it knows no other one | the join succeeds or fails |
+//! | `NoHandler` | no live member serves the topic, or the named member or the owner is unavailable | the members or their topics change. It fails at its handler deadline |
+//! | `Held` | after an outage, the owner of its key only stands in for a member that may be about to rejoin | the members change, [the hold](super::owner) expires, or this member leaves. It fails at its handler deadline |
+//! | `AllBusy` | no member has a free slot for a call to any member | a slot is free and [it is next](super::unbound). Load shedding can fail it earlier |
+//! | `Backoff` | its member has rejected it, or an earlier call, as busy or unreachable | [its turn](super::backlog) comes, or that member is no longer live |
+//! | `Paused` | it may have crashed too many members | [one of them](super::policy::crash_limit) turns out to run. It fails if all have exited |
+//! | `Sent` | its request is queued, in flight, or being handled | a response or an error arrives, or the link breaks |
+//!
+//! A call never waits in `Routing`: within the same input, its destination chooses the next state. A call to many members has
+//! one attempt for each group of them. It is then in `FanOut`, where each attempt is `Sent`, `Backoff` or `Paused`.
+//!
+//! # Rules
+//!
+//! [`Call::step`] is the only transition. Each branch that keeps a rule names it, and `model` checks them in all orders of steps.
+//!
+//! * **At most once.** Each attempt has its own number, and a link delivers a message at most once. A call is routed again only
+//!   on evidence that its request has not started: it was removed from the send queue, or the callee or a relay has rejected or
+//!   returned it. A broken link is no such evidence, so only an idempotent call continues after one.
+//! * **One end.** A call ends exactly once, and has no reply after that.
+//! * **Deadline.** No state lasts beyond the deadline of the call.
+//! * **Truthful errors.** An error says that the request has not run only if none of its attempts can have started.
+
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use core::{mem, slice};
+
+use swim_core::{Instant, JoinStatus, MemberId};
+
+use super::call::{Call, Callee};
+use super::options::CallEvent;
+use super::unbound::Group;
+use crate::call_error::{CallError, CallErrorKind};
+
+#[cfg_attr(test, derive(Clone, Debug))]
+pub(super) enum State {
+    Routing,
+    BeforeJoin,
+    NoHandler,
+    Held,
+    AllBusy(Group),
+    Backoff(Retry),
+    Paused {
+        retry: Retry,
+        until: Instant,
+    },
+    Sent(Request, Vec<MemberId>),
+    /// The attempts of a call to many members. A member is missing here while its attempt is routed again, which must
+    /// happen before the last attempt ends.
+    FanOut(Vec<State>),
+    /// Its replies can still be read.
+    Ended,
+}
+
+/// A request whose responses are expected. [`State::Sent`] also has the callees that have not responded.
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug))]
+pub(super) struct Request {
+    /// Identifies the attempt, also on the wire.
+    pub(super) number: u32,
+    /// Member at the other end of the link: the callee, or a member that forwards the request.
+    pub(super) peer: MemberId,
+    pub(super) sent: Instant,
+    /// Number of relays tried before.
+    pub(super) relays: u8,
+    pub(super) binding: Binding,
+}
+
+/// Whether a request stays with its member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Binding {
+    Early,
+    /// The member returns it if it has to wait.
+    Late,
+}
+
+/// An attempt that waits to be sent again.
+#[derive(Clone)]
+#[cfg_attr(test, derive(Debug))]
+pub(super) struct Retry {
+    /// Identifies the attempt. The next request gets another number.
+    pub(super) number: u32,
+    pub(super) member: MemberId,
+    /// The result of the call if it is still waiting at its deadline.
+    pub(super) error: CallError,
+}
+
+pub(super) enum Input<'a> {
+    /// The destination has chosen the next state, or the state of a further attempt.
+    Route(Route),
+    /// The wait in `BeforeJoin`, `NoHandler`, `Held` or `AllBusy` is over.
+    Wake,
+    /// The wait of the attempt with this number in `Backoff` or `Paused` is over.
+    Retry(u32),
+    /// The attempt with this number stays in `Paused`.
+    Prolong {
+        number: u32,
+        until: Instant,
+    },
+    /// A request has ended at one of its callees.
+    Outcome {
+        number: u32,
+        member: MemberId,
+        outcome: Outcome,
+    },
+    /// The call has run out of time or of members. `is_queued` is set if its request is still in the send queue.
+    Expire {
+        kind: CallErrorKind,
+        is_queued: bool,
+        join: &'a JoinStatus,
+    },
+    Cancel,
+}
+
+pub(super) enum Route {
+    AwaitJoin,
+    /// There is no member to ask. `expects_restart` is set if one that could be asked is restarting.
+    AwaitHandler {
+        expects_restart: bool,
+    },
+    Hold,
+    AwaitSlot,
+    BackOff(Retry),
+    Pause {
+        retry: Retry,
+        until: Instant,
+    },
+    Send(Request, Vec<MemberId>),
+    /// Gives up at a member, or without one.
+    Fail(Option<MemberId>, CallError),
+}
+
+pub(super) enum Outcome {
+    /// The last response, or an error after which the request may have run.
+    Finished(CallEvent),
+    /// The request has not started, and never will.
+    Rejected,
+    /// A link on its way has broken. `is_live` is set unless the member is known to have failed or left.
+    Lost { is_live: bool },
+}
+
+/// The result of a transition.
+pub(super) struct Transition {
+    /// The state, or the attempt, that the call has left.
+    pub(super) left: Option<State>,
+    /// Position, in [`State::parts`], of the state or the attempt that it has entered.
+    pub(super) entered: Option<usize>,
+    pub(super) verdict: Verdict,
+}
+
+/// Action that follows a transition.
+pub(super) enum Verdict {
+    /// Nothing to do until the next input.
+    Wait,
+    /// Routes the call, or its attempt at the member, again.
+    Route,
+    Reply(CallEvent),
+    /// Delivers the last reply to a call to many members, and then [`CallEvent::Done`].
+    ReplyAndDone(CallEvent),
+}
+
+impl State {
+    /// Returns the attempts of a fan-out, or else the state itself.
+    pub(super) fn parts(&self) -> &[Self] {
+        match self {
+            Self::FanOut(attempts) => attempts,
+            state => slice::from_ref(state),
+        }
+    }
+
+    fn parts_mut(&mut self) -> &mut [Self] {
+        match self {
+            Self::FanOut(attempts) => attempts,
+            state => slice::from_mut(state),
+        }
+    }
+
+    pub(super) fn number(&self) -> Option<u32> {
+        match self {
+            Self::Sent(Request { number, .. }, _)
+            | Self::Backoff(Retry { number, .. })
+            | Self::Paused { retry: Retry { number, .. }, .. } => Some(*number),
+            _ => None,
+        }
+    }
+
+    fn position(&self, number: u32) -> Option<usize> {
+        self.parts().iter().position(|attempt| attempt.number() == Some(number))
+    }
+
+    pub(super) fn attempt(&self, number: u32) -> Option<&Self> {
+        self.parts().iter().find(|attempt| attempt.number() == Some(number))
+    }
+
+    /// Returns the requests whose responses are expected, each with the callees that have not responded.
+    pub(super) fn requests(&self) -> impl Iterator<Item = (Request, &[MemberId])> {
+        self.parts().iter().filter_map(|attempt| match attempt {
+            Self::Sent(request, to) => Some((*request, to.as_slice())),
+            _ => None,
+        })
+    }
+
+    /// Returns the members at which there is an attempt.
+    pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
+        let members = self.parts().iter().flat_map(|attempt| match attempt {
+            Self::Sent(_, to) => to.as_slice(),
+            Self::Backoff(retry) | Self::Paused { retry, .. } => slice::from_ref(&retry.member),
+            _ => &[],
+        });
+        members.copied()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self, Self::Ended)
+    }
+
+    /// Removes an attempt, whose member is then routed again.
+    fn take(&mut self, at: usize) -> Self {
+        match self {
+            Self::FanOut(attempts) => attempts.swap_remove(at),
+            state => mem::replace(state, Self::Routing),
+        }
+    }
+}
+
+impl Transition {
+    fn stay(verdict: Verdict) -> Self {
+        Self { left: None, entered: None, verdict }
+    }
+
+    fn leave(left: State, verdict: Verdict) -> Self {
+        Self { left: Some(left), entered: None, verdict }
+    }
+
+    pub(super) fn impossible() -> Self {
+        violated!("each input is for a state that expects it");
+        Self::stay(Verdict::Wait)
+    }
+}
+
+impl Call {
+    pub(super) fn step(&mut self, now: Instant, input: Input<'_>) -> Transition {
+        match (&self.state, input) {
+            // Rule "one end".
+            (State::Ended, _) => Transition::impossible(),
+
+            (_, Input::Prolong { number, until: later }) => {
+                let at = self.state.position(number);
+                let Some(State::Paused { until, .. }) = at.map(|at| &mut self.state.parts_mut()[at]) else {
+                    return Transition::impossible();
+                };
+                *until = later;
+                Transition { left: None, entered: at, verdict: Verdict::Wait }
+            }
+            // Rule "at most once": no other state leads to a request.
+            (State::Routing | State::FanOut(_), Input::Route(route)) => self.route(now, route),
+
+            (State::BeforeJoin, Input::Wake) => {
+                // Its time to wait for a handler starts now.
+                self.handler_deadline = self.deadline.min(now + self.options.wait_for_handler);
+                Transition::leave(self.state.take(0), Verdict::Route)
+            }
+            (State::NoHandler | State::Held | State::AllBusy(_), Input::Wake) => {
+                Transition::leave(self.state.take(0), Verdict::Route)
+            }
+            (_, Input::Retry(number)) => match self.state.position(number) {
+                Some(at) if !matches!(self.state.parts()[at], State::Sent(..)) => {
+                    Transition::leave(self.state.take(at), Verdict::Route)
+                }
+                _ => Transition::impossible(),
+            },
+
+            (_, Input::Outcome { number, member, outcome }) => self.end_request(number, member, outcome),
+
+            // Rule "deadline".
+            (_, Input::Expire { kind, is_queued, join }) => {
+                let verdict = self.last_reply(kind, is_queued, join);
+                Transition::leave(mem::replace(&mut self.state, State::Ended), verdict)
+            }
+            (_, Input::Cancel) => {
+                Transition::leave(mem::replace(&mut self.state, State::Ended), Verdict::Wait)
+            }
+
+            (_, Input::Route(_) | Input::Wake) => Transition::impossible(),
+        }
+    }
+
+    fn route(&mut self, now: Instant, route: Route) -> Transition {
+        let next = match route {
+            Route::AwaitJoin => State::BeforeJoin,
+            Route::AwaitHandler { expects_restart } => {
+                if !self.may_await_handler(now, expects_restart) {
+                    return Transition::stay(Verdict::Route);
+                }
+                if let Callee::One { rejection: Some(error), .. } = &self.to {
+                    self.has_waited_for_slot |= self.counts_as_wait_for_slot(error);
+                }
+                State::NoHandler
+            }
+            Route::Hold => State::Held,
+            Route::AwaitSlot => {
+                self.has_waited_for_slot = true;
+                State::AllBusy(self.group())
+            }
+            Route::BackOff(retry) => {
+                self.has_waited_for_slot |= self.counts_as_wait_for_slot(&retry.error);
+                State::Backoff(retry)
+            }
+            Route::Pause { retry, until } => State::Paused { retry, until },
+            Route::Send(request, to) => State::Sent(request, to),
+            Route::Fail(member, error) => {
+                return Transition::stay(self.finish(CallEvent::error(member, error)));
+            }
+        };
+        match &mut self.state {
+            State::FanOut(attempts) => attempts.push(next),
+            state if self.to.is_many() && next.number().is_some() => {
+                *state = State::FanOut(alloc::vec![next])
+            }
+            state => *state = next,
+        }
+        Transition { left: None, entered: Some(self.state.parts().len() - 1), verdict: Verdict::Wait }
+    }
+
+    /// Returns whether the call may wait for a member to ask, and extends its time for that if there is a reason.
+    ///
+    /// One rule for all destinations: while a member that the call could ask is leaving, or has just left or exited, it waits
+    /// until its deadline, as it does after a crash that is not detected yet. So does a call that has waited for a busy member.
+    fn may_await_handler(&mut self, now: Instant, expects_restart: bool) -> bool {
+        let options = &self.options;
+        let was_extended = options.waits_for_restart
+            && self.handler_deadline == self.deadline
+            && options.timeout > options.wait_for_handler;
+        if self.has_waited_for_slot || options.waits_for_restart && expects_restart {
+            self.handler_deadline = self.deadline;
+        } else if self.to.among().is_some() && !was_extended {
+            // No member matches the condition, and none is expected.
+            return false;
+        }
+        now < self.handler_deadline
+    }
+
+    /// A program that has set `wait_for_handler` expects that limit once a member has left, which is busy before it does.
+    fn counts_as_wait_for_slot(&self, rejection: &CallError) -> bool {
+        rejection.kind() == CallErrorKind::Busy && self.options.waits_for_restart
+    }
+
+    fn end_request(&mut self, number: u32, member: MemberId, outcome: Outcome) -> Transition {
+        let Some(at) = self.state.position(number) else { return Transition::impossible() };
+        let State::Sent(_, to) = &mut self.state.parts_mut()[at] else { return Transition::impossible() };
+        let Some(callee) = to.iter().position(|&callee| callee == member) else {
+            return Transition::impossible();
+        };
+        to.swap_remove(callee);
+        let left = if to.is_empty() { Some(self.state.take(at)) } else { None };
+        let verdict = match outcome {
+            Outcome::Finished(reply) => self.finish(reply),
+            Outcome::Rejected => Verdict::Route,
+            Outcome::Lost { is_live } => {
+                let has_callee = is_live || matches!(self.to, Callee::Any(_) | Callee::Owner(_));
+                // Rule "at most once". Nor after the first part of the response, which the caller would read again.
+                if self.options.is_idempotent && has_callee && !self.parts.contains_key(&member) {
+                    // Rule "truthful errors".
+                    if !self.lost.contains(&member) {
+                        self.lost.push(member);
+                    }
+                    Verdict::Route
+                } else {
+                    self.finish(CallEvent::error(Some(member), CallErrorKind::Lost.into()))
+                }
+            }
+        };
+        Transition { left, entered: None, verdict }
+    }
+
+    /// Returns the last reply of a member, and ends the call unless it has attempts at others.
+    fn finish(&mut self, reply: CallEvent) -> Verdict {
+        let reply = self.corrected(reply);
+        if matches!(&self.state, State::FanOut(attempts) if !attempts.is_empty()) {
+            return Verdict::Reply(reply);
+        }
+        self.state = State::Ended;
+        if self.to.is_many() { Verdict::ReplyAndDone(reply) } else { Verdict::Reply(reply) }
+    }
+
+    /// Returns the reply with which a call expires in its current state.
+    fn last_reply(&self, kind: CallErrorKind, is_queued: bool, join: &JoinStatus) -> Verdict {
+        let error = match self.state {
+            State::BeforeJoin => explain(join, CallErrorKind::Unreachable),
+            State::AllBusy(_) => {
+                CallError::new(CallErrorKind::Busy, "all members that serve the topic are busy")
+            }
+            _ => explain(join, kind),
+        };
+        if self.to.is_many() {
+            if error.kind().may_have_run() {
+                return Verdict::Reply(CallEvent::Done { unanswered: self.state.members().collect() });
+            }
+            return Verdict::ReplyAndDone(CallEvent::error(None, error));
+        }
+        let (member, error) = match (&self.state, self.to.rejection()) {
+            (State::Sent(_, to), _) if is_queued => (to.first().copied(), CallErrorKind::Unreachable.into()),
+            // Rule "truthful errors": `kind` is `TimedOut` here.
+            (State::Sent(_, to), _) => (to.first().copied(), error),
+            (State::Backoff(retry) | State::Paused { retry, .. }, _) => {
+                (Some(retry.member), retry.error.clone())
+            }
+            (_, Some((member, rejection))) => (Some(member), rejection.clone()),
+            (_, None) => (None, error),
+        };
+        Verdict::Reply(self.corrected(CallEvent::error(member, error)))
+    }
+
+    /// Rule "truthful errors": replaces an error that says the request has not run, if an earlier attempt may have run.
+    fn corrected(&self, reply: CallEvent) -> CallEvent {
+        let CallEvent::Fault(member, error) = &reply else { return reply };
+        let lost = self.lost.iter().find(|&&lost| !self.to.is_many() || *member == Some(lost));
+        match lost {
+            Some(&lost) if !error.kind().may_have_run() => {
+                let (member, error) = self.crash_error(*member).unwrap_or((lost, CallErrorKind::Lost.into()));
+                CallEvent::error(Some(member), error)
+            }
+            _ => reply,
+        }
+    }
+}
+
+/// Returns an error of this kind, with the cause if this member has not joined.
+pub(super) fn explain(join: &JoinStatus, kind: CallErrorKind) -> CallError {
+    match join {
+        JoinStatus::Failed(error) if !kind.may_have_run() => CallError::new(kind, &error.to_string()),
+        JoinStatus::Joining { .. } if !kind.may_have_run() => {
+            CallError::new(kind, "this member has not joined yet")
+        }
+        _ => kind.into(),
+    }
+}
