@@ -31,7 +31,7 @@ pub(super) struct Backlog {
 
 #[cfg_attr(test, derive(Clone))]
 struct Waiting {
-    /// Numbers of the requests. Some may have ended.
+    /// Numbers of the attempts, which rise in this order until they wrap around.
     requests: VecDeque<u32>,
     /// Error with which the member has rejected the last one.
     error: CallError,
@@ -66,6 +66,17 @@ impl Backlog {
             return violated!("requests wait for the member");
         };
         waiting.requests.push_back(number);
+    }
+
+    /// Removes an attempt that has ended, so that it neither delays later ones nor uses up their turns.
+    pub(super) fn remove(&mut self, service: Service, number: u32) {
+        let Some(Waiting { requests, .. }) = self.services.get_mut(&service) else { return };
+        let Some(&first) = requests.front() else { return };
+        if let Ok(at) =
+            requests.binary_search_by_key(&number.wrapping_sub(first), |it| it.wrapping_sub(first))
+        {
+            requests.remove(at);
+        }
     }
 
     /// Returns why requests to a member wait, if there are any.

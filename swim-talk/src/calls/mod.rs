@@ -145,11 +145,13 @@ impl Calls {
                 self.cancellations.keep(cx, call, request);
             }
             let left = self.table.step(cx.now, id, Input::Cancel).left;
-            for attempt in left.iter().flat_map(State::parts) {
+            for (request, to) in left.iter().flat_map(State::requests) {
                 if runs_to_end {
-                    self.abandon_attempt(topic, attempt);
-                } else if let State::Sent(request, to) = attempt {
-                    self.cancel_request(cx, topic, *request, to);
+                    for &member in to {
+                        self.free_slot(topic, member, request.binding, None);
+                    }
+                } else {
+                    self.cancel_request(cx, topic, request, to);
                 }
             }
         }

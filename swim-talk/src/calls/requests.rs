@@ -6,7 +6,7 @@ use bytes::Bytes;
 use swim_core::MemberId;
 
 use super::Calls;
-use super::state::{Binding, Request, Route, State, explain};
+use super::state::{Binding, Request, Route, explain};
 use super::table::OpenRequest;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
@@ -173,14 +173,6 @@ impl Calls {
         if !cx.links.withdraw_request(request.peer, request.number) {
             let cancel = Payload::new(Header::Cancel { call: request.number }, Bytes::new());
             let _sent = cx.send(request.peer, Lane::Quick, cancel);
-        }
-    }
-
-    /// Stops expecting the responses to an attempt, whose handlers keep running.
-    pub(super) fn abandon_attempt(&mut self, topic: TopicKey, attempt: &State) {
-        let binding = attempt.requests().next().map_or(Binding::Early, |(request, _)| request.binding);
-        for member in attempt.members() {
-            self.free_slot(topic, member, binding, None);
         }
     }
 }

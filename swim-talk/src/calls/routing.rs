@@ -185,10 +185,7 @@ impl Calls {
             Some(Callee::Owner(_)) => self.on_rejected_by_owner(cx, id, from, error),
             Some(Callee::One { rejection, .. }) if is_transient => {
                 *rejection = Some(error.clone());
-                if self.await_handler(cx, id) {
-                    // Each wait for a member counts as an attempt.
-                    self.table.next_number();
-                } else {
+                if !self.await_handler(cx, id) {
                     self.fail(cx, id, Some(from), error);
                 }
             }

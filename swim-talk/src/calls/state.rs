@@ -106,11 +106,6 @@ pub(super) enum Input<'a> {
     Wake,
     /// The wait of the attempt with this number in `Backoff` or `Paused` is over.
     Retry(u32),
-    /// The attempt with this number stays in `Paused`.
-    Prolong {
-        number: u32,
-        until: Instant,
-    },
     /// A request has ended at one of its callees.
     Outcome {
         number: u32,
@@ -258,14 +253,6 @@ impl Call {
             // Rule "one end".
             (State::Ended, _) => Transition::impossible(),
 
-            (_, Input::Prolong { number, until: later }) => {
-                let at = self.state.position(number);
-                let Some(State::Paused { until, .. }) = at.map(|at| &mut self.state.parts_mut()[at]) else {
-                    return Transition::impossible();
-                };
-                *until = later;
-                Transition { left: None, entered: at, verdict: Verdict::Wait }
-            }
             // Rule "at most once": no other state leads to a request.
             (State::Routing | State::FanOut(_), Input::Route(route)) => self.route(now, route),
 

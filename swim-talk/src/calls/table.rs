@@ -4,7 +4,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::btree_map::Entry;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -49,8 +49,8 @@ pub(super) struct Index {
     pub(super) holds: Holds,
     pub(super) unbound: Unbound,
     pub(super) backlog: Backlog,
-    /// Attempts in `Paused`, in the order of the ends of their pauses. Some may have ended.
-    paused: VecDeque<(Instant, u32)>,
+    /// Attempts in `Paused`, by the ends of their pauses.
+    paused: BTreeSet<(Instant, u32)>,
 }
 
 /// Changes.
@@ -141,7 +141,7 @@ impl Index {
             }
             State::Paused { retry, until } => {
                 self.attempts.insert(retry.number, (id, None));
-                self.paused.push_back((*until, retry.number));
+                self.paused.insert((*until, retry.number));
             }
             State::Sent(request, _) => _ = self.attempts.insert(request.number, (id, Some(request.peer))),
             State::Routing | State::FanOut(_) | State::Ended => {}
@@ -158,7 +158,14 @@ impl Index {
                 }
             }
             State::AllBusy(group) => self.unbound.remove(group, id, call.deadline),
-            State::Backoff(retry) | State::Paused { retry, .. } => _ = self.attempts.remove(&retry.number),
+            State::Backoff(retry) => {
+                self.attempts.remove(&retry.number);
+                self.backlog.remove((retry.member, call.topic.raw()), retry.number);
+            }
+            State::Paused { retry, until } => {
+                self.attempts.remove(&retry.number);
+                self.paused.remove(&(*until, retry.number));
+            }
             State::Sent(request, _) => _ = self.attempts.remove(&request.number),
             State::Routing | State::FanOut(_) | State::Ended => {}
         }
@@ -292,15 +299,14 @@ impl CallTable {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let Index { deadlines, holds, unbound, backlog, paused, .. } = &self.index;
         let deadline = earlier(deadlines.first().map(|&(at, _)| at), holds.next_deadline());
-        let retry = earlier(unbound.next_deadline(), paused.front().map(|&(at, _)| at));
+        let retry = earlier(unbound.next_deadline(), paused.first().map(|&(at, _)| at));
         earlier(deadline, earlier(retry, backlog.next_deadline()))
     }
 
     /// Returns the number of the next attempt whose pause is over.
     pub(super) fn next_resumed(&mut self, now: Instant) -> Option<u32> {
-        let &(_, number) = self.index.paused.front().filter(|(until, _)| *until <= now)?;
-        self.index.paused.pop_front();
-        Some(number)
+        self.index.paused.first().filter(|(until, _)| *until <= now)?;
+        self.index.paused.pop_first().map(|(_, number)| number)
     }
 
     /// Returns the next call whose deadline or handler deadline has passed, and the kind of its error.

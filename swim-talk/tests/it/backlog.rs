@@ -258,3 +258,24 @@ fn a_call_waits_for_the_only_server_while_that_restarts_in_order() {
         }
     }
 }
+
+#[test]
+fn calls_succeed_soon_after_a_member_was_busy_for_longer_than_their_timeout() {
+    let (mut cluster, nodes, _) = cluster(320, 2);
+    let options = CallOptions::new().timeout(ms(500));
+    let call_for = |cluster: &mut Cluster<App>, seconds: usize| {
+        let mut calls = Vec::new();
+        for _ in 0..20 * seconds {
+            calls.extend((0..5).map(|_| cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "x", options)));
+            run(cluster, ms(50));
+        }
+        calls
+    };
+    cluster.with(nodes[1], |app, _| app.busy = Some("full"));
+    call_for(&mut cluster, 4);
+    cluster.with(nodes[1], |app, _| app.busy = None);
+    // The next retry follows within a second.
+    call_for(&mut cluster, 2);
+    let calls = call_for(&mut cluster, 1);
+    assert_eq!(count_answered(&cluster, nodes[0], &calls), calls.len());
+}

@@ -143,42 +143,41 @@ impl Calls {
         // The others may accept it by now.
         call.to.clear_tried();
         if call.crash_error(Some(member)).is_none() {
-            return self.repeat(cx, id, member);
-        }
-        let number = self.table.next_number();
-        let retry = Retry { number, member, error: CallErrorKind::Unreachable.into() };
-        match self.check_losses(cx, id, member) {
-            Some((last, error)) => self.fail(cx, id, Some(last), error),
-            None => _ = self.enter(cx, id, Route::Pause { retry, until: cx.now + PAUSE }),
+            self.repeat(cx, id, member);
+        } else {
+            self.pause(cx, id, member);
         }
     }
 
-    /// Continues a paused attempt if a loss has turned out to be no crash, and fails it once all were crashes.
+    /// Continues a paused attempt if a loss has turned out to be no crash.
     pub(in crate::calls) fn resume(&mut self, cx: &mut Context, number: u32) {
-        let Some((id, _, CallState::Paused { retry, .. })) = self.table.attempt(number) else { return };
-        let member = retry.member;
+        let Some((id, _, &CallState::Paused { retry: Retry { member, .. }, .. })) =
+            self.table.attempt(number)
+        else {
+            return violated!("the index has only paused attempts");
+        };
         let Some(call) = self.table.get_mut(id) else {
             return violated!("an attempt belongs to an open call");
         };
         call.crash_limit.losses.retain(|loss| loss.fate(cx) != Fate::Runs);
         if call.crash_error(Some(member)).is_none() {
             self.retry(cx, alloc::vec![number]);
-        } else if let Some((last, error)) = self.check_losses(cx, id, member) {
-            self.table.step(cx.now, id, Input::Retry(number));
-            self.fail(cx, id, Some(last), error);
         } else {
-            self.table.step(cx.now, id, Input::Prolong { number, until: cx.now + PAUSE });
+            self.table.step(cx.now, id, Input::Retry(number));
+            self.pause(cx, id, member);
         }
     }
 
-    /// Returns the error of a call if all processes that have lost it have exited. Otherwise it dials those that may run.
-    fn check_losses(&self, cx: &mut Context, id: u64, member: MemberId) -> Option<(MemberId, CallError)> {
-        let call = self.table.get(id)?;
+    /// Lets an attempt wait while a process that has lost it may still run, and fails it otherwise.
+    fn pause(&mut self, cx: &mut Context, id: u64, member: MemberId) {
+        let Some(call) = self.table.get(id) else { return violated!("only an open call is paused") };
         let losses = call.losses_for(Some(member));
         let undecided: Vec<MemberId> =
             losses.filter(|it| it.fate(cx) != Fate::Ended).map(|it| it.member).collect();
-        if undecided.is_empty() {
-            return call.crash_error(Some(member));
+        if undecided.is_empty()
+            && let Some((last, error)) = call.crash_error(Some(member))
+        {
+            return self.fail(cx, id, Some(last), error);
         }
         for member in undecided {
             if cx.is_live(member) {
@@ -186,6 +185,8 @@ impl Calls {
                 links.try_dial(cx, member, Lane::Quick);
             }
         }
-        None
+        let retry =
+            Retry { number: self.table.next_number(), member, error: CallErrorKind::Unreachable.into() };
+        self.enter(cx, id, Route::Pause { retry, until: cx.now + PAUSE });
     }
 }
