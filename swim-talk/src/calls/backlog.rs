@@ -93,6 +93,11 @@ impl Backlog {
         self.services.keys().copied().collect()
     }
 
+    #[cfg(test)]
+    pub(super) fn attempts(&self) -> impl Iterator<Item = u32> {
+        self.services.values().flat_map(|waiting| &waiting.requests).copied()
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         if self.services.is_empty() { None } else { self.services.values().map(|waiting| waiting.next).min() }
     }

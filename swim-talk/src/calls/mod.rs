@@ -45,6 +45,8 @@ mod balance;
 mod call;
 mod cancellations;
 mod forwarded;
+#[cfg(test)]
+mod model;
 mod options;
 mod owner;
 mod policy;

@@ -64,6 +64,11 @@ impl Holds {
         hold.calls
     }
 
+    #[cfg(test)]
+    pub(super) fn calls(&self) -> impl Iterator<Item = u64> {
+        self.by_shard.values().flat_map(|hold| &hold.calls).copied()
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.ends.first().map(|&(until, _)| until)
     }

@@ -334,3 +334,44 @@ fn earlier(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
         _ => a.or(b),
     }
 }
+
+#[cfg(test)]
+impl CallTable {
+    /// Returns an error unless the indexes have exactly the entries that follow from the states.
+    pub(super) fn check_indexes(&self) -> Result<(), alloc::string::String> {
+        let Index {
+            deadlines, attempts, before_join, awaiting_handler, holds, unbound, backlog, paused, ..
+        } = &self.index;
+        let mut actual: BTreeSet<(&str, u64)> = deadlines.iter().map(|&(_, id)| ("deadline", id)).collect();
+        actual.extend(before_join.iter().map(|&id| ("join", id)));
+        actual.extend(awaiting_handler.iter().map(|&id| ("handler", id)));
+        actual.extend(holds.calls().map(|id| ("hold", id)));
+        actual.extend(unbound.calls().map(|id| ("slot", id)));
+        actual.extend(attempts.keys().map(|&number| ("attempt", number.into())));
+        actual.extend(backlog.attempts().map(|number| ("backlog", number.into())));
+        actual.extend(paused.iter().map(|&(_, number)| ("pause", number.into())));
+
+        let mut expected = BTreeSet::new();
+        for (&id, call) in self.all.iter().filter(|(_, call)| !call.state.has_ended()) {
+            expected.insert(("deadline", id));
+            for state in call.state.parts() {
+                let names: &[&str] = match state {
+                    State::BeforeJoin => &["join"],
+                    State::NoHandler => &["handler"],
+                    State::Held => &["handler", "hold"],
+                    State::AllBusy(_) => &["slot"],
+                    State::Backoff(_) => &["attempt", "backlog"],
+                    State::Paused { .. } => &["attempt", "pause"],
+                    State::Sent(..) => &["attempt"],
+                    State::Routing | State::FanOut(_) | State::Ended => &[],
+                };
+                expected.extend(names.iter().map(|&name| (name, state.number().map_or(id, u64::from))));
+            }
+        }
+        if actual == expected {
+            Ok(())
+        } else {
+            Err(alloc::format!("they have {actual:?}, and not {expected:?}"))
+        }
+    }
+}

@@ -33,6 +33,12 @@ struct Line {
     passed_over: BTreeSet<(Reverse<Instant>, u64)>,
 }
 
+impl Line {
+    fn calls(&self) -> impl Iterator<Item = u64> {
+        self.in_order.keys().chain(self.passed_over.iter().map(|(_, id)| id)).copied()
+    }
+}
+
 /// The rank of a call. The lowest is sent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
@@ -100,11 +106,12 @@ impl Unbound {
     /// Returns the calls that avoid a member.
     pub(super) fn with_exceptions(&self) -> Vec<u64> {
         let groups = self.groups.iter().filter(|(group, _)| !group.except.is_empty());
-        let lines = groups.map(|(_, line)| line);
-        lines
-            .flat_map(|line| line.in_order.keys().chain(line.passed_over.iter().map(|(_, id)| id)))
-            .copied()
-            .collect()
+        groups.flat_map(|(_, line)| line.calls()).collect()
+    }
+
+    #[cfg(test)]
+    pub(super) fn calls(&self) -> impl Iterator<Item = u64> {
+        self.groups.values().flat_map(Line::calls)
     }
 
     pub(super) fn mark_changed(&mut self, topic: TopicKey) {
