@@ -56,7 +56,11 @@ impl Calls {
             Some(&Callee::One { member, rejection: Some(_) }) if cx.is_live(member) => {
                 self.request_now(cx, id, member, Binding::Early);
             }
-            Some(Callee::One { rejection: Some(_), .. }) => _ = self.await_handler(cx, id),
+            Some(Callee::One { rejection: Some(_), .. }) => {
+                if !self.await_handler(cx, id) {
+                    self.expire(cx, id, CallErrorKind::NoHandler);
+                }
+            }
             Some(&Callee::One { member, rejection: None }) => self.request(cx, id, member, Binding::Early),
             Some(Callee::Any(_)) => _ = self.route_to_any(cx, id),
             Some(Callee::Owner(_)) => self.route_to_owner(cx, id),

@@ -279,3 +279,18 @@ fn calls_succeed_soon_after_a_member_was_busy_for_longer_than_their_timeout() {
     let calls = call_for(&mut cluster, 1);
     assert_eq!(count_answered(&cluster, nodes[0], &calls), calls.len());
 }
+
+#[test]
+fn a_call_to_an_absent_member_fails_after_its_wait_also_if_the_members_change_just_then() {
+    let (mut cluster, nodes, _) = cluster(321, 2);
+    let options = CallOptions::new().timeout(ms(60_000)).wait_for_handler(ms(1_000));
+    let call = cluster.ask(nodes[0], Dest::One(id(7)), ECHO, "x", options);
+    // The change comes before the timer.
+    cluster.pause(nodes[0]);
+    run(&mut cluster, ms(1_100));
+    cluster.with(nodes[0], |app, now| app.talk.set(now, "role", b"web").unwrap());
+    cluster.resume(nodes[0]);
+    run(&mut cluster, ms(100));
+    let Some(CallEvent::Fault(_, error)) = cluster.app(nodes[0]).reply(call) else { panic!("no error") };
+    assert_eq!(error.kind(), CallErrorKind::Unreachable);
+}
