@@ -484,6 +484,7 @@ impl Payload {
         let Content { header, ids, body, .. } = Arc::unwrap_or_clone(self.0);
         Received {
             peer: local,
+            link: LinkId::default(),
             from: local,
             is_proven: true,
             header,
@@ -588,11 +589,17 @@ pub(crate) fn decode_topics(ids: &[u8]) -> impl Iterator<Item = TopicKey> + Clon
     ids.as_chunks().0.iter().map(|id| TopicKey::from_be_bytes(*id))
 }
 
+/// Identifies a link at this member. A link that resumes a stalled one keeps its id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct LinkId(pub(crate) u64);
+
 /// A received message.
 #[derive(Debug)]
 pub(crate) struct Received {
     /// Member at the other end of the link.
     pub(crate) peer: MemberId,
+    /// The link on which it has arrived; the default for a message of this member to itself.
+    pub(crate) link: LinkId,
     /// Author of the message: the peer, unless it was forwarded.
     pub(crate) from: MemberId,
     /// Whether only `from` can have written the message; see [`Message::is_proven`](crate::Message::is_proven).
@@ -626,6 +633,7 @@ impl Received {
         }
         Some(Self {
             peer,
+            link: LinkId::default(),
             from: peer,
             is_proven: false,
             header,
@@ -641,7 +649,7 @@ impl Received {
         let message = Self::decode(self.peer, &self.body, |from, to| self.body.slice(from..to))?;
         match message.header {
             Header::Forward { .. } => None,
-            _ => Some(Self { from: MemberId::from_bytes(author), ..message }),
+            _ => Some(Self { from: MemberId::from_bytes(author), link: self.link, ..message }),
         }
     }
 

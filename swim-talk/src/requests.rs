@@ -8,6 +8,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use crate::header::LinkId;
 use crate::message::{Message, Request, RequestId, TraceContext};
 use crate::parts::SentParts;
 use crate::schema::SenderSchema;
@@ -31,6 +32,7 @@ pub(crate) struct OpenRequest {
     pub(crate) is_proven: bool,
     /// The member that sent or forwarded the request, and receives the response.
     pub(crate) peer: MemberId,
+    pub(crate) link: LinkId,
     /// Number chosen by the peer; `None` for a message that is handled like a request, and gets no response.
     pub(crate) call: Option<u32>,
     pub(crate) topic: TopicId,

@@ -13,6 +13,7 @@ use super::state::State;
 use super::unbound::Group;
 use crate::call_error::CallError;
 use crate::dest::OwnedDest;
+use crate::header::LinkId;
 use crate::owners::ShardKey;
 use crate::parts::ReceivedParts;
 use crate::subscriptions::Receivers;
@@ -115,6 +116,8 @@ pub(super) struct Forwarded {
     /// Member that receives the responses, and its number of the call.
     pub(super) peer: MemberId,
     pub(super) number: u32,
+    /// The link on which the request has arrived.
+    pub(super) link: LinkId,
     /// Member whose program has made the call.
     pub(super) author: MemberId,
     pub(super) hops: u8,

@@ -68,8 +68,7 @@ impl Cancellations {
             if !cx.is_live(kept.peer) {
                 kept.state = State::MaybeLost;
             } else if kept.state == State::MaybeLost && cx.is_running() {
-                // On both lanes: a new link shows the peer that its old one has broken. If it noticed that later, it would
-                // end the requests that have arrived meanwhile, too.
+                // On both lanes: a new link shows the peer that its old one has broken, before it writes a response to that.
                 for lane in Lane::ALL {
                     let cancel = Payload::new(Header::Cancel { call: kept.number }, Bytes::new());
                     if cx.push(kept.peer, lane, cancel).is_ok() {

@@ -14,7 +14,7 @@ use super::table::OpenRequest;
 use crate::call_error::CallError;
 use crate::context::Context;
 use crate::header::{Header, Payload, Received};
-use crate::links::{Lane, lane_for};
+use crate::links::{Lane, Survivors, lane_for};
 use crate::parts::ReceivedParts;
 use crate::stats::count;
 use crate::topic::TopicId;
@@ -44,7 +44,13 @@ impl Calls {
         let id = cx.next_id();
         let mut call =
             Call::new(cx.now, Callee::Many(Filter::default()), topic, request.body.clone(), options);
-        call.origin = Origin::Forwarded(Forwarded { peer: request.peer, number, author: request.from, hops });
+        call.origin = Origin::Forwarded(Forwarded {
+            peer: request.peer,
+            number,
+            link: request.link,
+            author: request.from,
+            hops,
+        });
         self.table.insert(id, call.into());
         self.request_all(cx, id, receivers);
     }
@@ -67,6 +73,17 @@ impl Calls {
                 to.iter().copied().filter(|member| receivers.contains(member)).collect();
             if !asked.is_empty() {
                 OpenRequest { id, call, request, to }.send_credit(cx, lane, &asked, bytes);
+            }
+        }
+    }
+
+    /// Cancels the calls for a member that depend on a broken link to it.
+    pub(super) fn cancel_forwarded(&mut self, cx: &mut Context, peer: MemberId, survivors: &Survivors) {
+        for id in self.table.forwarded_for(peer).collect::<Vec<_>>() {
+            if let Some(call) = self.table.get(id)
+                && call.forwarded().is_some_and(|it| !survivors.includes(it.link, !call.parts.is_empty()))
+            {
+                self.cancel(cx, id);
             }
         }
     }

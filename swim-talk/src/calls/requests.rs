@@ -189,8 +189,8 @@ impl OpenRequest<'_> {
         let _sent = cx.push(peer, lane, credit.on_topic(self.call.topic.raw()));
     }
 
-    /// Cancels a request that is given up after a break. The peer ends the requests that it has when it notices the break,
-    /// but this one may arrive later, over the other link. A response in parts would wait for credit until its deadline.
+    /// Cancels a request that is given up after a break. The peer only ends the requests of the broken link, and this one may
+    /// have taken the other link. A response in parts would wait for credit until its deadline.
     pub(super) fn cancel_after_break(&self, cx: &mut Context) {
         let Request { number, peer, .. } = self.request;
         if self.call.options.runs_to_end {

@@ -13,6 +13,7 @@ use super::table::OpenRequest;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::header::{Header, Received};
+use crate::links::Survivors;
 use crate::parts::{PartNumber, PartsError, part_size};
 use crate::stats::count;
 use crate::topic::TopicKey;
@@ -191,10 +192,14 @@ impl Calls {
     }
 
     /// Handles the failure of a link: no response follows to the requests that were sent over it.
-    pub(crate) fn on_broken(&mut self, cx: &mut Context, peer: MemberId, epoch: Option<Epoch>) {
-        for id in self.table.forwarded_for(peer).collect::<Vec<_>>() {
-            self.cancel(cx, id);
-        }
+    pub(crate) fn on_broken(
+        &mut self,
+        cx: &mut Context,
+        peer: MemberId,
+        epoch: Option<Epoch>,
+        survivors: &Survivors,
+    ) {
+        self.cancel_forwarded(cx, peer, survivors);
         self.balance.reopen(peer);
         for number in self.table.requests_to(peer).collect::<Vec<_>>() {
             // Still queued: the next link carries it.

@@ -1,5 +1,6 @@
 //! How links end: when they are idle, when they break, and with their member.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_core::{Epoch, Instant, MemberId, StreamId};
@@ -8,9 +9,10 @@ use super::dial::{DialInput, DialState, FIRST_DIAL_TIMEOUT};
 use super::in_flight::Tally;
 use super::lanes::{Lane, LaneKey};
 use super::send::{Announce, Command, WriteState};
-use super::state::{DELIVERED_AFTER, Ending, Input, LinkState, Loss};
+use super::state::{DELIVERED_AFTER, Ending, Input, LinkState, Loss, Path};
 use super::transport::{Transport, Wire};
 use super::{Link, LinkContext, LinkDeadline, LinkEvent, Links};
+use crate::header::LinkId;
 use crate::stats::count;
 
 /// Times at which a frame is written again, to test whether the peer still has a link. If it has not, the first write
@@ -18,6 +20,21 @@ use crate::stats::count;
 const TEST_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
 /// Time after which the link has passed that test, and is closed.
 const TEST_TIME: Duration = Duration::from_secs(1);
+
+/// The incoming requests of a member that a break does not end.
+///
+/// If their caller has given them up, it cancels them over a link that still works.
+pub(crate) struct Survivors {
+    open: Vec<LinkId>,
+    has_lost_parts: bool,
+}
+
+impl Survivors {
+    /// Rule "a request belongs to its link". `has_parts` is set if parts of its response were sent, which take the bulk lane.
+    pub(crate) fn includes(&self, link: LinkId, has_parts: bool) -> bool {
+        self.open.contains(&link) && !(has_parts && self.has_lost_parts)
+    }
+}
 
 /// Orderly ends.
 impl<T: Transport> Links<T> {
@@ -186,9 +203,11 @@ impl<T: Transport> Links<T> {
             Loss::Rejected => self.step_dial(cx, key, DialInput::Rejected),
             Loss::Unused => self.step_dial(cx, key, DialInput::LinkEnded),
             Loss::MaybeLost => self.events.push_back(LinkEvent::MaybeLost(key.0)),
-            Loss::Broken => {
+            Loss::Broken(path) => {
                 count(&mut cx.stats.links_broken);
-                self.events.push_back(LinkEvent::Broken(key.0, Some(epoch)));
+                // A stale link has passed its lane on, so newer responses are not on it.
+                let carried_parts = key.1 == Lane::Bulk && path == Path::Trusted;
+                self.events.push_back(LinkEvent::Broken { member: key.0, epoch: Some(epoch), carried_parts });
                 // Rule "at most once": a request that was partly sent is reported as lost, so it must not be sent again.
                 for cargo in self.lanes.drop_partials(key) {
                     self.schedule_lane(key);
@@ -198,6 +217,20 @@ impl<T: Transport> Links<T> {
                 self.step_dial(cx, key, DialInput::LinkEnded);
             }
         }
+    }
+
+    /// Returns the requests of a member that continue after [`LinkEvent::Broken`].
+    pub(crate) fn survivors(&self, member: MemberId, carried_parts: bool) -> Survivors {
+        let mut open = Vec::new();
+        for link in self.links.values().filter(|link| link.wire.peer() == member) {
+            match &link.state {
+                LinkState::Open => open.push(link.id()),
+                // If the handover fails, another event follows.
+                LinkState::Requested { handover: Some(handover) } => open.push(handover.id),
+                _ => {}
+            }
+        }
+        Survivors { open, has_lost_parts: carried_parts }
     }
 
     /// Returns the latest epoch of a member in which it has completed a handshake.
@@ -237,6 +270,6 @@ impl<T: Transport> Links<T> {
             }
         }
         // Rule "no silent loss": one event for all of its links.
-        self.events.push_back(LinkEvent::Broken(member, None));
+        self.events.push_back(LinkEvent::Broken { member, epoch: None, carried_parts: true });
     }
 }

@@ -36,6 +36,8 @@
 //!   no call fails. Both members need receipts for that, and neither may close the link as idle meanwhile.
 //! * **Replaced only by a working link.** A link is retired only if it is still stalled when the handshake of the next
 //!   one completes. So a member that is slow, paused, or cut off for a moment keeps its link.
+//! * **A request belongs to its link.** A break ends the incoming requests that depend on the broken link, and no others: the
+//!   peer may have noticed it earlier, and have sent new requests since. A link that is resumed keeps its requests.
 //! * **Nothing at rest.** Both ends close an idle link. No stream, lane or timer is left.
 
 mod closing;
@@ -62,6 +64,7 @@ use core::time::Duration;
 use swim_codec::LinkMessages;
 use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 
+pub(crate) use self::closing::Survivors;
 use self::dial::DialInput;
 use self::flow::{Framing, Queued};
 use self::in_flight::Unreceipted;
@@ -76,7 +79,7 @@ use self::state::{Input, LinkState, Verdict};
 use self::transport::{Transport, Wire};
 use crate::config::TalkConfig;
 use crate::earlier::{Ability, Sign, can};
-use crate::header::{Payload, Received};
+use crate::header::{LinkId, Payload, Received};
 use crate::stats::{TalkStats, count};
 
 /// Maximum length of a message on [`Lane::Quick`], in bytes: one frame, so no call waits for longer than that takes.
@@ -112,8 +115,13 @@ pub(crate) enum LinkEvent {
     /// Messages sent to the member may not have arrived.
     MaybeLost(MemberId),
     /// A link to the member broke. Messages may be lost, and no response follows to requests that were sent.
-    /// It has the epoch at the other end, if it is about one link.
-    Broken(MemberId, Option<swim_core::Epoch>),
+    Broken {
+        member: MemberId,
+        /// The epoch at the other end, if the event is about one link.
+        epoch: Option<swim_core::Epoch>,
+        /// Whether parts of responses may be lost with it.
+        carried_parts: bool,
+    },
 }
 
 /// Parts of the [`Context`](crate::context::Context) that links use.
@@ -158,6 +166,8 @@ impl LinkDeadline {
 #[cfg_attr(test, derive(Clone, Hash))]
 struct Link<W> {
     wire: W,
+    /// Id of the link that this one has resumed.
+    resumed: Option<LinkId>,
     lane: Lane,
     state: LinkState,
     /// IP address of the member that dialled it; `None` if this one did.
@@ -191,6 +201,7 @@ impl<W: Wire> Link<W> {
     fn new(wire: W, lane: Lane, state: LinkState, remote_host: Option<IpAddr>, now: Instant) -> Self {
         Self {
             wire,
+            resumed: None,
             lane,
             state,
             remote_host,
@@ -204,6 +215,10 @@ impl<W: Wire> Link<W> {
             framing: Framing::Fragments,
             incomplete: Incomplete::default(),
         }
+    }
+
+    fn id(&self) -> LinkId {
+        self.resumed.unwrap_or(LinkId(self.wire.id()))
     }
 
     fn lane_key(&self) -> LaneKey {
@@ -245,7 +260,7 @@ impl<T: Transport> Links<T> {
             }
             Verdict::Establish => self.establish(cx, stream),
             Verdict::Resume { handover, theirs } => {
-                self.end_handover(cx, key, *handover, theirs);
+                self.end_handover(cx, stream, key, *handover, theirs);
                 self.establish(cx, stream);
             }
             Verdict::ReplaceStale => {
@@ -371,7 +386,9 @@ impl<T: Transport> Links<T> {
         let Self { links, received, buffers, incomplete, .. } = self;
         let Some(link) = links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         let len = bytes.len();
+        let first_received = received.len();
         let mut reader = FrameReader {
+            link: link.id(),
             from: link.wire.peer(),
             is_proven: link.wire.is_proven(),
             now: cx.now,
@@ -427,6 +444,12 @@ impl<T: Transport> Links<T> {
         // Any frame after the handshake shows that the peer has accepted the link.
         if matches!(link.state, LinkState::Requested { .. }) && arrived.frames > 0 {
             self.step(cx, stream, Input::Confirmed(arrived.resume));
+            // Only now is it known whether the link has resumed another one.
+            if let Some(link) = self.links.get(&stream) {
+                for received in self.received.range_mut(first_received..) {
+                    received.link = link.id();
+                }
+            }
         }
         if has_receipts {
             self.record_input(cx.now, stream, len, &arrived);

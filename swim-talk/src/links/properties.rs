@@ -15,7 +15,7 @@ use super::reassembly::Incomplete;
 use super::receive::{Arrived, Buffers, FrameReader};
 use crate::config::TalkConfig;
 use crate::groups::Groups;
-use crate::header::{Header, Ids, Payload, SeqNo};
+use crate::header::{Header, Ids, LinkId, Payload, SeqNo};
 use crate::message::RunBuilder;
 use crate::seeded::for_each_seed;
 use crate::stats::TalkStats;
@@ -65,6 +65,7 @@ impl Receiver {
         frame.seal();
         let mut received = VecDeque::new();
         let mut reader = FrameReader {
+            link: LinkId::default(),
             from: member(0),
             is_proven: false,
             now: Instant::ZERO,

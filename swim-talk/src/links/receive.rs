@@ -11,7 +11,7 @@ use swim_core::{Instant, MemberId};
 use super::reassembly::{Incomplete, Reassembled};
 use super::replacement::Resume;
 use crate::config::TalkConfig;
-use crate::header::{Prefix, Received};
+use crate::header::{LinkId, Prefix, Received};
 use crate::message::RunBuilder;
 use crate::stats::{TalkStats, count};
 
@@ -47,6 +47,7 @@ impl Buffers {
 /// Reads the messages in the frames of one link.
 pub(super) struct FrameReader<'a> {
     pub(super) from: MemberId,
+    pub(super) link: LinkId,
     /// Whether the frames are sealed for this pair of members.
     pub(super) is_proven: bool,
     pub(super) now: Instant,
@@ -186,7 +187,9 @@ impl FrameReader<'_> {
     fn push(&mut self, received: Option<Received>) {
         count(&mut self.stats.messages_received);
         match received {
-            Some(received) => self.received.push_back(Received { is_proven: self.is_proven, ..received }),
+            Some(received) => {
+                self.received.push_back(Received { is_proven: self.is_proven, link: self.link, ..received })
+            }
             None => count(&mut self.stats.headers_unknown),
         }
     }

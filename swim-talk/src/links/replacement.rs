@@ -26,12 +26,13 @@ use core::time::Duration;
 use swim_core::{Instant, State, StreamId};
 
 use super::dial::DialInput;
-use super::lanes::LaneKey;
+use super::lanes::{Lane, LaneKey};
 use super::receipts::Outbound;
 use super::send::WriteState;
 use super::state::{Carrier, Input, LinkState};
 use super::transport::{Transport, Wire};
 use super::{LinkContext, LinkDeadline, LinkEvent, Links};
+use crate::header::LinkId;
 use crate::stats::count;
 
 /// Time without a byte after which a link is stalled, besides four round trips. TCP retransmits twice within it, and a
@@ -58,6 +59,7 @@ pub(super) struct Resume {
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Handover {
     stream: StreamId,
+    pub(super) id: LinkId,
     pub(super) own: Resume,
     pub(super) outbound: Outbound,
     /// Whether it carried the messages of its lane to the end. Otherwise later ones have overtaken it.
@@ -274,7 +276,7 @@ impl<T: Transport> Links<T> {
             None => self.retire(cx, found, stream)?,
         };
         let own = handover.own;
-        if self.end_handover(cx, key, *handover, Some(theirs)) { Some(own) } else { None }
+        if self.end_handover(cx, stream, key, *handover, Some(theirs)) { Some(own) } else { None }
     }
 
     /// Stops reading and writing a link. If it carries its lane, `next` does from now on.
@@ -294,6 +296,7 @@ impl<T: Transport> Links<T> {
         // The next link repeats a message that was partly received.
         self.incomplete -= mem::take(&mut link.incomplete).len();
         let own = Resume { link: link.wire.id(), received };
+        let id = link.id();
         self.grant_waiting(cx);
         let was_carrier = self.lanes.carrier(key) == Some(stream);
         if was_carrier {
@@ -301,13 +304,14 @@ impl<T: Transport> Links<T> {
             self.lanes.get_or_insert(key).carrier = Some(next);
             self.lanes.restart_partials(key);
         }
-        Some(Box::new(Handover { stream, own, outbound, was_carrier }))
+        Some(Box::new(Handover { stream, id, own, outbound, was_carrier }))
     }
 
     /// Queues again what the peer has not received. Returns `false` if that is impossible: the old link is then broken.
     pub(super) fn end_handover(
         &mut self,
         cx: &mut LinkContext<'_, T>,
+        next: StreamId,
         key: LaneKey,
         mut handover: Handover,
         theirs: Option<Resume>,
@@ -315,6 +319,10 @@ impl<T: Transport> Links<T> {
         match handover.resume(theirs) {
             HandoverVerdict::Resumed => {
                 count(&mut cx.stats.links_replaced);
+                // Rule "a request belongs to its link".
+                if let Some(next) = self.links.get_mut(&next) {
+                    next.resumed = Some(handover.id);
+                }
                 // Rules "a stall loses nothing" and "in order": ahead of all queued messages.
                 self.lanes.requeue(key, handover.outbound.take_messages());
                 self.abort_retired(cx, &handover);
@@ -330,7 +338,11 @@ impl<T: Transport> Links<T> {
 
     /// Rule "no silent loss": the unconfirmed messages of the retired link are not sent again.
     pub(super) fn fail_handover(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, handover: &Handover) {
-        self.events.push_back(LinkEvent::Broken(key.0, None));
+        self.events.push_back(LinkEvent::Broken {
+            member: key.0,
+            epoch: None,
+            carried_parts: key.1 == Lane::Bulk,
+        });
         self.lose(key.0, handover.outbound.tally());
         self.abort_retired(cx, handover);
     }

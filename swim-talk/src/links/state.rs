@@ -50,7 +50,7 @@ pub(super) enum LinkState {
     Closed,
 }
 
-/// Whether a closing link was [`LinkState::Stale`] before.
+/// Whether a link that closes or breaks was [`LinkState::Stale`] before.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(test, derive(Hash))]
 pub(super) enum Path {
@@ -172,7 +172,7 @@ pub(super) enum Loss {
     /// The last messages may not have arrived. No call was open.
     MaybeLost,
     /// Messages may be lost, and open calls get no response.
-    Broken,
+    Broken(Path),
 }
 
 impl LinkState {
@@ -288,8 +288,10 @@ impl LinkState {
             Self::Dialing => Loss::Unreached,
             Self::Connected | Self::Requested { .. } => Loss::Rejected,
             // Rule "no silent loss": messages may have been in flight, in either direction.
-            Self::Open | Self::Stale | Self::PeerFinished(_) | Self::Finishing { .. } | Self::Finished(_) => {
-                Loss::Broken
+            Self::Open => Loss::Broken(Path::Trusted),
+            Self::Stale => Loss::Broken(Path::Stale),
+            Self::PeerFinished(path) | Self::Finishing { path, .. } | Self::Finished(path) => {
+                Loss::Broken(*path)
             }
             // The handover of a retired link reports its loss. The others have carried nothing, or were reported.
             Self::Retired { .. } | Self::Accepting | Self::Aborted { .. } | Self::Closed => Loss::None,

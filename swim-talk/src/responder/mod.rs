@@ -18,8 +18,8 @@ use self::callers::Callers;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Compatibility, Context, Discard, Ready};
 use crate::dest::SendError;
-use crate::header::{Cargo, Header, Payload, Received, STORE_TOPIC};
-use crate::links::{Lane, lane_for};
+use crate::header::{Cargo, Header, LinkId, Payload, Received, STORE_TOPIC};
+use crate::links::{Lane, Survivors, lane_for};
 use crate::message::{Delivery, InboxId, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
 use crate::requests::{Late, OpenRequest, Requests};
@@ -121,6 +121,7 @@ impl Responder {
             from,
             is_proven,
             peer: from,
+            link: LinkId::default(),
             call: None,
             topic,
             schema,
@@ -401,6 +402,7 @@ impl Responder {
             from,
             is_proven,
             peer,
+            link: received.link,
             call: Some(call),
             topic: TopicId::received(topic, received.parents()),
             schema,
@@ -449,11 +451,13 @@ impl Responder {
         true
     }
 
-    /// Cancels the requests of a member after a link to it broke: it no longer expects responses.
-    pub(crate) fn on_broken(&mut self, cx: &mut Context, member: MemberId) {
+    /// Cancels the requests that depend on a broken link: their caller no longer expects responses.
+    pub(crate) fn on_broken(&mut self, cx: &mut Context, member: MemberId, survivors: &Survivors) {
         self.remove_caller(cx, member);
         for id in self.requests.of_member(member) {
-            self.cancel_request(cx, id);
+            if self.requests.get(id).is_some_and(|it| !survivors.includes(it.link, !it.parts.is_empty())) {
+                self.cancel_request(cx, id);
+            }
         }
     }
 

@@ -165,7 +165,7 @@ impl Talk {
     fn on_link_event(&mut self, event: LinkEvent) {
         match &event {
             LinkEvent::Undelivered(_, payload) if payload.cargo != Cargo::Control => self.on_rerouted(),
-            LinkEvent::Broken(member, _) => self.apply_numbers_after_break(*member),
+            LinkEvent::Broken { member, .. } => self.apply_numbers_after_break(*member),
             _ => {}
         }
         let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
@@ -182,11 +182,12 @@ impl Talk {
                 publisher.on_maybe_lost(cx, member);
                 broadcasts.start_sync(cx);
             }
-            LinkEvent::Broken(member, epoch) => {
+            LinkEvent::Broken { member, epoch, carried_parts } => {
                 publisher.on_maybe_lost(cx, member);
                 broadcasts.start_sync(cx);
-                responder.on_broken(cx, member);
-                calls.on_broken(cx, member, epoch);
+                let survivors = cx.links.survivors(member, carried_parts);
+                responder.on_broken(cx, member, &survivors);
+                calls.on_broken(cx, member, epoch, &survivors);
                 // The last reports may be lost with the link, and the member would wait for them.
                 for topic in cx.inboxes.topics_read_from(member) {
                     cx.report_read(member, topic);

@@ -1,7 +1,5 @@
 //! A response in parts whose cancellation gets lost, because its caller declares the callee dead by mistake.
 
-use std::cell::Cell;
-
 use sim::{Cluster, Link, NodeId, Rng};
 use swim_core::State;
 use swim_talk::{CallId, CallOptions, Delivery, Dest, RawResponse, RequestId};
@@ -73,20 +71,13 @@ fn the_response_ends_when_the_callee_returns() {
 
 #[test]
 fn a_call_just_after_the_return_does_not_end_with_the_old_links() {
-    let judged = Cell::new(0);
     for_each_seed(60, |seed, rng| {
         let (mut pair, _) = Pair::after_false_verdict(seed, rng, true);
-        // It is closing its old links already, and notices their break later. `calls.md` states that limit.
-        if pair.cluster.app(pair.callee).talk.node().heard_deaths() > 0 {
-            return;
-        }
-        judged.set(judged.get() + 1);
         run(&mut pair.cluster, ms(rng.number(0..=1_000)));
         let (_, request) = pair.start_call();
         run(&mut pair.cluster, ms(10_000));
         assert!(pair.is_open(request));
     });
-    assert!(judged.get() > 0);
 }
 
 #[test]

@@ -40,6 +40,8 @@ struct Scenario {
     peer: Peer,
     /// Whether further inputs can come before an end is polled for its output.
     has_late_polls: bool,
+    /// Whether each message is a request, which stays open at its receiver.
+    has_requests: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -146,6 +148,7 @@ const ONE_FAULT: Scenario = Scenario {
     max_faults: 1,
     peer: Peer::Current,
     has_late_polls: false,
+    has_requests: false,
 };
 const ALL: &[Fault] = &[
     Fault::Stall,
@@ -190,6 +193,12 @@ fn the_rules_hold_if_the_driver_polls_late() {
 #[test]
 fn the_rules_hold_with_two_faults() {
     check(Scenario { messages: [1, 0], faults: &[Fault::Stall, Fault::Reset], max_faults: 2, ..ONE_FAULT });
+}
+
+#[test]
+fn a_request_lasts_as_long_as_its_link_or_the_one_that_resumes_it() {
+    check(Scenario { messages: [2, 0], faults: ALL, has_requests: true, ..ONE_FAULT });
+    check(Scenario { faults: &[Fault::Stall], has_requests: true, ..ONE_FAULT });
 }
 
 #[test]

@@ -11,7 +11,7 @@ use swim_core::{Instant, State, StreamId, StreamInput, Transmit};
 use super::end::{CHALLENGE, End, FRAME, ModelWire, as_version_1, body_of, epoch, member};
 use super::{Fault, ORIGIN, Peer, Scenario};
 use crate::config::TalkConfig;
-use crate::header::{Header, Payload};
+use crate::header::{Header, LinkId, Payload};
 use crate::links::state::LinkState;
 use crate::links::{Lane, LinkEvent};
 
@@ -31,6 +31,8 @@ pub(super) struct World {
     ends: [Rc<End>; 2],
     connections: BTreeMap<u64, Connection>,
     messages: Vec<Message>,
+    /// The messages that have arrived, as requests that wait for a response. Empty unless the scenario has requests.
+    requests: Vec<Request>,
     faults: u8,
     /// Set while new connections are stalled, too.
     is_partitioned: bool,
@@ -91,6 +93,15 @@ struct Message {
     is_reported: bool,
     is_returned: bool,
     has_arrived: bool,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Request {
+    callee: usize,
+    /// The connection on which it has arrived, or the one that has resumed it.
+    connection: u64,
+    /// The link that the callee has recorded for it.
+    link: LinkId,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -155,6 +166,7 @@ impl World {
             ends: [0, 1].map(|side| Rc::new(End::new(ORIGIN, side, 1, 1))),
             connections: BTreeMap::new(),
             messages: Vec::new(),
+            requests: Vec::new(),
             faults: scenario.max_faults,
             is_partitioned: false,
             is_lossless: true,
@@ -315,6 +327,7 @@ impl World {
                 self.poll(scenario, side);
             }
         }
+        self.check_requests();
         if scenario.peer != Peer::Current {
             self.excuse_hanging_messages();
         }
@@ -383,6 +396,7 @@ impl World {
                     message.is_reported = true;
                 }
                 let epochs = [0, 1].map(|side| self.ends[side].view.epoch);
+                self.requests.retain(|request| request.callee != side);
                 self.ends[side] = Rc::new(End::new(now, side, epochs[side] + 1, epochs[1 - side]));
             }
             Step::DeclareDead(side) => {
@@ -419,6 +433,7 @@ impl World {
         let socket = &mut connection.sockets[to];
         let replies = &mut connection.packets[1 - to];
         let is_blocking = matches!(&packet, Packet::Frame(body) if body.len() > BUFFER);
+        let resumed = if let Packet::Frame(body) = &packet { resumed_by(body) } else { None };
         match (socket.state, packet) {
             (SocketState::Closed, Packet::Reset) => {}
             (SocketState::Closed, _) => {
@@ -483,6 +498,9 @@ impl World {
                 socket.state = SocketState::Closed;
                 self.input(id, to, StreamInput::Failed);
             }
+        }
+        if scenario.has_requests {
+            self.record_requests(id, to, resumed);
         }
         if is_blocking && peer.state == SocketState::Link {
             self.input(id, 1 - to, StreamInput::Written);
@@ -596,8 +614,8 @@ impl World {
                     assert!(!self.is_lossless, "a stall loses nothing: a message is returned");
                     message.is_returned = true;
                 }
-                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Broken(..)) => {
-                    let is_broken = matches!(event, LinkEvent::Broken(..));
+                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Broken { .. }) => {
+                    let is_broken = matches!(event, LinkEvent::Broken { .. });
                     assert!(
                         !(is_broken && self.is_lossless),
                         "a stall loses nothing: a link of {side} breaks"
@@ -624,6 +642,38 @@ impl World {
             assert!(!is_overtaken || message.is_reported, "in order: message {number} was overtaken");
             self.messages[number].has_arrived = true;
         }
+    }
+
+    /// Records the requests that a connection has just delivered, or has taken over from the one that it has `resumed`.
+    fn record_requests(&mut self, connection: u64, callee: usize, resumed: Option<u64>) {
+        let links = &self.ends[callee].links;
+        if !links.events.iter().any(|event| matches!(event, LinkEvent::Broken { .. })) {
+            for request in
+                self.requests.iter_mut().filter(|it| it.callee == callee && Some(it.connection) == resumed)
+            {
+                request.connection = connection;
+            }
+        }
+        self.requests.extend(links.received.iter().map(|received| Request {
+            callee,
+            connection,
+            link: received.link,
+        }));
+    }
+
+    /// Checks that a break would now end exactly those requests whose connection neither works nor is being resumed.
+    fn check_requests(&mut self) {
+        let ends = &self.ends;
+        self.requests.retain(|request| {
+            let links = &ends[request.callee].links;
+            let works = links.links.iter().any(|(&stream, link)| match &link.state {
+                LinkState::Requested { handover: Some(handover) } => handover.own.link == request.connection,
+                state => state.can_carry() && id_of(stream) == request.connection,
+            });
+            let survives = links.survivors(member(1 - request.callee), false).includes(request.link, false);
+            assert_eq!(survives, works, "broken law: a request belongs to its link: {request:?}");
+            works
+        });
     }
 
     /// The exception to "no silent loss": without receipts, a link is closed while its last frames hang.
@@ -678,6 +728,14 @@ impl World {
             );
         }
     }
+}
+
+/// Returns the connection that a frame resumes.
+fn resumed_by(frame: &[u8]) -> Option<u64> {
+    LinkMessages::new(frame).find_map(|message| match message {
+        Ok(LinkMessage::Resume { link, .. }) => Some(link),
+        _ => None,
+    })
 }
 
 fn id_of(stream: StreamId) -> u64 {
