@@ -105,7 +105,7 @@ impl Messages {
     /// Calls one member: the owner of the key `owner`, or the one expected to respond first, of those in `to` if given.
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     #[pyo3(signature = (
-        name, is_json, body, to, owner, timeout, idempotent, keep_trying, wait_for_handler, queue = (Some(3), false, false),
+        name, is_json, body, to, owner, timeout, idempotent, keep_trying, wait_for_handler, queue = (Some(3), false, false, false),
         trace = None
     ))]
     fn ask(
@@ -120,7 +120,7 @@ impl Messages {
         idempotent: bool,
         keep_trying: bool,
         wait_for_handler: Option<f64>,
-        queue: (Option<u64>, bool, bool),
+        queue: (Option<u64>, bool, bool, bool),
         trace: Option<&str>,
     ) -> PyResult<Awaitable> {
         let (topic, body) = (called(name, is_json), shared(body));
@@ -133,9 +133,10 @@ impl Messages {
             Some(wait) => ask.wait_for_handler(duration(wait)?),
             None => ask,
         };
-        let (max_crashes, keeps_order, ignores_failures) = queue;
+        let (max_crashes, keeps_order, ignores_failures, protects_long_jobs) = queue;
         let ask = ask.max_crashes(max_crashes.and_then(|count| count.try_into().ok()).unwrap_or(u32::MAX));
         let ask = if keeps_order { ask.keep_order() } else { ask };
+        let ask = if protects_long_jobs { ask.protect_long_jobs() } else { ask };
         let ask = if ignores_failures { ask.ignore_failures() } else { ask };
         let ask = with_trace(ask, trace)?;
         let handle = self.handle.get()?;

@@ -104,7 +104,8 @@ impl RecentJobs {
         }
     }
 
-    fn longest_begun(&self) -> Duration {
+    /// Returns the time of the longest job, including those that were cancelled.
+    pub(crate) fn longest_begun(&self) -> Duration {
         self.longest().max(self.current.longest_cut_off).max(self.previous.longest_cut_off)
     }
 

@@ -115,7 +115,7 @@ class Messages:
         idempotent: bool,
         keep_trying: bool,
         wait_for_handler: float | None,
-        queue: tuple[int | None, bool, bool] = ...,
+        queue: tuple[int | None, bool, bool, bool] = ...,
         trace: str | None = None,
     ) -> Awaitable[tuple[bool, bytes]]: ...
     def has_earlier_receiver(self, topic: str, to: list[str] | None) -> bool: ...

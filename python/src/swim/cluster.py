@@ -465,6 +465,7 @@ class Cluster(Running):
         wait_for_handler: float | None = None,
         max_crashes: int | None = 3,
         keep_order: bool = False,
+        protect_long_jobs: bool = False,
         ignore_failures: bool = False,
         within: Request | None = None,
         trace: str | None = None,
@@ -485,6 +486,7 @@ class Cluster(Running):
         wait_for_handler: float | None = None,
         max_crashes: int | None = 3,
         keep_order: bool = False,
+        protect_long_jobs: bool = False,
         ignore_failures: bool = False,
         within: Request | None = None,
         trace: str | None = None,
@@ -504,6 +506,7 @@ class Cluster(Running):
         wait_for_handler: float | None = None,
         max_crashes: int | None = 3,
         keep_order: bool = False,
+        protect_long_jobs: bool = False,
         ignore_failures: bool = False,
         within: Request | None = None,
         trace: str | None = None,
@@ -520,7 +523,9 @@ class Cluster(Running):
         their cause; `None` sets no bound.
 
         With `keep_order`, the call keeps its place among this member's calls under overload, however little time it has
-        left. With `ignore_failures`, it goes to a member that keeps failing as to any other.
+        left. With `protect_long_jobs`, it keeps its place only while it has time for the longest recent job, so that a
+        burst cancels few slow jobs midway. With `ignore_failures`, it goes to a member that keeps failing as to any
+        other.
 
         `wait_for_handler` is the number of seconds to wait for a member that serves the topic, within `timeout`. It
         does not allow a second execution. By default it is 1, or the whole `timeout` with `keep_trying` or while a
@@ -549,7 +554,7 @@ class Cluster(Running):
         timeout, trace = _inherit(within, timeout, trace)
         if max_crashes is not None and (not isinstance(max_crashes, int) or max_crashes < 1):
             raise ValueError(f"max_crashes is {max_crashes!r}; use a whole number from 1, or None for no bound")
-        queue = (max_crashes, keep_order, ignore_failures)
+        queue = (max_crashes, keep_order, ignore_failures, protect_long_jobs)
         topic, names, idempotent = topic_of(topic), some_of(to), idempotent or may_repeat
         is_json, body = self._encode(topic, value, names, is_shared=idempotent or keep_trying)
         body = as_request(is_json, body)

@@ -21,6 +21,7 @@ pub struct CallOptions {
     /// At least 1.
     pub(crate) max_crashes: u32,
     pub(crate) keeps_order: bool,
+    pub(crate) protects_long_jobs: bool,
     pub(crate) ignores_failures: bool,
     pub(crate) in_parts: bool,
     pub(crate) runs_to_end: bool,
@@ -37,6 +38,7 @@ impl Default for CallOptions {
             is_idempotent: false,
             max_crashes: 3,
             keeps_order: false,
+            protects_long_jobs: false,
             ignores_failures: false,
             in_parts: false,
             runs_to_end: false,
@@ -109,6 +111,15 @@ impl CallOptions {
     #[must_use]
     pub fn keep_order(self) -> Self {
         Self { keeps_order: true, ..self }
+    }
+
+    /// Lets a call to any member keep its place under overload only while it has time for the longest recent job. By default
+    /// the time of a usual job is enough during a burst, so more jobs finish, but most of the slow ones are cancelled midway.
+    ///
+    /// [`keep_order`](Self::keep_order) takes precedence.
+    #[must_use]
+    pub fn protect_long_jobs(self) -> Self {
+        Self { protects_long_jobs: true, ..self }
     }
 
     /// Lets a call to any member go to one that keeps failing as to any other, and does not count its own failure. That suits

@@ -127,14 +127,7 @@ impl Index {
                     self.holds.insert((call.topic.raw(), owner.key), id);
                 }
             }
-            State::AllBusy(group) => {
-                self.unbound.insert(
-                    now,
-                    group.clone(),
-                    id,
-                    (!call.options.keeps_order).then_some(call.deadline),
-                );
-            }
+            State::AllBusy(group) => self.unbound.insert(now, group.clone(), id, call),
             State::Backoff(retry) => {
                 self.attempts.insert(retry.number, (id, None));
                 self.backlog.insert((retry.member, call.topic.raw()), retry.number);

@@ -11,6 +11,8 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId};
 
+use super::call::Call;
+use super::policy::TimeNeeded;
 use crate::topic::TopicKey;
 
 /// Interval at which all calls are tried again: a member can get room without a message, as when it becomes known.
@@ -28,8 +30,8 @@ pub(super) struct Group {
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone))]
 struct Line {
-    /// Their deadlines by their ids; `None` for a call that keeps its place with any time.
-    in_order: BTreeMap<u64, Option<Instant>>,
+    /// Their deadlines and options, by their ids.
+    in_order: BTreeMap<u64, (Instant, Place)>,
     passed_over: BTreeSet<(Reverse<Instant>, u64)>,
 }
 
@@ -37,6 +39,14 @@ impl Line {
     fn calls(&self) -> impl Iterator<Item = u64> {
         self.in_order.keys().chain(self.passed_over.iter().map(|(_, id)| id)).copied()
     }
+}
+
+/// The time with which a call keeps its place.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    AnyTime,
+    Usual,
+    ForLongest,
 }
 
 /// The rank of a call. The lowest is sent first.
@@ -62,11 +72,18 @@ impl Unbound {
         self.groups.is_empty()
     }
 
-    pub(super) fn insert(&mut self, now: Instant, group: Group, id: u64, deadline: Option<Instant>) {
+    pub(super) fn insert(&mut self, now: Instant, group: Group, id: u64, call: &Call) {
+        let place = if call.options.keeps_order {
+            Place::AnyTime
+        } else if call.options.protects_long_jobs {
+            Place::ForLongest
+        } else {
+            Place::Usual
+        };
         if self.is_empty() {
             self.next_retry = now + RETRY;
         }
-        self.groups.entry(group).or_default().in_order.insert(id, deadline);
+        self.groups.entry(group).or_default().in_order.insert(id, (call.deadline, place));
     }
 
     pub(super) fn remove(&mut self, group: &Group, id: u64, deadline: Instant) {
@@ -91,12 +108,18 @@ impl Unbound {
     }
 
     /// Returns the call of a group that is sent next, after passing over those with less time than `needed`.
-    pub(super) fn next_of(&mut self, now: Instant, group: &Group, needed: Duration) -> Option<(Rank, u64)> {
+    pub(super) fn next_of(&mut self, now: Instant, group: &Group, needed: TimeNeeded) -> Option<(Rank, u64)> {
         let line = self.groups.get_mut(group)?;
         while let Some(first) = line.in_order.first_entry() {
-            let Some(deadline) = first.get().filter(|deadline| deadline.since(now) < needed) else {
-                return Some((Rank::InOrder, *first.key()));
+            let &(deadline, place) = first.get();
+            let needed = match place {
+                Place::AnyTime => Duration::ZERO,
+                Place::Usual => needed.usually,
+                Place::ForLongest => needed.for_longest,
             };
+            if deadline.since(now) >= needed {
+                return Some((Rank::InOrder, *first.key()));
+            }
             let (id, _) = first.remove_entry();
             line.passed_over.insert((Reverse(deadline), id));
         }

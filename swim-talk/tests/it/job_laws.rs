@@ -421,6 +421,47 @@ fn calls_that_keep_their_order_begin_in_it_under_overload() {
     });
 }
 
+/// Returns how many slow jobs were cancelled midway, how many of them there were, and how many quick ones have finished.
+fn burst_of_mixed_jobs(seed: u64, callers: usize, options: CallOptions) -> [usize; 3] {
+    let rng = &mut Rng::new(Seed::from(seed));
+    let mut queue = Queue::new(seed, callers, 1, 2);
+    // Twice the capacity for 14 s, which is less than the four timeouts of a lasting overload.
+    for call in 0..311 {
+        let length = ms(if rng.chance(0.1) { 900 } else { 100 });
+        queue.submit_with(call % callers, Dest::Any, length, options.timeout(ms(4_000)));
+        queue.run(45);
+    }
+    queue.run(4_100);
+    let begun = queue.begun();
+    let mut counts = [0; 3];
+    for ((.., body), answered) in queue.calls.iter().zip(queue.answered()) {
+        let is_slow = length_of(body) == ms(900);
+        counts[0] += usize::from(is_slow && answered.is_none() && begun.contains(body));
+        counts[1] += usize::from(is_slow);
+        counts[2] += usize::from(!is_slow && answered.is_some());
+    }
+    counts
+}
+
+#[test]
+fn a_burst_cancels_few_slow_jobs_if_calls_protect_them_and_finishes_more_quick_ones_otherwise() {
+    search(8, |seed, rng| {
+        let callers = 1 + rng.index(3);
+        let [cancelled, slow, quick] =
+            burst_of_mixed_jobs(seed, callers, CallOptions::new().protect_long_jobs());
+        assert!(
+            4 * cancelled <= slow,
+            "broken law: productive, {cancelled} of {slow} cancelled, seed {seed}"
+        );
+        // With more callers, the worker already prefers the one with the most time.
+        if callers == 1 {
+            let [usually_cancelled, _, usually_quick] =
+                burst_of_mixed_jobs(seed, callers, CallOptions::new());
+            assert!(usually_cancelled > cancelled && usually_quick > quick, "seed {seed}");
+        }
+    });
+}
+
 /// Returns a queue in which all workers but one have a long job, and that one has just refused so many requests.
 fn after_refusals(seed: u64, workers: usize, refusals: usize, options: CallOptions) -> Queue {
     let mut queue = Queue::new(seed, 1, workers, 1);

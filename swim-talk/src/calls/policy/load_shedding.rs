@@ -9,6 +9,14 @@ use crate::calls::call::{Call, Callee};
 use crate::calls::state::Request;
 use crate::overload::RecentJobs;
 
+/// The time that a call needs to keep its place in the queue; zero without overload.
+#[derive(Clone, Copy, Default)]
+pub(in crate::calls) struct TimeNeeded {
+    pub(in crate::calls) usually: Duration,
+    /// With [`protect_long_jobs`](crate::CallOptions::protect_long_jobs).
+    pub(in crate::calls) for_longest: Duration,
+}
+
 /// The load on one topic.
 pub(super) struct LoadShedding {
     jobs: RecentJobs,
@@ -22,16 +30,14 @@ impl LoadShedding {
         Self { jobs }
     }
 
-    /// Returns the time that a call needs to keep its place in the order.
-    pub(super) fn time_needed(&self) -> Duration {
+    pub(super) fn time_needed(&self) -> TimeNeeded {
         if !self.jobs.is_overloaded() {
-            Duration::ZERO
-        } else if self.jobs.is_lasting() {
-            // A caller may have seen only a few jobs, and more time than needed does no harm then.
-            self.jobs.time_needed().saturating_mul(2)
-        } else {
-            self.jobs.time_needed()
+            return TimeNeeded::default();
         }
+        // A caller may have seen only a few jobs, and more time than needed does no harm then.
+        let for_longest = self.jobs.longest_begun().saturating_mul(2);
+        let usually = if self.jobs.is_lasting() { for_longest } else { self.jobs.time_needed() };
+        TimeNeeded { usually, for_longest }
     }
 
     /// Returns the time below which a call is not worth starting.
@@ -62,7 +68,8 @@ impl LoadShedding {
             return false;
         }
         // During a burst, jobs are started although they may lack time.
-        let was_risked = self.jobs.is_overloaded() && !self.jobs.is_lasting();
+        let was_risked =
+            self.jobs.is_overloaded() && !self.jobs.is_lasting() && !call.options.protects_long_jobs;
         self.jobs.on_missed(now);
         was_risked
     }

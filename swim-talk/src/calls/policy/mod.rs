@@ -32,6 +32,7 @@ pub(super) mod crash_limit;
 mod load_shedding;
 
 pub(super) use self::crash_limit::{Break, CrashLimit};
+pub(super) use self::load_shedding::TimeNeeded;
 
 /// Maximum number of topics with policies.
 const TOPICS_MAX: usize = 4_096;
@@ -52,9 +53,8 @@ struct TopicPolicies {
 
 /// Advice.
 impl Policies {
-    /// Returns the time that a call needs to keep its place in the order; zero without overload.
-    pub(super) fn time_needed(&self, topic: TopicKey) -> Duration {
-        self.topics.get(&topic).map_or(Duration::ZERO, |topic| topic.shedding.time_needed())
+    pub(super) fn time_needed(&self, topic: TopicKey) -> TimeNeeded {
+        self.topics.get(&topic).map(|topic| topic.shedding.time_needed()).unwrap_or_default()
     }
 
     /// Returns the time below which a call is shed; zero without overload.
