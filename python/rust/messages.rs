@@ -12,7 +12,7 @@ use adapter_std::talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, OwnedDest, Postcard,
     Raw, Received, SendError, SubscribeOptions, Talk, TellError, Topic, TopicId, TypedCallEvent, WhenFull,
 };
-use adapter_std::{Member, MemberId, Name};
+use adapter_std::{JoinStatus, Member, MemberId, Name};
 use futures_core::Stream;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -400,6 +400,10 @@ impl CallInfo {
         let member = why.member().and_then(|member| name_of(handle, member));
         let error = match why.kind() {
             CallErrorKind::NoHandler | CallErrorKind::Unreachable => match self.unanswered(handle) {
+                // Until the join, no other member is known. The message of the error then has the cause.
+                Some(text) if !has_joined(handle) && !why.message().is_empty() => {
+                    unanswered(&format!("{text}: {}", why.message()))
+                }
                 Some(text) => unanswered(&text),
                 None => fault(why),
             },
@@ -444,6 +448,10 @@ impl CallInfo {
             }
         })
     }
+}
+
+fn has_joined(handle: &Handle<Talk>) -> bool {
+    matches!(handle.with_node(|node| node.join_status()), JoinStatus::First | JoinStatus::Joined)
 }
 
 /// Shares long bodies with Python, and copies short ones, which is faster.

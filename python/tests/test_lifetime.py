@@ -51,6 +51,19 @@ async def test_the_first_member_and_one_with_a_seed_have_joined(member):
             assert len(await bob.joined(None)) == 2
 
 
+@pytest.mark.parametrize(
+    ("to", "text"), [(None, 'no member serves this topic, "job"'), ("alice", 'no live member "alice"')]
+)
+async def test_a_call_before_the_join_fails_with_the_problem_of_the_join(member, to, text):
+    with silent_seed() as seed:
+        async with member("bob", join=seed) as bob:
+            with pytest.raises(swim.Unanswered, match=f"^{text}: .*cannot join through {seed}"):
+                await bob.ask("job", to=to, timeout=0.2)
+    async with member("carol") as carol:
+        with pytest.raises(swim.Unanswered, match=f"^{text}$"):
+            await carol.ask("job", to=to, timeout=0.2)
+
+
 async def test_a_seed_that_never_responds_is_named(member, caplog):
     with silent_seed() as seed:
         async with member("bob", join=seed) as bob, member("carol", join=seed) as carol:

@@ -23,8 +23,8 @@ use swim_core::MemberId;
 
 use super::balance::{Candidate, Choice};
 use super::call::{Call, Callee};
-use super::state::{Binding, Input, Outcome, Route, explain};
-use super::{Calls, unbound};
+use super::state::{Binding, Input, Outcome, Route};
+use super::{Calls, explain, unbound};
 use crate::call_error::CallErrorKind;
 use crate::context::Context;
 use crate::header::{Header, Payload, Received};
@@ -82,7 +82,7 @@ impl Calls {
                 return self.route_to_any(cx, id);
             }
             Choice::None if may_wait && self.await_handler(cx, id) => self.clear_tried(id),
-            Choice::None => self.fail(cx, id, None, explain(&cx.join, CallErrorKind::NoHandler)),
+            Choice::None => self.fail(cx, id, None, explain(cx, CallErrorKind::NoHandler)),
         }
         choice != Choice::AllBusy
     }

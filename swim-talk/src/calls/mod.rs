@@ -18,12 +18,13 @@
 //! | [`policy`] | load shedding, the circuit breaker, and the limit on retries after crashes |
 
 use alloc::boxed::Box;
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use swim_core::{Epoch, Instant, MemberId};
+use swim_core::{Epoch, Instant, JoinStatus, MemberId};
 
 use self::balance::Balance;
 use self::call::{Call, Callee, Filter, Origin};
@@ -291,8 +292,9 @@ impl Calls {
         let topic = call.topic.raw();
         self.policies.on_timeout(cx, id, call);
         let is_queued = call.state.requests().any(|(it, _)| cx.links.lanes.has_request(it.peer, it.number));
+        let join_problem = &join_problem(cx, call.started());
         let Transition { left, verdict, .. } =
-            self.table.step(cx.now, id, Input::Expire { kind, is_queued, join: &cx.join });
+            self.table.step(cx.now, id, Input::Expire { kind, is_queued, join_problem });
         for (request, to) in left.iter().flat_map(State::requests) {
             self.cancel_request(cx, topic, request, to);
         }
@@ -317,6 +319,22 @@ impl Calls {
             cx.ready.push(Ready::Call(id));
         }
     }
+}
+
+/// Returns why this member has not joined, for a call from the time `started`. It is empty after the join.
+fn join_problem(cx: &Context, started: Instant) -> String {
+    match &cx.join {
+        JoinStatus::Failed(error) => error.to_string(),
+        // A call that fails at once has given no seed the time to respond.
+        JoinStatus::Joining { .. } if started == cx.now => "this member has not joined yet".into(),
+        JoinStatus::Joining { .. } => format!("this member has not joined yet: {}", cx.node.join_error()),
+        _ => String::new(),
+    }
+}
+
+/// Returns an error for a call that fails at once, with the cause if this member has not joined.
+fn explain(cx: &Context, kind: CallErrorKind) -> CallError {
+    CallError::new(kind, &join_problem(cx, cx.now))
 }
 
 /// Returns whether this member can take a call itself, whichever other members there are.

@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use depth::explore::{Model, Search, fingerprint};
-use swim_core::{Instant, JoinStatus, MemberId};
+use swim_core::{Instant, MemberId};
 
 use super::call::{Call, Callee, Filter};
 use super::options::{CallEvent, CallOptions};
@@ -385,7 +385,7 @@ impl World {
     fn expire(&mut self, id: u64, kind: CallErrorKind) -> Checked {
         let call = self.table.get(id).ok_or("one end: a call expires after its end")?;
         let is_queued = call.state.requests().any(|(request, _)| self.is_queued(request.number));
-        self.input(id, None, Input::Expire { kind, is_queued, join: &JoinStatus::Joined })
+        self.input(id, None, Input::Expire { kind, is_queued, join_problem: "" })
     }
 
     /// Passes an input to a call, carries out the verdict, and lets the program read.

@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::MemberId;
 
-use super::Calls;
-use super::state::{Binding, Request, Route, explain};
+use super::state::{Binding, Request, Route};
 use super::table::OpenRequest;
+use super::{Calls, explain};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::dest::SendError;
@@ -136,7 +136,7 @@ impl Calls {
                 self.on_unsent(cx, number, peer, &busy);
             }
             Err(_) => {
-                let error = explain(&cx.join, CallErrorKind::Unreachable);
+                let error = explain(cx, CallErrorKind::Unreachable);
                 self.on_unsent(cx, number, peer, &error);
             }
         }

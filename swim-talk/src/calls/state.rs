@@ -35,11 +35,10 @@
 //! * **Deadline.** No state lasts beyond the deadline of the call.
 //! * **Truthful errors.** An error says that the request has not run only if none of its attempts can have started.
 
-use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::{mem, slice};
 
-use swim_core::{Instant, JoinStatus, MemberId};
+use swim_core::{Instant, MemberId};
 
 use super::call::{Call, Callee};
 use super::options::CallEvent;
@@ -113,10 +112,11 @@ pub(super) enum Input<'a> {
         outcome: Outcome,
     },
     /// The call has run out of time or of members. `is_queued` is set if its request is still in the send queue.
+    /// `join_problem` is empty after the join.
     Expire {
         kind: CallErrorKind,
         is_queued: bool,
-        join: &'a JoinStatus,
+        join_problem: &'a str,
     },
     Cancel,
 }
@@ -274,8 +274,8 @@ impl Call {
             (_, Input::Outcome { number, member, outcome }) => self.end_request(number, member, outcome),
 
             // Rule "deadline".
-            (_, Input::Expire { kind, is_queued, join }) => {
-                let verdict = self.last_reply(kind, is_queued, join);
+            (_, Input::Expire { kind, is_queued, join_problem }) => {
+                let verdict = self.last_reply(kind, is_queued, join_problem);
                 Transition::leave(mem::replace(&mut self.state, State::Ended), verdict)
             }
             (_, Input::Cancel) => {
@@ -385,13 +385,14 @@ impl Call {
     }
 
     /// Returns the reply with which a call expires in its current state.
-    fn last_reply(&self, kind: CallErrorKind, is_queued: bool, join: &JoinStatus) -> Verdict {
+    fn last_reply(&self, kind: CallErrorKind, is_queued: bool, join_problem: &str) -> Verdict {
         let error = match self.state {
-            State::BeforeJoin => explain(join, CallErrorKind::Unreachable),
+            State::BeforeJoin => CallError::new(CallErrorKind::Unreachable, join_problem),
             State::AllBusy(_) => {
                 CallError::new(CallErrorKind::Busy, "all members that serve the topic are busy")
             }
-            _ => explain(join, kind),
+            _ if kind.may_have_run() => kind.into(),
+            _ => CallError::new(kind, join_problem),
         };
         if self.to.is_many() {
             if error.kind().may_have_run() {
@@ -423,16 +424,5 @@ impl Call {
             }
             _ => reply,
         }
-    }
-}
-
-/// Returns an error of this kind, with the cause if this member has not joined.
-pub(super) fn explain(join: &JoinStatus, kind: CallErrorKind) -> CallError {
-    match join {
-        JoinStatus::Failed(error) if !kind.may_have_run() => CallError::new(kind, &error.to_string()),
-        JoinStatus::Joining { .. } if !kind.may_have_run() => {
-            CallError::new(kind, "this member has not joined yet")
-        }
-        _ => kind.into(),
     }
 }

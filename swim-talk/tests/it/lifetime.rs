@@ -412,6 +412,23 @@ fn a_borrowed_condition_before_the_join_selects_no_member_and_says_why() {
 }
 
 #[test]
+fn a_call_that_times_out_before_the_join_names_the_seed() {
+    let (mut cluster, nodes, runs) = cluster(13, 2);
+    for node in nodes {
+        cluster.crash(node);
+    }
+    let script = script(&mut cluster, &runs);
+    let call = cluster.ask(script, Dest::Any, ECHO, "call", CallOptions::new().timeout(ms(1_000)));
+    run(&mut cluster, ms(1_000));
+    let Some(CallEvent::Fault(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
+    assert_eq!(error.kind(), CallErrorKind::Unreachable);
+    assert!(
+        error.message().starts_with("this member has not joined yet: cannot join through 10.0.0."),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_condition_that_the_member_keeps_waits_for_the_join() {
     let (mut cluster, nodes, runs) = cluster(12, 3);
     let script = script(&mut cluster, &runs);
