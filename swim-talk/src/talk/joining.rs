@@ -30,6 +30,9 @@ const REPEATED: &str = "a message was told again before the join, and will arriv
 /// Warning for a program that expects [`SendError::NotJoined`].
 const BORROWED: &str = "a message with a borrowed condition was told before the join, and has reached no member: wait for \
     `joined` first, or use `Dest::matching`";
+/// The same for a sender that subscribes to the topic, for which the result of 1 looks like a success.
+const BORROWED_OWN: &str = "a message with a borrowed condition was told before the join, and has selected only this member: \
+    wait for `joined` first, or use `Dest::matching`";
 
 /// Messages from before the join, and later ones that must not overtake them.
 #[derive(Default)]
@@ -95,6 +98,8 @@ impl Talk {
                 let known = self.known_receivers(to, &topic);
                 if waits_for_join && known.is_empty() {
                     self.early.warn(BORROWED);
+                } else if waits_for_join && to.is_many() && known == [self.cx.id] {
+                    self.early.warn(BORROWED_OWN);
                 }
                 if is_first || known.is_empty() {
                     self.count_if_alone(to, &topic);

@@ -429,6 +429,21 @@ fn a_call_that_times_out_before_the_join_names_the_seed() {
 }
 
 #[test]
+fn a_borrowed_condition_before_the_join_warns_if_it_selects_only_the_sender() {
+    let (mut cluster, nodes, runs) = cluster(12, 2);
+    let sender = cluster.add(addr(9), |seed, now| member(9, 1, true, &runs, seed, now));
+    // A message for any member lacks no receiver, also behind one that waits for the join.
+    assert_eq!(cluster.tell(sender, Dest::One(id(1)), NEWS, body(1)), Ok(1));
+    assert_eq!(cluster.tell(sender, Dest::AnyWhere(&|_| true), NEWS, body(2)), Ok(1));
+    assert!(join_warnings(&mut cluster, sender).is_empty());
+    assert_eq!(cluster.tell(sender, Dest::Where(&|_| true), NEWS, body(3)), Ok(1));
+    assert!(matches!(join_warnings(&mut cluster, sender)[..], [only] if only.contains("only this member")));
+    run(&mut cluster, ms(1_000));
+    assert_eq!(cluster.app(sender).bodies(), [body(2), body(3)]);
+    assert_eq!(cluster.app(nodes[1]).bodies(), [body(1)]);
+}
+
+#[test]
 fn a_condition_that_the_member_keeps_waits_for_the_join() {
     let (mut cluster, nodes, runs) = cluster(12, 3);
     let script = script(&mut cluster, &runs);

@@ -7,12 +7,12 @@ use swim_core::{Instant, JoinStatus};
 use swim_talk::{FlushError, FlushId, StoresWait, TalkConfig};
 
 use super::{Program, To};
-use crate::laws::messages::{Done, Note};
+use crate::laws::messages::{Done, MemberRun, Note};
 
 #[derive(Default)]
 pub(super) struct Lifetime {
-    /// Messages that wait for the join: topic, number and destination. Their receivers are noted after it.
-    early: Vec<(u8, u64, To)>,
+    /// Messages that wait for the join. Their receivers are noted after it.
+    early: Vec<EarlyMessage>,
     has_joined: bool,
     /// Open flushes, with the number of the last message before each, and its timeout.
     flushes: Vec<(FlushId, u64, Duration)>,
@@ -20,6 +20,14 @@ pub(super) struct Lifetime {
     /// Number of messages that full inboxes had dropped at the last note of that.
     overflows: u64,
     end: End,
+}
+
+pub(super) struct EarlyMessage {
+    pub(super) topic: u8,
+    pub(super) number: u64,
+    pub(super) to: To,
+    /// Receivers that were known at the call.
+    pub(super) known: Vec<MemberRun>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -76,8 +84,12 @@ impl Program {
         }
     }
 
-    pub(super) fn hold(&mut self, topic: u8, number: u64, to: To) {
-        self.lifetime.early.push((topic, number, to));
+    pub(super) fn hold(&mut self, message: EarlyMessage) {
+        self.lifetime.early.push(message);
+    }
+
+    pub(super) fn has_early_messages(&self) -> bool {
+        !self.lifetime.early.is_empty()
     }
 
     /// Notes the join, and the receivers of the messages that have waited for it.
@@ -89,8 +101,8 @@ impl Program {
             self.note(Note::Joined);
         }
         if !self.talk.is_joining() {
-            for (topic, number, to) in mem::take(&mut self.lifetime.early) {
-                self.note_early(now, topic, number, to);
+            for message in mem::take(&mut self.lifetime.early) {
+                self.note_early(now, message);
             }
         }
     }

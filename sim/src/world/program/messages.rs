@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use swim_core::{Instant, JoinStatus, Member, State};
 use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
+use super::lifetime::EarlyMessage;
 use super::{ANY, EVENTS, PUBLISHED, Program, TOLD, TOPICS, UNCOUNTED, body, origin, run_of};
 use crate::laws::messages::{MemberRun, Note, Rules};
 
@@ -152,12 +153,21 @@ impl Program {
         let bytes = body.len() as u64;
         let reached = self.talk.tell(now, self.dest(to, &filter), id, body)?;
         self.last = number;
-        let is_for_others = to != To::Any && to != To::One(self.run.member);
-        if is_for_others {
+        let needs_join = match to {
+            To::All => true,
+            To::One(member) => member != self.run.member,
+            To::Any => false,
+            // A borrowed condition selects among the known members. It counts as unsent only after a failed join.
+            To::AllBut(_) => !self.talk.is_joining(),
+        };
+        if needs_join {
             self.note_if_alone(number);
         }
-        if is_for_others && self.talk.is_joining() {
-            self.hold(topic, number, to);
+        // No message overtakes one that waits for the join, and the laws need those of a topic in order. `Any` has its own
+        // topic.
+        let is_behind = to != To::Any && self.has_early_messages();
+        if self.talk.is_joining() && (needs_join || is_behind) {
+            self.hold(EarlyMessage { topic, number, to, known: receivers });
             return Ok(());
         }
         let is_certain = to != To::Any && topic != UNCOUNTED && reached == receivers.len();
@@ -171,14 +181,20 @@ impl Program {
     }
 
     /// Notes a message from before the join as one that is sent now: it must have the same effect.
-    pub(super) fn note_early(&mut self, now: Instant, topic: u8, number: u64, to: To) {
+    pub(super) fn note_early(&mut self, now: Instant, message: EarlyMessage) {
+        let EarlyMessage { topic, number, to, known } = message;
         let (receivers, is_certain) = match to {
             To::One(member) => {
                 let known = self.talk.node().member_by_id(self.id_of(member));
                 let is_live = known.is_some_and(|known| known.state() <= State::Suspect);
                 (self.run_of_member(member).into_iter().collect(), is_live)
             }
-            _ => (self.receivers(now, topic, &|_| true), true),
+            To::AllBut(_) => {
+                let mut receivers = self.receivers(now, topic, &|_| true);
+                receivers.retain(|receiver| known.iter().any(|selected| selected.member == receiver.member));
+                (receivers, topic != UNCOUNTED)
+            }
+            To::All | To::Any => (self.receivers(now, topic, &|_| true), true),
         };
         self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all: to == To::All });
     }
