@@ -1,6 +1,6 @@
 //! Compatibility with earlier releases: nodes, files and command lines.
 //!
-//! `SWIM_RELEASED` names a folder with the program of each release, as `81cf4bb/swim`; `.ci/run released` makes it.
+//! `SWIM_RELEASED` names a folder with the program of each release, as `81cf4bb/swim`; `.ci/run programs` makes it.
 //! Without it the tests are reported as ignored.
 
 mod clusters;
