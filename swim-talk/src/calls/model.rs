@@ -156,7 +156,7 @@ impl World {
             for state in call.state.parts() {
                 match state {
                     State::Backoff(retry) | State::Paused { retry, .. } => {
-                        steps.push(Step::Retry(retry.number))
+                        steps.push(Step::Retry(retry.number));
                     }
                     State::Sent(request, _) => {
                         let member = index_of(request.peer);
@@ -229,7 +229,7 @@ impl World {
             }
             Step::Advance(at) => self.advance(at)?,
             Step::Reject(at) if self.flights[at].stage == Stage::Written => {
-                self.flights[at].stage = Stage::Rejected
+                self.flights[at].stage = Stage::Rejected;
             }
             Step::Reject(at) => {
                 let number = self.flights[at].number;

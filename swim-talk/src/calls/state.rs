@@ -316,7 +316,7 @@ impl Call {
         match &mut self.state {
             State::FanOut(attempts) => attempts.push(next),
             state if self.to.is_many() && next.number().is_some() => {
-                *state = State::FanOut(alloc::vec![next])
+                *state = State::FanOut(alloc::vec![next]);
             }
             state => *state = next,
         }

@@ -188,7 +188,7 @@ impl FrameReader<'_> {
         count(&mut self.stats.messages_received);
         match received {
             Some(received) => {
-                self.received.push_back(Received { is_proven: self.is_proven, link: self.link, ..received })
+                self.received.push_back(Received { is_proven: self.is_proven, link: self.link, ..received });
             }
             None => count(&mut self.stats.headers_unknown),
         }
