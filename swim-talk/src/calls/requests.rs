@@ -193,7 +193,8 @@ impl OpenRequest<'_> {
     /// have taken the other link. A response in parts would wait for credit until its deadline.
     pub(super) fn cancel_after_break(&self, cx: &mut Context) {
         let Request { number, peer, .. } = self.request;
-        if self.call.options.runs_to_end {
+        // A response in parts could not run to its end without credit.
+        if self.call.options.runs_to_end && !self.call.options.in_parts {
             return;
         }
         // Behind the request, if possible. Without any link, the peer has yet to notice the end of the request's link.

@@ -21,6 +21,7 @@
 //! | 0.5 | pass key-values on with their time, epoch and owner's name | those fields behind the values | omits them |
 //! | 0.5 | accept a watch, and so be known to have exited | its offer | is only probed |
 //! | 0.6 | take several long messages at once, and make their sender wait | [`Sign::LinkVersion`] | gets one after the other |
+//! | 0.6 | cancel the calls that it gives up at a break | [`Sign::LinkVersion`] | has all its requests cancelled at any break |
 //! | 0.6 | return a request that waits, and offer slots | [`Sign::Registers`] | keeps each call that it gets |
 //! | 0.6 | report reads for a whole prefix | [`Sign::Registers`] | gets a window for each topic |
 //! | 0.6 | check the shape of each value | the shape in its message | compares only schemas |
@@ -67,6 +68,7 @@ pub(crate) enum Ability {
     ConfirmLinks,
     Receipts,
     Chunks,
+    CancelAfterBreak,
     LateBinding,
     /// Without it, a reader reports each topic by itself, so the sum of many would never be reported.
     SharedWindows,
@@ -83,7 +85,9 @@ pub(crate) fn can(sign: Sign, ability: Ability) -> bool {
     let needed = match ability {
         Ability::ConfirmLinks => Release::V0_3,
         Ability::Receipts => Release::V0_5,
-        Ability::Chunks | Ability::LateBinding | Ability::SharedWindows => Release::V0_6,
+        Ability::Chunks | Ability::CancelAfterBreak | Ability::LateBinding | Ability::SharedWindows => {
+            Release::V0_6
+        }
     };
     needed <= proven
 }

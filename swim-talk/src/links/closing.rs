@@ -23,7 +23,8 @@ const TEST_TIME: Duration = Duration::from_secs(1);
 
 /// The incoming requests of a member that a break does not end.
 ///
-/// If their caller has given them up, it cancels them over a link that still works.
+/// If their caller has given them up, it cancels them over a link that still works. A caller that
+/// [cannot](crate::earlier) has no survivors.
 pub(crate) struct Survivors {
     open: Vec<LinkId>,
     has_lost_parts: bool,
@@ -224,9 +225,11 @@ impl<T: Transport> Links<T> {
         let mut open = Vec::new();
         for link in self.links.values().filter(|link| link.wire.peer() == member) {
             match &link.state {
-                LinkState::Open => open.push(link.id()),
+                LinkState::Open if link.peer_cancels => open.push(link.id()),
                 // If the handover fails, another event follows.
-                LinkState::Requested { handover: Some(handover) } => open.push(handover.id),
+                LinkState::Requested { handover: Some(handover) } if handover.peer_cancels => {
+                    open.push(handover.id)
+                }
                 _ => {}
             }
         }

@@ -182,6 +182,8 @@ struct Link<W> {
     receipts: Option<Receipts>,
     unreceipted: Unreceipted,
     framing: Framing,
+    /// Whether the peer has [`Ability::CancelAfterBreak`].
+    peer_cancels: bool,
     incomplete: Incomplete,
 }
 
@@ -213,6 +215,7 @@ impl<W: Wire> Link<W> {
             receipts: None,
             unreceipted: Unreceipted::default(),
             framing: Framing::Fragments,
+            peer_cancels: false,
             incomplete: Incomplete::default(),
         }
     }
@@ -436,6 +439,7 @@ impl<T: Transport> Links<T> {
             && can(Sign::LinkVersion(open.version), Ability::Receipts)
         {
             link.receipts.get_or_insert_default();
+            link.peer_cancels = can(Sign::LinkVersion(open.version), Ability::CancelAfterBreak);
             if can(Sign::LinkVersion(open.version), Ability::Chunks) {
                 link.framing = Framing::Chunks;
             }

@@ -60,6 +60,7 @@ pub(super) struct Resume {
 pub(super) struct Handover {
     stream: StreamId,
     pub(super) id: LinkId,
+    pub(super) peer_cancels: bool,
     pub(super) own: Resume,
     pub(super) outbound: Outbound,
     /// Whether it carried the messages of its lane to the end. Otherwise later ones have overtaken it.
@@ -297,6 +298,7 @@ impl<T: Transport> Links<T> {
         self.incomplete -= mem::take(&mut link.incomplete).len();
         let own = Resume { link: link.wire.id(), received };
         let id = link.id();
+        let peer_cancels = link.peer_cancels;
         self.grant_waiting(cx);
         let was_carrier = self.lanes.carrier(key) == Some(stream);
         if was_carrier {
@@ -304,7 +306,7 @@ impl<T: Transport> Links<T> {
             self.lanes.get_or_insert(key).carrier = Some(next);
             self.lanes.restart_partials(key);
         }
-        Some(Box::new(Handover { stream, id, own, outbound, was_carrier }))
+        Some(Box::new(Handover { stream, id, peer_cancels, own, outbound, was_carrier }))
     }
 
     /// Queues again what the peer has not received. Returns `false` if that is impossible: the old link is then broken.

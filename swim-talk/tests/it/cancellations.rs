@@ -1,8 +1,8 @@
 //! A response in parts whose cancellation gets lost, because its caller declares the callee dead by mistake.
 
-use sim::{Cluster, Link, NodeId, Rng};
+use sim::{Cluster, Link, NodeId, Rng, StreamFaults};
 use swim_core::State;
-use swim_talk::{CallId, CallOptions, Delivery, Dest, RawResponse, RequestId};
+use swim_talk::{CallEvent, CallId, CallOptions, Delivery, Dest, RawResponse, RequestId};
 
 use crate::app::{App, Apps as _, ECHO, cluster, for_each_seed, id, ms, run};
 
@@ -39,7 +39,11 @@ impl Pair {
     }
 
     fn start_call(&mut self) -> (CallId, RequestId) {
-        let options = CallOptions::new().in_parts().timeout(ms(3_600_000));
+        self.start_call_with(CallOptions::new())
+    }
+
+    fn start_call_with(&mut self, options: CallOptions) -> (CallId, RequestId) {
+        let options = options.in_parts().timeout(ms(3_600_000));
         let call = self.cluster.ask(self.caller, Dest::One(id(1)), ECHO, "x", options);
         run(&mut self.cluster, ms(500));
         let delivery = self.cluster.with(self.callee, |app, now| app.talk.next_delivery(now, app.inboxes[0]));
@@ -78,6 +82,29 @@ fn a_call_just_after_the_return_does_not_end_with_the_old_links() {
         run(&mut pair.cluster, ms(10_000));
         assert!(pair.is_open(request));
     });
+}
+
+#[test]
+fn a_response_that_should_run_to_its_end_is_cancelled_when_its_caller_loses_the_other_link() {
+    let (mut cluster, nodes, _) = cluster(1, 2);
+    let [caller, callee] = [nodes[0], nodes[1]];
+    // A long call opens the bulk link, and another one will break it.
+    let long = || vec![0; 100_000];
+    cluster.ask(caller, Dest::One(id(1)), ECHO, long(), CallOptions::new());
+    run(&mut cluster, ms(500));
+    cluster.with(callee, |app, _| app.reads = false);
+    let mut pair = Pair { cluster, caller, callee };
+    let (call, request) = pair.start_call_with(CallOptions::new().run_to_end());
+    pair.cluster.network.set_streams(StreamFaults { reset: 1.0, ..StreamFaults::default() });
+    pair.cluster.ask(caller, Dest::One(id(1)), ECHO, long(), CallOptions::new());
+    let has_broken =
+        |cluster: &Cluster<App>| cluster.machines().iter().any(|(_, app)| app.talk.stats().links_broken > 0);
+    let until = pair.cluster.now() + ms(100);
+    assert!(pair.cluster.run_until(until, has_broken).is_some());
+    pair.cluster.network.repair();
+    run(&mut pair.cluster, ms(1_000));
+    assert!(matches!(pair.cluster.app(caller).reply(call), Some(CallEvent::Fault(..))));
+    assert!(!pair.is_open(request));
 }
 
 #[test]

@@ -203,7 +203,13 @@ fn a_request_lasts_as_long_as_its_link_or_the_one_that_resumes_it() {
 
 #[test]
 fn the_rules_hold_with_a_peer_without_receipts() {
-    check(Scenario { messages: [1, 0], faults: ALL, peer: Peer::WithoutReceipts, ..ONE_FAULT });
+    check(Scenario {
+        messages: [1, 0],
+        faults: ALL,
+        peer: Peer::WithoutReceipts,
+        has_requests: true,
+        ..ONE_FAULT
+    });
 }
 
 #[test]

@@ -327,7 +327,7 @@ impl World {
                 self.poll(scenario, side);
             }
         }
-        self.check_requests();
+        self.check_requests(scenario);
         if scenario.peer != Peer::Current {
             self.excuse_hanging_messages();
         }
@@ -662,7 +662,7 @@ impl World {
     }
 
     /// Checks that a break would now end exactly those requests whose connection neither works nor is being resumed.
-    fn check_requests(&mut self) {
+    fn check_requests(&mut self, scenario: &Scenario) {
         let ends = &self.ends;
         self.requests.retain(|request| {
             let links = &ends[request.callee].links;
@@ -671,7 +671,12 @@ impl World {
                 state => state.can_carry() && id_of(stream) == request.connection,
             });
             let survives = links.survivors(member(1 - request.callee), false).includes(request.link, false);
-            assert_eq!(survives, works, "broken law: a request belongs to its link: {request:?}");
+            // An earlier release would never cancel a request that it has given up.
+            assert_eq!(
+                survives,
+                works && scenario.peer == Peer::Current,
+                "broken law: a request belongs to its link: {request:?}"
+            );
             works
         });
     }
