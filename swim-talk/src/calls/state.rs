@@ -18,8 +18,11 @@
 //! | `Held` | after an outage, the owner of its key only stands in for a member that may be about to rejoin | the members change, [the hold](super::owner) expires, or this member leaves. It fails at its handler deadline |
 //! | `AllBusy` | no member has a free slot for a call to any member | a slot is free and [it is next](super::unbound). Load shedding can fail it earlier |
 //! | `Backoff` | its member has rejected it, or an earlier call, as busy or unreachable | [its turn](super::backlog) comes, or that member is no longer live |
-//! | `Paused` | it may have crashed too many members | [one of them](super::policy::crash_limit) turns out to run. It fails if all have exited |
+//! | `Paused` | it may have crashed too many members | [one of them](super::policy::crash_limit) turns out to run, which is checked at `until`. It fails once all are known to have stopped |
 //! | `Sent` | its request is queued, in flight, or being handled | a response or an error arrives, or the link breaks |
+//!
+//! The *handler deadline* is `wait_for_handler` after the start or the join. It moves to the deadline of the call while a member
+//! restarts, or once the call has waited for a busy member.
 //!
 //! A call never waits in `Routing`: within the same input, its destination chooses the next state. A call to many members has
 //! one attempt for each group of them. It is then in `FanOut`, where each attempt is `Sent`, `Backoff` or `Paused`.
@@ -82,6 +85,7 @@ pub(super) struct Request {
 /// Whether a request stays with its member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Binding {
+    /// The member queues it until a handler is free.
     Early,
     /// The member returns it if it has to wait.
     Late,
@@ -161,7 +165,7 @@ pub(super) struct Transition {
 pub(super) enum Verdict {
     /// Nothing to do until the next input.
     Wait,
-    /// Routes the call, or its attempt at the member, again.
+    /// Routes the call, or its attempt at the member, again. After `AwaitHandler` the call may not wait, and must fail.
     Route,
     Reply(CallEvent),
     /// Delivers the last reply to a call to many members, and then [`CallEvent::Done`].
