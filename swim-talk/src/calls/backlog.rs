@@ -85,6 +85,10 @@ impl Backlog {
         if waiting.requests.is_empty() { None } else { Some(&waiting.error) }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.services.is_empty()
+    }
+
     pub(super) fn contains(&self, service: Service) -> bool {
         self.services.contains_key(&service)
     }
@@ -98,8 +102,9 @@ impl Backlog {
         self.services.values().flat_map(|waiting| &waiting.requests).copied()
     }
 
+    #[inline]
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        if self.services.is_empty() { None } else { self.services.values().map(|waiting| waiting.next).min() }
+        if self.is_empty() { None } else { self.services.values().map(|waiting| waiting.next).min() }
     }
 
     /// Returns the requests to send after a response of a member.

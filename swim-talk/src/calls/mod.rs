@@ -308,7 +308,9 @@ impl Calls {
             Verdict::ReplyAndDone(reply) => (reply, true),
             Verdict::Wait | Verdict::Route => return violated!("only a reply is delivered"),
         };
-        if let Some(call) = self.table.get_any(id)
+        // A forwarded call leaves its index with `Done`. Other calls are spared the search.
+        if (is_done || self.table.has_forwarded())
+            && let Some(call) = self.table.get_any(id)
             && let Some(forwarded) = call.forwarded()
         {
             forwarded.send_reply(cx, call, reply);

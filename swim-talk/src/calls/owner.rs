@@ -69,6 +69,10 @@ impl Holds {
         self.by_shard.values().flat_map(|hold| &hold.calls).copied()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.ends.first().map(|&(until, _)| until)
     }

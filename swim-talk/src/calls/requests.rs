@@ -20,10 +20,15 @@ use crate::topic::TopicKey;
 impl Calls {
     /// Sends a request to a member, or lets it wait behind those that the member has rejected.
     pub(super) fn request(&mut self, cx: &mut Context, id: u64, member: MemberId, binding: Binding) {
-        let service = (member, self.table.get(id).map_or(0, |call| call.topic.raw()));
-        match self.table.index.backlog.error(service) {
-            Some(error) if !self.is_draining => self.back_off(cx, id, member, error.clone()),
-            _ => self.request_now(cx, id, member, binding),
+        let backlog = &self.table.index.backlog;
+        if !backlog.is_empty()
+            && !self.is_draining
+            && let Some(call) = self.table.get(id)
+            && let Some(error) = backlog.error((member, call.topic.raw()))
+        {
+            self.back_off(cx, id, member, error.clone());
+        } else {
+            self.request_now(cx, id, member, binding);
         }
     }
 

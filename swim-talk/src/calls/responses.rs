@@ -67,8 +67,10 @@ impl Calls {
         self.free_slot(topic, from, request.binding, Some(response));
         let input = Input::Outcome { number, member: from, outcome: Outcome::Finished(reply) };
         let verdict = self.table.step(cx.now, id, input).verdict;
-        let next = self.table.index.backlog.on_response((from, topic));
-        self.retry(cx, next);
+        if !self.table.index.backlog.is_empty() {
+            let next = self.table.index.backlog.on_response((from, topic));
+            self.retry(cx, next);
+        }
         self.deliver(cx, id, verdict);
     }
 

@@ -113,6 +113,7 @@ impl Calls {
     }
 
     /// Applies the selection of a call to the members that are known now.
+    #[inline]
     pub(super) fn select(&mut self, cx: &mut Context, id: u64) {
         if let Some(call) = self.table.get_mut(id)
             && let Callee::Any(AnyMember { filter, .. }) | Callee::Many(filter) = &mut call.to

@@ -252,6 +252,7 @@ impl Transition {
 }
 
 impl Call {
+    #[inline]
     pub(super) fn step(&mut self, now: Instant, input: Input<'_>) -> Transition {
         match (&self.state, input) {
             // Rule "one end".

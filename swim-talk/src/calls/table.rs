@@ -193,6 +193,7 @@ impl CallTable {
     }
 
     /// Returns a request if it was sent over the link to `peer`. Other members must not respond to it.
+    #[inline]
     pub(super) fn request_to(&self, number: u32, peer: MemberId) -> Option<OpenRequest<'_>> {
         match self.attempt(number)? {
             (id, call, State::Sent(request, to)) if request.peer == peer => {
@@ -289,9 +290,15 @@ impl CallTable {
 
 /// Timers.
 impl CallTable {
+    #[inline]
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let Index { deadlines, holds, unbound, backlog, paused, .. } = &self.index;
-        let deadline = earlier(deadlines.first().map(|&(at, _)| at), holds.next_deadline());
+        let deadline = deadlines.first().map(|&(at, _)| at);
+        // A driver asks after each input, and usually no call waits.
+        if holds.is_empty() && unbound.is_empty() && backlog.is_empty() && paused.is_empty() {
+            return deadline;
+        }
+        let deadline = earlier(deadline, holds.next_deadline());
         let retry = earlier(unbound.next_deadline(), paused.first().map(|&(at, _)| at));
         earlier(deadline, earlier(retry, backlog.next_deadline()))
     }
