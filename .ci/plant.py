@@ -95,7 +95,8 @@ def merge(patches: list[Path]) -> dict[Path, str]:
             mutants[path][patch] = text
     merged = {path: merge_file(path.read_text(), mutants[path]) for path in mutants}
     for root in {Path(path.parts[0], "src/lib.rs") for path in merged}:
-        merged[root] = merged.get(root, root.read_text()) + SWITCH
+        # A bug often leaves a variable unused.
+        merged[root] = "#![allow(warnings)]\n" + merged.get(root, root.read_text()) + SWITCH
     return merged
 
 
