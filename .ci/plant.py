@@ -4,8 +4,8 @@
     .ci/plant.py           checks that all patches apply and merge
     .ci/plant.py FOLDER    also writes the copy, to a folder below target
 
-A bug is a plain diff in .ci/planted/NAME.patch, after a line such as `Search: class t` that names the search which must find
-it. In the copy, the body of each function that it changes becomes
+A bug is a plain diff in .ci/planted/NAME.patch, after a line such as `Search: class t` that names the search which
+must find it. In the copy, the body of each function that it changes becomes
 
     match crate::planted_bug() { "NAME" => { patched body } _ => { original body } }
 

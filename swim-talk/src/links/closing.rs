@@ -228,7 +228,7 @@ impl<T: Transport> Links<T> {
                 LinkState::Open if link.peer_cancels => open.push(link.id()),
                 // If the handover fails, another event follows.
                 LinkState::Requested { handover: Some(handover) } if handover.peer_cancels => {
-                    open.push(handover.id)
+                    open.push(handover.id);
                 }
                 _ => {}
             }
