@@ -269,6 +269,11 @@ impl Program {
         })
     }
 
+    /// Returns the members to which messages may currently take a relay.
+    pub(crate) fn relayed_members(&self) -> impl Iterator<Item = u32> {
+        self.talk.relayed_members().filter_map(|id| self.members.get(&id).copied())
+    }
+
     pub(crate) fn perform(&mut self, now: Instant, command: &ProgramCommand) {
         match *command {
             ProgramCommand::Send { what, count, bytes, every } => {

@@ -91,7 +91,7 @@ impl Context {
     /// with zeros.
     pub(crate) fn reserve_copies(&mut self, copies: usize, size: usize) {
         // One relay may take the copies of all members that cannot be reached.
-        let relayed = self.relays.values().filter(|relay| self.now < relay.until).count();
+        let relayed = self.relayed_members().count();
         self.links.lanes.extra_total = copies.saturating_mul(size).min(usize::MAX / 2);
         self.links.lanes.extra_per_lane =
             if relayed > 0 { (relayed + 1).saturating_mul(size).min(usize::MAX / 2) } else { 0 };
@@ -123,6 +123,11 @@ impl Context {
         let &Relay { member, until, epoch } = self.relays.get(&to)?;
         let is_valid = self.now < until && self.is_live(member) && epoch == self.epoch_of(to);
         if is_valid && !self.links.has_link(to, lane) { Some(member) } else { None }
+    }
+
+    /// Returns the members that have a relay, whether or not the next message would take it.
+    pub(crate) fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
+        self.relays.iter().filter(|(_, relay)| self.now < relay.until).map(|(&member, _)| member)
     }
 
     /// Dials a member that has a relay, which is no longer used once that succeeds.

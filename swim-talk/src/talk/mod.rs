@@ -153,6 +153,12 @@ impl Talk {
         &self.cx.stats
     }
 
+    /// Returns the members to which messages may currently take a relay. For the laws of the simulator.
+    #[doc(hidden)]
+    pub fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
+        self.cx.relayed_members()
+    }
+
     /// Returns the numbers of calls that wait and of handlers that run.
     #[must_use]
     pub fn load(&self) -> Load {

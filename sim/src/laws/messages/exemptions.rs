@@ -122,7 +122,7 @@ exemptions! {
     }
     Relay = "relay" {
         cause: "Two members could not connect, so their messages may travel through a third member.",
-        end: "It ends 75 s after the fault, when they have dialled each other again.",
+        end: "It ends when they have dialled each other again: for `done` with the relay itself, and otherwise 75 s after the fault.",
         reason: "The relay confirms a message in place of its receiver.",
     }
     WrongView = "wrong-view" {

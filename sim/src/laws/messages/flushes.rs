@@ -172,8 +172,11 @@ impl Debt {
             Some(unread)
         } else if self.is_forwarded {
             Some(Exemption::Forwarded)
+        } else if step.views.had_relay(from, to, at) {
+            // Any fault that delays a dial causes a relay, also loss and a slow host, so the sender is asked.
+            Some(Exemption::Relay)
         } else {
-            step.fault_among(&[Exemption::Relay], path, at)
+            None
         }
     }
 }

@@ -290,6 +290,9 @@ impl Checker<Program> for MessageJudge {
             }
         }
         self.views.record_contact(step.now, by.member, crate::laws::HasNode::node(step.machine).contact());
+        for to in step.machine.relayed_members() {
+            self.views.record_relay(step.now, by.member, to);
+        }
         self.notes.unread(step.machine).iter().try_for_each(|note| self.check_note(step.now, by, note))
     }
 
