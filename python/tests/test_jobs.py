@@ -119,3 +119,11 @@ async def test_calls_that_ignore_failures_keep_going_to_a_free_member_that_refus
             with pytest.raises(swim.Refused):
                 await caller.ask("job", timeout=30, ignore_failures=True, keep_order=True)
         long.cancel()
+
+
+async def test_a_call_that_protects_long_jobs_is_answered_like_any_other(member):
+    async with member("alice") as alice, member("bob", alice) as bob:
+        bob.serve("job", abs, at_once=1)
+        await alice.serving("job", timeout=100)
+        calls = [alice.ask("job", -number, timeout=100, protect_long_jobs=True) for number in range(20)]
+        assert await asyncio.gather(*calls) == list(range(20))

@@ -208,7 +208,22 @@ fn the_program_accepts_each_settings_file_of_the_documents() {
     // The group `cargo` has manifests, and the reference of settings is generated from the program.
     let mut files: Vec<_> = blocks::all().iter().filter(|block| block.language == "toml").collect();
     files.retain(|block| !block.name.starts_with("cargo/") && block.page != "docs/settings.md");
-    assert!(!files.is_empty(), "the manual has no settings");
+    // A block that has lost its language would not be checked.
+    for page in [
+        "configuration",
+        "operations",
+        "services",
+        "first-cluster",
+        "cloud",
+        "flags",
+        "monitoring",
+        "routing",
+    ] {
+        assert!(
+            files.iter().any(|block| block.page.ends_with(&format!("/{page}.md"))),
+            "{page} has no settings"
+        );
+    }
     for settings in files.iter().map(|block| &block.code) {
         fs::write(&file, settings).expect("a file");
         // Unlike `--check`, this does not open the files that the settings name.
