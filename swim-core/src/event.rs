@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use swim_codec::{Addr, KeyId, Name};
 
-use crate::members::registers::{count_topics, is_reserved};
+use crate::members::registers::{LOSSY, count_topics, is_reserved};
 use crate::members::view::Peer;
 
 /// Something that happened in the cluster, in the order in which this node learned of it.
@@ -20,7 +20,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns whether the event is about a register that members use for messaging, and not about one of an
+    /// Returns whether the event is about a [reserved](is_reserved) register, and not about one of an
     /// application, or is [`Listed`](Fact::Listed).
     #[must_use]
     pub fn is_internal(&self) -> bool {
@@ -390,6 +390,10 @@ impl fmt::Display for Fact {
                 write!(f, "the process of {} has ended; its host responds", Text(member.as_str()))
             }
             Self::Left { member } => write!(f, "{} left the cluster", At(member)),
+            Self::Updated { member, key, value } if **key == *LOSSY => {
+                let state = if value.is_some() { "is lossy" } else { "is no longer lossy" };
+                write!(f, "{} {state}", Text(member.as_str()))
+            }
             Self::Updated { member, key, value } if is_reserved(key) => {
                 let member = Text(member.as_str());
                 match count_topics(value.as_ref()) {

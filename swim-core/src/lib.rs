@@ -87,6 +87,9 @@
 //! member's address refuses connections, and pings get no response, its process has ended, and it is declared dead at
 //! once. A hint makes all other nodes check the same.
 //!
+//! **Packet loss.** With [`Node::report_loss`], a node measures how many of its pings are lost, and publishes when it is
+//! [lossy](Member::is_lossy). That only informs the application.
+//!
 //! **Gossip.** Updates travel on the datagrams of failure detection, and on a few others while there are updates to
 //! send. Each node sends an update a number of times that grows with the logarithm of the cluster.
 //!

@@ -84,6 +84,8 @@ pub(crate) enum Kind<'a> {
         channel: &'a str,
     },
     LeaveWithin(Duration),
+    // Since format 8.
+    ReportLoss,
 }
 
 impl<'a> Kind<'a> {
@@ -116,6 +118,7 @@ impl<'a> Kind<'a> {
             JournalInput::WriteState { channel, value: Some(value) } => Self::SetState { channel, value },
             JournalInput::WriteState { channel, value: None } => Self::RemoveState { channel },
             JournalInput::LeaveWithin(time) => Self::LeaveWithin(time),
+            JournalInput::ReportLoss => Self::ReportLoss,
             _ => return None,
         })
     }
@@ -199,6 +202,7 @@ impl Call<'_> {
             Kind::Ban(ban) => drop(node.ban(now, ban)),
             Kind::Advertise(addr) => drop(node.advertise(now, addr)),
             Kind::WatchExits => node.watch_exits(),
+            Kind::ReportLoss => node.report_loss(),
             Kind::Refusal(stream) => node.handle_refusal(now, *stream),
             Kind::SeedsPending => node.describe_seeds(now, SeedList::Pending),
             Kind::SeedsWithSelf => node.describe_seeds(now, SeedList::WithSelf),
@@ -245,6 +249,7 @@ impl fmt::Display for Call<'_> {
             Kind::Ban(ban) => write!(f, "the command to ban {}", ban.name()),
             Kind::Advertise(addr) => write!(f, "the command to advertise {addr}"),
             Kind::WatchExits => f.write_str("the command to watch for exits"),
+            Kind::ReportLoss => f.write_str("the command to report packet loss"),
             Kind::Refusal(stream) => write!(f, "{}: refused", Stream(*stream)),
             Kind::SeedsPending => f.write_str("the names of the seeds are being resolved"),
             Kind::SeedsWithSelf => f.write_str("the node is one of its seeds"),

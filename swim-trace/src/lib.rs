@@ -46,14 +46,15 @@
 //!
 //! # The file
 //!
-//! The first line is `swim trace 7`. Frames follow, each a length and as many bytes in the encoding of [`postcard`].
+//! The first line is `swim trace 8`. Frames follow, each a length and as many bytes in the encoding of [`postcard`].
 //! The first frame contains the version that wrote the file, the second one the initial state of the node, and each
 //! further one an input or an output. Datagrams that the node sent are reduced to their length and a hash. A node in an
 //! idle cluster writes about 300 bytes per second.
 //!
 //! Settings are encoded by name, as JSON. Missing settings have their defaults, and unknown ones are ignored. Older
-//! formats can be read, too: format 6 lacks state channels, format 5 also watches, format 4 also changes of the address,
-//! format 3 also identities and bans, format 2 also links, and format 1 encodes the settings by position.
+//! formats can be read, too: format 7 lacks reports of packet loss, format 6 also state channels, format 5 also watches,
+//! format 4 also changes of the address, format 3 also identities and bans, format 2 also links, and format 1
+//! encodes the settings by position.
 //!
 //! Each input is in the file before the node handles it. So after a crash, the last input of the trace is the one that
 //! caused it. If the file ends within a frame, it is replayed up to there. When the file has reached its maximum size,

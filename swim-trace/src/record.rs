@@ -14,8 +14,9 @@ use crate::encoding::Named;
 use crate::initial_state::{Header, InitialState};
 
 /// First line of a trace. Increase the number with any change that this version could not read, such as a new [`Kind`].
-pub(crate) const MAGIC: &[u8] = b"swim trace 7\n";
+pub(crate) const MAGIC: &[u8] = b"swim trace 8\n";
 // Former formats, which remain readable; the module documentation of the crate lists the differences.
+pub(crate) const MAGIC_7: &[u8] = b"swim trace 7\n";
 pub(crate) const MAGIC_6: &[u8] = b"swim trace 6\n";
 pub(crate) const MAGIC_5: &[u8] = b"swim trace 5\n";
 pub(crate) const MAGIC_4: &[u8] = b"swim trace 4\n";

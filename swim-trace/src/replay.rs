@@ -9,7 +9,7 @@ use crate::call::{Call, Output};
 use crate::encoding::{Named, Positional};
 use crate::initial_state::{Header, Secrets};
 use crate::record::{
-    MAGIC, MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC_PREFIX, Record, VERSION,
+    MAGIC, MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC_7, MAGIC_PREFIX, Record, VERSION,
 };
 
 /// A trace written by [`record`](crate::record).
@@ -74,7 +74,7 @@ impl<'a> Trace<'a> {
     ///
     /// [`TraceError`], if the trace cannot be replayed at all.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, TraceError> {
-        if ![MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC]
+        if ![MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC_7, MAGIC]
             .iter()
             .any(|magic| bytes.starts_with(magic))
         {

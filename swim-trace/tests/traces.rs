@@ -456,6 +456,7 @@ fn traces_are_distinguished_from_other_files() {
         b"swim trace 5\n",
         b"swim trace 6\n",
         b"swim trace 7\n",
+        b"swim trace 8\n",
     ] {
         assert_eq!(Trace::parse(torn).err(), Some(TraceError::Header { version: None }));
     }
@@ -464,7 +465,7 @@ fn traces_are_distinguished_from_other_files() {
 
 #[test]
 fn a_trace_of_a_newer_format_is_rejected_with_a_hint_to_use_a_newer_version() {
-    let refused = Trace::parse(b"swim trace 8\n...").expect_err("no release writes it yet");
+    let refused = Trace::parse(b"swim trace 9\n...").expect_err("no release writes it yet");
     assert_eq!(refused, TraceError::OtherFormat);
     let text = refused.to_string();
     assert!(text.contains("newer") && !text.contains('\n'), "{text}");

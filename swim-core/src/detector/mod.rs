@@ -1,6 +1,7 @@
 //! Failure detection (SWIM and Lifeguard): probes, suspicions, watches for processes that end, and the state of each
 //! member that follows from them.
 
+use alloc::boxed::Box;
 use core::cmp::Ordering;
 use core::time::Duration;
 
@@ -9,6 +10,7 @@ use swim_codec::{MemberId, State, Status};
 use crate::contact::Absence;
 use crate::context::{Before, Context};
 use crate::detector::exit::{ExitChecks, RecentExits};
+use crate::detector::loss::LossMeter;
 use crate::detector::order::ProbeOrder;
 use crate::detector::probe::{Probe, RelayedPings};
 use crate::detector::suspicion::{FalseAlarms, Suspicions, ZoneChecks};
@@ -24,6 +26,7 @@ use crate::timers::Timer;
 use crate::transport::Recipient;
 
 pub(crate) mod exit;
+pub(crate) mod loss;
 mod order;
 mod probe;
 pub(crate) mod suspicion;
@@ -51,6 +54,8 @@ pub(crate) struct Detector {
     /// Round trips to members without a coordinate, as an estimate for them. That is the first one of each member, or all of
     /// them behind a proxy, where acks have no room for a coordinate.
     first_round_trips: Option<RoundTrips>,
+    /// `None` unless the node reports its packet loss.
+    pub(crate) loss: Option<Box<LossMeter>>,
 }
 
 impl Detector {

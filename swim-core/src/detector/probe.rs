@@ -28,6 +28,7 @@ use swim_codec::{Ack, Coordinate, Epoch, Incarnation, MemberId, Nack, Nonce, Pin
 
 use crate::context::{Context, Lifecycle};
 use crate::detector::Detector;
+use crate::detector::loss::Target;
 use crate::event::Fact;
 use crate::machine::{Instant, StreamId};
 use crate::members::MemberIndex;
@@ -211,6 +212,12 @@ impl Detector {
         let (id, started_at) = (row.id, (row.epoch, row.incarnation));
         let nonce = PingPurpose::Probe.nonce(&mut cx.rng);
         let is_sent = cx.send(Outgoing::Ping { to: target, nonce, piggyback: Piggyback::Allowed });
+        if let Some(meter) = self.loss.as_mut().filter(|_| is_sent) {
+            let zone = cx.table.zone_of(target);
+            let target =
+                if cx.table.others().is_other(zone) { Target::Zone(zone) } else { Target::Member(target) };
+            meter.on_ping(cx.now, target, id, nonce);
+        }
         self.probe = Some(Probe {
             target,
             id,
@@ -247,6 +254,9 @@ impl Detector {
         cx.timers.clear(Timer::ProbeTimeout);
         let repeat_nonce = *probe.repeat_nonce.get_or_insert_with(|| PingPurpose::Probe.nonce(&mut cx.rng));
         cx.send(Outgoing::Ping { to: target, nonce: repeat_nonce, piggyback: Piggyback::Allowed });
+        if let Some(meter) = &mut self.loss {
+            meter.on_repeat(nonce, repeat_nonce);
+        }
         let timeout = probe.sent + probe.timeout;
         // Without a known round trip, the first timeout is also the last.
         if probe.helpers.is_some() || timeout <= cx.now {
@@ -280,6 +290,9 @@ impl Detector {
 
     /// Handles an ack. Returns `false` if it answers neither the probe nor a ping to a zone that may be unreachable.
     pub(crate) fn on_probe_ack(&mut self, cx: &mut Context, sender: MemberId, nonce: Nonce) -> bool {
+        if let Some(meter) = &mut self.loss {
+            meter.on_ack(sender, nonce);
+        }
         let Some(probe) = self.probe.as_ref().filter(|probe| probe.is_answered_by(sender, nonce)) else {
             // On a slow link, the ack of a helper may arrive first. The direct one still shows that the path works.
             if PingPurpose::of(nonce) == Some(PingPurpose::Probe)
@@ -327,7 +340,10 @@ impl Detector {
     }
 
     /// Handles a challenge of the ping. It took a round trip of its own, which does not count.
-    pub(crate) fn on_challenge(&mut self, nonce: Nonce, now: Instant) {
+    pub(crate) fn on_challenge(&mut self, sender: MemberId, nonce: Nonce, now: Instant) {
+        if let Some(meter) = &mut self.loss {
+            meter.on_challenge(sender, nonce);
+        }
         if let Some(probe) = self.probe.as_mut().filter(|probe| probe.nonce == nonce) {
             probe.sent = now;
         }
@@ -487,6 +503,9 @@ impl Detector {
     ) -> bool {
         if expected != (sender, ack.nonce) {
             return false;
+        }
+        if let Some(meter) = &mut self.loss {
+            meter.on_stream_ack(ack.nonce);
         }
         let agrees = ack.fingerprint.get() == cx.table.fingerprint();
         if let Some(probe) = self.probe.as_mut().filter(|probe| probe.nonce == ack.nonce) {

@@ -359,6 +359,10 @@ pub fn is_reserved(key: &str) -> bool {
 /// value, and its changes are no events. The key is a reserved one, which those members do not show either.
 pub(crate) const CLOCK: &str = "talk/99";
 
+/// The register that a member has while it is lossy. Its value is empty. The key is a reserved one, which members of earlier
+/// releases forward and do not show.
+pub(crate) const LOSSY: &str = "talk/101";
+
 /// Returns the key of the register that stands for a state channel.
 pub(crate) fn key_of(channel: &str) -> String {
     ["state/", channel].concat()

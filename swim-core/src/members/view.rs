@@ -5,7 +5,7 @@ use core::fmt;
 use swim_codec::{Addr, AddrRef, Epoch, Incarnation, Name, State};
 
 use crate::machine::Instant;
-use crate::members::registers::{IDENTITY, Registers, ZONE, is_reserved, read_zone};
+use crate::members::registers::{IDENTITY, LOSSY, Registers, ZONE, is_reserved, read_zone};
 use crate::members::row::{Refusal, RowRef};
 use crate::members::zones::ZoneIndex;
 use crate::members::{MemberIndex, Table};
@@ -80,6 +80,16 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn is_reached_by_others_only(&self) -> bool {
         self.row.detours() >= DETOURS_MIN
+    }
+
+    /// Returns whether the member reports lasting packet loss: for about a minute, at least 10 % of its pings to most other
+    /// members got no direct ack. The report clears about two minutes after the loss. If most members are lossy, the fault is in
+    /// the network.
+    ///
+    /// Always `false` for a member that does not [report its loss](crate::Node::report_loss), such as one before release 0.9.
+    #[must_use]
+    pub fn is_lossy(&self) -> bool {
+        self.register(LOSSY).is_some()
     }
 
     /// Returns whether the member is dead because its process has ended while its host responded, see

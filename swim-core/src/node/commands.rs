@@ -15,7 +15,7 @@ use crate::event::{Event, JoinFailure};
 use crate::gossip::Relay;
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
-use crate::members::registers::{Register, RegisterError, key_of, validate};
+use crate::members::registers::{LOSSY, Register, RegisterError, key_of, validate};
 use crate::node::Node;
 use crate::node::handoff::HANDOFF_TIME;
 use crate::node::metrics::Metrics;
@@ -146,9 +146,12 @@ impl Node {
             Register { owner: MemberIndex::LOCAL, key: key.into(), stamp, value: value.map(Into::into) };
         avoid_reserved_stamps(&mut register);
         while let Err(error) = self.cx.merge_register(register.clone(), Relay::Forward) {
-            if !make_room(&mut self.cx, &register) {
-                return Err(error);
+            if make_room(&mut self.cx, &register) {
+                continue;
             }
+            // The limits belong to the application, so the report of packet loss gives up its room.
+            let has_made_room = key != LOSSY && self.set_loss_report(false);
+            return if has_made_room { self.write_register(now, key, value) } else { Err(error) };
         }
         self.cx.stamp = register.stamp;
         self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, key, Carrier::Other);
@@ -272,6 +275,7 @@ pub enum JournalInput<'a> {
     DescribeSeeds(SeedList),
     WriteState { channel: &'a str, value: Option<&'a [u8]> },
     LeaveWithin(Duration),
+    ReportLoss,
 }
 
 /// A machine that is a member of a cluster: a [`Node`], or a machine around a node.

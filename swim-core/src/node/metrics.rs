@@ -137,6 +137,18 @@ impl Node {
             self.health(),
         );
         metrics.one(
+            "swim_packet_loss_ratio",
+            Gauge,
+            "Share of this node's recent pings that got no direct ack, without the worst target; 0 if it is unknown",
+            self.packet_loss().unwrap_or(0.0),
+        );
+        metrics.one(
+            "swim_lossy",
+            Gauge,
+            "1 while this node reports lasting packet loss",
+            u8::from(self.is_lossy()),
+        );
+        metrics.one(
             "swim_late_seconds_total",
             Counter,
             "Total delay of the node's timers, caused by a lack of processor time",

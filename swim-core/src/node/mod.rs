@@ -46,6 +46,7 @@ mod handoff;
 mod identities;
 mod leave;
 pub(crate) mod links;
+mod loss;
 pub(crate) mod metrics;
 mod receive;
 pub(crate) mod snapshot;
@@ -290,6 +291,7 @@ impl Node {
         match timer {
             Timer::Probe => {
                 self.detector.on_probe_interval(&mut self.cx, deadline);
+                self.update_loss_report();
                 if self.watches.is_enabled {
                     self.detector.sweep_after_exits(&self.cx);
                     self.detector.check_after_exits(&mut self.cx);

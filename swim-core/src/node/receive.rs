@@ -231,7 +231,7 @@ impl Node {
 
     #[cold]
     fn on_challenge(&mut self, from: Recipient, challenge: &Challenge, len: usize) {
-        self.detector.on_challenge(challenge.nonce, self.cx.now);
+        self.detector.on_challenge(from.id, challenge.nonce, self.cx.now);
         self.verify.on_challenge(from.id, challenge.nonce);
         self.replay.on_challenge(&mut self.cx, from, challenge, len);
     }

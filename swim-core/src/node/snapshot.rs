@@ -19,7 +19,7 @@ use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::departed::ADDRESSES_MAX;
 use crate::members::missing::MissingMember;
-use crate::members::registers::{Register, RegisterError, message_of};
+use crate::members::registers::{LOSSY, Register, RegisterError, message_of};
 use crate::members::row::{STAMP_FOLLOWED_MAX, claim_of};
 use crate::node::Node;
 use crate::timers::Timer;
@@ -109,7 +109,8 @@ impl Node {
             };
             write(&saved.record(claim_of(&row), row.id));
             for &place in row.registers().places() {
-                let register = self.cx.registers.get(place);
+                // A restarted node measures again, and one of an earlier release would never end the report.
+                let register = self.cx.registers.get(place).filter(|register| *register.key != *LOSSY);
                 if let Some(message) = register.and_then(|register| message_of(register, &self.cx.table)) {
                     write(&Record::Register(message));
                 }

@@ -22,6 +22,7 @@ mod lab;
 mod leaving;
 mod lifeguard;
 mod links;
+mod loss;
 mod merging;
 mod names;
 mod pauses;
