@@ -139,7 +139,7 @@ pub use laws as check;
 #[cfg(feature = "scenarios")]
 pub use play::{jsonl::JsonLines, page, scenario};
 #[cfg(feature = "scenarios")]
-pub use search::{channels, networks, quality, table, thefts};
+pub use search::{channels, lossy, networks, quality, table, thefts};
 #[cfg(feature = "scenarios")]
 #[allow(deprecated, reason = "released programs use them")]
 pub use {

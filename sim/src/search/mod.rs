@@ -1,6 +1,7 @@
 //! The search for runs that break a law, and measurements of the protocol.
 
 pub mod channels;
+pub mod lossy;
 pub(crate) mod messages;
 pub mod networks;
 pub mod quality;

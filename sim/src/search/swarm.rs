@@ -17,6 +17,8 @@ const CHILD: u64 = 16;
 const SWITCHES_CHILD: u64 = 23;
 /// The same for middleboxes and the tolerated pause.
 const DETECTION_CHILD: u64 = 40;
+/// The same for reports of packet loss.
+const LOSS_CHILD: u64 = 44;
 /// Duration of the faults, in milliseconds.
 const CHAOS_MS: RangeInclusive<u64> = 10_000..=90_000;
 /// Longer duration in a share of the runs, which is larger for small clusters, because their runs are cheap.
@@ -141,6 +143,9 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     }
     let has_watches = rng.chance(WATCHED);
     settings.extend(has_watches.then(|| "watches".into()));
+    if has_watches && Rng::new(Seed::from(seed).child(LOSS_CHILD)).chance(0.5) {
+        settings.push("loss_reports".into());
+    }
     settings.extend(draw_addresses(rng));
     let tweaks = if rng.chance(0.3) { rng.index(3) + 1 } else { 0 };
     let tweaks = (0..tweaks).map(|_| draw_setting(rng, count)).collect::<Vec<_>>();

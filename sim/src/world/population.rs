@@ -86,6 +86,13 @@ impl Nodes {
         self
     }
 
+    /// Lets nodes that start from now on [report their packet loss](Node::report_loss), as on all adapters.
+    #[must_use]
+    pub fn reporting_loss(mut self) -> Self {
+        self.population.has_loss_reports = true;
+        self
+    }
+
     /// Checks the [laws](crate::laws) after every call of a node. The first one that is broken becomes the
     /// [`violation`](Cluster::violation) of the run. To be called after [`sealed`](Self::sealed), and before the start.
     #[must_use]
@@ -169,6 +176,8 @@ pub(crate) struct Population {
     pub(crate) has_identities: bool,
     /// Whether nodes watch for exits.
     pub(crate) has_watches: bool,
+    /// Whether nodes report their packet loss.
+    pub(crate) has_loss_reports: bool,
     /// Whether the date of each third node is a day ahead, and that of another third a day behind.
     pub(crate) has_wrong_dates: bool,
     /// Switches that are on in the nodes.
@@ -203,6 +212,7 @@ impl Population {
             keyring: Keyring::plain(),
             has_identities: false,
             has_watches: false,
+            has_loss_reports: false,
             has_wrong_dates: false,
             switches: Vec::new(),
             zones: 0,
@@ -339,6 +349,9 @@ impl Population {
         }
         if self.has_watches {
             node.watch_exits();
+        }
+        if self.has_loss_reports {
+            node.report_loss();
         }
         node.join(now, seeds);
         M::around(node, &self.programs, now)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use sim::check::Marks;
 use sim::messages::Judgements;
 use sim::scenario::{Outcome, Scenario};
-use sim::{channels, messages, networks, swarm, thefts};
+use sim::{channels, lossy, messages, networks, swarm, thefts};
 
 use crate::merge::{Header, Shard, parse_seeds};
 use crate::output::{self, Progress};
@@ -66,6 +66,8 @@ pub(crate) enum Class {
     B,
     /// 2 to 16 nodes that write to state channels, some with a wrong date
     C,
+    /// 3 to 256 nodes of which some may lose packets, beside faults that only resemble loss
+    H,
 }
 
 impl Class {
@@ -82,7 +84,7 @@ impl Class {
             Self::L => Some(swarm::Class::L),
             Self::Xl => Some(swarm::Class::Xl),
             Self::I => Some(swarm::Class::Insider),
-            Self::N | Self::T | Self::B | Self::C => None,
+            Self::N | Self::T | Self::B | Self::C | Self::H => None,
         }
     }
 }
@@ -94,6 +96,7 @@ pub(crate) fn draw(seed: u64, class: Option<Class>) -> Scenario {
         Some(Class::T) => messages::draw(seed),
         Some(Class::B) => thefts::draw(seed),
         Some(Class::C) => channels::draw(seed),
+        Some(Class::H) => lossy::draw(seed),
         class => swarm::draw(seed, class.and_then(Class::of_swarms)),
     }
 }

@@ -268,6 +268,8 @@ pub(super) enum Condition {
 pub(super) enum FalsePositive {
     Suspicion,
     Death,
+    /// It has reported that it is lossy.
+    Loss,
 }
 
 /// When a condition must be true.
@@ -289,6 +291,8 @@ pub(super) enum Belief {
     Unknown,
     /// Its identity is invalid.
     Banned,
+    /// It is known, and reports lasting packet loss or does not.
+    Lossy(bool),
 }
 
 #[derive(Clone, Debug)]

@@ -14,6 +14,8 @@ use crate::world::agreement::{Group, state_name};
 
 /// Interval between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The register of a lossy member, see `docs/wire.md`.
+const LOSSY: &str = "talk/101";
 
 /// Returns when the condition became true, or why it did not.
 pub(super) fn expect<M: Participant>(
@@ -105,7 +107,12 @@ fn holds(stage: &Stage<impl Participant>, condition: &Condition, since: Instant)
                 }
                 let member = observer.member(name.as_str());
                 let believed = member.map_or("unknown", |member| state_name(member.state()));
-                Err(format!("believes that {subject} is {believed}"))
+                let loss = match (belief, member) {
+                    (Belief::Lossy(_), Some(member)) if member.is_lossy() => " and lossy",
+                    (Belief::Lossy(_), Some(_)) => " and not lossy",
+                    _ => "",
+                };
+                Err(format!("believes that {subject} is {believed}{loss}"))
             })
         }
         Condition::Reads { observers, owners, key, value } => {
@@ -129,6 +136,7 @@ fn holds(stage: &Stage<impl Participant>, condition: &Condition, since: Instant)
             }
             Ok(())
         }
+        Condition::NoFalse { kind: FalsePositive::Loss, except } => no_lossy_members(stage, except),
         Condition::NoFalse { kind, except } => no_false_positive(stage, since, *kind, except),
         Condition::Remembers { observers, members } => remembers_only(stage, observers, members),
         Condition::AllRead => messages::is_all_read(stage),
@@ -187,6 +195,22 @@ fn no_false_positive(
     Ok(())
 }
 
+/// Checks the whole run, because a report comes long after its cause.
+fn no_lossy_members(stage: &Stage<impl Participant>, except: &NodeSet) -> Result<(), String> {
+    if !stage.world.population.has_loss_reports {
+        return Err("members do not measure their loss; add `with loss_reports` to the cluster".into());
+    }
+    for happened in stage.world.cluster.events() {
+        if let Fact::Updated { member, key, value: Some(_) } = &happened.event.fact
+            && **key == *LOSSY
+            && !node_of(member.as_str()).is_some_and(|subject| except.has(subject))
+        {
+            return Err(format!("{member} has reported that it is lossy, at {}", happened.at));
+        }
+    }
+    Ok(())
+}
+
 fn remembers_only(
     stage: &Stage<impl Participant>,
     observers: &NodeSet,
@@ -208,6 +232,9 @@ impl Belief {
         let state = observer.member(subject.as_str()).map(|member| member.state());
         match self {
             Self::Banned => observer.keyring().is_banned(subject.id()),
+            Self::Lossy(wanted) => {
+                observer.member(subject.as_str()).is_some_and(|it| it.is_lossy() == wanted)
+            }
             Self::Is(wanted) => state == Some(wanted),
             Self::Unknown => state.is_none(),
             Self::Gone => !matches!(state, Some(State::Alive | State::Suspect)),

@@ -425,6 +425,7 @@ impl<M: Participant> Stage<M> {
             links,
             identities,
             watches,
+            loss_reports,
             idle_timeout,
             proxied,
             wrong_dates,
@@ -442,6 +443,7 @@ impl<M: Participant> Stage<M> {
             zones,
             has_identities: identities,
             has_watches: watches,
+            has_loss_reports: loss_reports,
             has_wrong_dates: wrong_dates,
             ..population("n")
         };

@@ -7,6 +7,7 @@
 //! | calm | all partitions are healed, and nodes that are down start again | all nodes know exactly each other, with their registers (L1, L4, L7), and read the same state channels (equal) |
 //! | updates | a node sets a register, with and without loss; one is killed and restarted while others set many registers; one crashes; one leaves | all nodes learn of each change in time (L2, L7, L8, L5, L1, L6) |
 //! | partly reachable | one node does not receive what another sends, or reaches the others by way of one only | no member is dead at any node (L10) |
+//! | loss | nothing | no member reports packet loss any more (L16) |
 //! | quiet | nothing | the nodes continue to agree, and only probe (S12, B7) |
 //! | exit | if nodes watch each other, a process is killed, after a longer quiet than firewalls remember | all know it within a few probe timeouts (L12) |
 //! | pause | with a tolerated pause, a member is stopped or cut off for less, perhaps behind a firewall that passes only streams or only datagrams; later one stays silent | no member is declared dead (L13); all know of the second one within three probe intervals more (L14) |
@@ -45,6 +46,8 @@ const STORM_MAX: u32 = 8;
 /// Time without any change.
 const QUIET: Duration = Duration::from_secs(20);
 
+/// Probe intervals for which a node remembers a lost ping.
+const LOSS_WINDOW: u32 = 120;
 /// Probe intervals within which a node renews a watch that a firewall has forgotten.
 const RENEWAL_MAX: u32 = 260;
 
@@ -158,6 +161,7 @@ impl<M: Participant> Recovery<'_, M> {
         self.turn_switches_off(CALM, &self.all.clone());
         self.world.lies.note_recovery(|node| self.world.cluster.network.proxies.is_down(node));
         self.change(loss);
+        self.clear_loss_reports();
         let storm = self.world.population.config.settle_time(self.all.len()) * STORM_MAX;
         self.world.cluster.run_for(SETTLE.max(storm));
         self.stay(CALM, &self.all.clone(), Duration::ZERO);
@@ -170,6 +174,26 @@ impl<M: Participant> Recovery<'_, M> {
             self.pause(pause);
             self.silence(pause);
         }
+    }
+
+    /// Waits until no node reports packet loss.
+    fn clear_loss_reports(&mut self) {
+        let (cluster, interval) = (&mut self.world.cluster, self.world.population.config.probe_interval);
+        let deadline =
+            cluster.now() + interval * LOSS_WINDOW + health_recovery(&self.world.population.config);
+        let lossy = |cluster: &Cluster<M>| {
+            cluster.machines().iter().find(|(_, machine)| machine.node().is_lossy()).map(|(node, _)| node)
+        };
+        if lossy(cluster).is_none() {
+            return;
+        }
+        while cluster.now() < deadline && cluster.violation().is_none() && lossy(cluster).is_some() {
+            cluster.run_for(interval);
+        }
+        if let Some(node) = lossy(cluster) {
+            return cluster.fail("L16", node, "still reports packet loss, long after the repair".into());
+        }
+        self.pass(CALM, &self.all.clone());
     }
 
     /// Stops a member, or cuts it off, for less than the tolerated pause.

@@ -55,6 +55,8 @@ pub(super) struct Setup {
     pub(super) identities: bool,
     /// Whether members watch for exits.
     pub(super) watches: bool,
+    /// Whether members report their packet loss.
+    pub(super) loss_reports: bool,
     /// Time after which firewalls forget an idle connection.
     pub(super) idle_timeout: Option<Duration>,
     /// Members whose address is that of a proxy.
@@ -86,6 +88,7 @@ enum Setting {
     Links,
     Identities,
     Watches,
+    LossReports,
     IdleTimeout,
     Proxied,
     WrongDates,
@@ -128,6 +131,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("links", Setting::Links),
     ("identities", Setting::Identities),
     ("watches", Setting::Watches),
+    ("loss_reports", Setting::LossReports),
     ("idle_timeout", Setting::IdleTimeout),
     ("proxied", Setting::Proxied),
     ("wrong_dates", Setting::WrongDates),
@@ -219,6 +223,7 @@ impl Settings {
                 }
                 Setting::Identities => setup.identities = true,
                 Setting::Watches => setup.watches = true,
+                Setting::LossReports => setup.loss_reports = true,
                 Setting::IdleTimeout => setup.idle_timeout = Some(words.period()?),
                 Setting::Proxied => read_nodes(words, &mut setup.proxied)?,
                 Setting::WrongDates => setup.wrong_dates = true,

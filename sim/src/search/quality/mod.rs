@@ -10,6 +10,7 @@ mod exits;
 mod false_positives;
 mod gossip;
 mod heal;
+mod lossy;
 mod papers;
 mod silence;
 mod zones;
@@ -133,6 +134,12 @@ pub const MEASURES: &[Measure] = &[
         run: papers::lifeguard,
     },
     Measure { name: "rapid", about: "the scenarios of the Rapid paper", run: papers::rapid },
+    Measure {
+        name: "lossy",
+        about: "a member loses packets: named everywhere\n\
+                Half of the runs lose what the member sends, and half what it receives.",
+        run: lossy::run,
+    },
     Measure {
         name: "heal",
         about: "a split in two halves ends: all alive everywhere\n\

@@ -54,7 +54,7 @@ pub(super) const VERBS: &[Verb] = &[
         Ok(Command::Ask(Query::Members(words.nodes_or_everyone("of")?)))
     }),
     Verb::new(
-        "who believes NODES alive|suspect|dead|left|gone|unknown|banned",
+        "who believes NODES alive|suspect|dead|left|gone|unknown|banned|lossy",
         "prints the nodes that believe this of all these",
         who,
     ),
@@ -163,7 +163,7 @@ fn condition(words: &mut Words<'_>) -> Result<Condition, Problem> {
     condition_of_nodes(words)
 }
 
-/// Reads `no answer`, `no flapping`, or `no false suspicions|deaths [but NODES]`.
+/// Reads `no answer`, `no flapping`, `no lossy members [but NODES]`, or `no false suspicions|deaths [but NODES]`.
 fn no(words: &mut Words<'_>) -> Result<Condition, Problem> {
     if words.eat("flapping") {
         return Ok(Condition::NoFlapping);
@@ -171,8 +171,13 @@ fn no(words: &mut Words<'_>) -> Result<Condition, Problem> {
     if words.eat("answer") {
         return Ok(Condition::Answered(false));
     }
-    words.need("false")?;
-    let kind = words.one_of(&[("suspicions", FalsePositive::Suspicion), ("deaths", FalsePositive::Death)])?;
+    let kind = if words.eat("lossy") {
+        words.need("members")?;
+        FalsePositive::Loss
+    } else {
+        words.need("false")?;
+        words.one_of(&[("suspicions", FalsePositive::Suspicion), ("deaths", FalsePositive::Death)])?
+    };
     let except = words.after("but", Words::nodes)?.unwrap_or_default();
     Ok(Condition::NoFalse { kind, except })
 }
@@ -180,8 +185,8 @@ fn no(words: &mut Words<'_>) -> Result<Condition, Problem> {
 fn condition_of_nodes(words: &mut Words<'_>) -> Result<Condition, Problem> {
     let observers = words.nodes().map_err(|problem| match problem {
         Problem::Unexpected { .. } => words.unexpected(
-            "agreement, quiet, recovery, progress, meeting, no false deaths, no false suspicions but NODES, no flapping, traffic below N, \
-             every message read or missed, answer, no answer, or nodes",
+            "agreement, quiet, recovery, progress, meeting, no false deaths, no false suspicions but NODES, no flapping, \
+             no lossy members, traffic below N, every message read or missed, answer, no answer, or nodes",
         ),
         problem => problem,
     })?;
@@ -210,6 +215,10 @@ fn expected_value(words: &mut Words<'_>) -> Result<Option<String>, Problem> {
 }
 
 fn belief(words: &mut Words<'_>) -> Result<Belief, Problem> {
+    if words.eat("not") {
+        words.need("lossy")?;
+        return Ok(Belief::Lossy(false));
+    }
     words.one_of(&[
         ("alive", Belief::Is(State::Alive)),
         ("suspect", Belief::Is(State::Suspect)),
@@ -218,5 +227,6 @@ fn belief(words: &mut Words<'_>) -> Result<Belief, Problem> {
         ("gone", Belief::Gone),
         ("unknown", Belief::Unknown),
         ("banned", Belief::Banned),
+        ("lossy", Belief::Lossy(true)),
     ])
 }

@@ -1,0 +1,150 @@
+//! Clusters in which some members lose packets, and healthy ones under faults that only resemble loss.
+//!
+//! Every lossy member must be named, its report must clear after the repair, and no other member may ever be named.
+
+use std::fmt::Write as _;
+
+use crate::play::scenario::{Scenario, Time, nodes};
+use crate::{NodeId, Rng, Seed};
+
+/// Child of a run's seed that decides its scenario.
+const CHILD: u64 = 45;
+/// Time for which a node remembers a lost ping, with a margin for slower probes.
+const WINDOW: &str = "150 s";
+
+/// Returns the scenario of this seed. Every third one has lossy members.
+#[must_use]
+pub fn draw(seed: u64) -> Scenario {
+    Scenario::parse(&format!("lossy-{seed}"), &text(seed), None).expect("every command is valid")
+}
+
+/// Returns its text, as in the file of a scenario.
+#[must_use]
+pub fn text(seed: u64) -> String {
+    let rng = &mut Rng::new(Seed::from(seed).child(CHILD));
+    let size = match rng.below(1_000) {
+        0..750 => 3..=8,
+        750..970 => 9..=24,
+        970..996 => 25..=64,
+        _ => 65..=256,
+    };
+    let count = u32::try_from(rng.number(size)).unwrap_or(3);
+    let mut members: Vec<_> = (0..count).map(NodeId).collect();
+    rng.shuffle(&mut members);
+    let has_lossy_members = seed.is_multiple_of(3);
+
+    // Long round trips exceed the timeout of a ping, and some exceed the probe interval, too.
+    let shortest =
+        if rng.chance(0.2) { rng.number(50..=if has_lossy_members { 150 } else { 600 }) } else { 0 };
+    let latency = format!("{} to {}", Time(shortest), Time(shortest + rng.number(1..=20 + shortest / 2)));
+    let usual = format!("{latency} loss {} %", [0.0, 0.0, 0.3, 1.0][rng.index(4)]);
+    // With identities, a ping to a member that has restarted can be lost for lack of a certificate.
+    let identities = if count <= 24 && rng.chance(0.15) { ", identities" } else { "" };
+    // A key adds challenges. Most runs have none, because it doubles their time.
+    let seal = if !identities.is_empty() || rng.chance(0.2) { " sealed aes" } else { "" };
+    let mut text = format!(
+        "# Seed {seed}: {count} nodes that report their packet loss.\n\n\
+         cluster {count}{seal} with seed {seed}, watches, loss_reports, links {usual}{identities}\n\
+         expect meeting\nrun {}\n",
+        Time(rng.number(0..=150_000))
+    );
+    if has_lossy_members {
+        text += &lossy_members(rng, &members, &latency, &usual);
+    } else {
+        for _ in 0..rng.number(1..=3) {
+            rng.shuffle(&mut members);
+            text += &other_fault(rng, &members, &latency, &usual);
+        }
+        text += "expect no lossy members\n";
+    }
+    text
+}
+
+/// Lets the first members lose packets until all know, and repairs them.
+fn lossy_members(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) -> String {
+    // Half of the members are no longer an exception, but the network.
+    let most = ((members.len() - 1) / 2).min(3 + members.len() / 8);
+    let lossy = &members[..if rng.chance(0.5) { 1 } else { 1 + rng.index(most) }];
+    let (mut text, mut repair) = (String::new(), String::new());
+    for node in lossy {
+        let path =
+            if rng.chance(0.5) { format!("{node} -> everyone") } else { format!("everyone -> {node}") };
+        let _ = writeln!(text, "link {path} {latency} loss {} %", rng.number(30..=80));
+        let _ = writeln!(repair, "link {path} {usual}");
+    }
+    for node in lossy {
+        let _ = writeln!(text, "expect everyone believes {node} lossy within 10 min");
+    }
+    let lossy = nodes(lossy);
+    let _ = write!(
+        text,
+        "run {}\n{repair}expect everyone believes {lossy} not lossy within {WINDOW}\n\
+         expect no lossy members but {lossy}\n",
+        Time(rng.number(0..=300_000))
+    );
+    text
+}
+
+/// Draws a fault that is no lasting loss of a member. The cluster is whole again afterwards.
+fn other_fault(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) -> String {
+    let (some, rest) = members.split_at(1 + rng.index(members.len() / 2));
+    let (one, some, others) = (some[0], nodes(some), nodes(&rest[1..]));
+    let (survivor, rest) = (rest[0], nodes(rest));
+    let time = Time(rng.scaled(1_000..=180_000));
+    let fault = match rng.below(10) {
+        0 => format!("crash {some}\nrun {time}\nrestart {some} through {survivor}"),
+        1 => format!("vanish {some}\nrun {time}\nrejoin {some}\nrestart {some} through {survivor}"),
+        2 => {
+            let every = Time(rng.number(500..=(120_000 / members.len() as u64).max(500)));
+            format!(
+                "restart {some} through {survivor} every {every}\nrestart {rest} through {one} every {every}"
+            )
+        }
+        3 => format!("pause {some}\nrun {time}\nresume {some}"),
+        4 => format!("partition {some} | {rest}\nrun {time}\nreconnect"),
+        // The survivor is in neither group, so indirect probes cross the partition.
+        5 => format!("partition {some} | {others}\nrun 3 min\nreconnect"),
+        6 => format!("flap {some} | {rest} every {} for 3 min", Time(rng.number(10_000..=30_000))),
+        7 => format!("only streams between {some} | {rest}\nrun 3 min\nrepair\nlinks {usual}"),
+        8 => {
+            let (loss, time) = (rng.number(20..=80), Time(rng.number(1_000..=15_000)));
+            format!("links {latency} loss {loss} %\nrun {time}\nlinks {usual}\nrun {WINDOW}")
+        }
+        _ => lossy_link_between_zones(rng, members, latency, usual),
+    };
+    format!("{fault}\nrun {}\n", Time(rng.number(30_000..=90_000)))
+}
+
+fn lossy_link_between_zones(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) -> String {
+    let count = if members.len() >= 6 && rng.chance(0.5) { 3 } else { 2 };
+    let zone =
+        |zone| nodes(&members.iter().copied().skip(zone).step_by(count).collect::<Vec<_>>()).to_string();
+    let zones = (0..count).map(zone).collect::<Vec<_>>().join(" | ");
+    format!(
+        "zones {zones}\nrun 30 s\nzones {zones} {latency} loss {} %\nrun 3 min\nzones {zones} {usual}\nrun {WINDOW}",
+        rng.number(10..=60)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_seed_is_a_scenario_and_each_fault_comes_up() {
+        let texts: Vec<_> = (0..100).inspect(|&seed| drop(draw(seed))).map(text).collect();
+        for fault in [
+            "link everyone ->",
+            "-> everyone",
+            "crash",
+            "vanish",
+            "pause",
+            "partition",
+            "flap",
+            "only",
+            "zones",
+        ] {
+            assert!(texts.iter().any(|text| text.contains(fault)), "{fault}");
+        }
+    }
+}
