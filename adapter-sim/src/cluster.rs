@@ -158,6 +158,7 @@ impl Cluster {
             let node = Node::new(config.clone(), local, keys, seed, now);
             let mut node = node.unwrap_or_else(|error| panic!("the settings of {known}: {error}"));
             node.watch_exits();
+            node.report_loss();
             if let Some(zone) = &zone {
                 let set = node.set(now, ZONE, zone.as_bytes());
                 set.unwrap_or_else(|error| panic!("the zone of {known}: {error}"));

@@ -264,6 +264,16 @@ impl Member {
         Ok(self.handle.get()?.contact().as_str())
     }
 
+    /// Returns the share of this member's recent pings that were lost.
+    fn packet_loss(&self) -> PyResult<Option<f64>> {
+        Ok(self.handle.get()?.packet_loss())
+    }
+
+    /// Returns the names of the live members that report lasting packet loss.
+    fn lossy_members(&self) -> PyResult<Vec<String>> {
+        Ok(self.handle.get()?.lossy_members().iter().map(|peer| peer.name.to_string()).collect())
+    }
+
     /// Returns why this member has not joined, or `None` if it has or is the first one.
     fn join_problem(&self) -> PyResult<Option<String>> {
         Ok(match self.handle.get()?.with_node(|node| node.join_status()) {

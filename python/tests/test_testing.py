@@ -41,6 +41,17 @@ async def test_a_member_knows_that_it_is_the_last_one():
                 await asyncio.sleep(0.05)
 
 
+async def test_a_member_on_a_healthy_network_measures_no_loss_and_none_is_lossy():
+    async with swim.testing.Network() as network:
+        (alice,) = await network.start("alice")
+        assert alice.packet_loss() is None
+        await network.start("bob", "carol")
+        async with asyncio.timeout(60):
+            while alice.packet_loss() != 0:
+                await asyncio.sleep(0.05)
+        assert alice.lossy_members() == []
+
+
 async def test_members_start_after_others_have_left_or_crashed():
     async with swim.testing.Network() as network:
         alice, bob, _ = await network.start("alice", "bob", "carol")

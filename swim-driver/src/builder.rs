@@ -28,7 +28,7 @@ use crate::outbox::Outbox;
 use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_interface, select_address};
 use crate::selector::Selector;
 use crate::sockets::Sockets;
-use crate::state::Shared;
+use crate::state::{LossWarning, Shared};
 use crate::state_file::{StateFile, absolute};
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
@@ -279,6 +279,7 @@ impl<S> Builder<S> {
         let (mut node, state) = self.create_node(&name, &place)?;
         let Place { binding, bound, discovery, follows_address, selector, .. } = place;
         node.watch_exits();
+        node.report_loss();
         node.join(Instant::ZERO, &discovery.addrs);
 
         let launch = Launch {
@@ -472,6 +473,7 @@ impl Launch {
             unexpected_end(member.node()).map(ToString::to_string).or_else(|| member.leave_warning())
         });
         shared.lock().delivering = Some(|member| member.is_delivering().into());
+        shared.lock().loss_warning = Some(LossWarning::new(M::node));
         let started = run(handle.clone(), events, driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;

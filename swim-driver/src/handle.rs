@@ -283,6 +283,20 @@ impl<M: Membership> Handle<M> {
         self.with_node(|node| node.round_trip(member))
     }
 
+    /// Returns the share of this member's pings that were lost in the last two minutes, from 0 to 1; see
+    /// [`Node::packet_loss`].
+    #[must_use]
+    pub fn packet_loss(&self) -> Option<f64> {
+        self.with_node(Node::packet_loss)
+    }
+
+    /// Returns the live members that report [lasting packet loss](swim_core::Member::is_lossy), which may include this one.
+    /// If they are the majority, the fault is in the network.
+    #[must_use]
+    pub fn lossy_members(&self) -> Vec<Peer> {
+        self.with_node(|node| node.lossy_members().map(|member| member.to_peer()).collect())
+    }
+
     /// Waits until `are_ready` returns `true` for the members, and returns them. Returns `None` if this member has
     /// ended.
     ///

@@ -11,7 +11,7 @@ use std::task::{Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use swim_core::{Addr, Instant, Machine, Roster};
+use swim_core::{Addr, Instant, Machine, Node, Roster};
 
 use crate::address::OwnAddress;
 use crate::clock::Time;
@@ -82,6 +82,8 @@ pub(crate) struct State<M: Machine> {
     pub(crate) alarm: Option<Instant>,
     /// Returns the next warning of the machine for the log.
     pub(crate) next_warning: Option<fn(&mut M) -> Option<String>>,
+    /// Set if the member logs a warning when it becomes lossy.
+    pub(crate) loss_warning: Option<LossWarning<M>>,
     /// Tells the machine if the host was suspended. Returns the time for the next check, while one is needed.
     pub(crate) check_clock: Option<ClockCheck<M>>,
     /// Sends datagrams through the transport of the program, after its runtime has ended.
@@ -138,6 +140,30 @@ pub(crate) struct Version<M> {
     pub(crate) seen: u64,
 }
 
+/// Warns once each time that a member becomes lossy.
+pub(crate) struct LossWarning<M> {
+    node: fn(&M) -> &Node,
+    was_lossy: bool,
+}
+
+impl<M> LossWarning<M> {
+    pub(crate) fn new(node: fn(&M) -> &Node) -> Self {
+        Self { node, was_lossy: false }
+    }
+
+    fn poll(&mut self, machine: &M) -> Option<String> {
+        let node = (self.node)(machine);
+        let was_lossy = mem::replace(&mut self.was_lossy, node.is_lossy());
+        (self.was_lossy && !was_lossy).then(|| {
+            format!(
+                "{} is lossy: at least 10 % of its pings are lost. Check the network link and the load of this host; if most \
+                 members report this, check the network",
+                node.local().name()
+            )
+        })
+    }
+}
+
 impl<M: Machine> Shared<M> {
     pub(crate) fn new(machine: Option<M>, phase: Phase, clock: Time, local_addr: Addr) -> Self {
         let state = State {
@@ -155,6 +181,7 @@ impl<M: Machine> Shared<M> {
             delivering: None,
             alarm: None,
             next_warning: None,
+            loss_warning: None,
             check_clock: None,
             last_sender: None,
             deferred: DeferredWakes::default(),
@@ -309,6 +336,9 @@ impl<M: Machine> State<M> {
         }
         while let Some(warning) = self.next_warning.and_then(|next| next(&mut self.machine)) {
             self.deferred.warn([warning]);
+        }
+        if let Some(warning) = &mut self.loss_warning {
+            self.deferred.warn(warning.poll(&self.machine));
         }
         self.wake_ready();
         let has_changed = |version: &Version<M>| (version.current)(&self.machine) != version.seen;

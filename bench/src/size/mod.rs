@@ -79,6 +79,7 @@ impl Fleet {
                 Node::new(Config::lan(), local(number, addr(number)), keyring(Suite::Aes256Gcm), seed, now);
             let mut node = node.expect("a preset");
             node.watch_exits();
+            node.report_loss();
             for (key, value) in tags {
                 node.set(now, key, value).expect("a short tag");
             }

@@ -74,6 +74,20 @@ class Running:
         """
         return self._member.contact()
 
+    def packet_loss(self) -> float | None:
+        """Return the share of this member's pings that were lost in the last two minutes, from 0 to 1.
+
+        It is `None` until two other members have answered.
+        """
+        return self._member.packet_loss()
+
+    def lossy_members(self) -> list[str]:
+        """Return the names of the live members that report lasting packet loss, which may include this one.
+
+        If they are the majority, the fault is in the network.
+        """
+        return self._member.lossy_members()
+
     def metrics(self) -> str:
         """Return the counters of this member, in the text format of Prometheus."""
         return self._member.metrics()
