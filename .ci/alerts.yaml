@@ -159,6 +159,33 @@ tests:
               summary: db-3 of shop crashes repeatedly
               description: "It restarts without leaving the cluster: its log has the cause"
       - { eval_time: 5m, alertname: SwimMemberFailed, exp_alerts: [] }
+  - name: one member loses packets, and later most of them do
+    interval: 1m
+    input_series:
+      - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="lossy",member="db-3"}', values: "1x10" }
+      - { series: 'swim_trouble{job="swim",instance="b",cluster="shop",kind="lossy-network",member="(network)"}', values: "_x5 1x5" }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: SwimLossyMember
+        exp_alerts:
+          - exp_labels: { cluster: shop, member: db-3, severity: warning }
+            exp_annotations: { summary: db-3 of shop loses packets, description: Its swim_packet_loss_ratio shows how many }
+      - { eval_time: 9m, alertname: SwimLossyMember, exp_alerts: [] }
+      - eval_time: 9m
+        alertname: SwimLossyNetwork
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: critical }
+            exp_annotations: { summary: Most members of shop lose packets }
+  - name: a member flaps
+    interval: 1m
+    input_series:
+      - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="flapping",member="db-3"}', values: "1x10" }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: SwimFlapping
+        exp_alerts:
+          - exp_labels: { cluster: shop, member: db-3, severity: warning }
+            exp_annotations: { summary: "db-3 of shop is repeatedly declared dead, and rejoins" }
   - name: two healthy clusters in one job, of which one suspects a member
     interval: 1m
     input_series:

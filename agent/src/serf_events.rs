@@ -56,7 +56,7 @@ impl From<ChannelState> for ChannelChange {
 /// Handlers that an event about a trouble is for. A symptom may become a trouble and back, so each has its own events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {
-    /// Handlers for `trouble`, which get no symptoms.
+    /// Handlers for `trouble`, which get no symptoms and no advisory troubles.
     AllKinds,
     /// Handlers for `trouble:KIND`.
     OneKind,

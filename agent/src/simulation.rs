@@ -66,6 +66,7 @@ impl Hosts {
             let local = Local { cluster: ClusterId::from_name(""), name, addr: advertised, epoch };
             let mut node = Node::new(Config::lan(), local, Keyring::plain(), seed, now).expect("a node");
             node.watch_exits();
+            node.report_loss();
             node.join(now, &seeds);
             node
         });
@@ -133,6 +134,19 @@ impl Hosts {
         self.cluster.network.partition(&[&groups[0], &groups[1]]);
     }
 
+    /// Sets the loss of all packets that a host sends.
+    fn lose(&mut self, host: usize, loss: f64) {
+        for &other in &self.ids {
+            self.cluster.network.set_link(self.ids[host], other, Link { loss, ..Link::default() });
+        }
+    }
+
+    /// Returns kind and member of the advisory findings of `swim check` on a host.
+    fn advisories(&self, host: usize) -> Vec<String> {
+        let findings = self.check(host).into_iter().filter(|finding| !finding.is_fault);
+        findings.map(|finding| format!("{} {}", finding.kind.as_str(), finding.member)).collect()
+    }
+
     /// Returns kind and member of the troubles that a host shows to people.
     fn shown(&self, host: usize) -> Vec<String> {
         let shown = self.troubles[&host].iter().filter(|trouble| !trouble.is_symptom);
@@ -155,7 +169,9 @@ impl Hosts {
         for (other, troubles) in &self.troubles {
             if node.members().any(|member| member.name().as_str() == name(*other)) {
                 let shown = troubles.iter().filter(|trouble| !trouble.is_symptom);
-                let view = View { troubles: shown.cloned().map(Into::into).collect(), ..View::default() };
+                let other_node = self.node(*other).expect("it runs");
+                let troubles = View::new(other_node, shown.cloned().collect(), None, None).troubles;
+                let view = View { troubles, ..View::default() };
                 cluster.views.insert(name(*other), Some(view));
             }
         }
@@ -262,6 +278,61 @@ fn the_survivor_of_a_smaller_side_does_not_accuse_the_larger_one() {
     hosts.cluster.vanish(hosts.ids[5]);
     hosts.run(2 * DETECTION, |_, trouble| assert!(["n4", "n5"].contains(&&*trouble.member), "{trouble:?}"));
     assert_eq!(hosts.shown(4), ["cut-off n4"]);
+}
+
+#[depth::large_test]
+fn a_lossy_host_is_named_by_all_until_its_repair_and_no_other_one() {
+    for seed in depth::seeds([1, 4, 20, 200]) {
+        let mut hosts = Hosts::new(seed, 6);
+        let check = |host, trouble: &Trouble| {
+            assert!(
+                !trouble.kind.is_advisory() || trouble.member == "n3",
+                "seed {seed}: n{host} reports {trouble:?}"
+            );
+        };
+        hosts.lose(3, 0.4);
+        hosts.run(240, check);
+        for host in 0..6 {
+            assert!(hosts.shown(host).contains(&"lossy n3".into()), "seed {seed}: n{host}");
+            assert_eq!(hosts.advisories(host), ["lossy n3"], "seed {seed}: n{host}");
+        }
+        hosts.lose(3, 0.0);
+        hosts.run(150, check);
+        hosts.expect_no_troubles(&format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn loss_on_all_links_is_one_finding_about_the_network() {
+    let mut hosts = Hosts::new(1, 4);
+    (0..4).for_each(|host| hosts.lose(host, 0.2));
+    hosts.run(180, |_, _| {});
+    assert_eq!(hosts.advisories(0), ["lossy-network (network)"]);
+    assert_eq!(hosts.shown(0), ["lossy-network (network)"]);
+}
+
+#[depth::large_test]
+fn a_host_that_rejoins_three_times_is_flapping_and_accuses_no_other_one() {
+    for seed in depth::seeds([1, 6, 30, 300]) {
+        let mut rng = Rng::new(Seed::from(seed));
+        let (count, outage) = (3 + rng.index(8), rng.number(20..=90));
+        let story = format!("seed {seed}: n1 of {count} hosts is cut off for {outage} s at a time");
+        let mut hosts = Hosts::new(seed, count);
+        for turn in 1..=3 {
+            let check = |host, trouble: &Trouble| {
+                let is_true = turn == 3 && trouble.kind == TroubleKind::Flapping && trouble.member == "n1";
+                assert!(!trouble.kind.is_advisory() || is_true, "{story}: n{host} reports {trouble:?}");
+            };
+            hosts.split(&[1]);
+            hosts.run(outage, check);
+            hosts.cluster.network.repair();
+            hosts.run(60, check);
+        }
+        assert_eq!(hosts.advisories(1), ["flapping n1"], "{story}");
+        assert_eq!(hosts.shown(0), ["flapping n1"], "{story}");
+        hosts.run(360, |_, _| {});
+        hosts.expect_no_troubles(&story);
+    }
 }
 
 #[test]

@@ -36,6 +36,27 @@ groups:
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.cluster }} crashes repeatedly"
           description: "It restarts without leaving the cluster: its log has the cause"
+      - alert: SwimFlapping
+        expr: max by (cluster, member) (swim_trouble{kind="flapping"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.cluster }} is repeatedly declared dead, and rejoins"
+      # Under loss everywhere, the first members are named before most of them are.
+      - alert: SwimLossyMember
+        expr: >-
+          max by (cluster, member) (swim_trouble{kind="lossy"})
+          unless on (cluster) swim_trouble{kind="lossy-network"}
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.cluster }} loses packets"
+          description: "Its swim_packet_loss_ratio shows how many"
+      - alert: SwimLossyNetwork
+        expr: max by (cluster) (swim_trouble{kind="lossy-network"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Most members of {{ $labels.cluster }} lose packets"
       - record: swim:nodes_cut_off
         expr: >-
           count by (cluster) (swim_trouble{kind="cut-off"})

@@ -87,6 +87,9 @@ pub struct Member {
     /// Either it has only just started, or it runs without messaging. Sent by agents of swim only.
     #[serde(default, skip_serializing_if = "wire::is_false")]
     pub without_topics: bool,
+    /// Whether the member is alive, and reports lasting packet loss. Sent by agents of swim only.
+    #[serde(default, skip_serializing_if = "wire::is_false")]
+    pub lossy: bool,
 }
 
 impl Member {
@@ -112,6 +115,7 @@ impl Member {
             identity: None,
             exited: false,
             without_topics: false,
+            lossy: false,
         }
     }
 

@@ -114,11 +114,12 @@ pub(super) fn list(node: &mut Connection, filter: &MembersFiltered) -> Result<Ve
     Ok(members)
 }
 
-/// Formats members as a table. The columns for zones, identities and causes exist only if a member has one.
+/// Formats members as a table. The columns for zones, identities, causes and packet loss exist only if a member has one.
 pub(super) fn text(members: &[Member]) -> String {
     let has_zones = members.iter().any(|member| zone(member).is_some());
     let has_identities = members.iter().any(|member| member.identity.is_some());
     let has_exits = members.iter().any(|member| member.exited);
+    let has_loss = members.iter().any(|member| member.lossy);
     let row = |member: &Member| {
         let tags = member.tags.iter().filter(|(key, _)| *key != ZONE || zone(member).is_none());
         let tags = tags.map(|(key, value)| format!("{}={}", printable(key), printable(value)));
@@ -132,12 +133,14 @@ pub(super) fn text(members: &[Member]) -> String {
         row.extend(has_zones.then(|| zone(member).map_or_else(String::new, printable)));
         row.extend(has_identities.then(|| member.identity.as_deref().map_or_else(String::new, printable)));
         row.extend(has_exits.then(|| if member.exited { "process ended" } else { "" }.into()));
+        row.extend(has_loss.then(|| if member.lossy { "lossy" } else { "" }.into()));
         row
     };
     let mut titles = vec!["NAME", "ADDRESS", "STATUS", "FOR", "TAGS", "VERSION"];
     titles.extend(has_zones.then_some("ZONE"));
     titles.extend(has_identities.then_some("IDENTITY"));
     titles.extend(has_exits.then_some("CAUSE"));
+    titles.extend(has_loss.then_some("NETWORK"));
     table(&titles, &members.iter().map(row).collect::<Vec<_>>())
 }
 

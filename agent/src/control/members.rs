@@ -33,8 +33,10 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         listed.version = member.register(VERSION).map(|version| String::from_utf8_lossy(version).into());
         listed.datagrams_blocked = member.datagrams_blocked();
         listed.exited = status == Status::Failed && member.has_exited();
-        listed.without_topics =
-            status == Status::Alive && !member.registers().any(|(key, _)| swim_core::is_reserved(key));
+        listed.lossy = status == Status::Alive && member.is_lossy();
+        // The report of loss is the only reserved register that is not for messaging.
+        let reserved = member.registers().filter(|(key, _)| swim_core::is_reserved(key)).count();
+        listed.without_topics = status == Status::Alive && reserved == usize::from(member.is_lossy());
         listed.identity = match node.keyring().is_banned(member.name().id()) {
             true => Some("banned".into()),
             // In release 0.1.0, users could set this register to any text.
@@ -122,6 +124,7 @@ pub(crate) fn object(member: &Member) -> Value {
         "identity": member.identity,
         "tags": tags,
         "exited": member.exited,
+        "lossy": member.lossy,
     })
 }
 

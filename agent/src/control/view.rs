@@ -104,6 +104,10 @@ impl RemoteTrouble {
         TroubleKind::find(&self.kind)
     }
 
+    pub(crate) fn is_advisory(&self) -> bool {
+        self.known_kind().is_some_and(TroubleKind::is_advisory)
+    }
+
     /// Whether the process of its member was seen to end. That travels in words.
     pub(crate) fn is_exit(&self) -> bool {
         self.cause == EXITED && self.known_kind() == Some(TroubleKind::Failed)
@@ -125,7 +129,9 @@ impl View {
         unready_voter: Option<VoterState>,
     ) -> Self {
         // The space is limited, and the member that asks usually knows the failed members.
-        troubles.sort_by_key(|trouble| trouble.kind == TroubleKind::Failed);
+        troubles.sort_by_key(|trouble| (trouble.kind.is_advisory(), trouble.kind == TroubleKind::Failed));
+        // Each member knows the lossy ones itself.
+        troubles.retain(|trouble| ![TroubleKind::Lossy, TroubleKind::LossyNetwork].contains(&trouble.kind));
         let operator = node.keyring().identity().map(|identity| identity.operator().to_string());
         Self {
             key: None,
@@ -152,12 +158,13 @@ impl View {
                 cause: optional(3),
             })
         };
+        let advisories = view["advisories"].as_array().into_iter().flatten();
         Some(Self {
             key: text(&view["key"]),
             operator: text(&view["operator"]),
             alive: view["alive"].as_u64()?,
             time: view["time"].as_u64(),
-            troubles: view["troubles"].as_array()?.iter().filter_map(trouble).collect(),
+            troubles: view["troubles"].as_array()?.iter().chain(advisories).filter_map(trouble).collect(),
             voter: text(&view["voter"]).map(RemoteVoter::read),
             voters: view["voters"].as_array().into_iter().flatten().filter_map(text).collect(),
             lease: view["lease"].as_u64(),
@@ -167,15 +174,19 @@ impl View {
     pub(crate) fn to_json(&self) -> String {
         let mut bytes_left = TROUBLES_MAX;
         let mut troubles = Vec::new();
-        for RemoteTrouble { kind, member, what, cause } in &self.troubles {
+        // They have their own field, because `swim check` of earlier releases fails for any trouble that it does not know.
+        let mut advisories = Vec::new();
+        for trouble in &self.troubles {
+            let RemoteTrouble { kind, member, what, cause } = trouble;
             let fields = json!([kind, member, what, cause]);
             if let Some(left) = bytes_left.checked_sub(fields.to_string().len()) {
                 bytes_left = left;
-                troubles.push(fields);
+                let list = if trouble.is_advisory() { &mut advisories } else { &mut troubles };
+                list.push(fields);
             }
         }
         let Self { key, operator, alive, time, voter, voters, lease, .. } = self;
-        let view = json!({
+        let mut view = json!({
             "key": key,
             "operator": operator,
             "alive": alive,
@@ -185,6 +196,9 @@ impl View {
             "voters": voters,
             "lease": lease,
         });
+        if !advisories.is_empty() {
+            view["advisories"] = advisories.into();
+        }
         view.to_string()
     }
 }
@@ -441,6 +455,15 @@ mod tests {
         view.troubles = troubles(1_000);
         assert!(view.to_json().len() < 1_000);
         assert!(read(&view).is_some_and(|read| view.troubles.starts_with(&read.troubles)));
+    }
+
+    #[test]
+    fn an_advisory_trouble_is_not_among_those_that_earlier_releases_read() {
+        let view =
+            View { troubles: vec![Trouble::new(TroubleKind::Flapping, "db-1").into()], ..View::default() };
+        let json = view.to_json();
+        assert!(json.contains(r#""troubles":[]"#), "{json}");
+        assert_eq!(View::read(&[&[1], json.as_bytes()].concat()), Some(view));
     }
 
     #[test]

@@ -119,6 +119,7 @@ impl Cluster {
         let node = Node::new(self.config.clone(), local, keyring, seed, Instant::ZERO);
         let mut node = node.map_err(|error| failed(name, error))?;
         node.watch_exits();
+        node.report_loss();
         let talk = Talk::new(node, TalkConfig::default()).map_err(|error| failed(name, error))?;
 
         self.started += 1;

@@ -155,6 +155,7 @@ fn create_node(
         None => (node, Recording::default()),
     };
     node.watch_exits();
+    node.report_loss();
     let (mut talk, now) = (Talk::without_messages(node), Instant::ZERO);
     if let Err(error) = registers::apply(&mut talk, now, &wanted) {
         registers::apply(&mut talk, now, &configured).map_err(Problem::usage)?;

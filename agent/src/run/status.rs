@@ -137,6 +137,9 @@ pub(super) fn watch_troubles(
                 if trouble.kind.info().is_printed || (is_failure && hidden.reveal(&trouble.member)) {
                     print_trouble(&trouble, begins, &feed, &output);
                 }
+                if trouble.kind.is_advisory() {
+                    continue;
+                }
                 events.publish(&Arc::new(SerfEvent::Trouble {
                     trouble,
                     begins,

@@ -189,6 +189,7 @@ impl Rollout {
             let local = Local { cluster: ClusterId::from_name(""), name, addr, epoch };
             let mut node = Node::new(Config::lan(), local, Keyring::plain(), seed, now).expect("a node");
             node.watch_exits();
+            node.report_loss();
             let mut talk = Talk::new(node, TalkConfig::default()).expect("room");
             registers::apply(&mut talk, now, &host.tags).expect("room");
             if host.has_locks {

@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use swim_core::{Addr, DropReason, Instant, Member, Node, State};
+use swim_core::{Addr, DropReason, Instant, Member, Name, Node, State};
 
 use crate::departures::{Departures, Failure, Verdict};
 use crate::registers::{failing_services, in_maintenance};
 use crate::text::abbreviate;
 use crate::trouble::evidence::{Evidence, Reach};
-use crate::trouble::history::{LOOP_CRASHES, LOOP_WINDOW};
-use crate::trouble::{EXITED, TROUBLES_MAX, Trouble, TroubleKind};
+use crate::trouble::history::{LOOP_LENGTH, LOOP_WINDOW};
+use crate::trouble::{EXITED, TROUBLES_MAX, Trouble, TroubleKind, of_lossy_members};
 
 /// Number of members from which a zone is reported as a whole. In smaller zones, the hosts are reported.
 const ZONE_MIN: usize = 3;
@@ -60,6 +60,11 @@ impl<'a> Observation<'a> {
             || self.node.members().any(|member| member.zone() == Some(zone) && should_run(&member))
     }
 
+    /// Whether a member is live, or has failed and was not removed.
+    fn expects(&self, member: &Name) -> bool {
+        is_alive(self.node, member.as_str()) || self.failures.iter().any(|failure| failure.name == *member)
+    }
+
     fn has_failure_in(&self, zone: &str) -> bool {
         self.failures.iter().any(|failure| failure.zone.as_deref() == Some(zone))
     }
@@ -97,7 +102,10 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
         .extend(evidence.of_voters.iter().filter(|trouble| !is_of_returned_voter(node, trouble)).cloned());
     add_failures(&mut troubles, evidence, seen);
     add_crash_loops(&mut troubles, evidence, seen);
+    add_flapping(&mut troubles, evidence, seen);
     add_paths(&mut troubles, evidence, seen);
+    let lossy: Vec<_> = node.lossy_members().map(|member| member.name().as_str()).collect();
+    troubles.extend(of_lossy_members(&lossy, others + 1));
     if node.is_unreachable() || evidence.connectivity.is_reached_one_way() {
         troubles.push(Trouble::new(TroubleKind::Unreachable, own).because(local.addr().to_string()));
     }
@@ -159,12 +167,18 @@ fn add_failures(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observa
 
 /// Adds the members that restart again and again without a leave, unless an operator has removed them.
 fn add_crash_loops(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observation<'_>) {
-    for name in evidence.history.crash_loops(seen.now) {
-        if is_alive(seen.node, name.as_str()) || seen.failures.iter().any(|failure| failure.name == *name) {
-            let minutes = LOOP_WINDOW.as_secs() / 60;
-            let cause = format!("at least {LOOP_CRASHES} restarts without a leave within {minutes} minutes");
-            troubles.push(Trouble::new(TroubleKind::CrashLoop, name.as_str()).because(cause));
-        }
+    for name in evidence.history.crash_loops(seen.now).filter(|name| seen.expects(name)) {
+        let minutes = LOOP_WINDOW.as_secs() / 60;
+        let cause = format!("at least {LOOP_LENGTH} restarts without a leave within {minutes} minutes");
+        troubles.push(Trouble::new(TroubleKind::CrashLoop, name.as_str()).because(cause));
+    }
+}
+
+/// Adds the members that are declared dead again and again although they run.
+fn add_flapping(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observation<'_>) {
+    for name in evidence.history.flapping(seen.now).filter(|name| seen.expects(name)) {
+        let cause = format!("at least {LOOP_LENGTH} times within {} minutes", LOOP_WINDOW.as_secs() / 60);
+        troubles.push(Trouble::new(TroubleKind::Flapping, name.as_str()).because(cause));
     }
 }
 

@@ -72,8 +72,19 @@ impl Evidence {
             }
             _ => {}
         }
+        // Before the outages handle the fact, because a return removes the member from them.
+        let is_after_outage =
+            matches!(fact, Fact::Joined { member } if self.is_after_outage(now, node, &member.name));
         self.outages.handle_fact(now, fact, missing);
-        self.history.handle_fact(now, fact);
+        self.history.handle_fact(now, fact, is_after_outage);
+    }
+
+    /// Whether a member may have been declared dead because of this node's network, or because its zone was unreachable.
+    fn is_after_outage(&self, now: Instant, node: &Node, member: &Name) -> bool {
+        let zone = node.member(member.as_str()).and_then(|member| member.zone());
+        node.is_lossy()
+            || self.connectivity.isolated.is_some_and(|until| now.since(until) < RETURN_TIME)
+            || self.outages.explains(now, zone, member)
     }
 
     pub(super) fn record(&mut self, now: Instant, trouble: Trouble, expiry: Duration) {

@@ -1,5 +1,5 @@
-//! What this node has observed of each member over time: its last direct response, its crashes, and whether its failure
-//! is confirmed.
+//! What this node has observed of each member over time: its last direct response, its crashes and flaps, and whether its
+//! failure is confirmed.
 //!
 //! A failure is *confirmed* if a partition cannot explain it: the process has exited, or a majority has responded since.
 //! It then no longer counts as a missing vote, so a cluster whose hosts are replaced keeps its majority.
@@ -12,10 +12,10 @@ use swim_core::{Epoch, Fact, Instant, Member, Name, Peer};
 use crate::departures::Failure;
 use crate::trouble::Observation;
 
-/// Number of crashes within [`LOOP_WINDOW`] that make a crash loop. Two can be an operator who tries something.
-pub(super) const LOOP_CRASHES: usize = 3;
+/// Number of crashes or flaps within [`LOOP_WINDOW`] that make a loop. Two can be an operator who tries something.
+pub(super) const LOOP_LENGTH: usize = 3;
 pub(super) const LOOP_WINDOW: Duration = Duration::from_secs(600);
-/// Minimum time without a crash that ends a loop.
+/// Minimum time without a crash or flap that ends a loop.
 const LOOP_END_MIN: Duration = Duration::from_secs(60);
 
 /// Has an entry only for members that the node remembers.
@@ -28,19 +28,22 @@ struct Record {
     acked: Option<Instant>,
     /// Epoch in which it was declared dead, until it returns.
     failed_in: Option<Epoch>,
-    /// Times of its last restarts that followed no leave, the oldest first.
-    crashes: VecDeque<Instant>,
+    /// Its restarts that followed no leave.
+    crashes: Recurrences,
+    /// Its returns from the dead without a restart.
+    flaps: Recurrences,
     /// Its address when it last refuted or came back, which shows that it was running.
     refuted_at: Option<swim_core::Addr>,
 }
 
 impl History {
-    pub(super) fn handle_fact(&mut self, now: Instant, fact: &Fact) {
+    /// `is_after_outage` is set if an outage of this node or of a zone may explain the return of a member.
+    pub(super) fn handle_fact(&mut self, now: Instant, fact: &Fact, is_after_outage: bool) {
         match fact {
             Fact::Failed { member, .. } => self.record(&member.name).failed_in = Some(member.epoch),
             Fact::Refuted { member } => self.record(&member.name).refuted_at = Some(member.addr.clone()),
-            Fact::Restarted { member } => self.record(&member.name).add_crash(now),
-            Fact::Joined { member } => self.on_return(now, member),
+            Fact::Restarted { member } => self.record(&member.name).crashes.add(now),
+            Fact::Joined { member } => self.on_return(now, member, is_after_outage),
             Fact::Left { member } => drop(self.0.remove(&member.name)),
             _ => {}
         }
@@ -50,11 +53,16 @@ impl History {
         self.0.entry(member.clone()).or_default()
     }
 
-    fn on_return(&mut self, now: Instant, member: &Peer) {
+    fn on_return(&mut self, now: Instant, member: &Peer, is_after_outage: bool) {
         let Some(record) = self.0.get_mut(&member.name) else { return };
         match record.failed_in.take() {
-            Some(epoch) if epoch < member.epoch => record.add_crash(now),
-            Some(_) => record.refuted_at = Some(member.addr.clone()),
+            Some(epoch) if epoch < member.epoch => record.crashes.add(now),
+            Some(_) => {
+                record.refuted_at = Some(member.addr.clone());
+                if !is_after_outage {
+                    record.flaps.add(now);
+                }
+            }
             None => {}
         }
     }
@@ -107,24 +115,31 @@ impl History {
 
     /// Returns the members that are in a crash loop.
     pub(super) fn crash_loops(&self, now: Instant) -> impl Iterator<Item = &Name> {
-        self.0.iter().filter(move |(_, record)| record.is_in_loop(now)).map(|(name, _)| name)
+        self.0.iter().filter(move |(_, record)| record.crashes.is_loop(now)).map(|(name, _)| name)
+    }
+
+    /// Returns the members that keep rejoining without a restart.
+    pub(super) fn flapping(&self, now: Instant) -> impl Iterator<Item = &Name> {
+        self.0.iter().filter(move |(_, record)| record.flaps.is_loop(now)).map(|(name, _)| name)
     }
 }
 
-impl Record {
-    fn add_crash(&mut self, now: Instant) {
-        if self.crashes.len() == LOOP_CRASHES {
-            self.crashes.pop_front();
+/// The times of the last events of one kind, the oldest first.
+#[derive(Default)]
+struct Recurrences(VecDeque<Instant>);
+
+impl Recurrences {
+    fn add(&mut self, now: Instant) {
+        if self.0.len() == LOOP_LENGTH {
+            self.0.pop_front();
         }
-        self.crashes.push_back(now);
+        self.0.push_back(now);
     }
 
-    fn is_in_loop(&self, now: Instant) -> bool {
-        let (Some(first), Some(last)) = (self.crashes.front(), self.crashes.back()) else { return false };
+    fn is_loop(&self, now: Instant) -> bool {
+        let (Some(first), Some(last)) = (self.0.front(), self.0.back()) else { return false };
         let span = last.since(*first);
-        // The span is two periods of the loop, so a slow loop does not end between two crashes.
-        self.crashes.len() == LOOP_CRASHES
-            && span <= LOOP_WINDOW
-            && now.since(*last) <= span.max(LOOP_END_MIN)
+        // The span is two periods of the loop, so a slow loop does not end between two events.
+        self.0.len() == LOOP_LENGTH && span <= LOOP_WINDOW && now.since(*last) <= span.max(LOOP_END_MIN)
     }
 }

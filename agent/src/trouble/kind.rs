@@ -32,6 +32,9 @@ pub(crate) enum TroubleKind {
     VoterMissing,
     Service,
     Handler,
+    LossyNetwork,
+    Lossy,
+    Flapping,
 }
 
 #[derive(Clone, Copy)]
@@ -66,7 +69,7 @@ const fn with_drops(drops: &'static [DropReason], info: TroubleInfo) -> TroubleI
 }
 
 /// All kinds, in the order of the enum.
-pub(crate) const ALL: [TroubleInfo; 26] = [
+pub(crate) const ALL: [TroubleInfo; 29] = [
     info(
         TroubleKind::Zone,
         "zone",
@@ -249,6 +252,24 @@ pub(crate) const ALL: [TroubleInfo; 26] = [
         "a handler has been running for over 60 s, and later events wait for it",
         "check what it is waiting for, and set on_timeout if it may hang",
     )),
+    printed(info(
+        TroubleKind::LossyNetwork,
+        "lossy-network",
+        "most members lose packets",
+        "check the switches and links that they share",
+    )),
+    printed(info(
+        TroubleKind::Lossy,
+        "lossy",
+        "loses at least 10 % of its pings",
+        "check the network link and the load of its host",
+    )),
+    printed(info(
+        TroubleKind::Flapping,
+        "flapping",
+        "is repeatedly declared dead, and rejoins without a restart",
+        "check its network link, and whether its process is paused",
+    )),
 ];
 
 impl TroubleKind {
@@ -258,6 +279,11 @@ impl TroubleKind {
 
     pub(crate) const fn as_str(self) -> &'static str {
         self.info().name
+    }
+
+    /// Whether it only informs: it changes no exit code, and handlers get it only if they name its kind.
+    pub(crate) const fn is_advisory(self) -> bool {
+        matches!(self, Self::LossyNetwork | Self::Lossy | Self::Flapping)
     }
 
     /// Returns `None` for a kind that only a later release knows.
@@ -276,6 +302,7 @@ impl TroubleKind {
             Self::Failed | Self::CutOff | Self::Blocked => &[Self::Unreachable],
             Self::TcpBlocked | Self::Slow => &[Self::Unreachable, Self::Apart, Self::CrashLoop, Self::Busy],
             Self::VoterMissing => &[Self::Failed, Self::CrashLoop, Self::Unreachable],
+            Self::Flapping => &[Self::Lossy, Self::Unreachable, Self::CrashLoop],
             _ => &[],
         }
     }

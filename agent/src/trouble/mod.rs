@@ -35,6 +35,8 @@ pub(crate) const TROUBLE: &str = "trouble";
 pub(crate) const TROUBLES_MAX: usize = 256;
 /// Cause and advice for a failed member that has exited.
 pub(crate) const EXITED: &str = "its process has ended, and its host responds; check its log, and start it";
+/// Stands in place of the member in a trouble of the whole network. The brackets keep it apart from usual names.
+const NETWORK: &str = "(network)";
 
 /// A trouble. Two troubles are equal if they have the same kind, member and subject, even if their causes differ.
 #[derive(Clone, Debug)]
@@ -93,6 +95,16 @@ impl Trouble {
 
     fn key(&self) -> (TroubleKind, &str, &str) {
         (self.kind, &self.member, &self.what)
+    }
+}
+
+/// Returns a trouble for each of the lossy members, or one about the network if they are most of the `live` ones.
+pub(crate) fn of_lossy_members(lossy: &[&str], live: usize) -> Vec<Trouble> {
+    if 2 * lossy.len() > live {
+        let cause = format!("{} of {live} are lossy", lossy.len());
+        vec![Trouble::new(TroubleKind::LossyNetwork, NETWORK).because(cause)]
+    } else {
+        lossy.iter().map(|name| Trouble::new(TroubleKind::Lossy, *name)).collect()
     }
 }
 

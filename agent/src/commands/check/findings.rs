@@ -7,7 +7,7 @@ use super::cluster::{ClusterView, Presence, Voter};
 use crate::clock::skew;
 use crate::control::{RemoteTrouble, View, members};
 use crate::text::{abbreviate, printable};
-use crate::trouble::{EXITED, Trouble, TroubleKind};
+use crate::trouble::{EXITED, Trouble, TroubleKind, of_lossy_members};
 
 /// Number of digits that identify a key.
 const KEY_DIGITS: usize = 4;
@@ -16,8 +16,8 @@ const KEY_DIGITS: usize = 4;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) member: String,
-    pub(super) kind: Kind,
-    pub(super) is_fault: bool,
+    pub(crate) kind: Kind,
+    pub(crate) is_fault: bool,
     /// Without control characters.
     pub(crate) text: String,
 }
@@ -33,7 +33,7 @@ impl Finding {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Silent,
     /// Only some members consider it alive.
     Missing,
@@ -54,7 +54,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// Returns the identifier in JSON.
-    pub(super) fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         match self {
             Self::Silent => "silent",
             Self::Missing => "missing",
@@ -82,6 +82,7 @@ pub(crate) fn findings(cluster: &ClusterView) -> Vec<Finding> {
         voters,
         other_lock_settings,
         troubles,
+        lossy_members,
         first_voters,
     ];
     let mut findings: Vec<_> = detectors.iter().flat_map(|detect| detect(cluster)).collect();
@@ -280,13 +281,24 @@ fn troubles(cluster: &ClusterView) -> Vec<Finding> {
             Some(kind) => (Kind::Trouble(kind), Trouble::new(kind, member).of(what).because(cause).text()),
             None => (Kind::UnknownTrouble(kind.clone()), kind.clone()),
         };
-        Finding::fault(
-            member,
-            kind,
-            format!("{} (reported by {})", printable(&text), abbreviate(by.into_iter())),
-        )
+        let text = format!("{} (reported by {})", printable(&text), abbreviate(by.into_iter()));
+        if trouble.is_advisory() {
+            Finding::note(member, kind, text)
+        } else {
+            Finding::fault(member, kind, text)
+        }
     };
     reported.into_values().map(finding).collect()
+}
+
+/// Notes the members that report packet loss. The connected node knows them all, even those whose responses are lost.
+fn lossy_members(cluster: &ClusterView) -> Vec<Finding> {
+    let lossy: Vec<_> = cluster.alive().filter(|member| member.lossy).map(|member| &*member.name).collect();
+    let troubles = of_lossy_members(&lossy, cluster.alive().count());
+    troubles
+        .iter()
+        .map(|trouble| Finding::note(&trouble.member, Kind::Trouble(trouble.kind), trouble.text()))
+        .collect()
 }
 
 /// The reported troubles, which explain findings by the same rules as in a node.

@@ -141,6 +141,8 @@ impl Rounds {
                 answer = may_stop(&cluster, &findings, self.expected);
             }
             (Answer::Unhealthy, _) => {
+                // An advisory trouble must not confirm a brief fault of its member.
+                findings.retain(|finding| !is_advisory(finding));
                 self.previous = Previous::Unhealthy(findings);
                 return Ok(None);
             }
@@ -161,5 +163,10 @@ impl Rounds {
 /// The earlier finding may be of another kind: a member that was silent then may be missing now.
 fn is_confirmed(finding: &Finding, earlier: &[Finding]) -> bool {
     matches!(finding.kind, Kind::Trouble(TroubleKind::Failed) | Kind::Banned)
+        || is_advisory(finding)
         || earlier.iter().any(|other| other.member == finding.member)
+}
+
+fn is_advisory(finding: &Finding) -> bool {
+    matches!(finding.kind, Kind::Trouble(kind) if kind.is_advisory())
 }
