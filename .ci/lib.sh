@@ -33,6 +33,18 @@ optimized() {
 # Builds a program in target/search as the tests have it. With a test beside it, it has their features.
 build_optimized() { optimized build --bin "$1" --test scenarios; }
 
+# build_with_adapter FOLDER SOURCE… builds a program in FOLDER from each file, with adapter-tokio, tokio and tracing-subscriber.
+build_with_adapter() {
+    local libraries source
+    # With these packages, the libraries are those that the tests have built already.
+    cargo build -p agent -p shared-features --lib --message-format json-render-diagnostics >"$1/built.json"
+    mapfile -t libraries < <(jq -r 'select(.target.name | IN("adapter_tokio", "tokio", "tracing_subscriber"))
+        | "--extern=\(.target.name)=\(.filenames[0])"' "$1/built.json")
+    for source in "${@:2}"; do
+        rustc --edition 2024 -L target/debug/deps "${libraries[@]}" --out-dir "$1" "$source"
+    done
+}
+
 # Sets TEST_SEED to a seed that no run has had, unless it is set. `thorough` takes it from the inputs of the step, so a second
 # attempt with the same code cannot pass by luck.
 choose_fresh_seed() {

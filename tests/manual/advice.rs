@@ -313,3 +313,69 @@ mod leader {
         });
     }
 }
+
+mod lossy {
+    use adapter_tokio::Error;
+    use sim_kernel::{Host, Sim};
+
+    use super::{KEY, SECOND, SEED, sleep};
+
+    example!("sharding/lossy");
+
+    async fn run(name: &str) -> Result<(), Error> {
+        tracing_subscriber::fmt().try_init().ok();
+        let key: adapter_tokio::Key = KEY.parse().expect("a key");
+        let (cluster, _) = adapter_tokio::talk::member("shop", name, key).join(SEED).spawn()?;
+        leave_when_lossy(&cluster).await;
+        println!("has left");
+        Ok(())
+    }
+
+    fn start(sim: &Sim) -> [Host; 4] {
+        let hosts = ["alice", "bob", "carol", "dave"].map(|name| {
+            sim.host(name, move || {
+                tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .unwrap()
+                    .block_on(run(name))
+            })
+        });
+        sleep(10 * SECOND);
+        hosts
+    }
+
+    #[test]
+    fn the_member_that_loses_packets_warns_and_leaves_within_three_minutes() {
+        sim_kernel::run(0..1, |sim| {
+            let [others @ .., lossy] = start(sim);
+            // The link is down for 40 % of the time, in periods of irregular length.
+            for turn in 0..1_800 {
+                let period = SECOND / 1_000 * (50 + turn * 37 % 101);
+                for other in &others {
+                    sim.cut(&lossy, other);
+                }
+                sleep(period * 2 / 5);
+                for other in &others {
+                    sim.mend(&lossy, other);
+                }
+                sleep(period * 3 / 5);
+            }
+            let log = lossy.output();
+            assert!(log.matches("dave is lossy").count() == 1 && log.ends_with("has left\n"), "{log}");
+            assert!(others.iter().all(|other| !other.output().contains("is lossy")));
+        });
+    }
+
+    #[test]
+    fn no_member_leaves_if_all_lose_packets() {
+        sim_kernel::run(0..1, |sim| {
+            let hosts = start(sim);
+            sim.set_loss(0.2);
+            sleep(240 * SECOND);
+            for log in hosts.iter().map(Host::output) {
+                assert!(log.contains("is lossy") && !log.contains("has left"), "{log}");
+            }
+        });
+    }
+}
