@@ -51,11 +51,13 @@ pub fn text(seed: u64) -> String {
     if has_lossy_members {
         text += &lossy_members(rng, &members, &latency, &usual);
     } else {
+        let mut broken = Vec::new();
         for _ in 0..rng.number(1..=3) {
             rng.shuffle(&mut members);
-            text += &other_fault(rng, &members, &latency, &usual);
+            text += &other_fault(rng, &members, &latency, &usual, &mut broken);
         }
-        text += "expect no lossy members\n";
+        let except = if broken.is_empty() { String::new() } else { format!(" but {}", nodes(&broken)) };
+        let _ = writeln!(text, "expect no lossy members{except}");
     }
     text
 }
@@ -85,9 +87,17 @@ fn lossy_members(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) 
     text
 }
 
-/// Draws a fault that is no lasting loss of a member. The cluster is whole again afterwards.
-fn other_fault(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) -> String {
+/// Draws a fault that is no lasting loss of a member. The cluster is whole again afterwards. A member that may be named
+/// nevertheless is added to `broken`.
+fn other_fault(
+    rng: &mut Rng,
+    members: &[NodeId],
+    latency: &str,
+    usual: &str,
+    broken: &mut Vec<NodeId>,
+) -> String {
     let (some, rest) = members.split_at(1 + rng.index(members.len() / 2));
+    let is_single = some.len() == 1;
     let (one, some, others) = (some[0], nodes(some), nodes(&rest[1..]));
     let (survivor, rest) = (rest[0], nodes(rest));
     let time = Time(rng.scaled(1_000..=180_000));
@@ -104,7 +114,11 @@ fn other_fault(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) ->
         4 => format!("partition {some} | {rest}\nrun {time}\nreconnect"),
         // The survivor is in neither group, so indirect probes cross the partition.
         5 => format!("partition {some} | {others}\nrun 3 min\nreconnect"),
-        6 => format!("flap {some} | {rest} every {} for 3 min", Time(rng.number(10_000..=30_000))),
+        6 => {
+            // A single member that is cut off half of the time does lose half of its packets.
+            broken.extend(is_single.then_some(one));
+            format!("flap {some} | {rest} every {} for 3 min", Time(rng.number(10_000..=30_000)))
+        }
         7 => format!("only streams between {some} | {rest}\nrun 3 min\nrepair\nlinks {usual}"),
         8 => {
             let (loss, time) = (rng.number(20..=80), Time(rng.number(1_000..=15_000)));

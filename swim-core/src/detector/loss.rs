@@ -164,11 +164,13 @@ impl LossMeter {
         core::mem::take(&mut self.has_new_loss) || self.is_reported
     }
 
-    /// Returns whether this node is lossy. `reports_loss` says whether another member reports that of itself.
+    /// Returns whether this node is lossy. `has_neighbours` is set if its zone has other members, and `reports_loss` says whether
+    /// another member reports that it is lossy.
     pub(crate) fn is_lossy(
         &self,
         now: Instant,
         interval: Duration,
+        has_neighbours: bool,
         reports_loss: impl Fn(MemberIndex) -> bool,
     ) -> bool {
         let (targets, mut spans) = self.tally(now, interval);
@@ -181,7 +183,7 @@ impl LossMeter {
         spans.sort_unstable_by_key(|span| Reverse(span.lost));
         let lasting = Tally::sum(&spans[BURST_SPANS..]);
         let is_high = |tally: Tally| tally.lost_with_repeats >= LOSSES_MIN && tally.reaches(START_PERCENT);
-        is_random && is_high(lasting) && is_high(widespread) && !has_witness(&targets)
+        is_random && is_high(lasting) && is_high(widespread) && !has_witness(&targets, has_neighbours)
     }
 
     /// Returns the share of lost pings, without the target that has lost most. `None` without pings to a second target.
@@ -217,10 +219,10 @@ impl LossMeter {
 }
 
 /// Returns whether some targets show that this node works: a frequent one, or those in its own zone.
-fn has_witness(targets: &[(Target, Tally)]) -> bool {
+fn has_witness(targets: &[(Target, Tally)], has_neighbours: bool) -> bool {
     let in_zone = targets.iter().filter(|(target, _)| matches!(target, Target::Member(_)));
     let in_zone = Tally::sum(in_zone.map(|(_, tally)| tally));
-    in_zone.pings > 0 && in_zone.lost_with_repeats < ZONE_LOSSES_MIN
+    has_neighbours && in_zone.lost_with_repeats < ZONE_LOSSES_MIN
         || targets.iter().any(|(_, tally)| tally.pings >= WITNESS_PINGS && !tally.reaches(WITNESS_PERCENT))
 }
 
@@ -234,7 +236,7 @@ fn without_worst_targets(targets: &[(Target, Tally)], reports_loss: impl Fn(Memb
         // The whole network is lossy, so the reports say nothing about single targets.
         lossy = 0;
     }
-    ranked.sort_by_key(|&(is_lossy, tally)| Reverse((is_lossy && lossy > 0, tally.lost)));
+    ranked.sort_by_key(|&(is_lossy, tally)| Reverse((is_lossy && lossy > 0, tally.lost_with_repeats)));
     // With a single target, neither end can tell which of the two is at fault.
     let left_out = (lossy + WORST_TARGETS).min(ranked.len() / 2).max(1);
     Tally::sum(ranked.iter().skip(left_out).map(|(_, tally)| tally))

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 
 use crate::detector::loss::LossMeter;
+use crate::members::MemberIndex;
 use crate::members::registers::LOSSY;
 use crate::members::view::Member;
 use crate::node::Node;
@@ -18,7 +19,7 @@ impl Node {
     }
 
     /// Returns the share of this node's pings that got no direct ack in the last 120 probe intervals, from 0 to 1. It ignores
-    /// targets that were down, and the target with the most losses.
+    /// the target with the most losses, and probes without any answer, so it underestimates a loss of 80 % or more.
     ///
     /// `None` without [`report_loss`](Self::report_loss), and until two other members have answered. Each other zone counts as
     /// one member.
@@ -47,9 +48,11 @@ impl Node {
         let cx = &self.cx;
         let reports_loss =
             |index| cx.table.get(index).is_some_and(|row| Member::new(row, &cx.registers).is_lossy());
+        let zone = cx.table.zone_of(MemberIndex::LOCAL);
+        let has_neighbours = cx.table.others().members(zone).is_some_and(|members| members.len() > 0);
         // A node without peers stops probing, so nothing would end its report later.
-        let is_lossy =
-            !cx.table.others().is_empty() && meter.is_lossy(cx.now, cx.config.probe_interval, reports_loss);
+        let is_lossy = !cx.table.others().is_empty()
+            && meter.is_lossy(cx.now, cx.config.probe_interval, has_neighbours, reports_loss);
         self.set_loss_report(is_lossy);
     }
 

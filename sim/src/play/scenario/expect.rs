@@ -100,7 +100,7 @@ fn holds(stage: &Stage<impl Participant>, condition: &Condition, since: Instant)
     match condition {
         Condition::Agreement => agreement(stage),
         Condition::Belief { observers, subjects, belief } => {
-            for_each_pair(stage, observers, subjects, |observer, subject| {
+            for_each_pair(stage, observers, subjects, belief.is_self_reported(), |observer, subject| {
                 let name = stage.name_of(subject);
                 if belief.is_held_by(observer, &name) {
                     return Ok(());
@@ -116,7 +116,7 @@ fn holds(stage: &Stage<impl Participant>, condition: &Condition, since: Instant)
             })
         }
         Condition::Reads { observers, owners, key, value } => {
-            for_each_pair(stage, observers, owners, |observer, owner| {
+            for_each_pair(stage, observers, owners, false, |observer, owner| {
                 let member = observer.member(stage.name_of(owner).as_str());
                 let read = member.and_then(|member| member.register(key));
                 if read == value.as_deref().map(str::as_bytes) {
@@ -158,15 +158,16 @@ pub(super) fn agreement(stage: &Stage<impl Participant>) -> Result<(), String> {
     group.disagreement(|_| true, &mut 0).map_err(|disagreement| disagreement.to_string())
 }
 
-/// Checks each running observer with all subjects but itself.
+/// Checks each running observer with all subjects, and with itself only if `includes_self`.
 fn for_each_pair(
     stage: &Stage<impl Participant>,
     observers: &NodeSet,
     subjects: &NodeSet,
+    includes_self: bool,
     check: impl Fn(&Node, NodeId) -> Result<(), String>,
 ) -> Result<(), String> {
     for (node, machine) in observers.iter().filter_map(|node| Some((node, stage.member(node)?))) {
-        for subject in subjects.iter().filter(|&subject| subject != node) {
+        for subject in subjects.iter().filter(|&subject| subject != node || includes_self) {
             check(machine, subject).map_err(|text| format!("{node} {text}"))?;
         }
     }
@@ -228,6 +229,11 @@ fn remembers_only(
 }
 
 impl Belief {
+    /// Whether a member can believe it of itself.
+    pub(super) fn is_self_reported(self) -> bool {
+        matches!(self, Self::Lossy(_))
+    }
+
     pub(super) fn is_held_by(self, observer: &Node, subject: &Name) -> bool {
         let state = observer.member(subject.as_str()).map(|member| member.state());
         match self {

@@ -59,7 +59,7 @@ fn view(machine: &Node) -> Vec<(State, NodeSet)> {
 
 fn who(stage: &Stage<impl Participant>, subjects: &NodeSet, belief: Belief) -> String {
     let believes = |node: NodeId| {
-        let mut others = subjects.iter().filter(|&subject| subject != node);
+        let mut others = subjects.iter().filter(|&subject| subject != node || belief.is_self_reported());
         let machine = stage.member(node)?;
         others.all(|subject| belief.is_held_by(machine, &stage.name_of(subject))).then_some(node)
     };
