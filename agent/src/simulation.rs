@@ -309,6 +309,11 @@ fn loss_on_all_links_is_one_finding_about_the_network() {
     hosts.run(180, |_, _| {});
     assert_eq!(hosts.advisories(0), ["lossy-network (network)"]);
     assert_eq!(hosts.shown(0), ["lossy-network (network)"]);
+
+    // The reports clear one after the other.
+    (0..4).for_each(|host| hosts.lose(host, 0.0));
+    hosts.run(150, |host, trouble| assert_ne!(trouble.kind, TroubleKind::Lossy, "n{host}"));
+    hosts.expect_no_troubles("after the repair");
 }
 
 #[depth::large_test]

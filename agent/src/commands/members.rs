@@ -53,7 +53,7 @@ pub(crate) struct Args {
     /// Only members whose name matches this regular expression
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Keep running, and print the members again after each change
+    /// Keep running, and print the members again after each join, leave, failure or change of tags
     #[arg(long)]
     watch: bool,
     #[command(flatten)]

@@ -131,7 +131,7 @@ impl View {
         // The space is limited, and the member that asks usually knows the failed members.
         troubles.sort_by_key(|trouble| (trouble.kind.is_advisory(), trouble.kind == TroubleKind::Failed));
         // Each member knows the lossy ones itself.
-        troubles.retain(|trouble| ![TroubleKind::Lossy, TroubleKind::LossyNetwork].contains(&trouble.kind));
+        troubles.retain(|trouble| trouble.kind != TroubleKind::Lossy);
         let operator = node.keyring().identity().map(|identity| identity.operator().to_string());
         Self {
             key: None,

@@ -105,7 +105,8 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     add_flapping(&mut troubles, evidence, seen);
     add_paths(&mut troubles, evidence, seen);
     let lossy: Vec<_> = node.lossy_members().map(|member| member.name().as_str()).collect();
-    troubles.extend(of_lossy_members(&lossy, others + 1));
+    let were_most = evidence.lossy_network_until.is_some_and(|until| now < until);
+    troubles.extend(of_lossy_members(&lossy, others + 1, were_most));
     if node.is_unreachable() || evidence.connectivity.is_reached_one_way() {
         troubles.push(Trouble::new(TroubleKind::Unreachable, own).because(local.addr().to_string()));
     }

@@ -34,6 +34,8 @@ const ONE_WAY_REFUTATIONS: u64 = 3;
 const ONE_WAY_PAUSE: u32 = 60;
 /// A node that was paused for this long between two observations may have been suspected for that reason.
 const PAUSED: Duration = Duration::from_secs(2);
+/// Probe intervals within which the reports of packet loss clear after a repair, one after the other.
+const LOSS_CLEARS_WITHIN: u32 = 120;
 
 /// Evidence that the node's own table does not have.
 #[derive(Default)]
@@ -50,6 +52,8 @@ pub(crate) struct Evidence {
     pub(super) connectivity: Connectivity,
     pub(super) outages: Outages,
     pub(super) history: History,
+    /// Time until which lossy members are attributed to the network, because most members were lossy.
+    pub(super) lossy_network_until: Option<Instant>,
 }
 
 impl Evidence {
@@ -127,6 +131,9 @@ impl Evidence {
         }
         if has_confirmed {
             seen = Observation::new(now, node, bound, departures);
+        }
+        if 2 * node.lossy_members().count() > node.members().len() {
+            self.lossy_network_until = Some(now + node.config().probe_interval * LOSS_CLEARS_WITHIN);
         }
         self.drops.observe(now, node.stats());
         self.connectivity.observe(&seen, &self.outages.unreachable_zones(&seen));

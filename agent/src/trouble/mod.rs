@@ -98,9 +98,10 @@ impl Trouble {
     }
 }
 
-/// Returns a trouble for each of the lossy members, or one about the network if they are most of the `live` ones.
-pub(crate) fn of_lossy_members(lossy: &[&str], live: usize) -> Vec<Trouble> {
-    if 2 * lossy.len() > live {
+/// Returns a trouble for each of the lossy members, or one about the network if they are most of the `live` ones or
+/// `were_most` a short time ago.
+pub(crate) fn of_lossy_members(lossy: &[&str], live: usize, were_most: bool) -> Vec<Trouble> {
+    if 2 * lossy.len() > live || were_most && !lossy.is_empty() {
         let cause = format!("{} of {live} are lossy", lossy.len());
         vec![Trouble::new(TroubleKind::LossyNetwork, NETWORK).because(cause)]
     } else {

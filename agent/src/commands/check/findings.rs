@@ -291,10 +291,14 @@ fn troubles(cluster: &ClusterView) -> Vec<Finding> {
     reported.into_values().map(finding).collect()
 }
 
-/// Notes the members that report packet loss. The connected node knows them all, even those whose responses are lost.
+/// Notes the members that report packet loss. The connected node knows them all, even those whose responses are lost. A
+/// reported trouble of the network stands for all of them.
 fn lossy_members(cluster: &ClusterView) -> Vec<Finding> {
     let lossy: Vec<_> = cluster.alive().filter(|member| member.lossy).map(|member| &*member.name).collect();
-    let troubles = of_lossy_members(&lossy, cluster.alive().count());
+    if cluster.troubles().any(|(_, trouble)| trouble.known_kind() == Some(TroubleKind::LossyNetwork)) {
+        return Vec::new();
+    }
+    let troubles = of_lossy_members(&lossy, cluster.alive().count(), false);
     troubles
         .iter()
         .map(|trouble| Finding::note(&trouble.member, Kind::Trouble(trouble.kind), trouble.text()))
