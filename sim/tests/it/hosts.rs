@@ -290,7 +290,7 @@ fn a_loopback_address_leads_each_sender_to_itself() {
     }
     cluster.with(a, |toy, _| toy.connect(addr(9)));
     cluster.run_for(ms(10));
-    let [Arrival::Accepted { .. }, Arrival::Connected] = &arrivals(&cluster, a)[..] else {
+    let [Arrival::Connected, Arrival::Accepted { .. }] = &arrivals(&cluster, a)[..] else {
         panic!("{:?}", arrivals(&cluster, a))
     };
 }

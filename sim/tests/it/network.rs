@@ -480,10 +480,33 @@ fn a_stalled_stream_arrives_late() {
     let (mut cluster, [a, b]) = idle(1);
     cluster.network.set_streams(StreamFaults { stalled: 1.0, stall: ms(700), ..StreamFaults::default() });
     cluster.with(a, |toy, _| toy.connect(addr(1)));
-    cluster.run_for(ms(690));
+    // Each of the three segments of the handshake is late.
+    cluster.run_for(ms(2_090));
     assert!(arrivals(&cluster, b).is_empty());
     cluster.run_for(ms(20));
     assert_eq!(arrivals(&cluster, b).len(), 1);
+}
+
+#[test]
+fn a_connection_is_accepted_after_the_third_segment_of_its_handshake() {
+    let (mut cluster, [a, b]) = idle(1);
+    cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
+    cluster.with(a, |toy, _| toy.connect(addr(1)));
+    cluster.run_for(ms(29));
+    assert!(matches!(arrivals(&cluster, a)[..], [Arrival::Connected]) && arrivals(&cluster, b).is_empty());
+    cluster.run_for(ms(2));
+    assert!(matches!(arrivals(&cluster, b)[..], [Arrival::Accepted { .. }]));
+}
+
+#[test]
+fn a_connection_is_reset_if_its_listener_exits_during_the_handshake() {
+    let (mut cluster, [a, b]) = idle(1);
+    cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
+    cluster.with(a, |toy, _| toy.connect(addr(1)));
+    cluster.run_for(ms(15));
+    cluster.crash(b);
+    cluster.run_for(ms(30));
+    assert!(matches!(arrivals(&cluster, a)[..], [Arrival::Connected, Arrival::Failed]));
 }
 
 #[test]

@@ -22,11 +22,11 @@ fn duration_of_a_call(cluster: &mut Cluster<App>, node: NodeId) -> u64 {
 }
 
 #[test]
-fn a_call_takes_one_round_trip_and_the_first_one_three() {
+fn a_call_takes_one_round_trip_and_the_first_one_four() {
     let (mut cluster, nodes, _) = cluster(1, 2);
     cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
-    // The handshake takes one round trip, and another one passes until the peer has accepted the link.
-    assert_eq!(duration_of_a_call(&mut cluster, nodes[0]), 60);
+    // One for TCP, one until the acceptor's challenge has arrived, and one until it has accepted the link.
+    assert_eq!(duration_of_a_call(&mut cluster, nodes[0]), 80);
     assert_eq!(duration_of_a_call(&mut cluster, nodes[0]), 20);
 }
 

@@ -180,7 +180,7 @@ fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_schema() {
     cluster.network.set_links(sim::Link { latency: ms(10)..=ms(10), loss: 0.0 });
     cluster.tell(nodes[0], Dest::All, topic::<old::Order>(), vec![1].into()).unwrap();
     // The message has arrived, and the request for the schema is in flight.
-    run(&mut cluster, ms(55));
+    run(&mut cluster, ms(75));
     cluster.crash(nodes[0]);
     run(&mut cluster, ms(2_000));
     assert_eq!(delivered(&cluster, nodes[1]), []);

@@ -2,6 +2,8 @@
 //!
 //! * Each segment takes the latency of its link, and longer if the link loses datagrams. No segment is lost or
 //!   overtaken. A write arrives in several pieces of random length.
+//! * The dialer is connected after one round trip, and the acceptor when the third segment of the handshake has arrived. At
+//!   a [host's other ports](crate::Cluster::open_ports), the first segment is enough.
 //! * A partition stalls a direction. If it lasts too long the stream fails, and so does a connection attempt.
 //! * A black hole stalls both directions of one connection for good, and so does a firewall that has forgotten it.
 //! * Streams from one node to another share the bandwidth of that path, if it is limited.
@@ -351,20 +353,29 @@ impl Streams {
         let is_closed = network.kernel() != Kernel::Kind
             && self.end_mut(here).is_some_and(|end| matches!(end.state, State::Closed));
         match segment {
-            Segment::Connect { from, .. } => {
-                let Some(port) = port else {
-                    self.send(now, here, Segment::Refusal, network);
-                    return None;
-                };
-                let stream = StreamId::Accepted(u64::from(port) << PORT_SHIFT | here.pair);
-                let end = self.end_mut(here)?;
-                end.state = State::Open(Open::new(stream));
-                let node = end.node;
-                self.ends.insert((node, stream), here);
-                self.send(now, here, Segment::Accept, network);
-                Some((node, stream, Arrival::Accepted { from }))
+            Segment::Connect { from, to } => {
+                match port {
+                    None => self.send(now, here, Segment::Refusal, network),
+                    Some(0) => self.send(now, here, Segment::Accept { pending: Some((from, to)) }, network),
+                    // Only the machine knows whether it listens at another port. It refuses by an abort, which must
+                    // cancel the SYN-ACK.
+                    Some(port) => {
+                        self.send(now, here, Segment::Accept { pending: None }, network);
+                        return self.accept(here, port, from);
+                    }
+                }
+                None
             }
-            Segment::Accept | Segment::Data { .. } | Segment::Finish if is_closed => {
+            Segment::Establish { from, .. } => {
+                if let Some(port) = port {
+                    return self.accept(here, port, from);
+                }
+                // The listener was closed during the handshake.
+                self.send(now, here, Segment::Reset, network);
+                self.close(here);
+                None
+            }
+            Segment::Accept { .. } | Segment::Data { .. } | Segment::Finish if is_closed => {
                 // The reset discards what the socket has not sent. Without a limit, all of that is on the wire already.
                 if network.stream_bandwidth().is_some()
                     && self.end_mut(here).is_some_and(|end| end.buffered() > 0)
@@ -374,11 +385,15 @@ impl Streams {
                 self.send(now, here, Segment::Reset, network);
                 None
             }
-            Segment::Accept => {
+            Segment::Accept { pending } => {
                 let end = self.end_mut(here)?;
                 let State::Dialing(stream) = end.state else { return None };
                 end.state = State::Open(Open::new(stream));
-                Some((end.node, stream, Arrival::Connected))
+                let node = end.node;
+                if let Some((from, to)) = pending {
+                    self.send(now, here, Segment::Establish { from, to }, network);
+                }
+                Some((node, stream, Arrival::Connected))
             }
             Segment::Data { bytes, completes_write } => {
                 if completes_write && network.stream_bandwidth().is_some() {
@@ -408,6 +423,16 @@ impl Streams {
         }
     }
 
+    /// Opens the acceptor's end.
+    fn accept(&mut self, here: Flow, port: u16, from: Addr) -> Option<Delivery> {
+        let stream = StreamId::Accepted(u64::from(port) << PORT_SHIFT | here.pair);
+        let end = self.end_mut(here)?;
+        end.state = State::Open(Open::new(stream));
+        let node = end.node;
+        self.ends.insert((node, stream), here);
+        Some((node, stream, Arrival::Accepted { from }))
+    }
+
     /// Returns the node that receives the next segment of a flow.
     pub(crate) fn destination(&self, flow: Flow) -> Option<NodeId> {
         self.pairs.get(&flow.pair).map(|pair| pair[flow.from.other()].node)
@@ -423,7 +448,9 @@ impl Streams {
     pub(crate) fn connecting_to(&self, flow: Flow) -> Option<(NodeId, &Addr)> {
         let pair = self.pairs.get(&flow.pair)?;
         match pair[flow.from].in_flight.front() {
-            Some((_, Segment::Connect { to, .. })) => Some((pair[flow.from.other()].node, to)),
+            Some((_, Segment::Connect { to, .. } | Segment::Establish { to, .. })) => {
+                Some((pair[flow.from.other()].node, to))
+            }
             _ => None,
         }
     }
@@ -579,12 +606,14 @@ impl Streams {
     fn close(&mut self, flow: Flow) -> Option<StreamId> {
         let pair = self.pairs.get_mut(&flow.pair)?;
         let end = &mut pair[flow.from];
-        let stream = end.close()?;
-        self.ends.remove(&(end.node, stream));
+        let stream = end.close();
+        if let Some(stream) = stream {
+            self.ends.remove(&(end.node, stream));
+        }
         if pair.is_over() {
             self.pairs.remove(&flow.pair);
         }
-        Some(stream)
+        stream
     }
 }
 

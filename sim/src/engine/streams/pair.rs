@@ -52,9 +52,10 @@ impl Pair {
         }
     }
 
-    /// Both ends are closed.
+    /// Both ends are closed, and the acceptor is not about to open.
     pub(super) fn is_over(&self) -> bool {
         self.ends.iter().all(|end| matches!(end.state, State::Closed))
+            && !matches!(self[Side::Dialer].in_flight.front(), Some((_, Segment::Establish { .. })))
     }
 }
 
@@ -185,11 +186,21 @@ impl Open {
 /// Segment between the two ends.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Segment {
+    /// The SYN, with the addresses of the dialer and of the listener.
     Connect {
         from: Addr,
         to: Addr,
     },
-    Accept,
+    /// The SYN-ACK.
+    Accept {
+        /// The addresses of the SYN, unless the connection is accepted already.
+        pending: Option<(Addr, Addr)>,
+    },
+    /// The ACK, after which the listener has a connection.
+    Establish {
+        from: Addr,
+        to: Addr,
+    },
     Data {
         bytes: Vec<u8>,
         /// The write counts as completed once this piece has arrived.
