@@ -7,10 +7,11 @@
 //! | condition | what it rules out |
 //! |---|---|
 //! | a ping is lost only if its target answers the same probe in another way | crashes, pauses and partitions |
-//! | in 10 % of the probes, the target has answered only a repeated ping | firewalls, and partitions that indirect probes bridge |
+//! | in 10 % of the probes, and at two targets, only a repeated ping was answered | firewalls, and partitions that indirect probes bridge |
 //! | 10 % are lost without the three worst twelfths of the window | short bursts of loss |
 //! | 10 % are lost without the worst targets; each other zone is one target | lossy members, and lossy links between zones |
 //! | neither a frequent target nor the own zone is nearly free of loss | the same, in small clusters |
+//! | the own zone loses at least a third as much as the other zones | lossy links between zones, beside chance losses |
 //!
 //! A late ack counts until the next probe starts, so a long round trip is not a loss.
 
@@ -38,8 +39,8 @@ const START_PERCENT: usize = 10;
 const END_PERCENT: usize = 4;
 /// Minimum number of lost pings in each of the shares, with repeated ones. Fewer are lost by chance.
 const LOSSES_MIN: usize = 6;
-/// The same for the own zone, which may get few pings.
-const ZONE_LOSSES_MIN: usize = 3;
+/// If other zones lose more than this multiple of what the own zone loses, the links to them are at fault.
+const ZONE_RATIO: usize = 3;
 /// Number of the worst targets that are left out, besides those that report their own loss.
 const WORST_TARGETS: usize = 3;
 /// Number of pings from which a target with hardly any loss shows that this node works.
@@ -179,7 +180,9 @@ impl LossMeter {
             return widespread.reaches(END_PERCENT);
         }
         let all = Tally::sum(&spans);
-        let is_random = all.repeated >= REPEATED_MIN && 100 * all.repeated >= START_PERCENT * all.pings;
+        let is_random = all.repeated >= REPEATED_MIN
+            && 100 * all.repeated >= START_PERCENT * all.pings
+            && targets.iter().filter(|(_, tally)| tally.repeated > 0).count() >= 2;
         spans.sort_unstable_by_key(|span| Reverse(span.lost));
         let lasting = Tally::sum(&spans[BURST_SPANS..]);
         let is_high = |tally: Tally| tally.lost_with_repeats >= LOSSES_MIN && tally.reaches(START_PERCENT);
@@ -220,10 +223,22 @@ impl LossMeter {
 
 /// Returns whether some targets show that this node works: a frequent one, or those in its own zone.
 fn has_witness(targets: &[(Target, Tally)], has_neighbours: bool) -> bool {
-    let in_zone = targets.iter().filter(|(target, _)| matches!(target, Target::Member(_)));
-    let in_zone = Tally::sum(in_zone.map(|(_, tally)| tally));
-    has_neighbours && in_zone.lost_with_repeats < ZONE_LOSSES_MIN
+    has_neighbours && is_own_zone_better(targets)
         || targets.iter().any(|(_, tally)| tally.pings >= WITNESS_PINGS && !tally.reaches(WITNESS_PERCENT))
+}
+
+/// Returns whether the own zone loses hardly any pings, or far fewer than the others. A lossy node loses alike to all.
+fn is_own_zone_better(targets: &[(Target, Tally)]) -> bool {
+    let sum = |is_own: bool| {
+        let selected = targets.iter().filter(|(target, _)| matches!(target, Target::Member(_)) == is_own);
+        Tally::sum(selected.map(|(_, tally)| tally))
+    };
+    let (own, others) = (sum(true), sum(false));
+    // Without repeated pings: on a long round trip the second one is sent before the first one can be acked.
+    own.lost < LOSSES_MIN
+        || ZONE_RATIO * own.lost * others.pings < others.lost * own.pings
+        // A firewall may have dropped the other pings in the own zone.
+        || ZONE_RATIO * own.repeated * others.pings < others.repeated * own.pings
 }
 
 /// Sums the targets without those that may be at fault themselves. That is at most half of them, because the fault is more
