@@ -354,6 +354,10 @@ impl Network {
         self.rng.duration(&latency) + retransmits
     }
 
+    pub(crate) fn shortest_round_trip(&self, a: NodeId, b: NodeId) -> Duration {
+        self.link(a, b).latency.start().saturating_add(*self.link(b, a).latency.start())
+    }
+
     fn link(&self, from: NodeId, to: NodeId) -> Link {
         self.links.get(&(from, to)).unwrap_or(&self.default_link).clone()
     }

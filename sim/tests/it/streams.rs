@@ -255,7 +255,8 @@ fn a_writer_times_out_after_a_quarter_of_an_hour_and_its_peer_fails_at_the_next_
 fn a_blocked_writer_fails_after_a_partition_if_the_reader_has_aborted() {
     let (mut cluster, [a, b], dialed, accepted) = connected(Kernel::Linux);
     cluster.network.set_links(Link { latency: ms(10)..=ms(10), ..Link::default() });
-    cluster.with(a, |toy, _| toy.write(dialed, &[7; 300_000]));
+    // More than the send buffer of this link.
+    cluster.with(a, |toy, _| toy.write(dialed, &vec![7; 3_000_000]));
     while arrivals(&cluster, b).len() < 2 {
         cluster.run_for(ms(1));
     }

@@ -48,7 +48,7 @@ pub(crate) fn has_port(stream: StreamId) -> bool {
 /// | a process is killed | its streams fail at once at the peers | they *finish*; the next write of a peer succeeds and is lost, the one after it fails |
 /// | data meets a closed socket | | a reset, which discards what that socket has not sent on a path with limited bandwidth |
 /// | a process drops a stream | the peer fails | the peer fails, during a partition only once it has written |
-/// | `Written` | the peer has received the bytes | the send buffer has room |
+/// | `Written` | the peer has received the bytes | the send buffer has room: 256 KiB, and up to 4 MiB on a long link |
 /// | after a partition | all streams resume within half a second | each resumes at its own time, after at most as long as the partition lasted |
 /// | the address of a host is replaced | its streams fail at both ends | they stall for good |
 /// | a long partition | both ends fail after 10 seconds | a writer fails after 15 minutes, its peer at its next write |
@@ -63,11 +63,15 @@ pub enum Kernel {
 }
 
 impl Kernel {
-    /// Size of the send buffer, whose bytes count as written.
-    fn buffer(self) -> usize {
+    /// Returns the size of a send buffer, whose bytes count as written. Linux tunes it to the bandwidth-delay product of the path,
+    /// up to the 4 MiB of `tcp_wmem`. Slow start is not simulated.
+    fn buffer(self, round_trip: Duration, bandwidth: Option<u64>) -> usize {
+        /// Bytes per second on a path without a limit: about 1 Gbit/s.
+        const USUAL_BANDWIDTH: u64 = 100_000_000;
+        let in_flight = u128::from(bandwidth.unwrap_or(USUAL_BANDWIDTH)) * round_trip.as_micros() / 1_000_000;
         match self {
             Self::Kind => 0,
-            Self::Linux => 256 << 10,
+            Self::Linux => usize::try_from(in_flight).unwrap_or(usize::MAX).clamp(256 << 10, 4 << 20),
         }
     }
 
@@ -214,7 +218,7 @@ impl Streams {
         pool: &mut Pool,
     ) -> Result<(), Breach> {
         let flow = self.flow(end)?;
-        let buffer = network.kernel().buffer();
+        let buffer = self.send_buffer(flow, network);
         let end = self.end_mut(flow).ok_or(Breach::Unknown)?;
         let mut is_written = buffer > 0 && end.buffered() + bytes.len() <= buffer;
         let open = end.open()?;
@@ -277,6 +281,12 @@ impl Streams {
         Ok(())
     }
 
+    fn send_buffer(&self, flow: Flow, network: &Network) -> usize {
+        let Some(pair) = self.pairs.get(&flow.pair) else { return 0 };
+        let round_trip = network.shortest_round_trip(pair[Side::Dialer].node, pair[Side::Acceptor].node);
+        network.kernel().buffer(round_trip, network.stream_bandwidth())
+    }
+
     /// Closes the streams of a process that was killed.
     pub(crate) fn crash(&mut self, now: Instant, node: NodeId, network: &mut Network) {
         let flows: Vec<_> = self.of(node).collect();
@@ -288,7 +298,7 @@ impl Streams {
                 }
                 Kernel::Linux => {
                     // The kernel sends the rest of its buffer, and cannot know that the process had more to write.
-                    let buffer = Kernel::Linux.buffer();
+                    let buffer = self.send_buffer(flow, network);
                     if self.end_mut(flow).is_some_and(|end| end.truncate(buffer)) {
                         self.send(now, flow, Segment::Finish, network);
                     }
