@@ -137,6 +137,13 @@ fn messages_sent_soon_after_an_outage_arrive() {
         tell_for(&mut cluster, 8_000 + 2_000 * seed);
         cluster.network.rejoin(nodes[3]);
         tell_for(&mut cluster, 2_000);
+        // A member that was declared dead may be pinged again only after some seconds, whatever the links do.
+        for _ in 0..40 {
+            if cluster.app(nodes[3]).talk.node().members().any(|member| member.name().id() == id(1)) {
+                break;
+            }
+            tell_for(&mut cluster, 50);
+        }
         let back = cluster.now().to_string();
         tell_for(&mut cluster, 1_000);
         let told = cluster.app(nodes[1]).bodies();
