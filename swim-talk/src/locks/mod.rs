@@ -53,9 +53,10 @@ use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX};
 const WARNINGS_MAX: usize = 64;
 /// Minimum time between two warnings about other settings.
 const MISMATCH_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum time that the voters get to respond to a claim, whatever its timeout.
+/// Time that the voters get to respond to a claim, whatever its timeout, besides [`RESPONSE_ROUND_TRIPS`]. TCP repeats a lost SYN
+/// after this time.
 const RESPONSE_TIME: Duration = Duration::from_secs(1);
-/// Round trips in that time for distant voters: the first request may have to wait for a connection and its handshake.
+/// The first response takes four round trips, with the connection and its handshake. One more allows for jitter.
 const RESPONSE_ROUND_TRIPS: u32 = 5;
 
 pub(crate) struct Locks {
@@ -167,9 +168,15 @@ impl Locks {
     }
 
     fn response_time(&self, cx: &Context) -> Duration {
-        let farthest = self.voters.iter().filter_map(|&(voter, _)| cx.round_trip(voter)).max();
-        let distant = farthest.unwrap_or_default().saturating_mul(RESPONSE_ROUND_TRIPS);
-        distant.clamp(RESPONSE_TIME, RESPONSE_TIME.max(self.settings.lease()))
+        // In a large cluster, a voter in another zone is seldom pinged. Then the farthest known member stands in for it.
+        let farthest_known = || cx.node.members().filter_map(|it| cx.node.round_trip(it.name().id())).max();
+        let round_trip = |&(voter, is_live): &(MemberId, bool)| match cx.round_trip(voter) {
+            None if is_live => farthest_known(),
+            measured => measured,
+        };
+        let farthest = self.voters.iter().filter_map(round_trip).max().unwrap_or_default();
+        let time = RESPONSE_TIME + farthest.saturating_mul(RESPONSE_ROUND_TRIPS);
+        time.min(RESPONSE_TIME.max(self.settings.lease()))
     }
 
     pub(crate) fn state(&self, cx: &Context, claim: ClaimId) -> ClaimState {

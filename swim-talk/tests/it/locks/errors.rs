@@ -67,6 +67,21 @@ fn a_claim_without_time_gets_a_free_lock_or_names_the_holder() {
 }
 
 #[depth::large_test]
+fn the_first_try_of_a_free_lock_survives_a_lost_segment_on_a_long_link() {
+    let settings = settings(0..3, 5 * LEASE);
+    for seed in 0..depth::pick([2, 100]) {
+        let mut world = World::new(seed, (0..5).map(|number| host(number, &settings)));
+        world.cluster.network.set_links(Link { latency: ms(120)..=ms(121), loss: 0.0 });
+        world.run(15 * LEASE);
+        world.cluster.network.set_links(Link { latency: ms(120)..=ms(121), loss: 0.02 });
+        let claim = world.claim(4, "job", Some(Duration::ZERO));
+        world.run(ms(4_000));
+        let state = world.state(4, claim);
+        assert!(matches!(state, ClaimState::Held { .. }), "seed {seed}: {state:?}");
+    }
+}
+
+#[depth::large_test]
 fn each_round_of_tries_in_the_same_instant_has_one_winner_at_any_distance() {
     for (latency, rounds) in [(1, 500), (20, 500), (300, 10)] {
         let settings = settings(0..3, 5 * LEASE);
