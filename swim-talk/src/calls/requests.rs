@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{Header, LateBinding, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
-use crate::parts::{INITIAL_WINDOW, part_size};
+use crate::parts::{INITIAL_WINDOW, ReadContext, part_size};
 use crate::topic::TopicKey;
 
 /// Requests.
@@ -149,15 +149,26 @@ impl Calls {
 
     /// Records that the program has read a part, and sends new credit if the member needs it.
     pub(super) fn on_part_read(&mut self, cx: &mut Context, id: u64, from: MemberId, body: &Bytes) {
+        let spare = self.table.spare_growth();
         let Some(call) = self.table.get_mut(id) else { return };
-        let members = call.parts.len();
-        let credit = call.parts.get_mut(&from).and_then(|parts| parts.on_read(part_size(body), members));
         // Without flow control, the member expects no credit.
-        if let Some(credit) = credit.filter(|_| call.options.in_parts)
-            && let Some((request, to)) = call.state.requests().find(|(_, to)| to.contains(&from))
-        {
+        let open = call.state.requests().find(|(_, to)| call.options.in_parts && to.contains(&from));
+        // A member that forwards parts cannot wait for room in its queue, so a larger window could fail the call.
+        let is_direct = open.is_some_and(|(request, _)| request.peer == from);
+        let context = ReadContext {
+            now: cx.now,
+            members: call.parts.len(),
+            pinged: cx.node.round_trip(from),
+            spare: if is_direct { spare } else { 0 },
+        };
+        let Some(parts) = call.parts.get_mut(&from) else { return };
+        let reserved = parts.reserved();
+        let credit = parts.on_read(part_size(body), context);
+        let growth = parts.reserved() - reserved;
+        if let (Some(credit), Some((request, to))) = (credit, open) {
             OpenRequest { id, call, request, to }.send_credit(cx, Lane::Quick, &[from], credit);
         }
+        self.table.reserve_growth(growth);
     }
 }
 

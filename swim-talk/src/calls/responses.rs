@@ -43,7 +43,7 @@ impl Calls {
             let is_stored = call.forwarded().is_none();
             let parts = call.parts.entry(from).or_default();
             if is_stored {
-                accepted = parts.add(part_size(body), cx.config.max_message as u64);
+                accepted = parts.add(cx.now, part_size(body), cx.config.max_message as u64);
             }
         }
         if let Err(error) = accepted {

@@ -19,6 +19,7 @@ use super::unbound::Unbound;
 use crate::call_error::CallErrorKind;
 use crate::earlier::barrier;
 use crate::owners::mix;
+use crate::parts::{GROWTH_MAX, ReceivedParts};
 
 /// Maximum number of calls that are open, or have replies that were not read.
 const CALLS_MAX: usize = 65_536;
@@ -30,6 +31,8 @@ pub(super) struct CallTable {
     all: BTreeMap<u64, Box<Call>>,
     /// Number of the last attempt.
     last_number: u32,
+    /// Sum of [`ReceivedParts::reserved`] over all calls.
+    reserved_growth: u64,
     pub(super) index: Index,
 }
 
@@ -108,11 +111,20 @@ impl CallTable {
     }
 
     pub(super) fn remove(&mut self, id: u64) {
-        let removed = self.all.remove(&id);
-        debug_assert!(
-            removed.is_none_or(|call| call.state.has_ended()),
-            "an open call is still in the indexes"
-        );
+        let Some(call) = self.all.remove(&id) else { return };
+        debug_assert!(call.state.has_ended(), "an open call is still in the indexes");
+        if self.reserved_growth > 0 {
+            self.reserved_growth -= call.parts.values().map(ReceivedParts::reserved).sum::<u64>();
+        }
+    }
+
+    /// Returns the number of bytes by which the windows of responses in parts may still grow.
+    pub(super) fn spare_growth(&self) -> u64 {
+        GROWTH_MAX - self.reserved_growth
+    }
+
+    pub(super) fn reserve_growth(&mut self, bytes: u64) {
+        self.reserved_growth += bytes;
     }
 }
 
