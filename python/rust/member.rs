@@ -54,7 +54,7 @@ impl<'py> IntoPyObject<'py> for Octets {
 #[pymethods]
 impl Member {
     #[new]
-    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, tolerated_pause, watch_exits, max_message, state_file))]
+    #[pyo3(signature = (notifier, cluster, name, *, keys, identity, require_identities, bind, advertise, join, zone, preset, tolerated_pause, watch_exits, max_message, backpressure_window, state_file))]
     #[allow(clippy::too_many_arguments, reason = "each is a parameter of the public function")]
     fn new(
         py: Python<'_>,
@@ -72,12 +72,14 @@ impl Member {
         tolerated_pause: Option<f64>,
         watch_exits: bool,
         max_message: usize,
+        backpressure_window: usize,
         state_file: Option<PathBuf>,
     ) -> PyResult<Self> {
         let mut keyring = keys.first().map(key).transpose()?.map_or(Keyring::plain(), Keyring::from);
         replace_keys(&mut keyring, &keys)?;
         let mut messages = TalkConfig::default();
         (messages.max_message, messages.long_messages) = (max_message, true);
+        messages.backpressure_window = backpressure_window;
         let mut config = config(preset)?;
         if let Some(seconds) = tolerated_pause {
             config.tolerated_pause = Some(Duration::try_from_secs_f64(seconds).unwrap_or_default());

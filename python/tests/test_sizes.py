@@ -208,6 +208,19 @@ async def test_a_message_has_the_content_of_its_buffer_at_the_call(member, size)
         assert (await anext(stream)).value == value(1, size)
 
 
+async def test_a_publisher_waits_only_once_the_window_of_the_subscriber_is_full(member):
+    async with member("alice", backpressure_window=8 * MIB) as alice, member("bob", alice) as bob:
+        stream = alice.subscribe("frames", wait=True)
+        await bob.reading("frames")
+        # With the default window, the publisher would give up on this subscriber after 10 s, and it would miss some.
+        for _ in range(24):
+            await bob.publish("frames", bytes(MIB // 4))
+        assert [len((await anext(stream)).value) for _ in range(24)] == [MIB // 4] * 24
+        assert stream.missed == 0
+    with pytest.raises(ValueError, match="from 1 to 64 MiB"):
+        await member("carol", backpressure_window=1000)
+
+
 async def test_a_value_over_the_limit_of_either_side_is_reported_and_the_members_continue(member):
     async with member("alice", max_value=MIB) as alice, member("bob", alice) as bob:
         stream = alice.subscribe("models")

@@ -5,6 +5,12 @@ use core::time::Duration;
 
 use swim_core::RegisterError;
 
+/// Default of [`backpressure_window`](crate::TalkConfig::backpressure_window), and its minimum. Reads are reported after half of
+/// it, also with a larger window.
+pub(crate) const WINDOW: u64 = 1 << 20;
+/// Maximum of that setting. It also bounds what a publisher records for a subscriber.
+pub(crate) const WINDOW_MAX: u64 = 64 << 20;
+
 /// Limits and timeouts. The defaults suit most programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -24,6 +30,10 @@ pub struct TalkConfig {
     /// Gives messages of more than 1 MiB their own queue of 128 MiB to each member, for which
     /// [publishers wait](crate::SendError::Full) up to 10 s. Also publishes `max_message` in a register (off).
     pub long_messages: bool,
+    /// Number of unread bytes at which a publisher waits for an inbox of this member with
+    /// [`WhenFull::Wait`](crate::WhenFull::Wait): 1 to 64 MiB (1 MiB). For a distant publisher, use twice the bandwidth times
+    /// the round trip. A larger value is published in a register, which publishers before 0.9.0 ignore.
+    pub backpressure_window: usize,
 }
 
 impl Default for TalkConfig {
@@ -35,6 +45,7 @@ impl Default for TalkConfig {
             max_direct: 64,
             leave_time: Duration::from_secs(1),
             long_messages: false,
+            backpressure_window: 1 << 20,
         }
     }
 }
@@ -47,6 +58,8 @@ impl TalkConfig {
         check("max_message", (1 << 10..=2 << 30).contains(&self.max_message), "1 KiB to 2 GiB")?;
         check("max_links", (8..=4096).contains(&self.max_links), "8 to 4096")?;
         check("max_direct", (2..=1024).contains(&self.max_direct), "2 to 1024")?;
+        let window = self.backpressure_window as u64;
+        check("backpressure_window", (WINDOW..=WINDOW_MAX).contains(&window), "1 MiB to 64 MiB")?;
         let hour = Duration::from_secs(3_600);
         check("link_idle", (Duration::from_secs(1)..=hour).contains(&self.link_idle), "1 s to 1 h")?;
         check("leave_time", self.leave_time <= hour, "at most 1 h")

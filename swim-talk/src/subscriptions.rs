@@ -24,10 +24,14 @@ use core::time::Duration;
 
 use swim_core::{Instant, Member, MemberId, Node, RegisterError, State};
 
+use crate::config::{WINDOW, WINDOW_MAX};
 use crate::earlier::{Ability, Sign, can};
 use crate::topic::{TopicId, TopicKey};
 
 const REGISTERS: [&str; 8] = ["talk/0", "talk/1", "talk/2", "talk/3", "talk/4", "talk/5", "talk/6", "talk/7"];
+/// The register with a [`backpressure_window`](crate::TalkConfig::backpressure_window) above the default. A number, because all
+/// releases hide those from programs.
+pub(crate) const BACKPRESSURE_WINDOW: &str = "talk/102";
 /// Number of registers that all peers read.
 const READ_BY_ALL: usize = 4;
 /// Maximum number of topics in a register.
@@ -96,6 +100,8 @@ struct Cached {
 pub(crate) struct Receiver {
     pub(crate) id: MemberId,
     pub(crate) backpressure: bool,
+    /// Number of unread bytes that it accepts with backpressure.
+    pub(crate) window: u64,
     pub(crate) serves: bool,
     /// Whether both members have a zone, and they differ.
     pub(crate) in_other_zone: bool,
@@ -151,6 +157,11 @@ fn shares_work(member: &Member<'_>) -> bool {
         let Some((flags, topics)) = value.split_first_chunk() else { return false };
         (1..TOPICS_MAX).contains(&(topics.len() / 8)) && u64::from_be_bytes(*flags) & SHARES_WORK != 0
     })
+}
+
+fn window_of(member: &Member<'_>) -> u64 {
+    let published = member.register(BACKPRESSURE_WINDOW).and_then(|value| value.first_chunk().copied());
+    published.map_or(WINDOW, u64::from_be_bytes).clamp(WINDOW, WINDOW_MAX)
 }
 
 fn usage_of(member: &Member<'_>, topic: TopicKey) -> Option<Usage> {
@@ -372,6 +383,7 @@ impl Receivers {
             receivers.members.push(Receiver {
                 id: member.name().id(),
                 backpressure,
+                window: if backpressure { window_of(&member) } else { WINDOW },
                 serves,
                 in_other_zone,
                 binds_late: can(sign, Ability::LateBinding),

@@ -52,6 +52,7 @@ class Member:
         tolerated_pause: float | None,
         watch_exits: bool,
         max_message: int,
+        backpressure_window: int,
         state_file: str | PathLike[str] | None,
     ) -> Member: ...
     @property

@@ -70,6 +70,7 @@ def member(
     tolerated_pause: float | None = None,
     watch_exits: bool = True,
     max_value: int = 1 << 30,
+    backpressure_window: int = 1 << 20,
     leave_within: float | None = None,
     cleanup_within: float = unwinding.CLEANUP_WITHIN,
     lock_voters: Names = (),
@@ -106,6 +107,8 @@ def member(
     `watch_exits`: keep idle connections to two members, so that all know at once when a process ends.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
+    `backpressure_window`: the unread bytes at which a publisher waits for a subscription of this member: 1 to 64 MiB.
+    For a distant publisher, use twice the bandwidth times the round trip.
 
     `leave_within`: the seconds for a leave, also at SIGTERM. See `Cluster.leave` for the details.
     `cleanup_within`: the seconds that a task may continue its cleanup after SIGTERM, once the program has cancelled it,
@@ -139,6 +142,8 @@ def member(
     def start() -> Cluster:
         if not 1 << 20 <= max_value <= 2000 << 20:
             raise ValueError(f"max_value is {max_value}: use a number of bytes from 1 MiB to 2 000 MiB")
+        if not 1 << 20 <= backpressure_window <= 64 << 20:
+            raise ValueError(f"backpressure_window is {backpressure_window}: use a number of bytes from 1 to 64 MiB")
         if leave_within is not None and not 0 <= leave_within < float("inf"):
             raise ValueError(f"leave_within is {leave_within}: use a number of seconds, at least 0")
         if cleanup_within is None or not cleanup_within >= 0:  # also a NaN
@@ -161,6 +166,7 @@ def member(
                 tolerated_pause=tolerated_pause,
                 watch_exits=watch_exits,
                 max_message=int(max_value) + 64,  # with the marks of its format
+                backpressure_window=int(backpressure_window),
                 state_file=state_file,
             )
         except OSError as error:

@@ -48,7 +48,7 @@ impl Context {
             count(&mut self.stats.topics_hidden);
         }
         let id = self.next_id();
-        self.inboxes.open(id, topics, options);
+        self.inboxes.open(id, topics, options, self.config.backpressure_window as u64);
         Ok(id)
     }
 

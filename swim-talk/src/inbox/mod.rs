@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use crate::config::WINDOW;
 use crate::groups::Groups;
 use crate::header::{Header, Intent, Received, SeqNo};
 use crate::inbox::queue::Read;
@@ -17,7 +18,7 @@ use crate::topic::{TopicId, TopicKey};
 mod progress;
 mod queue;
 
-pub(crate) use self::queue::{InboxQueue, READ_INTERVAL, WINDOW};
+pub(crate) use self::queue::{InboxQueue, READ_INTERVAL};
 
 /// Number of messages after which no more are taken from an inbox at once.
 const BATCH_MAX: usize = 64;
@@ -57,7 +58,8 @@ pub enum WhenFull {
     /// Drops the new message.
     DropNewest,
     /// Applies backpressure: publishers wait until there is room. If the inbox is not read for 10 s, they skip it. It
-    /// then holds 1 MiB for each sender and subscribed topic, instead of the limits of [`SubscribeOptions`].
+    /// then holds [1 MiB](crate::TalkConfig::backpressure_window) for each sender and subscribed topic, instead of the limits
+    /// of [`SubscribeOptions`].
     Wait,
 }
 
@@ -264,11 +266,11 @@ impl Incoming {
 }
 
 impl Inboxes {
-    pub(crate) fn open(&mut self, id: u64, topics: &[TopicId], options: SubscribeOptions) {
+    pub(crate) fn open(&mut self, id: u64, topics: &[TopicId], options: SubscribeOptions, window: u64) {
         for topic in topics {
             self.by_topic.entry(topic.raw()).or_default().push(id);
         }
-        self.all.insert(id, InboxQueue::new(topics, options));
+        self.all.insert(id, InboxQueue::new(topics, options, window));
         self.encoded_groups = None;
     }
 

@@ -10,6 +10,7 @@ use swim_core::{Instant, MemberId};
 
 use super::progress::Progress;
 use super::{Audience, Incoming, Jobs, Series, SubscribeOptions, WhenFull};
+use crate::config::WINDOW;
 use crate::earlier::names;
 use crate::header::{SeqNo, decode_topics};
 use crate::message::{Delivery, Message, Run};
@@ -18,8 +19,6 @@ use crate::requests::{PER_MEMBER_MAX, Requests};
 use crate::stats::{TalkStats, count};
 use crate::topic::{TopicId, TopicKey};
 
-/// Maximum number of unread bytes of each sender and subscribed topic, for an inbox with backpressure.
-pub(crate) const WINDOW: u64 = 1 << 20;
 /// Maximum interval between two `Read` messages to a sender that may wait. They show that the inbox is being read, even
 /// if messages of other senders come first.
 pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,11 +26,11 @@ pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(1);
 const ITEM_OVERHEAD: usize = 64;
 /// Maximum number of series that an inbox tracks. The half that it keeps then is as many as a sender has.
 const SERIES_MAX: usize = 131_072;
-/// Number of the latest items of an inbox for which a sender may wait: a window of empty messages.
-const RECENT_MAX: u64 = WINDOW / ITEM_OVERHEAD as u64;
 
 pub(crate) struct InboxQueue {
     pub(super) options: SubscribeOptions,
+    /// Maximum number of unread bytes of each sender and subscribed topic, if the inbox has backpressure.
+    window: u64,
     pub(super) topics: Vec<TopicId>,
     /// Names of those topics, for the log.
     pub(crate) names: Vec<String>,
@@ -89,9 +88,10 @@ fn size(message: &Incoming) -> usize {
 
 /// Input.
 impl InboxQueue {
-    pub(super) fn new(topics: &[TopicId], options: SubscribeOptions) -> Self {
+    pub(super) fn new(topics: &[TopicId], options: SubscribeOptions, window: u64) -> Self {
         Self {
             options,
+            window,
             topics: topics.into(),
             names: Vec::new(),
             messages: VecDeque::new(),
@@ -161,7 +161,7 @@ impl InboxQueue {
         if has_window {
             // Two windows: the last message of one may be long, and a sender starts a new one after a link broke.
             if let Some(progress) = self.progress.get_mut(&series)
-                && progress.unread_bytes <= 2 * WINDOW
+                && progress.unread_bytes <= 2 * self.window
             {
                 progress.unread_bytes += size as u64;
             } else {
@@ -202,7 +202,7 @@ impl InboxQueue {
     fn accepts_all(&self, message: &Incoming) -> bool {
         let Some(progress) = self.progress.get(&message.series) else { return false };
         let fits = if self.options.has_backpressure() {
-            progress.unread_bytes + size(message) as u64 <= 2 * WINDOW
+            progress.unread_bytes + size(message) as u64 <= 2 * self.window
         } else {
             self.fits(1 + message.run.len(), size(message))
         };
@@ -608,10 +608,12 @@ impl InboxQueue {
 
     /// Returns the series whose last `Read` message may still matter.
     pub(super) fn recent_series(&self) -> impl Iterator<Item = &Series> {
+        // A sender waits for at most a window of empty messages.
+        let most = self.window / ITEM_OVERHEAD as u64;
         // Only with a topic for each message are there too many to report them all.
-        let is_short = self.progress.len() as u64 <= RECENT_MAX;
+        let is_short = self.progress.len() as u64 <= most;
         let recent =
-            self.progress.iter().filter(move |(_, it)| is_short || it.order + RECENT_MAX >= self.last_order);
+            self.progress.iter().filter(move |(_, it)| is_short || it.order + most >= self.last_order);
         recent.map(|(series, _)| series)
     }
 }

@@ -13,8 +13,9 @@ use core::time::Duration;
 
 use swim_core::{Epoch, Instant, MemberId};
 
+use crate::config::WINDOW;
 use crate::context::Context;
-use crate::inbox::{READ_INTERVAL, WINDOW};
+use crate::inbox::READ_INTERVAL;
 use crate::links::Ticket;
 use crate::subscriptions::Receiver;
 use crate::topic::TopicKey;
@@ -46,6 +47,8 @@ struct TopicWindows {
 struct Reader {
     /// Part of [`TopicWindows::total`] that was read.
     read: u64,
+    /// Size of its window, in bytes.
+    limit: u64,
     window: Window,
 }
 
@@ -75,12 +78,12 @@ enum Wait {
     },
 }
 
-/// Returns whether a message of this size must wait for a subscriber with so many unread bytes.
-fn is_full(unread: u64, size: u64) -> bool {
+/// Returns whether a message of this size must wait for a subscriber with so many unread bytes, and a window of `limit` bytes.
+fn is_full(unread: u64, size: u64, limit: u64) -> bool {
     // A long message does not count itself, so that it is sent while the subscriber reads the one before it.
-    let size = if size > WINDOW / 2 { 0 } else { size };
-    // Reports follow after half a window, so a subscriber that has read everything can seem to be that far behind.
-    unread >= WINDOW / 2 && unread + size > WINDOW
+    let size = if size > limit / 2 { 0 } else { size };
+    // Reports follow after half a default window, so a subscriber that has read everything can seem to be that far behind.
+    unread >= WINDOW / 2 && unread + size > limit
 }
 
 impl Wait {
@@ -133,10 +136,12 @@ impl Windows {
         let windows = self.topics.entry(topic).or_default();
         let total = windows.total;
         let (mut must_wait, mut skipped, mut count) = (false, Vec::new(), 0);
-        for &Receiver { id: member, shared_window, .. } in members() {
+        for &Receiver { id: member, window: limit, shared_window, .. } in members() {
             count += 1;
             let window = shared_window.map_or(Window::Own(Wait::No), Window::Shared);
-            let reader = windows.readers.entry(member).or_insert(Reader { read: total, window });
+            let reader = windows.readers.entry(member).or_insert(Reader { read: total, limit, window });
+            // The member may have restarted with another setting.
+            reader.limit = limit;
             let (unread, wait) = match &mut reader.window {
                 Window::Own(wait) => (total - reader.read, wait),
                 Window::Shared(parent) => {
@@ -145,7 +150,7 @@ impl Windows {
                     (shared.unread, &mut shared.wait)
                 }
             };
-            if !is_full(unread, size) && has_room(member) {
+            if !is_full(unread, size, limit) && has_room(member) {
                 *wait = Wait::No;
                 continue;
             }
@@ -193,7 +198,7 @@ impl Windows {
                 Window::Own(wait) => Some((windows.total - reader.read, wait)),
                 Window::Shared(parent) => self.shared.get(&(member, parent)).map(|it| (it.unread, it.wait)),
             };
-            if let Some((unread, Wait::No)) = state { WINDOW.saturating_sub(unread) } else { 0 }
+            if let Some((unread, Wait::No)) = state { reader.limit.saturating_sub(unread) } else { 0 }
         };
         windows.readers.iter().map(room).min().and_then(|room| room.try_into().ok()).unwrap_or(usize::MAX)
     }
@@ -310,10 +315,10 @@ mod tests {
     #[test]
     fn a_long_message_is_sent_while_the_one_before_it_is_read() {
         let long = WINDOW - 1;
-        assert!(!is_full(WINDOW, long));
-        assert!(!is_full(WINDOW / 2, 100));
-        assert!(is_full(WINDOW, 100));
+        assert!(!is_full(WINDOW, long, WINDOW));
+        assert!(!is_full(WINDOW / 2, 100, WINDOW));
+        assert!(is_full(WINDOW, 100, WINDOW));
         // Two of them are unread.
-        assert!(is_full(2 * long, long));
+        assert!(is_full(2 * long, long, WINDOW));
     }
 }

@@ -27,7 +27,7 @@ use crate::stats::{Load, TalkStats};
 use crate::store::{
     Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
-use crate::subscriptions::Subscriptions;
+use crate::subscriptions::{BACKPRESSURE_WINDOW, Subscriptions};
 use crate::topic::{CodecError, TopicId};
 
 mod farewell;
@@ -100,6 +100,10 @@ impl Talk {
             talk.cx.links.lanes.has_long_messages = true;
             let max = (config.max_message as u64).to_be_bytes();
             talk.cx.node.set(talk.cx.now, MAX_MESSAGE, &max).map_err(TalkConfigError::Register)?;
+        }
+        if config.backpressure_window > TalkConfig::default().backpressure_window {
+            let window = (config.backpressure_window as u64).to_be_bytes();
+            talk.cx.node.set(talk.cx.now, BACKPRESSURE_WINDOW, &window).map_err(TalkConfigError::Register)?;
         }
         talk.enable_messages(talk.cx.now).map_err(TalkConfigError::Register)?;
         Ok(talk)

@@ -28,3 +28,4 @@ mod schemas;
 mod stores;
 mod turns;
 mod values;
+mod windows;
