@@ -29,6 +29,23 @@ add_host() {
     [ $# = 1 ] || ip -n "$1" address add "$2" dev eth0 || exit
 }
 
+# delay_host NAME MILLISECONDS delays each packet to and from a host, which sends at most 200 Mbit/s. NAME has at most 10 characters.
+# The kernel may lack netem, so the packets pass through the programs of the packages vde-switch and vde-wirefilter.
+delay_host() {
+    # They drop packets of a larger burst.
+    sysctl -qw net.unix.max_dgram_qlen=10000 &&
+        tc -n "$1" qdisc add dev eth0 root tbf rate 200mbit burst 64k limit 8m || exit
+    add_bridge "near-$1"
+    ip tuntap add "in-$1" mode tap &&
+        ip tuntap add "out-$1" mode tap &&
+        ip link set "to-$1" master "near-$1" &&
+        ip link set "in-$1" up txqueuelen 10000 master "near-$1" &&
+        ip link set "out-$1" up txqueuelen 10000 master switch &&
+        vde_switch --daemon --hub --tap "in-$1" --sock "/run/vde-$1" </dev/null || exit
+    # It exits at the end of its standard input.
+    sleep infinity | wirefilter -v "/run/vde-$1:tap://out-$1" -d "$2" >"/run/vde-$1.log" 2>&1 &
+}
+
 # soon COMMAND… repeats a command until it succeeds, and prints how long that took. After `soon_timeout` seconds, it fails the
 # script and prints the command's output, which is kept in the file `last`.
 soon_timeout=90

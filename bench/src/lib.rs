@@ -9,6 +9,7 @@ mod failures;
 mod figures;
 mod foca;
 mod instructions;
+mod link;
 mod locks;
 mod pings;
 mod processes;
@@ -21,6 +22,7 @@ mod swim;
 mod talk;
 
 use std::ffi::OsStr;
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, ExitCode};
@@ -30,6 +32,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use figures::Table;
 use instructions::{Case, Library};
+use link::FarHost;
 use processes::HostedCluster;
 
 /// Measures swim and other libraries with the same workloads
@@ -96,6 +99,25 @@ enum Command {
         #[arg(default_value_t = 200)]
         nodes: u32,
     },
+    /// Count the round trips of a join, a call and more, on a real network and in the simulator, and fail if they differ.
+    /// `.ci/run long-link` creates the hosts
+    RoundTrips {
+        /// Host behind a short link, as NAMESPACE=IP
+        short: FarHost,
+        /// Host behind a long link
+        long: FarHost,
+    },
+    /// Measure responses in parts and publications with backpressure beside plain TCP
+    Throughput {
+        /// Host that sends, as NAMESPACE=IP
+        host: FarHost,
+        /// Fail if they reach less than 80 % of TCP
+        #[arg(long)]
+        check: bool,
+    },
+    /// Run one member for `round-trips` and `throughput` until the standard input ends
+    #[command(hide = true)]
+    FarMember { name: String, addr: SocketAddr, seeds: Vec<SocketAddr> },
     /// Run one member for the parts `exits`, `silence`, `spread` and `busy` until it is killed
     #[command(hide = true)]
     Member { name: String, addr: SocketAddr, seed: SocketAddr, tolerated_pause: Option<u64> },
@@ -116,12 +138,23 @@ pub fn run() -> ExitCode {
             programs::run_swim(&name, addr, seed, tolerated_pause);
         }
         Command::Foca { addr, seed, size } => programs::run_foca(addr, seed, size),
+        Command::RoundTrips { short, long } => return exit_code(link::round_trips::compare(&short, &long)),
+        Command::Throughput { host, check } => return exit_code(link::throughput::compare(&host, check)),
+        Command::FarMember { name, addr, seeds } => {
+            return exit_code(link::run_far_member(&name, addr, &seeds));
+        }
         Command::Instructions { base } => return instructions::gate(&base),
         Command::Size { members } => return size::phases::print(members),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),
         Command::Report { quick, only } => return write_report(Effort::new(quick), &only),
     }
     ExitCode::SUCCESS
+}
+
+fn exit_code(outcome: Result<(), impl Display>) -> ExitCode {
+    let Err(error) = outcome else { return ExitCode::SUCCESS };
+    eprintln!("bench: {error}");
+    ExitCode::FAILURE
 }
 
 fn compare(effort: Effort, only: &[Part]) {
