@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `rare` | Rare news is as quick as in a quiet cluster. |
 //! | `fed` | Routine values spread at the pace of regular rounds, however much news there is. |
+//! | `last` | The last value that a member writes is reported before its leave, and none after it. |
 //! | `lone` | The routine value of a lone writer is as quick as news. |
 
 use std::time::Duration;
 
-use sim::{Cluster, NodeId};
-use swim_core::{Instant, Node, State};
+use sim::{Cluster, Link, NodeId, Nodes, Rng, Seed};
+use swim_core::{Fact, Instant, Node, State};
 
 use crate::spreading::{Drawn, LATE_MEMBERS, SAMPLES, demand};
 
@@ -209,5 +210,45 @@ fn the_routine_value_of_a_lone_writer_is_as_quick_as_news() {
         let value = [Value::Tag("load"), KEY_VALUES, Value::OwnChannel][drawn.rng.index(3)];
         let mut times: Vec<_> = (0..13).map(|_| drawn.time_of_write(author, value, 8)).collect();
         demand("lone", &format!("{value:?}"), times.split_off(4), drawn.soon);
+    }
+}
+
+#[depth::large_test]
+fn the_last_value_of_a_routine_tag_arrives_before_the_leave_of_its_writer() {
+    for seed in crate::seeds(6) {
+        println!("seed {seed}");
+        let mut rng = Rng::new(Seed::from(seed));
+        let mut nodes = Nodes::new(seed).watching().judged().start(24);
+        nodes.run_for(SECOND * 5);
+        nodes.network.set_links(Link { loss: if seed % 2 == 0 { 0.0 } else { 0.02 }, ..Link::default() });
+        let load = Writes { value: Value::Tag("load"), len: 8, period: MS * 500 };
+        for node in (0..24).map(NodeId) {
+            load.start(&mut nodes, node, rng.duration(&(Duration::ZERO..=load.period)));
+        }
+        for _ in 0..10 {
+            let job = nodes.add();
+            for progress in 0..8 {
+                nodes.run_for(SECOND);
+                nodes.with(job, |node, now| node.set(now, "progress", &[progress]).unwrap());
+            }
+            nodes.run_for(rng.duration(&(Duration::ZERO..=SECOND)));
+            let (name, seen) = (job.to_string(), nodes.events().len());
+            nodes.with(job, |node, now| {
+                node.set(now, "progress", b"done").unwrap();
+                node.leave(now);
+            });
+            nodes.run_for(SECOND * 5);
+            for member in (0..24).map(NodeId) {
+                let events =
+                    nodes.events()[seen..].iter().filter(|it| it.node == member).map(|it| &it.event.fact);
+                let facts: Vec<_> =
+                    events.filter(|fact| fact.member().is_some_and(|it| it.as_str() == name)).collect();
+                let is_done = |fact: &Fact| matches!(fact, Fact::Updated { value: Some(value), .. } if **value == *b"done");
+                let is_complete =
+                    matches!(facts[..], [.., Fact::Left { .. }]) && facts.iter().any(|fact| is_done(fact));
+                assert!(is_complete, "broken law: last, at {member}: {facts:?}");
+            }
+        }
+        assert_eq!(nodes.explain(), None);
     }
 }

@@ -101,6 +101,11 @@ impl Node {
                 // another address than the advertised one.
                 let is_check = PingPurpose::of(nonce) == Some(PingPurpose::Check);
                 let len_max = if piggyback == Piggyback::Allowed { usize::MAX } else { request_len };
+                let last_values = if is_check && piggyback == Piggyback::Allowed && self.cx.is_leaving() {
+                    self.routine_tags()
+                } else {
+                    Vec::new()
+                };
                 self.write_datagram(SealKey::Pair, to, piggyback, buf, |table, frame| {
                     let empty = frame.remaining();
                     let fits = frame.push(&ack);
@@ -110,6 +115,9 @@ impl Node {
                         if empty - frame.remaining() > len_max {
                             frame.rollback(before);
                         }
+                    }
+                    for message in last_values.iter().filter_map(|register| message_of(register, table)) {
+                        let _fits = frame.push(&Message::Register(message));
                     }
                     // The ack is useful without the coordinate, which is a separate message, so that older nodes skip
                     // it.

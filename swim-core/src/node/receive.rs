@@ -2,7 +2,7 @@
 
 use swim_codec::{
     Ack, Addr, Challenge, Claim, Frame, HEADER_LEN, Header, KeyId, KeyMismatch, MemberId, Message, Nonce,
-    OpenError,
+    OpenError, Status,
 };
 
 use crate::channels::Carrier;
@@ -121,6 +121,10 @@ impl Node {
                     self.detector.on_nack(&mut self.cx, sender, &nack);
                 }
                 Message::Claim(claim) => {
+                    // Only an ack confirms a leave at once.
+                    if claim.status == Status::Left && !matches!(source, Source::Relayed) {
+                        self.merge_last_tags(frame, claim.name);
+                    }
                     let outdated = self.on_claim(sender, &claim, Relay::Forward, source);
                     // One correction for each datagram, so that the response has few datagrams, too.
                     if let Some(about) = outdated.filter(|_| !has_corrected) {
