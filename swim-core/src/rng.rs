@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng as _, SeedableRng as _};
 use swim_codec::Sequence;
 
 /// `ChaCha` with 8 rounds. It is portable and specified, so a seed results in the same numbers on every machine and in
