@@ -281,6 +281,7 @@ mod serde_impls {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     use super::{Hex, MemberId, Name, decode_hex, fmt};
+    use crate::{Addr, KeyId};
 
     /// Serialises as 16 hexadecimal digits in human-readable formats, and as eight bytes in others.
     impl Serialize for MemberId {
@@ -321,6 +322,20 @@ mod serde_impls {
             let visitor =
                 TextVisitor { expected: "the name of a member", parse: |text| Self::new(text).ok() };
             deserializer.deserialize_str(visitor)
+        }
+    }
+
+    /// Serialises as the text that it prints.
+    impl Serialize for Addr {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_str(self)
+        }
+    }
+
+    /// Serialises as two hexadecimal digits.
+    impl Serialize for KeyId {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_str(self)
         }
     }
 

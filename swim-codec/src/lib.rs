@@ -95,7 +95,8 @@
 //!
 //! * `std`: computes the checksum of plain frames with the processor's CRC instruction, which only std can detect. The
 //!   crate itself stays `no_std`.
-//! * `serde`: implements `Serialize` and `Deserialize` for [`MemberId`] and [`Name`].
+//! * `serde`: implements `Serialize` and `Deserialize` for [`MemberId`] and [`Name`], and `Serialize` for [`Addr`],
+//!   [`State`], [`Epoch`], [`Incarnation`] and [`KeyId`].
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -135,6 +135,7 @@ impl Status {
 /// In the SWIM paper a Confirm overrides everything. Here a dead member can return with a larger incarnation or epoch,
 /// because those are compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum State {
     /// See [`Status::Alive`].
     Alive,

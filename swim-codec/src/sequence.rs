@@ -10,6 +10,7 @@ use crate::limits::U48_MAX;
 ///
 /// Milliseconds since 1970 are suitable, and last until the year 10 889. See [`Epoch::after`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct Epoch(u64);
 
 impl Epoch {
@@ -75,6 +76,7 @@ impl core::error::Error for EpochTooLarge {}
 
 /// Number that a member raises to refute a suspicion (SWIM §4.2). Each epoch starts with 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct Incarnation(u64);
 
 impl Incarnation {

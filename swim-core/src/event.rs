@@ -12,6 +12,7 @@ use crate::members::view::Peer;
 
 /// Something that happened in the cluster, in the order in which this node learned of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Event {
     /// Number of this event, see [`Node::version`](crate::Node::version).
     pub version: u64,
@@ -40,6 +41,7 @@ impl Event {
 /// [`Roster`](crate::Roster) does this. The register `talk/store`, which changes with each write of key-values, has no
 /// events.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(tag = "kind", rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Fact {
     /// A member is new or has come back. The first one is this node.
@@ -286,6 +288,7 @@ impl Fact {
 
 /// Reason for which an attempt to join through a seed failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum JoinFailure {
     /// The connection failed or was lost.

@@ -130,7 +130,7 @@
 //! * `std`: computes the checksum of plain frames with the processor's CRC instruction, which only std can detect. The
 //!   crate itself stays `no_std`. All adapters enable it.
 //! * `serde`: implements `Serialize` and `Deserialize` for [`Config`]. It gains fields with releases, so it needs a format
-//!   with names, such as JSON or TOML, and not postcard.
+//!   with names, such as JSON or TOML, and not postcard. [`Event`], [`Peer`] and [`Entry`] get `Serialize`.
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -42,6 +42,7 @@ pub struct Roster {
 
 /// A member with its registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Entry {
     /// Record of the member.
     pub peer: Peer,

@@ -178,7 +178,8 @@ pub use inbox::{SubscribeOptions, WhenFull};
 #[cfg(feature = "json")]
 pub use json::{Json, LossyJson};
 pub use locks::{
-    ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, VoterRecord, VoterState,
+    ClaimId, ClaimState, InvalidVoterFile, LockError, LockInfo, LockSettings, LockStatus, VoterRecord,
+    VoterState,
 };
 pub use message::{
     CallId, Deliveries, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp,

@@ -147,7 +147,7 @@ fn open_locks(talk: &mut Talk, settings: LockSettings, folder: &Path) -> Result<
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             file => Some(file?),
         };
-        save(folder, record.insert(VoterRecord::for_start(&settings, &name, file.as_deref())?))?;
+        save(folder, record.insert(VoterRecord::load(&settings, &name, file.as_deref())?))?;
     }
     Ok(talk.open_locks(now(), settings, record, UNIX_EPOCH.elapsed()?)?)
 }

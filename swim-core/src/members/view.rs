@@ -162,6 +162,7 @@ impl fmt::Debug for Member<'_> {
 
 /// Record of a member at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Peer {
     /// Name of the member.
     pub name: Name,

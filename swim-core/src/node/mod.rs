@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::fmt;
 use core::net::IpAddr;
 use core::panic::AssertUnwindSafe;
 use core::time::Duration;
@@ -557,6 +558,16 @@ impl Node {
             MemberIndex::LOCAL => Some(Duration::ZERO),
             index => Some(self.cx.table.neighbour(index)?.round_trips.mean()),
         }
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("local", &self.local())
+            .field("members", &self.members().len())
+            .field("version", &self.version())
+            .finish_non_exhaustive()
     }
 }
 

@@ -44,7 +44,7 @@ mod wire;
 use self::holder::{Failure, Patience, State, Timeout};
 use self::holders::Holders;
 use self::listing::Listing;
-pub use self::record::VoterRecord;
+pub use self::record::{InvalidVoterFile, VoterRecord};
 pub use self::types::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, VoterState};
 use self::voter::{Setup, Voter};
 use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX};

@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
+use core::fmt;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -33,13 +34,38 @@ pub struct VoterRecord {
     pub(super) saved: Saved,
 }
 
+/// The error when a voter cannot use its file. It prints the cause and the fix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidVoterFile(String);
+
+impl fmt::Display for InvalidVoterFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot use the voter's file: {}", self.0)
+    }
+}
+
+impl core::error::Error for InvalidVoterFile {}
+
 impl VoterRecord {
     /// Returns the record for a start of the voter `member`, whose file has this content or does not exist. The record
     /// must be on disk before it is passed to [`Talk::open_locks`](crate::Talk::open_locks).
     ///
     /// # Errors
     ///
-    /// The cause and the cure, if the content is damaged or of another voter, or if too many voters have changed.
+    /// [`InvalidVoterFile`] if the content is damaged or of another voter, or if too many voters have changed.
+    pub fn load(
+        settings: &LockSettings,
+        member: &Name,
+        file: Option<&[u8]>,
+    ) -> Result<Self, InvalidVoterFile> {
+        Self::for_start(settings, member, file).map_err(InvalidVoterFile)
+    }
+
+    /// Like [`load`](Self::load), for a caller that names the file itself.
+    ///
+    /// # Errors
+    ///
+    /// The cause and the fix, as text that follows the name of the file.
     pub fn for_start(settings: &LockSettings, member: &Name, file: Option<&[u8]>) -> Result<Self, String> {
         let mut record = Self {
             member: member.to_string(),

@@ -30,7 +30,7 @@ impl Talk {
     /// # The disk
     ///
     /// Tokens rise whatever the dates are only if each voter has its own file. Such a voter passes the
-    /// [`record`](VoterRecord::for_start) that it has just written, and from then on writes that of each
+    /// [`record`](VoterRecord::load) that it has just written, and from then on writes that of each
     /// [`Notice::SaveVoterRecord`](crate::Notice::SaveVoterRecord). A write must outlast a power failure before it is reported:
     /// write a temporary file, `fsync` it, rename it, and `fsync` the folder. Other members pass `None`.
     ///

@@ -183,7 +183,7 @@ fn stores_channels_and_flushes_have_notices_and_the_calls_of_the_store_have_none
 fn with_voter(file: Option<&[u8]>) -> Loop {
     let mut it = Loop::joined();
     let settings = LockSettings::new(["m0"], ms(1_000)).unwrap();
-    let record = VoterRecord::for_start(&settings, &Name::new("m0").unwrap(), file).unwrap();
+    let record = VoterRecord::load(&settings, &Name::new("m0").unwrap(), file).unwrap();
     it.talks[0].open_locks(it.now, settings.clone(), Some(record), ms(1)).unwrap();
     it.talks[1].open_locks(it.now, settings, None, ms(1)).unwrap();
     it
