@@ -445,6 +445,33 @@ impl fmt::Display for Bound {
 
 impl core::error::Error for ConfigError {}
 
+#[cfg(feature = "serde")]
+impl Config {
+    /// Reads a configuration that a person has written, and rejects unknown fields. `Deserialize` ignores them, so that an old
+    /// release can read the configuration of a newer one. It also works as `#[serde(deserialize_with = "Config::deserialize_strict")]`.
+    ///
+    /// # Errors
+    ///
+    /// Those of `Deserialize`, and one that names the first unknown field.
+    pub fn deserialize_strict<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        use serde::de::{Deserialize as _, Error as _, IgnoredAny};
+
+        #[derive(serde::Deserialize)]
+        struct Fields {
+            #[serde(flatten)]
+            config: Config,
+            #[serde(flatten)]
+            unknown: alloc::collections::BTreeMap<alloc::string::String, IgnoredAny>,
+        }
+
+        let Fields { config, unknown } = Fields::deserialize(deserializer)?;
+        match unknown.keys().next() {
+            Some(name) => Err(D::Error::custom(format_args!("unknown field `{name}`; check its spelling"))),
+            None => Ok(config),
+        }
+    }
+}
+
 /// Durations in configuration files: `"2s"`, `"500ms"`, `"1m 30s"`, or as serde writes them.
 #[cfg(feature = "serde")]
 mod readable {
