@@ -30,6 +30,8 @@ const BACK_MAX: Duration = Duration::from_secs(1);
 const TURNS_BEHIND_MAX: u32 = 3;
 /// Number of bytes that a new stream accepts even if its peer does not read. Any later write may rightly wait for ever.
 const SEND_BUFFER_MIN: usize = 4_096;
+/// Length of the longest UDP payload, which is that of IPv6.
+const UDP_PAYLOAD_MAX: usize = 65_527;
 /// Number of ended streams whose late inputs are still told from those of unknown ones.
 const ENDED_MAX: usize = 16_384;
 
@@ -53,6 +55,7 @@ const ENDED_MAX: usize = 16_384;
 /// An input panics with the broken rule and its cure:
 ///
 /// * at once for a stream's input that is out of order, such as data without `Accepted`, a second `Finished`, or a reused id;
+/// * at once for a datagram that is longer than UDP allows, as a whole buffer of 64 KiB is;
 /// * after 3 s and at least 12 turns, if the loop has never passed a `Written` that is due, or has never called
 ///   `handle_timeout`, read the output or read the events;
 /// * likewise if it has never asked `poll_timeout`, and has missed each deadline by over 100 ms;
@@ -97,7 +100,12 @@ impl<M: Machine> Machine for Checked<M> {
 
     #[track_caller]
     fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
-        self.advance(now);
+        // A Unix socket can deliver more, so there a peer could cause this.
+        if self.advance(now).is_some() && from.as_ip().is_some() && datagram.len() > UDP_PAYLOAD_MAX {
+            enforce_timing(Err(
+                "this is longer than any datagram; pass only the received part of the buffer",
+            ));
+        }
         self.machine.handle_datagram(now, from, datagram);
     }
 

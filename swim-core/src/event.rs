@@ -256,6 +256,23 @@ impl Fact {
         self.subject().1
     }
 
+    /// Returns whether an operator should see the fact, so that a log has it as a warning.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        matches!(
+            self,
+            Self::Failed { .. }
+                | Self::JoinFailed { .. }
+                | Self::NameConflict { .. }
+                | Self::NameClaimed { .. }
+                | Self::KeyMismatch { .. }
+                | Self::DatagramsBlocked { .. }
+                | Self::SelfUnreachable { .. }
+                | Self::ZoneUnreachable { .. }
+                | Self::Lagged { .. }
+        )
+    }
+
     fn subject(&self) -> (Option<&Name>, Option<&Peer>) {
         match self {
             Self::Joined { member }

@@ -60,18 +60,7 @@ impl<M: Membership> Events<M> {
 /// Returns whether an event requires the attention of an operator.
 #[must_use]
 pub fn needs_operator(fact: &Fact) -> bool {
-    matches!(
-        fact,
-        Fact::Failed { .. }
-            | Fact::JoinFailed { .. }
-            | Fact::NameConflict { .. }
-            | Fact::NameClaimed { .. }
-            | Fact::KeyMismatch { .. }
-            | Fact::DatagramsBlocked { .. }
-            | Fact::SelfUnreachable { .. }
-            | Fact::ZoneUnreachable { .. }
-            | Fact::Lagged { .. }
-    )
+    fact.needs_operator()
 }
 
 impl<M: Machine> Stream for Events<M> {

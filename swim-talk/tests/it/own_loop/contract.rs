@@ -56,6 +56,17 @@ fn events_of_a_node_that_are_never_read_are_named() {
 }
 
 #[test]
+fn a_whole_buffer_as_a_datagram_is_named_and_the_longest_datagram_is_not() {
+    let receive = |len: usize| {
+        let mut node = Checked::new(node(0, 1, sealed(), [0; 32], Instant::ZERO));
+        node.handle_datagram(Instant::ZERO, &addr(1), &mut vec![0; len]);
+    };
+    receive(65_527);
+    let text = catch_unwind(|| receive(65_535)).unwrap_err().downcast::<String>().unwrap();
+    assert!(text.contains("only the received part"), "{text}");
+}
+
+#[test]
 fn a_correct_loop_is_not_accused_although_it_pauses_and_streams_break() {
     for_each_seed(40, |_, rng| {
         let mut it = Loop::with(None);
