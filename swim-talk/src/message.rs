@@ -394,7 +394,11 @@ impl FromStr for TraceContext {
             let number = u128::from_str_radix(field, 16).ok().filter(|_| is_hex);
             number.map(u128::to_be_bytes).ok_or(InvalidTrace(()))
         };
-        let (_version, trace, parent, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let (version, trace, parent, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        // The standard defines these values as invalid.
+        if version[15] == 0xff || trace == [0; 16] || parent == [0; 16] {
+            return Err(InvalidTrace(()));
+        }
         let [.., a, b, c, d, e, f, g, h] = parent;
         let [.., flags] = flags;
         Ok(Self { trace, parent: [a, b, c, d, e, f, g, h], flags })
@@ -418,6 +422,15 @@ impl core::error::Error for InvalidTrace {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_traceparent_with_a_zero_id_or_the_version_ff_is_invalid() {
+        let is_valid = |version: u8, trace: u128, parent: u64| {
+            alloc::format!("{version:02x}-{trace:032x}-{parent:016x}-00").parse::<TraceContext>().is_ok()
+        };
+        assert!(is_valid(0, 1, 1) && is_valid(0xfe, 1 << 127, 1 << 63));
+        assert!(!is_valid(0xff, 1, 1) && !is_valid(0, 0, 1) && !is_valid(0, 1, 0));
+    }
 
     /// Returns a burst for each count, with a loss in place of a zero. Each body is unique.
     fn deliveries(counts: [u8; 3]) -> Deliveries {
