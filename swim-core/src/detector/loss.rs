@@ -7,7 +7,7 @@
 //! | condition | what it rules out |
 //! |---|---|
 //! | a ping is lost only if its target answers the same probe in another way | crashes, pauses and partitions |
-//! | in 10 % of the probes, and at two targets, only a repeated ping was answered | firewalls, and partitions that indirect probes bridge |
+//! | two targets ack between losses, and 10 % of the probes only at a repeated ping | firewalls, and partitions that indirect probes bridge |
 //! | 10 % are lost without the three worst twelfths of the window | short bursts of loss |
 //! | 10 % are lost without the worst targets; each other zone is one target | lossy members, and lossy links between zones |
 //! | neither a frequent target nor the own zone is nearly free of loss | the same, in small clusters |
@@ -182,7 +182,7 @@ impl LossMeter {
         let all = Tally::sum(&spans);
         let is_random = all.repeated >= REPEATED_MIN
             && 100 * all.repeated >= START_PERCENT * all.pings
-            && targets.iter().filter(|(_, tally)| tally.repeated > 0).count() >= 2;
+            && targets.iter().filter(|(_, tally)| tally.is_intermittent).count() >= 2;
         spans.sort_unstable_by_key(|span| Reverse(span.lost));
         let lasting = Tally::sum(&spans[BURST_SPANS..]);
         let is_high = |tally: Tally| tally.lost_with_repeats >= LOSSES_MIN && tally.reaches(START_PERCENT);
@@ -266,12 +266,20 @@ struct Tally {
     repeated: usize,
     /// Also counts the repetitions that were lost. Under heavy loss a node probes seldom, and these are most of its evidence.
     lost_with_repeats: usize,
+    /// Set if a loss has followed a direct ack. Not set in a sum.
+    has_loss_after_ack: bool,
+    /// Set if a direct ack lies between two losses, or has answered a repeated ping. A partition causes neither. Not set in a sum.
+    is_intermittent: bool,
 }
 
 impl Tally {
+    /// Adds a ping that is older than those so far.
     fn add(&mut self, ping: &Ping) {
         self.pings += 1;
-        if ping.outcome != Outcome::Acked {
+        if ping.outcome == Outcome::Acked {
+            self.has_loss_after_ack |= self.lost > 0;
+        } else {
+            self.is_intermittent |= self.has_loss_after_ack || ping.outcome == Outcome::Repeated;
             let is_repeated = usize::from(ping.outcome == Outcome::Repeated);
             self.lost += 1;
             self.repeated += is_repeated;
