@@ -2,7 +2,7 @@
 
 use sim::fault::{Firewall, Paths};
 use sim::{Call, Cluster, Kernel, Link, Step, StreamFaults};
-use swim_core::{Fact, Instant, Machine, Transmit};
+use swim_core::{Fact, Instant, Machine, State, Transmit};
 use swim_talk::{Bytes, CallErrorKind, CallEvent, CallOptions, Dest, SubscribeOptions};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, member, ms, run};
@@ -137,9 +137,9 @@ fn messages_sent_soon_after_an_outage_arrive() {
         tell_for(&mut cluster, 8_000 + 2_000 * seed);
         cluster.network.rejoin(nodes[3]);
         tell_for(&mut cluster, 2_000);
-        // A member that was declared dead may be pinged again only after some seconds, whatever the links do.
+        // An isolated member probes slowly, so it may notice the repair only later, whatever the links do.
         for _ in 0..40 {
-            if cluster.app(nodes[3]).talk.node().members().any(|member| member.name().id() == id(1)) {
+            if cluster.app(nodes[3]).talk.node().member("m1").is_some_and(|it| it.state() == State::Alive) {
                 break;
             }
             tell_for(&mut cluster, 50);
