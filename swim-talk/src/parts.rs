@@ -163,7 +163,7 @@ impl Tuning {
         if round_trip < LONG_ROUND_TRIP {
             return;
         }
-        let (start, read_before) = *self.period.get_or_insert((context.now, read));
+        let Some((start, read_before)) = self.period else { return self.start_period(context.now, read) };
         let elapsed = context.now.since(start);
         if elapsed < round_trip {
             return;
@@ -178,7 +178,11 @@ impl Tuning {
             // The program is the bottleneck, so more credit would only queue parts here.
             self.growth = self.growth.min(wanted);
         }
-        self.period = Some((context.now, read));
+        self.start_period(context.now, read);
+    }
+
+    fn start_period(&mut self, now: Instant, read: u64) {
+        self.period = Some((now, read));
         self.has_kept_up = false;
     }
 }

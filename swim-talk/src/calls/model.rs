@@ -328,7 +328,14 @@ impl World {
         }));
         let to: Vec<MemberId> = members.iter().map(|&member| MEMBERS[member]).collect();
         Route::Send(
-            Request { number, peer: to[0], sent: Instant::ZERO, relays: 0, binding: Binding::Early },
+            Request {
+                number,
+                peer: to[0],
+                is_forwarded: to.len() > 1,
+                sent: Instant::ZERO,
+                relays: 0,
+                binding: Binding::Early,
+            },
             to,
         )
     }

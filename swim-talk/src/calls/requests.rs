@@ -76,7 +76,8 @@ impl Calls {
             call.crash_limit.on_request(cx, &to);
         }
         let number = self.table.next_number();
-        self.enter(cx, id, Route::Send(Request { number, peer, sent: cx.now, relays, binding }, to));
+        let request = Request { number, peer, is_forwarded: to != [peer], sent: cx.now, relays, binding };
+        self.enter(cx, id, Route::Send(request, to));
         number
     }
 
@@ -85,7 +86,7 @@ impl Calls {
             return violated!("a request is open until it is sent");
         };
         let OpenRequest { call, request, to, .. } = open;
-        let is_direct = to == [peer];
+        let is_direct = !request.is_forwarded;
         let topic = call.topic.raw();
         let mut terms = None;
         for &member in to {
@@ -154,7 +155,7 @@ impl Calls {
         // Without flow control, the member expects no credit.
         let open = call.state.requests().find(|(_, to)| call.options.in_parts && to.contains(&from));
         // A member that forwards parts cannot wait for room in its queue, so a larger window could fail the call.
-        let is_direct = open.is_some_and(|(request, _)| request.peer == from);
+        let is_direct = open.is_some_and(|(request, _)| !request.is_forwarded);
         let context = ReadContext {
             now: cx.now,
             members: call.parts.len(),
@@ -196,9 +197,9 @@ impl Calls {
 impl OpenRequest<'_> {
     /// Sends credit to some callees: the total number of bytes that the caller accepts from each.
     pub(super) fn send_credit(&self, cx: &mut Context, lane: Lane, to: &[MemberId], bytes: u64) {
-        let Request { number, peer, .. } = self.request;
+        let Request { number, peer, is_forwarded, .. } = self.request;
         let mut credit = Payload::new(Header::Credit { call: number, bytes }, Bytes::new());
-        if self.to != [peer] {
+        if is_forwarded {
             credit = self.forward(cx, to, &credit);
         }
         // If it is lost, the call ends at its deadline.

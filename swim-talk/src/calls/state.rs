@@ -76,6 +76,8 @@ pub(super) struct Request {
     pub(super) number: u32,
     /// Member at the other end of the link: the callee, or a member that forwards the request.
     pub(super) peer: MemberId,
+    /// Set if `peer` forwards the request, to others and perhaps to itself.
+    pub(super) is_forwarded: bool,
     pub(super) sent: Instant,
     /// Number of relays tried before.
     pub(super) relays: u8,

@@ -148,6 +148,23 @@ fn forwarded_responses_in_parts_respect_the_pace_of_the_caller() {
     assert_eq!(rest.last(), Some(&CallEvent::Done { unanswered: vec![] }));
 }
 
+#[depth::large_test]
+fn the_last_member_that_responds_gets_credit_also_if_it_forwards_for_others() {
+    for last in 1..6 {
+        let mut service = Service::new(forwarding(4, 6, 2));
+        let call = service.ask(Dest::Where(&|it| it.name().as_str() != "m0"), CallOptions::new().in_parts());
+        let requests: Vec<_> = (1..6).map(|at| (at, service.request(at))).collect();
+        for &(at, request) in requests.iter().filter(|(at, _)| *at != last) {
+            service.answer(at, request, RawResponse::End).unwrap();
+        }
+        service.run();
+        for _ in 0..3 {
+            assert!(service.fill(last, requests[last - 1].1, 50_000) > 0, "m{last} has no credit");
+            service.read(call, usize::MAX);
+        }
+    }
+}
+
 #[test]
 fn a_waiting_handler_is_woken_by_room_and_by_the_end_of_the_call() {
     let mut service = Service::new(cluster(5, 2));

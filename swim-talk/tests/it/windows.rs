@@ -18,24 +18,23 @@ const LEN: usize = 64 << 10;
 /// Interval at which the programs send and read.
 const TICK: Duration = Duration::from_millis(2);
 const FAR: Duration = Duration::from_millis(240);
-/// Bandwidth of the long link, in bytes per second: 2 MiB per round trip.
-const BANDWIDTH: usize = 8_500_000;
+/// Bytes per second that TCP carries on the long link: a send buffer of 4 MiB in each round trip.
+const TCP_RATE: usize = 4 * MIB * 1_000 / 240;
 
-fn set_link(cluster: &mut Cluster<App>, round_trip: Duration, bandwidth: Option<usize>) {
+fn set_link(cluster: &mut Cluster<App>, round_trip: Duration) {
     cluster.network.set_kernel(Kernel::Linux);
     cluster.network.set_links(Link { latency: round_trip / 2..=round_trip / 2, loss: 0.0 });
-    cluster.network.set_stream_bandwidth(bandwidth.map(|bytes| bytes as u64));
     // The mean round trip of pings takes some of them to follow.
     run(cluster, ms(60_000));
 }
 
-/// Responses of the last member to calls of the first one.
+/// Responses to calls of the first member.
 struct Transfer {
     cluster: Cluster<App>,
-    caller: NodeId,
-    callee: NodeId,
-    inbox: InboxId,
-    streams: Vec<(CallId, RequestId)>,
+    nodes: Vec<NodeId>,
+    /// Of all members but the first.
+    inboxes: Vec<InboxId>,
+    streams: Vec<(CallId, NodeId, RequestId)>,
     /// Numbers of bytes, over all streams.
     sent: usize,
     read: usize,
@@ -43,24 +42,22 @@ struct Transfer {
 }
 
 impl Transfer {
-    fn new((mut cluster, nodes, _): Members, round_trip: Duration, bandwidth: Option<usize>) -> Self {
-        let (caller, callee) = (nodes[0], nodes[nodes.len() - 1]);
+    fn new((mut cluster, nodes, _): Members, round_trip: Duration) -> Self {
         let open = |app: &mut App, now| app.talk.open(now, &[TOPIC], SubscribeOptions::new()).unwrap();
-        let inbox = cluster.with(callee, open).unwrap();
-        for &node in &nodes[1..nodes.len() - 1] {
-            cluster.with(node, open);
-        }
-        set_link(&mut cluster, round_trip, bandwidth);
-        Self { cluster, caller, callee, inbox, streams: Vec::new(), sent: 0, read: 0, most_unread: 0 }
+        let inboxes = nodes[1..].iter().map(|&node| cluster.with(node, open).unwrap()).collect();
+        set_link(&mut cluster, round_trip);
+        Self { cluster, nodes, inboxes, streams: Vec::new(), sent: 0, read: 0, most_unread: 0 }
     }
 
-    fn ask(&mut self, to: Dest<'_>) {
+    /// Makes a call, to which only the member with the number `callee` responds.
+    fn ask(&mut self, to: Dest<'_>, callee: usize) {
         let options = CallOptions::new().in_parts().timeout(ms(600_000));
         let ask = |app: &mut App, now| app.talk.ask(now, to, TOPIC, Bytes::new(), options).unwrap();
-        let call = self.cluster.with(self.caller, ask).unwrap();
+        let call = self.cluster.with(self.nodes[0], ask).unwrap();
         run(&mut self.cluster, 10 * FAR);
-        match self.cluster.with(self.callee, |app, now| app.talk.next_delivery(now, self.inbox)).unwrap() {
-            Some(Delivery::Message(message)) => self.streams.push((call, message.request().unwrap().id())),
+        let (callee, inbox) = (self.nodes[callee], self.inboxes[callee - 1]);
+        match self.cluster.with(callee, |app, now| app.talk.next_delivery(now, inbox)).unwrap() {
+            Some(Delivery::Message(it)) => self.streams.push((call, callee, it.request().unwrap().id())),
             other => panic!("{other:?}"),
         }
     }
@@ -71,15 +68,15 @@ impl Transfer {
         let ticks = usize::try_from(time.as_millis() / TICK.as_millis()).unwrap();
         let parts_until = |tick: usize| rate.saturating_mul(tick) / 500 / LEN;
         for tick in 0..ticks {
-            for &(call, request) in &self.streams {
-                self.cluster.with(self.callee, |app, now| {
+            for &(call, callee, request) in &self.streams {
+                self.cluster.with(callee, |app, now| {
                     while app.talk.has_room(request)
                         && app.talk.answer(now, request, RawResponse::Part(part.clone())).is_ok()
                     {
                         self.sent += LEN;
                     }
                 });
-                self.cluster.with(self.caller, |app, now| {
+                self.cluster.with(self.nodes[0], |app, now| {
                     let replies = iter::from_fn(|| app.talk.next_reply(now, call));
                     for reply in replies.take(parts_until(tick + 1) - parts_until(tick)) {
                         assert!(matches!(reply, CallEvent::Answer { last: false, .. }), "{reply:?}");
@@ -94,8 +91,8 @@ impl Transfer {
     }
 
     fn cancel_all(&mut self) {
-        for (call, _) in self.streams.drain(..) {
-            self.cluster.with(self.caller, |app, now| app.talk.cancel(now, call));
+        for (call, ..) in self.streams.drain(..) {
+            self.cluster.with(self.nodes[0], |app, now| app.talk.cancel(now, call));
         }
         run(&mut self.cluster, ms(10_000));
         (self.sent, self.read, self.most_unread) = (0, 0, 0);
@@ -106,20 +103,20 @@ impl Transfer {
 const EAGER: usize = 1 << 40;
 
 #[depth::large_test]
-fn a_response_in_parts_fills_a_long_link_and_queues_little_more() {
-    let mut transfer = Transfer::new(cluster(1, 2), FAR, Some(BANDWIDTH));
-    transfer.ask(Dest::One(id(1)));
-    transfer.run(ms(2_000), EAGER);
-    let rate = transfer.run(ms(4_000), EAGER);
-    assert!(rate > BANDWIDTH * 9 / 10, "{rate} bytes a second");
-    assert!(transfer.most_unread < 5 * MIB, "{}", transfer.most_unread);
+fn a_response_in_parts_fills_a_long_link_with_a_window_of_about_two_round_trips() {
+    let mut transfer = Transfer::new(cluster(1, 2), FAR);
+    transfer.ask(Dest::One(id(1)), 1);
+    transfer.run(10 * FAR, EAGER);
+    let rate = transfer.run(10 * FAR, EAGER);
+    assert!(rate > TCP_RATE * 9 / 10, "{rate} bytes a second");
+    assert!(transfer.most_unread < 10 * MIB, "{}", transfer.most_unread);
 }
 
 #[depth::large_test]
 fn the_window_of_a_slow_reader_or_a_short_link_does_not_grow() {
-    for (round_trip, rate) in [(FAR, MIB), (FAR, 2 * MIB), (ms(2), EAGER)] {
-        let mut transfer = Transfer::new(cluster(2, 2), round_trip, None);
-        transfer.ask(Dest::One(id(1)));
+    for (round_trip, rate) in [(FAR, MIB), (FAR, 3 * MIB / 2), (ms(2), EAGER)] {
+        let mut transfer = Transfer::new(cluster(2, 2), round_trip);
+        transfer.ask(Dest::One(id(1)), 1);
         transfer.run(30 * round_trip, rate);
         assert!(transfer.read > 4 * MIB, "{round_trip:?}, {rate}: {}", transfer.read);
         assert!(transfer.most_unread <= MIB + LEN, "{round_trip:?}, {rate}: {}", transfer.most_unread);
@@ -131,37 +128,38 @@ fn a_grown_window_shrinks_when_its_reader_slows_down_and_loses_no_part() {
     let mut config = TalkConfig::default();
     // The caller otherwise accepts `max_message` unread bytes in any case.
     config.max_message = 2 * LEN;
-    let mut transfer = Transfer::new(cluster_of(3, 2, config), FAR, Some(BANDWIDTH));
-    transfer.ask(Dest::One(id(1)));
-    transfer.run(ms(3_000), EAGER);
+    let mut transfer = Transfer::new(cluster_of(3, 2, config), FAR);
+    transfer.ask(Dest::One(id(1)), 1);
+    transfer.run(10 * FAR, EAGER);
     transfer.run(ms(1_000), 0);
     assert!(transfer.sent - transfer.read > 3 * MIB);
-    transfer.run(ms(6_000), MIB);
+    transfer.run(ms(12_000), MIB);
     assert!(transfer.sent - transfer.read <= MIB + LEN, "{}", transfer.sent - transfer.read);
 }
 
 #[depth::large_test]
 fn all_windows_together_grow_by_at_most_64_mib_and_ended_calls_return_their_share() {
-    let mut transfer = Transfer::new(cluster(4, 2), FAR, None);
-    for _ in 0..2 {
-        for _ in 0..8 {
-            transfer.ask(Dest::One(id(1)));
-        }
-        transfer.run(10 * FAR, EAGER);
-        transfer.run(4 * FAR, 0);
-        let (unread, usual) = (transfer.most_unread, 8 * (MIB + LEN));
-        assert!((usual + 32 * MIB..=usual + 64 * MIB).contains(&unread), "{unread}");
-        transfer.cancel_all();
-    }
+    let mut transfer = Transfer::new(cluster(4, 13), FAR);
+    (1..13).for_each(|callee| transfer.ask(Dest::One(id(callee)), callee));
+    transfer.run(14 * FAR, EAGER);
+    transfer.run(4 * FAR, 0);
+    let (unread, usual) = (transfer.most_unread, 12 * (MIB + LEN));
+    assert!((usual + 56 * MIB..=usual + 64 * MIB).contains(&unread), "{unread}");
+    transfer.cancel_all();
+    transfer.ask(Dest::One(id(1)), 1);
+    transfer.run(10 * FAR, EAGER);
+    assert!(transfer.most_unread > 6 * MIB, "{}", transfer.most_unread);
 }
 
 #[depth::large_test]
 fn the_window_of_a_forwarded_response_does_not_grow() {
-    let mut transfer = Transfer::new(forwarding(5, 7, 2), FAR, None);
-    transfer.ask(Dest::All);
-    transfer.run(20 * FAR, EAGER);
-    assert!(transfer.read > 4 * MIB, "{}", transfer.read);
-    assert!(transfer.most_unread <= MIB + LEN, "{}", transfer.most_unread);
+    for callee in 1..7 {
+        let mut transfer = Transfer::new(forwarding(5, 7, 2), FAR);
+        transfer.ask(Dest::All, callee);
+        transfer.run(20 * FAR, EAGER);
+        assert!(transfer.read > 4 * MIB, "m{callee}: {}", transfer.read);
+        assert!(transfer.most_unread <= MIB + LEN, "m{callee}: {}", transfer.most_unread);
+    }
 }
 
 /// Publishes all that fits for some time, and returns the number of bytes.
@@ -192,16 +190,16 @@ fn with_windows(windows: [usize; 2]) -> (Cluster<App>, Vec<NodeId>) {
     cluster.with(nodes[1], |app, now| {
         app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait))
     });
-    set_link(&mut cluster, FAR, Some(BANDWIDTH));
+    set_link(&mut cluster, FAR);
     (cluster, nodes)
 }
 
 #[depth::large_test]
 fn publications_with_backpressure_fill_a_long_link_if_the_subscriber_has_a_larger_window() {
-    for (window, shares) in [(MIB, 20..55), (4 * MIB, 90..101)] {
+    for (window, shares) in [(MIB, 10..30), (8 * MIB, 90..110)] {
         let (mut cluster, nodes) = with_windows([MIB, window]);
         publish(&mut cluster, nodes[0], ms(2_000));
-        let share = publish(&mut cluster, nodes[0], ms(4_000)) / 4 * 100 / BANDWIDTH;
+        let share = publish(&mut cluster, nodes[0], ms(4_000)) / 4 * 100 / TCP_RATE;
         assert!(shares.contains(&share), "{share} % with a window of {window}");
     }
 }
