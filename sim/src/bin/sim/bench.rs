@@ -19,8 +19,8 @@ Examples:
   sim bench --only seeds               how many seeds a second?
   sim bench --only size --nodes 5000   how much memory do 5000 nodes need?
 
-Measures processor time, so that other programs on the machine do not matter. Exit status 1 below 20 seeds a second,
-which a search needs.")]
+Measures processor time, so that other programs on the machine do not matter. The targets are only printed, because they depend
+on the processor.")]
 pub(crate) struct Bench {
     /// Measure only this row
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(ROWS.iter().map(|row| row.name)))]
@@ -67,15 +67,7 @@ struct Measured {
     value: f64,
     unit: &'static str,
     target: &'static str,
-    /// Lowest value with which the command succeeds. Other targets are only printed.
-    required: f64,
     more: String,
-}
-
-impl Measured {
-    fn is_good(&self) -> bool {
-        self.value >= self.required
-    }
 }
 
 pub(crate) fn bench(bench: &Bench) -> Result<Verdict, Misuse> {
@@ -83,14 +75,12 @@ pub(crate) fn bench(bench: &Bench) -> Result<Verdict, Misuse> {
         ROWS.iter().filter(|row| bench.only.as_ref().is_none_or(|only| only == row.name)).collect();
     rows.iter().try_for_each(|row| check_memory((row.nodes)(bench), BYTES_PER_PAIR))?;
     let interrupt = Interrupt::watch()?;
-    let mut is_good = true;
     for row in rows {
         let measured = (row.measure)(bench, &interrupt);
         if interrupt.is_pressed() {
             return Ok(Verdict::Interrupted);
         }
-        is_good &= measured.is_good();
-        let Measured { what, value, unit, target, more, .. } = measured;
+        let Measured { what, value, unit, target, more } = measured;
         if bench.json {
             output::line(
                 json!({ "what": what, "value": value, "unit": unit, "target": target, "more": more }),
@@ -99,7 +89,7 @@ pub(crate) fn bench(bench: &Bench) -> Result<Verdict, Misuse> {
             output::line(format_args!("{what:<42} {value:>8.2} {unit:<10} {target:<7} {more}"));
         }
     }
-    Ok(Verdict::of(is_good))
+    Ok(Verdict::Good)
 }
 
 /// Runs seeds of class `s`, with all laws.
@@ -121,7 +111,6 @@ fn seed_rate(done: f64, seconds: f64) -> Measured {
         value: done / seconds,
         unit: "seeds/s",
         target: ">= 20",
-        required: 20.0,
         more: format!("{done:.0} seeds"),
     }
 }
@@ -137,7 +126,6 @@ fn calls(members: u32, bench: &Bench, interrupt: &Interrupt) -> Measured {
         value: (cluster.calls() - calls) as f64 / watch.seconds() / 1e6,
         unit: "M calls/s",
         target: if members > 1_000 { ">= 2.5" } else { ">= 5" },
-        required: 0.0,
         more: format!("{seconds} s of an idle cluster"),
     }
 }
@@ -156,7 +144,6 @@ fn size(bench: &Bench, interrupt: &Interrupt) -> Measured {
         value: peak / GIB,
         unit: "GiB",
         target: "<= 16",
-        required: 0.0,
         more: format!(
             "{per_pair:.0} B per node and member: 16 GiB hold {:.0} nodes; {:.0} s of work",
             (16.0 * GIB / per_pair).sqrt(),
@@ -185,7 +172,6 @@ fn month(bench: &Bench, interrupt: &Interrupt) -> Measured {
         value: watch.seconds() / 60.0,
         unit: "min",
         target: "<= 15",
-        required: 0.0,
         more: format!("{:.1} MiB after a day, {:.1} MiB at the end", first_day / MIB, last_day / MIB),
     }
 }
@@ -220,16 +206,5 @@ fn run_for(cluster: &mut Nodes, seconds: u64, interrupt: &Interrupt) {
     for _ in (0..seconds).take_while(|_| !interrupt.is_pressed()) {
         cluster.run_for(Duration::from_secs(1));
         progress.step("running");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fewer_than_twenty_seeds_a_second_fail_the_command() {
-        assert!(seed_rate(40.0, 2.0).is_good());
-        assert!(!seed_rate(39.0, 2.0).is_good());
     }
 }
