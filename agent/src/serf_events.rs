@@ -129,8 +129,8 @@ struct Coalescer {
 struct MemberChange {
     last: Change,
     member: Entry,
-    /// Whether the member has left before the last change.
-    has_left: bool,
+    /// How the published process has ended before the last change, and its last state.
+    end: Option<(Change, Entry)>,
 }
 
 /// Times of the first and the last event.
@@ -222,14 +222,20 @@ impl Coalescer {
     fn add_change(&mut self, change: Change, member: Entry, now: Duration) {
         Burst::extend(&mut self.change_burst, now);
         let name = member.peer.name.clone();
-        let before = self.changes.get(&name);
-        let has_left = before.is_some_and(|before| before.has_left || before.last == Change::Leave);
-        let last = match (before, change) {
+        let (last, end) = match (self.changes.remove(&name), change) {
+            (None, _) => (change, None),
             // Updates with the registers of a new member follow its join immediately.
-            (Some(MemberChange { last: Change::Join, .. }), Change::Update) => Change::Join,
-            (_, change) => change,
+            (Some(MemberChange { last: Change::Join, end, .. }), Change::Update) => (Change::Join, end),
+            (
+                Some(MemberChange { last: Change::Leave, member, end: None | Some((Change::Failed, _)) }),
+                _,
+            ) => (change, Some((Change::Leave, member))),
+            (Some(MemberChange { last: Change::Failed, member, end: None }), _) => {
+                (change, Some((Change::Failed, member)))
+            }
+            (Some(MemberChange { end, .. }), _) => (change, end),
         };
-        self.changes.insert(name, MemberChange { last, member, has_left });
+        self.changes.insert(name, MemberChange { last, member, end });
     }
 
     /// Returns the time at which [`take_due`](Self::take_due) has events, unless more are added.
@@ -282,7 +288,7 @@ impl Coalescer {
     }
 
     /// Returns the events that lead subscribers from the last published change of a member to this one.
-    fn publish(&mut self, MemberChange { last, member, has_left }: MemberChange) -> Vec<(Change, Entry)> {
+    fn publish(&mut self, MemberChange { last, member, end }: MemberChange) -> Vec<(Change, Entry)> {
         let name = member.peer.name.clone();
         let before = self.published.remove(&name);
         if last != Change::Reap {
@@ -290,14 +296,16 @@ impl Coalescer {
         }
         match before {
             Some((published, before)) if is_present(published) && is_present(last) => {
-                // Scripts that maintain a list of addresses have to remove the old one.
-                let end = match (has_left, before.peer.addr == member.peer.addr) {
-                    (true, _) => Change::Leave,
-                    (false, false) => Change::Failed,
-                    // The member has failed and returned.
-                    (false, true) => return vec![(Change::Update, member)],
-                };
-                vec![(end, before), (Change::Join, member)]
+                let (change, ended) = end.unwrap_or_else(|| (Change::Failed, before.clone()));
+                if change == Change::Failed && before.peer.addr == member.peer.addr {
+                    // The member has changed, or it has failed and returned.
+                    return vec![(Change::Update, member)];
+                }
+                // Scripts that maintain a list of addresses have to remove the one that they know.
+                vec![
+                    (change, Entry { peer: before.peer, registers: ended.registers }),
+                    (Change::Join, member),
+                ]
             }
             Some((published, _)) if published == last => Vec::new(),
             _ => vec![(last, member)],

@@ -4,7 +4,8 @@ use std::io::{self, PipeReader, PipeWriter};
 use std::process::{Command, ExitStatus, Stdio};
 
 use serde_json::{Value, json};
-use swim_core::{Addr, Entry, Name, Node, State};
+use serf_rpc::Change;
+use swim_core::{Addr, Entry, Member, Name, Node, State};
 
 use crate::adapter::Handle;
 use crate::config::STATE_CHANGE;
@@ -34,8 +35,8 @@ impl CommandInput {
     pub(crate) fn of(event: &SerfEvent, handle: &Handle) -> Self {
         let (event, more, stdin) = match event {
             SerfEvent::Members { change, members } => {
-                let lines: String = members.iter().map(|member| member_line(member, handle)).collect();
-                (change.as_str(), vec![], lines.into_bytes())
+                let line = |member| handle.with_node(|node| member_line(*change, member, node));
+                (change.as_str(), vec![], members.iter().map(line).collect::<String>().into_bytes())
             }
             SerfEvent::User(event) => {
                 let variables =
@@ -99,15 +100,17 @@ fn tag_variable(key: &str) -> String {
     format!("SERF_TAG_{}", key.chars().map(plain).collect::<String>())
 }
 
-/// Returns the line for a member. If it is alive, it has the current registers, otherwise those at the time of the
-/// event.
-fn member_line(Entry { peer, registers }: &Entry, handle: &Handle) -> String {
-    let current = |node: &Node| {
-        let member = node.member(peer.name.as_str()).filter(|member| member.state() == State::Alive)?;
-        Some(line(&peer.name, &peer.addr, member.listed_registers()))
-    };
-    let last = || line(&peer.name, &peer.addr, registers.iter().map(|(key, value)| (&**key, &**value)));
-    handle.with_node(|node| current(node)).unwrap_or_else(last)
+/// Returns the line for a member. A join or an update has the current registers of its process, because the event may have waited.
+/// Any other change has those at the time of the event: another process may have the name by now.
+pub(crate) fn member_line(change: Change, Entry { peer, registers }: &Entry, node: &Node) -> String {
+    let is_same_process =
+        |member: &Member<'_>| member.state() == State::Alive && member.epoch() == peer.epoch;
+    match node.member(peer.name.as_str()).filter(is_same_process) {
+        Some(member) if matches!(change, Change::Join | Change::Update) => {
+            line(&peer.name, &peer.addr, member.listed_registers())
+        }
+        _ => line(&peer.name, &peer.addr, registers.iter().map(|(key, value)| (&**key, &**value))),
+    }
 }
 
 /// Formats name, address, role and tags, separated by tabs.
