@@ -113,7 +113,7 @@ const BURST_MAX: Duration = Duration::from_secs(3);
 const ZONE_GAP: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
-struct Coalescer {
+pub(crate) struct Coalescer {
     /// Changes of members in the current burst.
     changes: BTreeMap<Name, MemberChange>,
     change_burst: Option<Burst>,
@@ -152,7 +152,7 @@ impl Burst {
 
 impl Coalescer {
     /// Adds a report. Returns an event if it is published without delay.
-    fn add(&mut self, report: &Report, now: Duration) -> Option<SerfEvent> {
+    pub(crate) fn add(&mut self, report: &Report, now: Duration) -> Option<SerfEvent> {
         match report {
             Report::Membership(Membership { fact: Fact::Banned { .. }, member }) => {
                 let members = vec![member.clone()?];
@@ -245,7 +245,7 @@ impl Coalescer {
     }
 
     /// Returns the events of bursts that have ended.
-    fn take_due(&mut self, now: Duration) -> Vec<SerfEvent> {
+    pub(crate) fn take_due(&mut self, now: Duration) -> Vec<SerfEvent> {
         let failed = self.zones.take_due(now);
         self.add_failed(failed, now);
         let has_ended = |burst: Option<Burst>| burst.is_some_and(|burst| burst.end() <= now);

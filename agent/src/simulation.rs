@@ -3,6 +3,7 @@
 //! A failure names its seed.
 
 mod rollouts;
+mod scripts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -136,6 +136,11 @@ impl<T: Item> Queue<T> {
         }
     }
 
+    /// Calls a function with the queued items, the oldest first. It may remove some.
+    pub(crate) fn with_waiting<R>(&self, call: impl FnOnce(&mut VecDeque<Arc<T>>) -> R) -> R {
+        call(&mut self.state.lock().items.all)
+    }
+
     /// Returns the items as a stream.
     pub(crate) fn into_stream(self: Arc<Self>) -> impl Stream<Item = Received<T>> {
         stream::unfold(self, |queue| async { Some((queue.next().await?, queue)) })

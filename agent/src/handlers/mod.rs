@@ -6,6 +6,7 @@
 //!
 //! Text from other members is passed in the environment and on standard input, never on the command line.
 
+mod backlog;
 mod command;
 #[cfg_attr(windows, path = "process_windows.rs")]
 mod process;
@@ -34,6 +35,9 @@ use crate::tasks::spawn_thread;
 use crate::text::{printable, readable};
 use crate::trouble::{TROUBLE, TroubleKind, Troubles};
 
+pub(crate) use crate::handlers::backlog::merge_updates;
+#[cfg(test)]
+pub(crate) use crate::handlers::command::member_line;
 pub(crate) use crate::handlers::command::{CommandOutcome, CommandResult};
 
 /// Maximum number of events that wait for a running command. Older ones are dropped.
@@ -94,6 +98,7 @@ struct HandlerState {
     troubles: Troubles,
     clock: Clock,
     rules: Mutex<Rules>,
+    queues: Mutex<Vec<Arc<Queue<SerfEvent>>>>,
     counts: [AtomicU64; Count::ALL.len()],
 }
 
@@ -134,10 +139,10 @@ impl Handlers {
         events: Hub<SerfEvent>,
         clock: Clock,
     ) -> Result<Self, Problem> {
-        let (no_rules, counts) = Default::default();
+        let (no_rules, queues, counts) = Default::default();
         let handle = troubles.handle().clone();
         let handlers =
-            Self(Arc::new(HandlerState { handle, events, troubles, clock, rules: no_rules, counts }));
+            Self(Arc::new(HandlerState { handle, events, troubles, clock, rules: no_rules, queues, counts }));
         handlers.set(rules, timeout)?;
         process::reap_orphans();
         Ok(handlers)
@@ -167,6 +172,7 @@ impl Handlers {
             };
             let (handlers, events) =
                 (self.clone(), self.0.events.subscribe(QUEUE_MAX, Some(Loss::Handler), is_wanted));
+            self.0.queues.lock().push(Arc::clone(&events));
             spawn_thread("swim-handler", move || handlers.handle_events(&events))?;
         }
         Ok(())
@@ -180,10 +186,16 @@ impl Handlers {
             .chain([("dropped", Loss::Handler.total())])
     }
 
+    /// Returns the number of events that wait for a running command.
+    pub(crate) fn backlog(&self) -> usize {
+        self.0.queues.lock().iter().map(|queue| queue.with_waiting(|events| events.len())).sum()
+    }
+
     fn handle_events(&self, events: &Queue<SerfEvent>) {
         while let Some(received) = block_on(events.next()) {
             // Losses are counted and logged where they occur.
             let Received::Item(event) = received else { continue };
+            let event = events.with_waiting(|waiting| merge_updates(event, waiting));
             let Rules { all, timeout, .. } = self.0.rules.lock().clone();
             for rule in all.iter().filter(|rule| rule.matches(&event)) {
                 self.run(&rule.command, timeout, &event);

@@ -227,6 +227,12 @@ impl Site {
             "outcome",
             self.handlers.counts(),
         );
+        metrics.one(
+            "swim_handler_events_waiting",
+            MetricKind::Gauge,
+            "Events that wait for a running handler",
+            self.handlers.backlog(),
+        );
         // The format has no escapes for these characters, so a label contains a backslash and their number.
         escape_controls(&metrics.into_string(), |code| format!("\\\\u{{{code:x}}}"))
     }
