@@ -1,12 +1,13 @@
 //! The names that the node resolves, and their records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use swim_core::{Contact, Member, MemberId, Name, Node, State};
 
 use crate::adapter::{Handle, own_name, read_members};
+use crate::departures::Inherited;
 use crate::discovery::ExpectedPeers;
 use crate::endpoint::to_ascii;
 use crate::instances::{self, Presence};
@@ -40,7 +41,8 @@ struct IndexVersion {
     node: u64,
     departures: u64,
     contact: Contact,
-    missing: usize,
+    /// Numbers of missing members, and of those that were live.
+    missing: (usize, usize),
     is_partial: bool,
 }
 
@@ -55,7 +57,7 @@ impl MemberIndex {
             node: node.version(),
             departures: self.troubles.departures().changes(),
             contact: node.contact(),
-            missing: node.missing().filter(|member| member.was_live()).count(),
+            missing: (node.missing().count(), node.missing().filter(|member| member.was_live()).count()),
             is_partial: instances::are_unknown(node, &self.peers),
         });
         if let Some(known) = &*cached
@@ -86,7 +88,24 @@ impl MemberIndex {
         let names: Vec<Name> = self.handle.with_node(|node| {
             node.members().chain(node.departed()).map(|member| member.name().clone()).collect()
         });
-        read_members(&self.handle, &names, |node, member| Some(self.to_dns_member(node, member)))
+        let mut members =
+            read_members(&self.handle, &names, |node, member| Some(self.to_dns_member(node, member)));
+        // Members that failed before this node started are not in its table.
+        let now = self.handle.now();
+        self.handle.with_node(|node| {
+            for Inherited { failure, registers } in self.troubles.departures().inherited(node, now) {
+                members.push(DnsMember::new(
+                    &failure.name,
+                    failure.addr,
+                    registers.keys().map(String::as_str),
+                ));
+            }
+            for member in node.missing() {
+                let keys = member.registers().map(|(key, _)| key);
+                members.push(DnsMember::new(member.name(), member.addr().as_ip(), keys));
+            }
+        });
+        members
     }
 
     fn to_dns_member(&self, node: &Node, member: &Member<'_>) -> DnsMember {
@@ -95,14 +114,8 @@ impl MemberIndex {
         // A failed member keeps its address, so that operators can find its host. The address of a banned one may be an
         // attacker's.
         let has_address = is_alive || self.troubles.departures().has_failed(member) && !is_banned;
-        let services = member
-            .registers()
-            .filter_map(|(key, _)| Some((key.strip_prefix(SERVICE_PREFIX)?.to_owned(), None)));
-        DnsMember {
-            name: member.name().to_string(),
-            ip: member.addr().as_ip().filter(|_| has_address).map(|addr| addr.ip().to_canonical()),
-            services: services.collect(),
-        }
+        let addr = member.addr().as_ip().filter(|_| has_address);
+        DnsMember::new(member.name(), addr, member.registers().map(|(key, _)| key))
     }
 }
 
@@ -112,6 +125,18 @@ pub(crate) struct DnsMember {
     pub(crate) ip: Option<IpAddr>,
     /// Names of services. Only healthy ones have a port.
     pub(crate) services: Vec<(String, Option<u16>)>,
+}
+
+impl DnsMember {
+    /// Returns a member with the services among these keys of its registers, but without their ports.
+    fn new<'a>(name: &Name, addr: Option<SocketAddr>, keys: impl Iterator<Item = &'a str>) -> Self {
+        let services = keys.filter_map(|key| Some((key.strip_prefix(SERVICE_PREFIX)?.to_owned(), None)));
+        Self {
+            name: name.to_string(),
+            ip: addr.map(|addr| addr.ip().to_canonical()),
+            services: services.collect(),
+        }
+    }
 }
 
 pub(crate) struct Index {

@@ -147,6 +147,7 @@ fn a_node_that_is_cut_off_keeps_the_instances_that_it_cannot_replace_across_rest
         expect_routed(&mut alice, "web", &[81]);
     }
     assert!(alice.command("state get none").refused(75).contains("bob, carol"));
+    assert_eq!(ask(name_server(&mut alice), "carol.node.swim", TYPE::A), (RCODE::NoError, 1));
     alice.wait_for_warning("earlier members do not respond (bob)");
     for args in ["force-leave bob --prune", "force-leave carol"] {
         assert_eq!(alice.command(args).success().stderr, "");
@@ -185,10 +186,13 @@ fn a_failed_target_outlasts_a_restart_of_the_node_until_another_member_has_its_a
     let mut alice = Swim::node("alice", &format!("{PROXY} {join}"));
     expect_routed(&mut alice, "web", &[]);
     expect_targets(&mut alice, &["bob failed", "carol failed"]);
+    let dns = name_server(&mut alice);
+    assert_eq!(ask(dns, "carol.node.swim", TYPE::A), (RCODE::NoError, 1));
     let _dave = Swim::node("dave", &format!("--plain --bind {addr} --set service/web=81 {join}"));
     expect_targets(&mut alice, &["carol failed", "dave healthy"]);
     seed.output("force-leave carol");
     expect_targets(&mut alice, &["dave healthy"]);
+    assert_eq!(ask(dns, "carol.node.swim", TYPE::A).1, 0);
 }
 
 #[test]
