@@ -414,7 +414,9 @@ fn answer_records(query: OpenQuery) -> impl Stream<Item = Record> {
             QueryReply::Received => acks.then_some(Record::Ack { from }),
             QueryReply::Answer(payload) => Some(Record::Response { from, payload }),
             // Serf does not have this record.
-            QueryReply::Failed(why) => until_answered.then_some(Record::Failed { from, why }),
+            QueryReply::Failed(why) | QueryReply::Unknown(why) => {
+                until_answered.then_some(Record::Failed { from, why })
+            }
         }
     });
     records.chain(stream::once_future(end))

@@ -95,6 +95,8 @@ pub(crate) struct Messages {
 pub(crate) struct Answers {
     handle: Handle,
     call: CallId,
+    /// Members without a reply at the timeout, until they are reported. `None` before the end of the call.
+    unanswered: Mutex<Option<Vec<MemberId>>>,
 }
 
 /// Reaction of a member to a query.
@@ -104,6 +106,8 @@ pub(crate) enum QueryReply {
     Answer(Vec<u8>),
     /// Its handler failed, for this reason.
     Failed(String),
+    /// The query or its response has not arrived, for this reason. The member may have no handler.
+    Unknown(String),
 }
 
 impl Messages {
@@ -146,7 +150,8 @@ impl Messages {
         // Owned, so that a query before the join waits for it.
         let to = OwnedDest::Where(Arc::new(is_asked));
         let call = self.handle.with(|talk, now| talk.ask(now, to.dest(), topic, body.into(), ask));
-        Ok(Answers { handle: self.handle.clone(), call: call.map_err(|error| error.to_string())? })
+        let call = call.map_err(|error| error.to_string())?;
+        Ok(Answers { handle: self.handle.clone(), call, unanswered: Mutex::default() })
     }
 
     pub(crate) fn internal(&self) -> &Feed {
@@ -287,21 +292,39 @@ pub(crate) fn parse(body: &[u8]) -> Option<(u8, u64, &str, &[u8])> {
 impl Answers {
     /// Returns the next reply with its sender; `None` after the last one, or after the timeout.
     pub(crate) async fn next(&self) -> Option<(Name, QueryReply)> {
-        let next = |talk: &mut Talk, now| talk.next_reply(now, self.call);
         loop {
-            let (from, reply) = match self.handle.read(self.call.number(), next).await? {
-                CallEvent::Ack(from) => (from, QueryReply::Received),
-                CallEvent::Answer { from, body, .. } => (from, QueryReply::Answer(body.to_vec())),
-                CallEvent::Fault(Some(from), fault)
-                    if fault.kind() == CallErrorKind::Refused && fault.message() != NO_RESPONSE =>
-                {
-                    (from, QueryReply::Failed(fault.message().into()))
-                }
-                CallEvent::Done { .. } | CallEvent::Fault(None, _) => return None,
-                _ => continue,
-            };
+            let (from, reply) = self.next_by_id().await?;
             if let Some(name) = name_of(&self.handle, from) {
                 return Some((name, reply));
+            }
+        }
+    }
+
+    async fn next_by_id(&self) -> Option<(MemberId, QueryReply)> {
+        let next = |talk: &mut Talk, now| talk.next_reply(now, self.call);
+        loop {
+            if let Some(unanswered) = &mut *self.unanswered.lock() {
+                return Some((
+                    unanswered.pop()?,
+                    QueryReply::Unknown("timed out; try a longer --timeout".into()),
+                ));
+            }
+            match self.handle.read(self.call.number(), next).await? {
+                CallEvent::Ack(from) => return Some((from, QueryReply::Received)),
+                CallEvent::Answer { from, body, .. } => {
+                    return Some((from, QueryReply::Answer(body.to_vec())));
+                }
+                CallEvent::Fault(Some(from), fault) => match fault.kind() {
+                    CallErrorKind::Refused if fault.message() == NO_RESPONSE => {}
+                    CallErrorKind::Refused => {
+                        return Some((from, QueryReply::Failed(fault.message().into())));
+                    }
+                    CallErrorKind::NoHandler => {}
+                    _ => return Some((from, QueryReply::Unknown(fault.to_string()))),
+                },
+                CallEvent::Done { unanswered, .. } => *self.unanswered.lock() = Some(unanswered),
+                CallEvent::Fault(None, _) => return None,
+                _ => {}
             }
         }
     }

@@ -101,6 +101,26 @@ fn the_output_of_a_failed_handler_is_not_a_response() {
 }
 
 #[test]
+fn a_query_names_a_silent_member_and_not_one_without_a_handler() {
+    let [mut alice, bob, _carol] = Swim::cluster([
+        ("alice", "--plain --preset lan --tolerated-pause 1min --on query:x=pwd"),
+        ("bob", "--plain --preset lan --tolerated-pause 1min --on query:x=pwd"),
+        ("carol", "--plain --preset lan --tolerated-pause 1min"),
+    ]);
+    alice.place();
+    let query = |timeout| alice.command(&format!("query x --timeout {timeout}")).success();
+    assert!(eventually(|| query("1min").lines.len() == 2));
+    assert_eq!(query("1min").stderr, "");
+    bob.signal(Signal::STOP);
+    let ended = alice.command("query x --node bob --timeout 500ms").success();
+    assert!(
+        ended.stderr.starts_with("warning: bob did not respond: ") && ended.lines.is_empty(),
+        "{}",
+        ended.stderr
+    );
+}
+
+#[test]
 fn a_response_is_the_whole_output_of_a_handler() {
     let ended = node("query:list=seq 200000").command("query list --timeout 1min --json");
     let numbers: String = (1..=200_000).map(|number| format!("{number}\n")).collect();
