@@ -581,3 +581,24 @@ fn a_tested_cause_comes_before_one_that_is_inferred() {
     hosts.run(1, |_, trouble| assert_eq!(trouble.cause, "the address of `bind` is lost"));
     assert_eq!(hosts.shown(0), ["unreachable n0"]);
 }
+
+#[depth::large_test]
+fn a_lost_zone_explains_its_missing_voter_but_not_one_that_has_left() {
+    let mut hosts = Hosts::new(1, 9);
+    for (host, id) in hosts.ids.clone().into_iter().enumerate() {
+        hosts.cluster.with(id, |node, now| {
+            node.set(now, swim_core::ZONE, [b"a", b"b", b"c"][host / 3]).expect("room")
+        });
+    }
+    hosts.run(20, |_, _| {});
+    hosts.cluster.with(hosts.ids[3], Node::leave);
+    hosts.run(5, |_, _| {});
+    hosts.split(&[6, 7, 8]);
+    hosts.run(60, |_, _| {});
+    let (evidence, _) = hosts.evidence.get_mut(&hosts.ids[0]).expect("it runs");
+    evidence.of_voters = ["n3", "n6"].map(|voter| Trouble::new(TroubleKind::VoterMissing, voter)).into();
+    hosts.run(1, |_, _| {});
+    let mut shown = hosts.shown(0);
+    shown.sort();
+    assert_eq!(shown, ["voter-missing n3", "zone c"]);
+}

@@ -137,7 +137,11 @@ fn add_failures(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observa
         let failed = Trouble::new(TroubleKind::Failed, failure.name.as_str());
         match failure.verdict {
             Verdict::Exited => troubles.push(failed.because(EXITED)),
-            _ if outages.explains(*now, failure.zone.as_deref(), &failure.name) => {}
+            // The trouble of the zone also explains the absence of a voter there.
+            _ if outages.explains(*now, failure.zone.as_deref(), &failure.name) => {
+                let missing = Trouble::new(TroubleKind::VoterMissing, failure.name.as_str());
+                troubles.retain(|trouble| *trouble != missing);
+            }
             Verdict::Confirmed => troubles.push(failed),
             Verdict::Unconfirmed => {
                 let is_symptom = is_cut_off || !connectivity.indicates(failure, seen);
