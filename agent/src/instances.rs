@@ -141,7 +141,8 @@ pub(crate) fn are_unknown(node: &Node, peers: &ExpectedPeers) -> bool {
     if !matches!(node.contact(), Contact::Joining | Contact::PresumedFirst) || node.members().len() > 1 {
         false
     } else if matches!(node.join_status(), JoinStatus::Joining { .. }) {
-        !peers.was_last_member || node.missing().any(MissingMember::was_live)
+        // The node also tries members that have left, and addresses from `swim join`.
+        peers.exist() && !peers.was_last_member || node.missing().any(MissingMember::was_live)
     } else {
         // A survivor has to offer its own instances, although its seeds are gone.
         peers.exist() && !peers.was_last_member

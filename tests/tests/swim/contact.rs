@@ -156,6 +156,24 @@ fn a_node_that_is_cut_off_keeps_the_instances_that_it_cannot_replace_across_rest
 }
 
 #[test]
+fn a_node_without_seeds_lists_its_services_while_it_tries_members_that_do_not_run() {
+    let scratch = Scratch::new();
+    let args = format!("{PROXY} --set service/db=80 --state {}", scratch.path("state"));
+    let [mut alice, bob] = Swim::cluster([("alice", &args), ("bob", "--plain")]);
+    bob.leave();
+    alice.wait_for_member("left", "bob");
+    alice.leave();
+    let mut alice = Swim::node("alice", &args);
+    assert_eq!(routed(&mut alice, "db"), Some(vec![80]));
+
+    let mut carol = Swim::node("carol", &format!("{PROXY} --set service/db=81"));
+    carol.place();
+    let _joining = carol.start_command(["join", &free_addr().to_string()]);
+    carol.wait_for_next_failure();
+    assert_eq!(routed(&mut carol, "db"), Some(vec![81]));
+}
+
+#[test]
 fn a_seed_that_is_gone_is_awaited_until_it_is_removed_as_the_error_advises() {
     let (scratch, own) = (Scratch::new(), free_addr());
     let args = format!("--plain --bind {own} --join {own} --state {}", scratch.path("state"));
