@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use swim_core::{Contact, JoinStatus, Member, MissingMember, Name, Node, State, ZONE, is_listed};
+use swim_core::{Contact, Instant, JoinStatus, Member, MissingMember, Name, Node, State, ZONE, is_listed};
 
 use crate::adapter::{Handle, read_members};
 use crate::departures::{Departures, Inherited};
@@ -80,22 +81,23 @@ impl Host {
     }
 
     /// Returns `None` for a member that has left, and for a banned one, whose address may be an attacker's.
-    fn of_member(node: &Node, member: &Member<'_>, departures: &Departures) -> Option<Self> {
+    fn of_member(node: &Node, member: &Member<'_>, departures: &Departures, is_recent: bool) -> Option<Self> {
         let id = member.name().id();
         let presence = match member.state() {
             State::Alive | State::Suspect if member.name() == node.local().name() => Presence::Live,
             State::Alive | State::Suspect if node.contact() == Contact::CutOff => Presence::Unheard,
             State::Alive | State::Suspect => Presence::Live,
             _ if !departures.has_failed(member) || node.is_banned(id) => return None,
-            _ if node.doubts_failure_of(id) => Presence::Doubted,
+            _ if is_recent && node.doubts_failure_of(id) => Presence::Doubted,
             _ => Presence::Failed,
         };
         Some(Self::new(member.name(), member.addr().as_ip()?, presence, member.listed_registers()))
     }
 
-    fn of_missing(member: &MissingMember) -> Option<Self> {
+    fn of_missing(member: &MissingMember, is_recent: bool) -> Option<Self> {
+        let presence = if is_recent { Presence::Doubted } else { Presence::Failed };
         let registers = member.registers().filter(|(key, _)| is_listed(key));
-        Some(Self::new(member.name(), member.addr().as_ip()?, Presence::Doubted, registers))
+        Some(Self::new(member.name(), member.addr().as_ip()?, presence, registers))
     }
 
     fn of_inherited(Inherited { failure, registers }: &Inherited) -> Option<Self> {
@@ -149,19 +151,25 @@ pub(crate) fn are_unknown(node: &Node, peers: &ExpectedPeers) -> bool {
     }
 }
 
-/// Returns all instances, sorted by service and member.
-pub(crate) fn list(handle: &Handle, departures: &Departures) -> Vec<Instance> {
+/// Returns all instances, sorted by service and member. A failure is in doubt for at most `keep_silent`.
+pub(crate) fn list(handle: &Handle, departures: &Departures, keep_silent: Option<Duration>) -> Vec<Instance> {
     let now = handle.now();
+    let is_recent = |since| keep_silent.is_none_or(|time| now.since(since) < time);
     let (names, mut hosts, maintained) = handle.with_node(|node| {
         let names: Vec<Name> = node.members().chain(node.departed()).map(|it| it.name().clone()).collect();
         let mut hosts: Vec<Host> =
             departures.inherited(node, now).iter().filter_map(Host::of_inherited).collect();
         if !node.contact().knows_cluster() {
-            hosts.extend(node.missing().filter_map(Host::of_missing));
+            // They have been silent since the start of this node.
+            hosts.extend(
+                node.missing().filter_map(|member| Host::of_missing(member, is_recent(Instant::ZERO))),
+            );
         }
         (names, hosts, in_maintenance(node))
     });
-    hosts.extend(read_members(handle, &names, |node, member| Host::of_member(node, member, departures)));
+    hosts.extend(read_members(handle, &names, |node, member| {
+        Host::of_member(node, member, departures, is_recent(member.since()))
+    }));
     instances_of(hosts, &maintained)
 }
 

@@ -596,6 +596,18 @@ const SETTINGS: &[Setting] = &[
         ..COMMON
     },
     Setting {
+        key: "keep_silent_instances",
+        section: Section::Operation,
+        metavar: "TIME",
+        help: "Time for which DNS and /services/traefik keep the instances of members that failed while this node reached \
+               nobody. That of `tombstone` if not given; 0 drops them at once",
+        sample: "\"5m\"",
+        range: "0 or more",
+        set: |settings, values| time(one(values)).map(|time| settings.keep_silent_instances = Some(time)),
+        show: |settings| settings.keep_silent_instances.map(quote_time),
+        ..COMMON
+    },
+    Setting {
         key: "on",
         synonyms: &["event_handler", "event_handlers", "handler", "handlers", "hook", "hooks"],
         section: Section::Operation,

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
-use swim_core::{Contact, Member, MemberId, Name, Node, State};
+use swim_core::{Contact, Instant, Member, MemberId, Name, Node, State};
 
 use crate::adapter::{Handle, own_name, read_members};
+use crate::config::Settings;
 use crate::departures::Inherited;
 use crate::discovery::ExpectedPeers;
 use crate::endpoint::to_ascii;
@@ -26,6 +28,7 @@ pub(crate) struct MemberIndex {
     troubles: Troubles,
     cluster: String,
     peers: ExpectedPeers,
+    keep_silent_instances: Option<Duration>,
     cached: Mutex<Option<Cached>>,
 }
 
@@ -34,6 +37,8 @@ struct Cached {
     version: IndexVersion,
     /// A routed member whose failure is in doubt. All such doubts end together, and without an event.
     doubted: Option<MemberId>,
+    /// Set if a doubt can run out, which causes no event either.
+    expires: Option<Instant>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -47,12 +52,20 @@ struct IndexVersion {
 }
 
 impl MemberIndex {
-    pub(crate) fn new(handle: Handle, troubles: Troubles, cluster: String, peers: ExpectedPeers) -> Self {
-        Self { handle, troubles, cluster, peers, cached: Mutex::default() }
+    pub(crate) fn new(settings: &Settings, troubles: Troubles, peers: ExpectedPeers) -> Self {
+        Self {
+            handle: troubles.handle().clone(),
+            troubles,
+            cluster: settings.cluster.clone(),
+            peers,
+            keep_silent_instances: settings.keep_silent_instances,
+            cached: Mutex::default(),
+        }
     }
 
     pub(crate) fn current(&self) -> Arc<Index> {
         let mut cached = self.cached.lock();
+        let now = self.handle.now();
         let version = self.handle.with_node(|node| IndexVersion {
             node: node.version(),
             departures: self.troubles.departures().changes(),
@@ -62,12 +75,17 @@ impl MemberIndex {
         });
         if let Some(known) = &*cached
             && known.version == version
+            && known.expires.is_none_or(|expires| now < expires)
             && known.doubted.is_none_or(|id| self.handle.with_node(|node| node.doubts_failure_of(id)))
         {
             return Arc::clone(&known.index);
         }
-        let mut routed = instances::list(&self.handle, self.troubles.departures());
+        let mut routed =
+            instances::list(&self.handle, self.troubles.departures(), self.keep_silent_instances);
         routed.retain(|instance| instance.is_routed);
+        let has_doubts = routed.iter().any(|instance| instance.presence == Presence::Doubted);
+        let expires =
+            (has_doubts && self.keep_silent_instances.is_some()).then(|| now + Duration::from_secs(1));
         let doubted = self.handle.with_node(|node| {
             let mut names = routed.iter().filter(|it| it.presence == Presence::Doubted).map(|it| &it.member);
             names.find(|name| node.member(name.as_str()).is_some()).map(Name::id)
@@ -80,7 +98,7 @@ impl MemberIndex {
         }));
         let mut index = Index::new(&self.cluster, &members, own_name(&self.handle).as_str());
         index.is_partial = version.is_partial;
-        Arc::clone(&cached.insert(Cached { index: Arc::new(index), version, doubted }).index)
+        Arc::clone(&cached.insert(Cached { index: Arc::new(index), version, doubted, expires }).index)
     }
 
     /// Returns the members with the names of their services, which exist also without a healthy instance.

@@ -98,6 +98,7 @@ pub(crate) struct Site {
     waiting: ClientLimit,
     awaited: Awaited,
     shows_channel_values: bool,
+    keep_silent_instances: Option<Duration>,
     last_locks: locks::LastListing,
 }
 
@@ -131,6 +132,7 @@ impl Site {
             host_names,
             waiting,
             awaited,
+            keep_silent_instances: settings.keep_silent_instances,
             shows_channel_values: settings.http_channel_values,
             last_locks: locks::LastListing::default(),
         }

@@ -44,7 +44,7 @@ fn instances(site: &Site, request: &Request) -> Result<Vec<Instance>, Response> 
         }
         wanted.push(value);
     }
-    let mut all = list(&site.handle, site.troubles.departures());
+    let mut all = list(&site.handle, site.troubles.departures(), site.keep_silent_instances);
     // As in DNS, case does not matter.
     all.retain(|it| wanted.is_empty() || wanted.iter().any(|name| name.eq_ignore_ascii_case(&it.service)));
     Ok(all)

@@ -263,12 +263,7 @@ impl Parts {
     ) {
         let Self { settings, output, handle, clock, feed, troubles, .. } = self;
         if let Some(port) = dns {
-            let index = MemberIndex::new(
-                handle.clone(),
-                troubles.clone(),
-                settings.cluster.clone(),
-                awaited.peers.clone(),
-            );
+            let index = MemberIndex::new(settings, troubles.clone(), awaited.peers.clone());
             let output = output.clone();
             port.serve(troubles, move |sockets| dns::serve(sockets, index, &output));
         }

@@ -174,6 +174,20 @@ fn a_node_without_seeds_lists_its_services_while_it_tries_members_that_do_not_ru
 }
 
 #[test]
+fn the_instance_of_the_only_peer_is_dropped_after_the_configured_time() {
+    for time in ["0", "2s"] {
+        let args = format!("{PROXY} --keep-silent-instances {time}");
+        let [mut alice, bob] = Swim::cluster([("alice", &args), ("bob", "--plain --set service/web=81")]);
+        expect_routed(&mut alice, "web", &[81]);
+        bob.signal(Signal::STOP);
+        alice.wait_for_member("failed", "bob");
+        let dns = name_server(&mut alice);
+        assert!(eventually(|| ask(dns, "_web._tcp.swim", TYPE::SRV).1 == 0), "{time}");
+        expect_routed(&mut alice, "web", &[]);
+    }
+}
+
+#[test]
 fn a_seed_that_is_gone_is_awaited_until_it_is_removed_as_the_error_advises() {
     let (scratch, own) = (Scratch::new(), free_addr());
     let args = format!("--plain --bind {own} --join {own} --state {}", scratch.path("state"));
