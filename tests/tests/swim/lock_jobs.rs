@@ -158,6 +158,28 @@ fn a_daemon_outlives_its_command_and_keeps_the_lock_only_on_request() {
 }
 
 #[test]
+fn a_daemon_in_a_nested_pid_namespace_keeps_the_lock_and_a_lock_works_inside_one() {
+    let unshare = ["unshare", "--user", "--map-root-user", "--pid"];
+    if !Command::new(unshare[0]).args(&unshare[1..]).arg("true").output().is_ok_and(|it| it.status.success())
+    {
+        tests::cannot_run("PID namespaces are not available");
+    }
+    let node = alice("");
+    let scratch = Scratch::new();
+    let fifo = scratch.path("fifo");
+    assert!(Command::new("mkfifo").arg(&fifo).status().expect("mkfifo").success());
+    let script = format!("setsid -w {} sh -c 'cat {fifo} >/dev/null &'; echo started", unshare.join(" "));
+    let mut command = lock(&node, "--wait-for-daemons", &script);
+    command.wait_for_text("started");
+    lock(&node, "--wait 1s", "true").end().refused(75);
+    fs::write(&fifo, "").expect("the daemon reads");
+    command.end().success();
+
+    let wrap = [&unshare[..], &["--fork", "--mount-proc"]].concat();
+    Swim::start_wrapped(&wrap, ["lock", "job", "--rpc", &node.socket(), "--", "true"]).end().success();
+}
+
+#[test]
 fn a_process_in_another_session_ends_before_a_terminated_or_lost_lock_is_free() {
     require_linux();
     let node = alice("");

@@ -64,13 +64,20 @@ impl Orphans {
 
 /// Returns the group of a child or of this process, unless that group was created outside of this PID namespace.
 fn group_of(child: Option<Pid>) -> Option<Pid> {
-    let folder = child.map_or("self".to_owned(), |child| child.to_string());
-    let status = fs::read(format!("/proc/{folder}/status")).unwrap_or_default();
+    // `NSpgid` has a column for each nested namespace. A child in a deeper one has more than this process.
+    let own = group_numbers("self");
+    let depth = own.len().saturating_sub(1);
+    let numbers = child.map_or(own, |child| group_numbers(&child.to_string()));
     // Linux gives such a group the number 0, which the result of `getpgid` cannot hold.
-    let is_outside = String::from_utf8_lossy(&status)
-        .lines()
-        .any(|line| line.starts_with("NSpgid:") && line.ends_with("\t0"));
+    let is_outside = numbers.get(depth).is_some_and(|number| number == "0");
     if is_outside { None } else { getpgid(child).ok() }
+}
+
+fn group_numbers(process: &str) -> Vec<String> {
+    let status = fs::read(format!("/proc/{process}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let numbers = status.lines().find_map(|line| line.strip_prefix("NSpgid:")).unwrap_or_default();
+    numbers.split_whitespace().map(Into::into).collect()
 }
 
 fn children() -> Vec<Pid> {
