@@ -200,6 +200,9 @@ fn check_host(host: &str) -> Result<(), String> {
             Err(format!("this is a network; use one address, such as {ip}"))
         }
         _ if host == "*" => Err("use 0.0.0.0 for all addresses of this host, or [::] if it has IPv6".into()),
+        _ if host.starts_with('#') => Err("comments are not allowed here; remove this line".into()),
+        // Only an item of an array gets here with a comma.
+        _ if host.contains(',') => Err(r#"give each host its own item, as in ["a", "b"]"#.into()),
         _ if host.contains([' ', ';']) => Err("separate several hosts with commas".into()),
         _ => Err("neither an IP address nor a valid host name".into()),
     }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swim_core::{Addr, Instant, Key, Keyring, KeyringError, Mode, PLAIN_MAX};
+use swim_core::{Addr, Instant, Key, Keyring, Mode, PLAIN_MAX};
 use swim_driver::internal::StateFile;
 use swim_trace::{RecordError, Recording};
 
@@ -55,6 +55,16 @@ pub(crate) fn check_peers(settings: &Settings, bind: &Endpoint) -> Result<(), Pr
     for peer in &settings.peers {
         if let Some(FamilyMismatch { own, wanted }) = mismatch(bind, peer) {
             return Err(Problem::usage(format!("cannot join {peer}, because bind is {own}; use {wanted}")));
+        }
+        // Only a warning, because the node can join through its other seeds.
+        if let Endpoint::Host(Host { name, .. }) = peer
+            && name.split('.').all(|part| part.parse::<u32>().is_ok())
+            && name.split('.').count() >= 4
+            && name.parse::<IpAddr>().is_err()
+        {
+            warn(&format!(
+                "join: {name} is not an IPv4 address, which has four numbers from 0 to 255; correct it"
+            ));
         }
     }
     if is_unix(bind) && (!settings.discover.is_empty() || settings.discover_command.is_some()) {
@@ -173,6 +183,17 @@ pub(crate) fn keyring(settings: &Settings, now: Instant) -> Result<Keyring, Prob
     let from_files = settings.key_files.iter().map(|file| read(file));
     let keys: Vec<Key> =
         from_files.chain(settings.secrets.iter().cloned().map(Ok)).collect::<Result<_, _>>()?;
+    for (at, key) in keys.iter().enumerate() {
+        if let Some(first) = keys[..at].iter().position(|other| other.fingerprint() == key.fingerprint()) {
+            let [first, second] = [first, at].map(|at| match settings.key_files.get(at) {
+                Some(file) => printable(&file.display().to_string()),
+                None => "a secret".into(),
+            });
+            return Err(Problem::usage(format!(
+                "a key occurs twice; remove one of them: {first} or {second}"
+            )));
+        }
+    }
     let mut keys = keys.into_iter();
     let sealing = keys.next().ok_or_else(|| {
         Problem::usage(
@@ -182,12 +203,9 @@ pub(crate) fn keyring(settings: &Settings, now: Instant) -> Result<Keyring, Prob
     })?;
     let mut keyring = Keyring::with_mode(sealing, mode(settings, now)?);
     for key in keys {
-        keyring.install(key).map_err(|error| {
-            Problem::usage(match error {
-                KeyringError::AlreadyInstalled => "a key occurs twice; remove one of them".into(),
-                error => format!("these keys cannot be used together: {error}"),
-            })
-        })?;
+        keyring
+            .install(key)
+            .map_err(|error| Problem::usage(format!("these keys cannot be used together: {error}")))?;
     }
     Ok(keyring)
 }

@@ -452,6 +452,7 @@ mod tests {
             ("bind", "{{ GetPrivateIP }}", "variables are not expanded here; write the value itself"),
             ("advertise", "auto", "expected HOST:PORT, such as 127.0.0.1:7001"),
             ("join", "db-1 db-2", "separate several hosts with commas"),
+            ("join", "# the seeds", "comments are not allowed here; remove this line"),
             ("join", "true", "expected HOST:PORT, such as 127.0.0.1:7001"),
             ("discover", "true", "expected NAME, NAME:PORT or _SERVICE._PROTOCOL.NAME, such as tasks.web"),
             ("http", "true", "expected a port, such as 7980; without this setting there is no server"),

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 
+use rustix::process::Signal;
 use serf_rpc::Client;
 
 use crate::http::{get, site};
