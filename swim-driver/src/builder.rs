@@ -45,8 +45,12 @@ type Carry<M> = Option<Mutex<Box<dyn FnOnce(&Arc<Shared<M>>) -> io::Result<()> +
 enum Kind<S> {
     Node(Start<S>, Carry<Node>),
     #[cfg(feature = "talk")]
-    Talk(Start<S, Talk>, Carry<Talk>),
+    Talk(Start<S, Talk>, Carry<Talk>, LaunchTalk<S>),
 }
+
+/// Always [`Launch::start_talk`]. Only [`Builder::talking`] names that function, so a program without messages does not link them.
+#[cfg(feature = "talk")]
+type LaunchTalk<S> = fn(Launch, Node, TalkConfig, Start<S, Talk>, Carry<Talk>) -> Result<S, Error>;
 
 /// Configures a member of a cluster. The function `member` of an adapter creates it, and [`spawn`](Self::spawn) starts
 /// the member.
@@ -100,7 +104,7 @@ impl<S> Builder<S> {
     /// event loop can poll them. It serves with [`Handle::requests`], because [`Handle::serve`] starts tasks.
     #[cfg(feature = "talk")]
     pub fn talking(cluster: &str, name: &str, keys: impl Into<Keyring>, start: Start<S, Talk>) -> Self {
-        Self::with_kind(Kind::Talk(start, None), cluster, name, keys.into())
+        Self::with_kind(Kind::Talk(start, None, Launch::start_talk), cluster, name, keys.into())
     }
 
     fn with_kind(kind: Kind<S>, cluster: &str, name: &str, keyring: Keyring) -> Self {
@@ -159,7 +163,7 @@ impl<S> Builder<S> {
                 *carry = Some(Mutex::new(Box::new(|shared| transport::carry(transport, shared))));
             }
             #[cfg(feature = "talk")]
-            Kind::Talk(_, carry) => {
+            Kind::Talk(_, carry, _) => {
                 *carry = Some(Mutex::new(Box::new(|shared| transport::carry(transport, shared))));
             }
         }
@@ -305,10 +309,7 @@ impl<S> Builder<S> {
                 launch.start(node, options, Some(deliver), run, carry)
             }
             #[cfg(feature = "talk")]
-            Kind::Talk(run, carry) => {
-                let talk = Talk::new(node, self.messages)?;
-                launch.start(talk, crate::talk::options(), Some(Talk::leave_without_serving), run, carry)
-            }
+            Kind::Talk(run, carry, start) => start(launch, node, self.messages, run, carry),
         }
     }
 
@@ -442,6 +443,23 @@ struct Launch {
 }
 
 impl Launch {
+    #[cfg(feature = "talk")]
+    fn start_talk<S>(
+        self,
+        node: Node,
+        config: TalkConfig,
+        run: Start<S, Talk>,
+        carry: Carry<Talk>,
+    ) -> Result<S, Error> {
+        self.start(
+            Talk::new(node, config)?,
+            crate::talk::options(),
+            Some(Talk::leave_without_serving),
+            run,
+            carry,
+        )
+    }
+
     fn start<S, M>(
         self,
         machine: M,
