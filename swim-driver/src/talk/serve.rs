@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
+use futures_core::Stream;
 use swim_core::{MemberId, RegisterError};
 use swim_talk::{
     CallError, CallErrorKind, Format, Postcard, RawResponse, Request, RequestId, ResponseError,
@@ -170,8 +171,12 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
     /// as a request whose response is dropped. Ignores broadcasts, and published messages unless the options
     /// [ask for them](SubscribeOptions::messages_as_requests). Refuses and logs requests that cannot be decoded.
     pub async fn next(&mut self) -> Option<Incoming<Q, A, F>> {
+        poll_fn(|cx| self.poll_request(cx)).await
+    }
+
+    fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<Incoming<Q, A, F>>> {
         loop {
-            let delivery = poll_fn(|cx| self.open.poll_next(cx)).await?;
+            let Some(delivery) = ready!(self.open.poll_next(cx)) else { return Poll::Ready(None) };
             let shared = &self.open.shared;
             match self.service.decode(delivery) {
                 Some((Ok(value), request)) => {
@@ -181,12 +186,20 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                         is_answered: false,
                         has_waited: AtomicBool::new(false),
                     };
-                    return Some(Incoming { value, pending });
+                    return Poll::Ready(Some(Incoming { value, pending }));
                 }
                 Some((Err(error), request)) => shared.answer(request.id(), RawResponse::Fault(error.into())),
                 None => {}
             }
         }
+    }
+}
+
+impl<Q, A, F: Format<Q> + Format<A>> Stream for Requests<Q, A, F> {
+    type Item = Incoming<Q, A, F>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.poll_request(cx)
     }
 }
 
