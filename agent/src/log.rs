@@ -101,11 +101,13 @@ struct Text {
     public: String,
     /// Output of that command, which follows the message.
     output: String,
+    is_of_driver: bool,
 }
 
 impl Text {
     fn of(event: &Event<'_>) -> Self {
-        let mut text = Self::default();
+        let is_of_driver = event.metadata().target().starts_with("swim_driver");
+        let mut text = Self { is_of_driver, ..Self::default() };
         event.record(&mut text);
         text
     }
@@ -121,6 +123,8 @@ impl Visit for Text {
         match field.name() {
             "command" => self.command = value.into(),
             "wrote" => self.output = value.into(),
+            // The driver names this node in each warning.
+            "member" if self.is_of_driver => {}
             _ => self.record_debug(field, &value),
         }
     }

@@ -382,6 +382,8 @@ impl Visit for Text {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let _infallible = match field.name() {
             "message" => write!(self.message, "{value:?}"),
+            // Programs may match the text of a warning.
+            "member" => Ok(()),
             name => write!(self.fields, ", {name} {value:?}"),
         };
     }

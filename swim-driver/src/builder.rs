@@ -471,6 +471,7 @@ impl Launch {
     where
         M: Machine<Event: Send> + Membership + Send + 'static,
     {
+        let name = machine.node().local().name().clone();
         let (handle, events, mut driving) = start_on(machine, self.binding, self.bound, options);
         driving.has_own_thread = self.has_own_thread;
         // If the runtime ends first, requests in progress are lost, so there is no reason to wait for them.
@@ -487,6 +488,7 @@ impl Launch {
             state.keep(&handle, SAVE_INTERVAL, |_| {})?;
         }
         let _first = shared.cluster.set(self.cluster);
+        shared.lock().name = Some(name);
         shared.lock().end_warning = Some(|member| {
             unexpected_end(member.node()).map(ToString::to_string).or_else(|| member.leave_warning())
         });

@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::thread;
 
+use swim_core::Name;
+
 use crate::process::Process;
 
 /// State protected by a [`Lock`].
@@ -31,9 +33,23 @@ pub(crate) struct DeferredWakes {
 
 #[derive(Default)]
 struct RareWakes {
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
     others: Vec<Waker>,
     dropped: Vec<Waker>,
+}
+
+/// What a warning is about. Each subject has its own target for `tracing`.
+#[derive(Clone, Copy)]
+pub(crate) enum Subject {
+    Member,
+    /// Calls, messages, key-values and locks.
+    Talk,
+}
+
+struct Warning {
+    subject: Subject,
+    member: Option<Name>,
+    text: String,
 }
 
 pub(crate) struct Lock<T> {
@@ -92,10 +108,14 @@ impl DeferredWakes {
         }
     }
 
-    /// Logs a warning.
-    pub(crate) fn warn(&mut self, warning: impl IntoIterator<Item = String>) {
-        for warning in warning {
-            self.rare.get_or_insert_default().warnings.push(warning);
+    /// Logs a warning of a member, which has no name if its machine was started without a builder.
+    pub(crate) fn warn(&mut self, subject: Subject, member: Option<&Name>, text: Option<String>) {
+        if let Some(text) = text {
+            self.rare.get_or_insert_default().warnings.push(Warning {
+                subject,
+                member: member.cloned(),
+                text,
+            });
         }
     }
 
@@ -127,8 +147,12 @@ impl Drop for DeferredWakes {
 impl RareWakes {
     #[inline(never)]
     fn run(self, first: Option<Waker>) {
-        for warning in &self.warnings {
-            tracing::warn!("{warning}");
+        for Warning { subject, member, text } in &self.warnings {
+            let member = member.as_ref().map(Name::as_str);
+            match subject {
+                Subject::Member => tracing::warn!(target: "swim_driver::member", member, "{text}"),
+                Subject::Talk => tracing::warn!(target: "swim_driver::talk", member, "{text}"),
+            }
         }
         first.into_iter().chain(self.others).for_each(Waker::wake);
     }

@@ -11,13 +11,13 @@ use std::task::{Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use swim_core::{Addr, Instant, Machine, Node, Roster};
+use swim_core::{Addr, Instant, Machine, Name, Node, Roster};
 
 use crate::address::OwnAddress;
 use crate::clock::Time;
 use crate::io::Io;
 use crate::limits::IoStats;
-use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiter, Waiters};
+use crate::lock::{DeferredWakes, Guard, Lock, Locked, Subject, Waiter, Waiters};
 use crate::outbox::Sender;
 use crate::process::Process;
 
@@ -74,6 +74,8 @@ pub(crate) struct State<M: Machine> {
     pub(crate) batching: Batching,
     /// Set if the last handle was dropped while a simulator had the machine.
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
+    /// Name of the member, for its warnings.
+    pub(crate) name: Option<Name>,
     /// Returns the warning to log if the machine has ended unexpectedly.
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
     /// Returns 1 while the machine leaves and waits for its messages, and otherwise 0.
@@ -177,6 +179,7 @@ impl<M: Machine> Shared<M> {
             is_saving: false,
             batching: Batching::default(),
             farewell: None,
+            name: None,
             end_warning: None,
             delivering: None,
             alarm: None,
@@ -304,7 +307,7 @@ impl<M: Machine> State<M> {
         let io_deadline = match &mut self.phase {
             Phase::Running { io, .. } => {
                 io.flush(&mut *self.machine, now);
-                self.deferred.warn(io.warning.take());
+                self.deferred.warn(Subject::Member, self.name.as_ref(), io.warning.take());
                 if !io.wakes.is_empty() {
                     self.deferred.wake(io.wakes.drain(..));
                 }
@@ -335,10 +338,10 @@ impl<M: Machine> State<M> {
             self.deferred.wake([reader]);
         }
         while let Some(warning) = self.next_warning.and_then(|next| next(&mut self.machine)) {
-            self.deferred.warn([warning]);
+            self.deferred.warn(Subject::Talk, self.name.as_ref(), Some(warning));
         }
         if let Some(warning) = &mut self.loss_warning {
-            self.deferred.warn(warning.poll(&self.machine));
+            self.deferred.warn(Subject::Member, self.name.as_ref(), warning.poll(&self.machine));
         }
         self.wake_ready();
         let has_changed = |version: &Version<M>| (version.current)(&self.machine) != version.seen;
@@ -386,7 +389,7 @@ impl<M: Machine> State<M> {
         }
         // A simulator ends a machine that it has not lent. That is a crash, which logs nothing.
         if let (Some(end_warning), Some(machine)) = (self.end_warning, &self.machine.0) {
-            self.deferred.warn(end_warning(machine));
+            self.deferred.warn(Subject::Member, self.name.as_ref(), end_warning(machine));
         }
         self.phase = Phase::Ended { stats };
         self.wake_all();

@@ -1,5 +1,6 @@
 //! The handle of a member names its peers: servers, callers, and senders of broadcasts in their order.
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use adapter_sim::talk::{
     TypedCallEvent,
 };
 use adapter_sim::{Cluster, Name, Outcome, Rng, check};
+use futures_core::Stream;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::{kept, secs};
@@ -194,6 +196,28 @@ fn events_are_lines_of_a_log_and_a_failure_is_a_warning() {
     let of_bob: Vec<&str> = text.lines().filter(|line| line.contains(": bob (")).collect();
     assert!(of_bob.first().is_some_and(|line| line.contains("INFO") && line.ends_with("joined")), "{text}");
     assert!(of_bob.last().is_some_and(|line| line.contains("WARN") && line.contains("failed")), "{text}");
+}
+
+#[test]
+fn a_warning_about_messages_names_its_subject_and_its_member() {
+    const NUMBER: Topic<u8> = Topic::new("number");
+    let (log, writer) = std::io::pipe().expect("a pipe");
+    let logging =
+        tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(writer)).finish().set_default();
+    let mut cluster = Cluster::new(6);
+    cluster.spawn("alice", |cluster| async move {
+        let mut requests = cluster.requests(&NUMBER, SubscribeOptions::new())?;
+        cluster.tell(Dest::Any, &NUMBER, &1)?;
+        // As a `Stream`.
+        let request = std::future::poll_fn(|cx| Stream::poll_next(Pin::new(&mut requests), cx)).await;
+        request.ok_or("no request")?.answer(Err("broken".into()));
+        for_ever().await
+    });
+    cluster.run_for(Duration::from_secs(10));
+    drop(logging);
+    let text = std::io::read_to_string(log).expect("text");
+    let warning = text.lines().find(|line| line.contains("broken")).unwrap_or_default();
+    assert!(warning.contains("WARN swim_driver::talk: ") && warning.ends_with(r#"member="alice""#), "{text}");
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl Handle<Talk> {
             file.keep(Arc::clone(shared))?;
         }
         let mut state = shared.lock();
-        state.next_warning = Some(Talk::next_warning);
+        state.log_warnings();
         if config.keeps_waiting {
             state.machine.keep_waiting_for_locks();
         }

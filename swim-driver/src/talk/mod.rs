@@ -46,6 +46,7 @@ use self::call::OpenCall;
 use crate::Error;
 use crate::handle::{Handle, unexpected_end};
 use crate::limits::{Limits, Options};
+use crate::lock::Subject;
 use crate::state::{Phase, Shared, State};
 use crate::tasks::Elapsed;
 
@@ -99,7 +100,7 @@ impl Handle<Talk> {
         let sent = self.shared().send(|state, now| {
             let sent = state.machine.tell_named(now, to, id, topic.as_str(), body);
             if let Some(warning) = state.machine.next_join_warning() {
-                state.deferred.warn([format!("topic {:?}: {warning}", topic.as_str())]);
+                state.warn(format!("topic {:?}: {warning}", topic.as_str()));
             }
             sent
         });
@@ -413,8 +414,22 @@ impl Handle<Talk> {
         &self,
         open: impl FnOnce(&mut Talk, Instant) -> Result<T, RegisterError>,
     ) -> Result<T, RegisterError> {
-        self.shared().lock().next_warning = Some(Talk::next_warning);
+        self.shared().lock().log_warnings();
         self.shared().while_running(open).unwrap_or(Err(RegisterError::Leaving))
+    }
+}
+
+impl State<Talk> {
+    /// Logs the warnings of the machine from now on.
+    fn log_warnings(&mut self) {
+        if self.next_warning.is_none() {
+            self.next_warning = Some(Talk::next_warning);
+            self.name = Some(self.machine.node().local().name().clone());
+        }
+    }
+
+    fn warn(&mut self, warning: String) {
+        self.deferred.warn(Subject::Talk, self.name.as_ref(), Some(warning));
     }
 }
 
@@ -427,7 +442,7 @@ impl Shared<Talk> {
             return None;
         }
         let now = self.clock.now();
-        state.next_warning = Some(Talk::next_warning);
+        state.log_warnings();
         let result = command(&mut state, now);
         let is_blocked = matches!(&state.phase, Phase::Running { io, .. } if !io.streams.blocked.is_empty());
         if state.batching.should_delay(is_blocked) {
@@ -452,7 +467,7 @@ impl Shared<Talk> {
             state.batching.taken += 1;
             // Now, because the program may end after this item.
             while let Some(warning) = state.machine.next_warning() {
-                state.deferred.warn([warning]);
+                state.warn(warning);
             }
             // The item may have been sent by this member, and a task may wait to send more.
             state.wake_ready();

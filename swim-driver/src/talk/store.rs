@@ -56,7 +56,7 @@ impl Handle<Talk> {
     /// See [`Talk::open_store`].
     pub fn store_with(&self, config: StoreConfig, initial: StoreWrite) -> Result<OwnStore, StoreError> {
         self.with(|talk, now| talk.open_store(now, config, initial))?;
-        self.shared().lock().next_warning = Some(Talk::next_warning);
+        self.shared().lock().log_warnings();
         Ok(OwnStore { cluster: self.clone() })
     }
 

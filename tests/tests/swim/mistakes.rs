@@ -189,7 +189,7 @@ mistakes! { option;
     a_key_file_that_is_a_folder: "--key-file DIR" => USAGE,
         "cannot read the key file DIR: it is a directory: give the path of a file";
     the_same_key_twice: "--key-file DIR/key --key-file DIR/key" => USAGE,
-        "a key occurs twice; remove one of them";
+        "a key occurs twice; remove one of them: DIR/key or DIR/key";
     a_key_and_none: "--key-file DIR/key --plain" => USAGE,
         "--plain and --key-file cannot be combined; remove one of them";
     plain_frames_for_ever: "--key-file DIR/key --plain-frames accept" => USAGE,
