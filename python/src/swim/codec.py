@@ -20,10 +20,11 @@ _BINARY = 'pydantic writes bytes as text; set ser_json_bytes and val_json_bytes 
 class Codec:
     """Encodes and decodes the values of one type."""
 
-    def __init__(self, kind: Any, write: typed.Write | None, read: typed.Read | None) -> None:
+    def __init__(self, kind: Any, write: typed.Write | None, read: typed.Read | None, checked: bool = True) -> None:
         """Raise `TypeError` for an unsupported type. What the program's own `write` returns is not checked."""
         self._kind = kind
         self._has_own_write = write is not None
+        self._compares = checked
         if write or read:
             self._write, self._read = write or typed.write, read or typed.read
             self._is_exact: Check = lambda _: True
@@ -46,7 +47,8 @@ class Codec:
             self._refuse_if(losses.find_secret(value, body, lambda written: self._read(written, self._kind)))
         if not self._is_exact([value]):
             self._refuse_if(losses.find(value, is_json, body, lambda written: self._read(written, self._kind)))
-            is_json, body = self._checked(value, is_json, body)
+            if self._compares:
+                is_json, body = self._checked(value, is_json, body)
         if is_json and self._has_models:
             body += unset.encode(value, len(body))
         return is_json, body
@@ -81,7 +83,7 @@ class Codec:
         # The program's serializer may write for another type than its own.
         if not readable and losses.has_own_code(value):
             return is_json, body
-        raise self._refusal(problem)
+        raise ValueError(f"{self._refusal(problem)}; `checked=False` on the topic sends it anyway")
 
     def _with_round_trip(self, value: Any) -> tuple[bool, bytes] | None:
         """Use pydantic's `round_trip`. It is not the default, because it omits computed fields, which others read."""

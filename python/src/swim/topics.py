@@ -48,6 +48,7 @@ class Topic(Generic[Question, Answer]):
         *,
         write: Write | None = ...,
         read: Read | None = ...,
+        checked: bool = ...,
     ) -> None: ...
 
     @overload
@@ -59,6 +60,7 @@ class Topic(Generic[Question, Answer]):
         *,
         write: Write | None = ...,
         read: Read | None = ...,
+        checked: bool = ...,
     ) -> None: ...
 
     @overload
@@ -70,6 +72,7 @@ class Topic(Generic[Question, Answer]):
         *,
         write: Write | None = ...,
         read: Read | None = ...,
+        checked: bool = ...,
     ) -> None: ...
 
     @overload
@@ -81,6 +84,7 @@ class Topic(Generic[Question, Answer]):
         *,
         write: Write | None = ...,
         read: Read | None = ...,
+        checked: bool = ...,
     ) -> None: ...
 
     @overload
@@ -92,19 +96,29 @@ class Topic(Generic[Question, Answer]):
         *,
         write: Write | None = ...,
         read: Read | None = ...,
+        checked: bool = ...,
     ) -> None: ...
 
     def __init__(
-        self, name: str, question: Any, answer: Any = None, *, write: Write | None = None, read: Read | None = None
+        self,
+        name: str,
+        question: Any,
+        answer: Any = None,
+        *,
+        write: Write | None = None,
+        read: Read | None = None,
+        checked: bool = True,
     ) -> None:
         """Set the name and the types: JSON types, bytes, dataclasses, dates, pydantic models, and lists of them.
 
         A topic that is not served needs no type for responses. Raises `TypeError` for an unsupported type.
+        With `checked=False`, the sender does not compare a value with what its own type would read. Use that if the
+        receiver has another type. Values are encoded as before.
         """
         self.name = name
         self._types = question, answer
-        self._question = Codec(question, write, read)
-        self._answer = Codec(answer, write, read)
+        self._question = Codec(question, write, read, checked)
+        self._answer = Codec(answer, write, read, checked)
 
     def __repr__(self) -> str:
         """Return the name and the types."""
