@@ -13,7 +13,8 @@ mod store;
 mod stream;
 
 /// The extension of the package `swim`.
-#[pyo3::pymodule]
+// The handlers for a fork rely on the GIL.
+#[pyo3::pymodule(gil_used = true)]
 mod _swim {
     use pyo3::prelude::*;
 

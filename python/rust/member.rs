@@ -263,7 +263,15 @@ impl Member {
 
     /// Returns whether this member reaches others, and if not, whether any may be running.
     fn contact(&self) -> PyResult<&'static str> {
-        Ok(self.handle.get()?.contact().as_str())
+        let handle = self.handle.get()?;
+        Ok(if handle.is_closed() { "ended" } else { handle.contact().as_str() })
+    }
+
+    /// Records that a silent member is known to have ended.
+    fn dismiss(&self, member: &str) -> PyResult<()> {
+        let member = Name::new(member).map_err(|why| error(why.into()))?.id();
+        self.handle.get()?.with(|talk, now| talk.dismiss(now, member));
+        Ok(())
     }
 
     /// Returns the share of this member's recent pings that were lost.

@@ -36,9 +36,22 @@ async def test_a_member_knows_that_it_is_the_last_one():
         alice, bob = await network.start("alice", "bob")
         assert alice.contact() == "in_contact"
         await bob.leave()
+        assert bob.contact() == "ended"
         async with asyncio.timeout(60):
             while alice.contact() != "last":
                 await asyncio.sleep(0.05)
+
+
+async def test_a_member_is_the_last_one_once_its_silent_peer_is_dismissed():
+    async with swim.testing.Network() as network:
+        alice, _ = await network.start("alice", "bob")
+        network.split("bob")
+        async with asyncio.timeout(100):
+            while not alice.failed():
+                await asyncio.sleep(0.05)
+        assert alice.contact() == "cut_off"
+        alice.dismiss("bob")
+        assert alice.contact() == "last"
 
 
 async def test_a_member_on_a_healthy_network_measures_no_loss_and_none_is_lossy():

@@ -54,6 +54,11 @@ os.register_at_fork(
 )
 
 
+def _expanded(file: str | os.PathLike[str] | None) -> str | os.PathLike[str] | None:
+    """Expand a leading `~`, unless an earlier release has created the file in a folder with that name."""
+    return file if file is None or os.path.exists(file) else os.path.expanduser(file)
+
+
 def member(
     cluster: str,
     name: str,
@@ -167,7 +172,7 @@ def member(
                 watch_exits=watch_exits,
                 max_message=int(max_value) + 64,  # with the marks of its format
                 backpressure_window=int(backpressure_window),
-                state_file=state_file,
+                state_file=_expanded(state_file),
             )
         except OSError as error:
             for running in signals.running():
@@ -180,7 +185,7 @@ def member(
         try:
             locks = None
             if lock_voters != ():
-                locks = started.locks(names_of(lock_voters), lock_lease, lock_file, lock_keep_waiting)
+                locks = started.locks(names_of(lock_voters), lock_lease, _expanded(lock_file), lock_keep_waiting)
         except Exception:
             started.crash()  # a traceback would keep it running
             raise
@@ -331,7 +336,8 @@ class Cluster(Running):
         """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`.
 
         `joined(None)` waits only for the join. It returns at once for the first member of a cluster, which has no
-        `join`, and raises `swim.Unanswered` if no seed responds within 4 s. The member continues to try.
+        `join`, and raises `swim.Unanswered` if no seed responds within 4 s. The member continues to try. After a
+        restart with a `state_file`, it waits up to 4 s for the members that it knew.
         """
         try:
             async with asyncio.timeout(timeout):

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar, cast
 
 from swim import _swim, streams
 from swim.earlier import Earlier
@@ -13,6 +13,7 @@ from swim.values import decode_register, encode_register
 
 Names = str | Iterable[str]
 Key = str | os.PathLike[str] | bytes
+Contact = Literal["joining", "presumed_first", "first", "in_contact", "cut_off", "last", "ended"]
 Q = TypeVar("Q")
 
 
@@ -66,13 +67,17 @@ class Running:
         """Return the names of the members that were declared dead, until they return or are forgotten."""
         return sorted(self._member.failed())
 
-    def contact(self) -> str:
+    def contact(self) -> Contact:
         """Return whether this member reaches others, and if not, whether any may be running.
 
         With "in_contact", "first" or "last", a missing value or member does not exist. With "joining",
-        "presumed_first" or "cut_off", this member cannot know.
+        "presumed_first" or "cut_off", this member cannot know. It is "ended" once this member has left or stopped.
         """
-        return self._member.contact()
+        return cast(Contact, self._member.contact())
+
+    def dismiss(self, member: str) -> None:
+        """Record that a silent member has ended, so that this one can become the "last". Others are not informed."""
+        self._member.dismiss(member)
 
     def packet_loss(self) -> float | None:
         """Return the share of this member's pings that were lost in the last two minutes, from 0 to 1.
