@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use adapter_std::talk::{Bytes, Talk, TalkConfig, is_reserved, member_for_tasks};
 use adapter_std::{
-    Addr, Ban, BanOutcome, Config, Event, Fact, Identity, JoinStatus, Key, Keyring, RegisterError, Roster,
-    State, epoch_now,
+    Addr, Ban, BanOutcome, Config, Event, Fact, Identity, JoinStatus, Key, Keyring, Name, RegisterError,
+    Roster, State, epoch_now,
 };
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;

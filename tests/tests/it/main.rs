@@ -7,5 +7,6 @@ mod discovery;
 mod former_names;
 mod identities;
 mod security;
+mod serde;
 mod state;
 mod stores;
