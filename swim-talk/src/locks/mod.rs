@@ -168,10 +168,10 @@ impl Locks {
     }
 
     fn response_time(&self, cx: &Context) -> Duration {
-        // In a large cluster, a voter in another zone is seldom pinged. Then the farthest known member stands in for it.
-        let farthest_known = || cx.node.members().filter_map(|it| cx.node.round_trip(it.name().id())).max();
+        // In a large cluster, most members have never been pinged. The preset says how distant they can be.
+        let assumed = cx.node.config().probe_timeout / 2;
         let round_trip = |&(voter, is_live): &(MemberId, bool)| match cx.round_trip(voter) {
-            None if is_live => farthest_known(),
+            None if is_live => Some(assumed),
             measured => measured,
         };
         let farthest = self.voters.iter().filter_map(round_trip).max().unwrap_or_default();

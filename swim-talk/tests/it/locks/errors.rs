@@ -81,6 +81,19 @@ fn the_first_try_of_a_free_lock_survives_a_lost_segment_on_a_long_link() {
     }
 }
 
+#[test]
+fn a_try_waits_for_distant_voters_that_were_never_pinged() {
+    let mut world = world();
+    world.cluster.network.set_links(Link { latency: ms(150)..=ms(151), loss: 0.0 });
+    world.restart(4);
+    world.cluster.run_until(world.cluster.now() + ms(5_000), |cluster| {
+        cluster.machines().iter().all(|(_, program)| program.talk.node().members().len() == 5)
+    });
+    let claim = world.claim(4, "job", Some(Duration::ZERO));
+    world.run(ms(2_000));
+    assert!(!matches!(world.state(4, claim), ClaimState::Ended(LockError::NoMajority { .. })));
+}
+
 #[depth::large_test]
 fn each_round_of_tries_in_the_same_instant_has_one_winner_at_any_distance() {
     for (latency, rounds) in [(1, 500), (20, 500), (300, 10)] {
