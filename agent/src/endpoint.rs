@@ -54,6 +54,8 @@ pub(crate) fn parse_host(text: &str, port: u16) -> Result<Host, String> {
     let host = Host::parse(text, Some(port)).map_err(|error| match error {
         InvalidEndpoint::Brackets => "write the IPv6 address in brackets: [::1]:7001".into(),
         InvalidEndpoint::Port => "the largest port is 65535".into(),
+        // Only an item of an array gets here with a comma.
+        _ if text.contains(',') => r#"give each host its own item, as in ["a", "b"]"#.into(),
         _ if text.starts_with(['/', '@']) && cfg!(unix) => UNIX_EXPECTED.into(),
         _ => {
             // If only the host is wrong, the reason is more specific.
@@ -201,8 +203,6 @@ fn check_host(host: &str) -> Result<(), String> {
         }
         _ if host == "*" => Err("use 0.0.0.0 for all addresses of this host, or [::] if it has IPv6".into()),
         _ if host.starts_with('#') => Err("comments are not allowed here; remove this line".into()),
-        // Only an item of an array gets here with a comma.
-        _ if host.contains(',') => Err(r#"give each host its own item, as in ["a", "b"]"#.into()),
         _ if host.contains([' ', ';']) => Err("separate several hosts with commas".into()),
         _ => Err("neither an IP address nor a valid host name".into()),
     }

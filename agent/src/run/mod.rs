@@ -139,7 +139,7 @@ pub(crate) fn run_with<B>(
     discover(settings, output, &expected_peers, troubles, &parts.seed_commands)?;
     parts.reloader(source, overrides, expected_peers, handlers, control).start(signals.reloads)?;
     session.print_listening(first_line)?;
-    tasks::spawn(status::warn_of_missing_members(handle.clone())).detach();
+    tasks::spawn(status::warn_of_missing_members(handle.clone(), settings.keep_silent_instances)).detach();
     session.run(events)
 }
 

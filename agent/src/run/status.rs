@@ -82,9 +82,13 @@ pub(super) fn watch_recording(recording: Recording, output: Output) {
 }
 
 /// Warns if the first join finds nobody while the state has instances of other members, which no list of members shows.
-pub(super) async fn warn_of_missing_members(handle: Handle) {
+pub(super) async fn warn_of_missing_members(handle: Handle, keep_silent: Option<Duration>) {
+    if keep_silent == Some(Duration::ZERO) {
+        return;
+    }
     let _may_have_failed = handle.joined().await;
     let warning = handle.with_node(|node| {
+        let tombstone = node.config().tombstone;
         let names: BTreeSet<_> = node
             .missing()
             .filter(|member| member.registers().any(|(key, _)| key.starts_with(SERVICE_PREFIX)))
@@ -95,7 +99,7 @@ pub(super) async fn warn_of_missing_members(handle: Handle) {
                 "earlier members do not respond ({}). This node may be cut off, so it keeps their instances of services \
                  for {}; if one will not return, run `swim force-leave NAME --prune`",
                 text::abbreviate(names.into_iter()),
-                humantime::format_duration(node.config().tombstone)
+                humantime::format_duration(keep_silent.map_or(tombstone, |time| time.min(tombstone)))
             )
         })
     });
