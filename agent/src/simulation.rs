@@ -587,7 +587,7 @@ fn a_lost_zone_explains_its_missing_voter_but_not_one_that_has_left() {
     let mut hosts = Hosts::new(1, 9);
     for (host, id) in hosts.ids.clone().into_iter().enumerate() {
         hosts.cluster.with(id, |node, now| {
-            node.set(now, swim_core::ZONE, [b"a", b"b", b"c"][host / 3]).expect("room")
+            node.set(now, swim_core::ZONE, [b"a", b"b", b"c"][host / 3]).expect("room");
         });
     }
     hosts.run(20, |_, _| {});

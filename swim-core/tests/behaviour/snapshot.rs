@@ -23,7 +23,7 @@ fn restore_as(config: Config, local: Local, snapshot: &[u8]) -> Result<Node, Res
 }
 
 fn error(epoch: u64, snapshot: &[u8]) -> RestoreError {
-    restore(epoch, snapshot).err().expect("refused")
+    restore(epoch, snapshot).expect_err("refused")
 }
 
 fn sample() -> Vec<u8> {

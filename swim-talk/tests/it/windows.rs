@@ -188,7 +188,7 @@ fn with_windows(windows: [usize; 2]) -> (Cluster<App>, Vec<NodeId>) {
         );
     }
     cluster.with(nodes[1], |app, now| {
-        app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait))
+        app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait));
     });
     set_link(&mut cluster, FAR);
     (cluster, nodes)
