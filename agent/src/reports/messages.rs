@@ -97,6 +97,8 @@ pub(crate) struct Answers {
     call: CallId,
     /// Members without a reply at the timeout, until they are reported. `None` before the end of the call.
     unanswered: Mutex<Option<Vec<MemberId>>>,
+    /// Set for a query between agents, whose sender takes any reply for a sign of life.
+    is_internal: bool,
 }
 
 /// Reaction of a member to a query.
@@ -151,7 +153,12 @@ impl Messages {
         let to = OwnedDest::Where(Arc::new(is_asked));
         let call = self.handle.with(|talk, now| talk.ask(now, to.dest(), topic, body.into(), ask));
         let call = call.map_err(|error| error.to_string())?;
-        Ok(Answers { handle: self.handle.clone(), call, unanswered: Mutex::default() })
+        Ok(Answers {
+            handle: self.handle.clone(),
+            call,
+            unanswered: Mutex::default(),
+            is_internal: name.starts_with(INTERNAL),
+        })
     }
 
     pub(crate) fn internal(&self) -> &Feed {
@@ -294,6 +301,9 @@ impl Answers {
     pub(crate) async fn next(&self) -> Option<(Name, QueryReply)> {
         loop {
             let (from, reply) = self.next_by_id().await?;
+            if self.is_internal && matches!(reply, QueryReply::Unknown(_)) {
+                continue;
+            }
             if let Some(name) = name_of(&self.handle, from) {
                 return Some((name, reply));
             }
