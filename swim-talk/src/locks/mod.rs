@@ -26,7 +26,7 @@ use swim_core::{Instant, MemberId, Name};
 
 use crate::context::{Context, Ready};
 use crate::header::{LOCK_TOPIC as TOPIC, Payload, SeqNo};
-use crate::links::lane_for;
+use crate::links::{Lane, lane_for};
 use crate::message::RequestId;
 use crate::stats::count;
 use crate::subscriptions::{Usage, has_topic};
@@ -171,7 +171,8 @@ impl Locks {
         // In a large cluster, most members have never been pinged. The preset says how distant they can be.
         let assumed = cx.node.config().probe_timeout / 2;
         let round_trip = |&(voter, is_live): &(MemberId, bool)| match cx.round_trip(voter) {
-            None if is_live => Some(assumed),
+            // On an open link, the response takes one round trip only.
+            None if is_live && !cx.links.has_link(voter, Lane::Quick) => Some(assumed),
             measured => measured,
         };
         let farthest = self.voters.iter().filter_map(round_trip).max().unwrap_or_default();
