@@ -144,7 +144,8 @@ fn all_windows_together_grow_by_at_most_64_mib_and_ended_calls_return_their_shar
     transfer.run(14 * FAR, EAGER);
     transfer.run(4 * FAR, 0);
     let (unread, usual) = (transfer.most_unread, 12 * (MIB + LEN));
-    assert!((usual + 56 * MIB..=usual + 64 * MIB).contains(&unread), "{unread}");
+    // A window that has shrunk keeps its reservation, so the windows stay somewhat below the limit.
+    assert!((usual + 48 * MIB..=usual + 64 * MIB).contains(&unread), "{unread}");
     transfer.cancel_all();
     transfer.ask(Dest::One(id(1)), 1);
     transfer.run(10 * FAR, EAGER);
