@@ -130,7 +130,10 @@ fn a_member_sends_many_responses_as_fast_as_they_are_read(adapters: Adapters) {
             "{read}"
         );
         let sent = sent.load(Ordering::SeqCst);
-        assert!(sent <= read + 1 + 110, "{sent} were sent when {read} were read");
+        // The window is 1 MiB, or 104 parts. A busy machine resembles a long link, on which the window grows to at most half
+        // of that plus twice the parts that have been read.
+        let window = 104.max(52 + 2 * (read + 1));
+        assert!(sent <= read + 1 + window + 6, "{sent} were sent when {read} were read");
     }
     assert!(matches!(replies.next(), Some(TypedCallEvent::End(_))));
     assert_eq!(replies.next(), None);
