@@ -35,10 +35,10 @@ build_optimized() { optimized build --bin "$1" --test scenarios; }
 
 # build_with_adapter FOLDER SOURCE… builds a program in FOLDER from each file, with adapter-tokio, tokio and tracing-subscriber.
 build_with_adapter() {
-    local libraries source
+    local libraries=() library source
     # With these packages, the libraries are those that the tests have built already.
     cargo build -p agent -p shared-features --lib --message-format json-render-diagnostics >"$1/built.json"
-    mapfile -t libraries < <(jq -r 'select(.target.name | IN("adapter_tokio", "tokio", "tracing_subscriber"))
+    while read -r library; do libraries+=("$library"); done < <(jq -r 'select(.target.name | IN("adapter_tokio", "tokio", "tracing_subscriber"))
         | "--extern=\(.target.name)=\(.filenames[0])"' "$1/built.json")
     for source in "${@:2}"; do
         rustc --edition 2024 -L target/debug/deps "${libraries[@]}" --out-dir "$1" "$source"
