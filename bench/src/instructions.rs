@@ -1,7 +1,7 @@
 //! Counts instructions with valgrind. Their number does not depend on the load of the machine, so it has a limit.
 
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 use std::{env, fmt, fs};
 
@@ -69,17 +69,7 @@ pub(crate) fn measure() -> Table {
 }
 
 /// Compares swim with the file at `base`, and prints the differences.
-pub(crate) fn gate(base: &Path) -> ExitCode {
-    match compare(base) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("bench: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn compare(base: &Path) -> Result<(), String> {
+pub(crate) fn compare(base: &Path) -> Result<(), String> {
     let counts: Vec<Count> = ALL.iter().map(Count::ours).collect::<Result<_, _>>()?;
     if env::var("UPDATE").is_ok_and(|update| update == "1") {
         let text: String = counts.iter().map(ToString::to_string).collect();

@@ -143,7 +143,7 @@ pub fn run() -> ExitCode {
         Command::FarMember { name, addr, seeds } => {
             return exit_code(link::run_far_member(&name, addr, &seeds));
         }
-        Command::Instructions { base } => return instructions::gate(&base),
+        Command::Instructions { base } => return exit_code(instructions::compare(&base)),
         Command::Size { members } => return size::phases::print(members),
         Command::Compare { quick, only } => compare(Effort::new(quick), &only),
         Command::Report { quick, only } => return write_report(Effort::new(quick), &only),
