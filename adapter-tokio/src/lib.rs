@@ -201,7 +201,7 @@ where
 mod documents {
     #[doc = include_str!("../../README.md")]
     struct Readme;
-    #[doc = include_str!("../../docs/guide.md")]
+    #[doc = include_str!("../../docs/members.md")]
     struct Guide;
     #[doc = include_str!("../../docs/migrating.md")]
     struct Migrating;

@@ -1,4 +1,4 @@
-//! Two versions of a program with different types in one cluster: each row of the table in `docs/formats.md`.
+//! Two versions of a program with different types in one cluster: each row of the table in `docs/messaging.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

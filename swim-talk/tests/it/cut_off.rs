@@ -268,7 +268,7 @@ fn member_in(state: Contact) -> (Cluster<App>, NodeId) {
 fn a_member_answers_in_each_state_as_the_reference_says() {
     use Contact::{CutOff, First, InContact, Joining, Last, PresumedFirst};
 
-    let page = include_str!("../../../docs/contact.md");
+    let page = include_str!("../../../docs/members.md");
     for (column, state) in [Joining, First, PresumedFirst, InContact, CutOff, Last].into_iter().enumerate() {
         let cell = |row| {
             page.lines().find(|line| line.starts_with(row)).unwrap().split('|').nth(column + 2).unwrap()

@@ -209,16 +209,8 @@ fn the_program_accepts_each_settings_file_of_the_documents() {
     let mut files: Vec<_> = blocks::all().iter().filter(|block| block.language == "toml").collect();
     files.retain(|block| !block.name.starts_with("cargo/") && block.page != "docs/settings.md");
     // A block that has lost its language would not be checked.
-    for page in [
-        "configuration",
-        "operations",
-        "services",
-        "first-cluster",
-        "cloud",
-        "flags",
-        "monitoring",
-        "routing",
-    ] {
+    for page in ["configuration", "operations", "services", "first-cluster", "flags", "monitoring", "routing"]
+    {
         assert!(
             files.iter().any(|block| block.page.ends_with(&format!("/{page}.md"))),
             "{page} has no settings"
