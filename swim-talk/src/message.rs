@@ -385,6 +385,9 @@ impl FromStr for TraceContext {
     type Err = InvalidTrace;
 
     /// Parses a `traceparent` of any version. Fields that later versions add after the flags are ignored.
+    ///
+    /// Zero ids are accepted, although the standard defines them as invalid: a tracer reports them outside any span, and a call
+    /// must not fail for that.
     fn from_str(text: &str) -> Result<Self, InvalidTrace> {
         let mut fields = text.split('-');
         let mut next = |len: usize| {
@@ -395,8 +398,8 @@ impl FromStr for TraceContext {
             number.map(u128::to_be_bytes).ok_or(InvalidTrace(()))
         };
         let (version, trace, parent, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
-        // The standard defines these values as invalid.
-        if version[15] == 0xff || trace == [0; 16] || parent == [0; 16] {
+        // The standard defines this version as invalid.
+        if version[15] == 0xff {
             return Err(InvalidTrace(()));
         }
         let [.., a, b, c, d, e, f, g, h] = parent;
@@ -424,12 +427,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_traceparent_with_a_zero_id_or_the_version_ff_is_invalid() {
+    fn a_traceparent_may_have_zero_ids_but_not_the_version_ff() {
         let is_valid = |version: u8, trace: u128, parent: u64| {
             alloc::format!("{version:02x}-{trace:032x}-{parent:016x}-00").parse::<TraceContext>().is_ok()
         };
         assert!(is_valid(0, 1, 1) && is_valid(0xfe, 1 << 127, 1 << 63));
-        assert!(!is_valid(0xff, 1, 1) && !is_valid(0, 0, 1) && !is_valid(0, 1, 0));
+        assert!(is_valid(0, 0, 0));
+        assert!(!is_valid(0xff, 1, 1));
     }
 
     /// Returns a burst for each count, with a loss in place of a zero. Each body is unique.
