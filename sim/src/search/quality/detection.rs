@@ -57,7 +57,7 @@ fn with_streams(nodes: usize, count: usize) -> Vec<Row> {
     let ours = format!("mean {} {}", figure(mean), suspected.summary());
     let last = Row::times(format!("  the last hears of it after the first, {at_once} at once"), &informed);
     let last = match nodes {
-        1_000 => last.demand("<= 1.0 s", at_most(informed.max(), INFORMED_MAX)).foca("0.7"),
+        1_000 => last.demand("<= 1.0 s", at_most(informed.max(), INFORMED_MAX)).foca("0.90"),
         _ => last.demand("p99 <= 1.0 s", at_most(informed.p99(), INFORMED_MAX)),
     };
     vec![

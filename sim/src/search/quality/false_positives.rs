@@ -47,8 +47,8 @@ pub(super) fn idle(effort: Effort) -> Vec<Row> {
             .demand("0 in 10^6 probe periods", suspicions == 0),
         Row::new("packets per node-second", periods, format!("{datagrams:.2}"))
             .demand("<= 2.2", datagrams <= 2.2)
-            .foca("2.0"),
-        Row::new("bytes per node-second, frames included", periods, format!("{bytes:.0}")).foca("42"),
+            .foca("2.07"),
+        Row::new("bytes per node-second, frames included", periods, format!("{bytes:.0}")).foca("89.3"),
         Row::new("datagrams of gossip", periods, gossip.to_string()).demand("0", gossip == 0),
         slow_links(periods / 4),
     ]
@@ -93,22 +93,19 @@ pub(super) struct Counts {
 }
 
 pub(super) fn loss(trial: Trial) -> Vec<Row> {
-    // Loss, the target for false deaths, and their number with foca.
-    let rates: &[(f64, usize, &str)] = trial.pick(
-        &[(0.05, 1, ""), (0.2, 500, "27975")],
-        &[(0.0, 0, ""), (0.01, 0, ""), (0.05, 1, ""), (0.1, 5, "511"), (0.2, 500, "27975")],
-    );
+    // Loss, and the target for false deaths.
+    let rates: &[(f64, usize)] =
+        trial.pick(&[(0.05, 1), (0.2, 500)], &[(0.0, 0), (0.01, 0), (0.05, 1), (0.1, 5), (0.2, 500)]);
     let (nodes, seeds) = trial.pick((64, 1), (256, 10));
     let mut rows = Vec::new();
     for streams in [Streams::Alive, Streams::Cut] {
-        for &(loss, bound, foca) in rates {
+        for &(loss, bound) in rates {
             let counts = Counts::of_seeds(seeds, nodes, loss, streams, trial);
             let samples = usize::try_from(seeds).expect("few");
             let what = format!("n = {nodes}, {:.0} % loss, streams {}", loss * 100.0, streams.name());
             rows.push(
                 Row::new(what, samples, format!("{} deaths", counts.false_deaths))
-                    .demand(format!("<= {bound} in 10 runs"), counts.false_deaths <= bound)
-                    .foca(foca),
+                    .demand(format!("<= {bound} in 10 runs"), counts.false_deaths <= bound),
             );
             if streams == Streams::Cut {
                 rows.extend(counts.failed_probes(loss));

@@ -161,8 +161,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// All nodes start within a second, through one seed. The time counts from the first start.
 pub(super) fn boot(effort: Effort) -> Vec<Row> {
     // Nodes, seeds, the target in seconds, and the time of foca.
-    let quick = [(64, 3, 5, "1.6"), (256, 1, 5, "181")];
-    let full = [(64, 10, 5, "1.6"), (256, 5, 5, "181"), (1_000, 5, 5, "> 180"), (4_000, 3, 8, "> 22")];
+    let quick = [(64, 3, 5, "1.52"), (256, 1, 5, "182")];
+    let full = [(64, 10, 5, "1.52"), (256, 5, 5, "182"), (1_000, 5, 5, "> 200"), (4_000, 3, 8, "")];
     let row = |&(nodes, seeds, bound, foca): &(usize, u64, u64, &'static str)| {
         let boot = |seed| {
             let mut cluster = TestCluster::new(seed, Config::lan());

@@ -123,7 +123,7 @@ pub const MEASURES: &[Measure] = &[
     Measure {
         name: "loss",
         about: "loss of datagrams for 120 s: (observer, subject) pairs falsely dead\n\
-                With streams cut, a probe fails with the probability (1 - (1-p)^2) * (1 - (1-p)^4)^3 at a loss of p.",
+                With streams cut, a probe fails with the probability (1 - (1-p)^2)^3 * (1 - (1-p)^4)^6 at a loss of p.",
         run: false_positives::loss,
     },
     Measure {
@@ -217,7 +217,7 @@ pub struct Row {
     pub target: String,
     /// The result.
     pub ours: String,
-    /// The result of foca 2.0, if it is known.
+    /// The result of foca 2.0, as `docs/performance.txt` has it, if it is known.
     pub foca: &'static str,
     /// Number of independent runs or samples.
     pub samples: usize,
