@@ -4,6 +4,7 @@
 
 mod changes;
 mod discovery;
+mod figures;
 mod former_names;
 mod identities;
 mod security;
