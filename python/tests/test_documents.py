@@ -25,8 +25,8 @@ def test_examples_in_the_package_run(module):
     assert not results.failed
 
 
-async def test_the_program_of_the_readme_finds_a_member_in_rust(key, rust_member, process):
-    program = manual.CODE["readme/watch"]
+async def test_the_program_of_the_tutorial_finds_a_member_in_rust(key, rust_member, process):
+    program = manual.CODE["tutorial/watch"]
     async with rust_member("alice") as alice:
         for there, here in (
             ('"orders"', '"tests"'),

@@ -29,11 +29,11 @@ class Label:
 
 def test_each_page_has_its_programs():
     assert len(PROGRAMS) == 8
-    # Tests run each program of these groups, each `GUIDE/python`, and `readme/watch`.
+    # Tests run each program of these groups, each `GUIDE/python`, and `tutorial/watch`.
     groups = ("migrated/", "package/", "pytest/", "python-servers/", "recipe/")
     names = [name for name, language in manual.LANGUAGE.items() if language == "python"]
     others = [name for name in names if not name.startswith(groups) and not name.endswith("/python")]
-    assert others == ["readme/watch"], "a Python example of the manual has no test"
+    assert others == ["tutorial/watch"], "a Python example of the manual has no test"
 
 
 @pytest.mark.parametrize("title", PROGRAMS)

@@ -32,10 +32,7 @@ mod advice;
 include!(concat!(env!("OUT_DIR"), "/guides.rs"));
 
 /// Examples that do not run here.
-const EXEMPT: [&str; 3] = [
-    // Programs of other libraries.
-    "foca/before",
-    "chitchat/before",
+const EXEMPT: [&str; 1] = [
     // It has no member, and `sim-kernel/programs` runs it.
     "sim-kernel/example",
 ];
@@ -167,8 +164,8 @@ mod readme_member {
     }
 }
 
-mod readme_call {
-    example!("readme/call");
+mod tutorial_call {
+    example!("tutorial/call");
 
     /// It serves its own call, so it ends before its join.
     #[test]

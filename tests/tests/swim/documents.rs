@@ -21,10 +21,10 @@ fn each_command_of_the_readme_is_run_by_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let has =
         |file: &str, text: &str| fs::read_to_string(root.join(file)).is_ok_and(|all| all.contains(text));
-    // The next two tests run the commands of `swim` and `openssl`, and `.ci/run readme` runs those of `cargo` and `pip`.
+    // The next test runs the command of `openssl`, and `.ci/run readme` runs those of `cargo` and `pip`.
     let commands = readme_commands();
     for command in &commands {
-        let is_run = ["swim ", "openssl ", "cargo ", "pip "].iter().any(|start| command.starts_with(start));
+        let is_run = ["openssl ", "cargo ", "pip "].iter().any(|start| command.starts_with(start));
         assert!(is_run, "no test runs the command {command} of the README");
     }
 
@@ -34,25 +34,6 @@ fn each_command_of_the_readme_is_run_by_a_test() {
         let is_run = has("examples/Cargo.toml", &entry) || has("examples/loops/Cargo.toml", &entry);
         assert!(is_run, "no test runs the example {example} of the README");
     }
-}
-
-#[test]
-fn the_nodes_of_the_readme_find_each_other_and_notice_a_kill() {
-    let mut cluster = Cluster::new("readme", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
-    for command in readme_commands().iter().filter(|command| command.starts_with("swim ")) {
-        if command.starts_with("swim run ") {
-            cluster.start(command);
-        } else if command.starts_with("swim members ") {
-            let both = ["alice 127.0.0.1:7001 alive 1s 0.9.0", "bob 127.0.0.1:7002 alive 1s role=db 0.9.0"];
-            cluster.run_until(command, &both);
-        } else {
-            let output = cluster.command(command).output().expect("the program starts");
-            assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
-        }
-    }
-    cluster.nodes[0].wait_for(&["joined", "bob"]);
-    cluster.nodes[1].kill();
-    cluster.nodes[0].wait_for(&["failed", "bob"]);
 }
 
 #[test]
