@@ -9,6 +9,8 @@
 #![deny(dead_code)]
 
 mod cluster;
+#[path = "../../examples/loops/event_loop_talk.rs"]
+mod event_loop_talk;
 mod guide;
 mod port;
 
@@ -55,13 +57,42 @@ mod guide_testing {
     example!("testing/rust");
 }
 
-/// The page has two programs.
 mod guide_event_loop_with_the_driver {
     example!("event-loop/driver");
 
     #[test]
     fn it_prints_what_its_page_shows() {
         crate::guide::prints(main, output!("event-loop/driver"));
+    }
+}
+
+mod guide_event_loop_with_its_own_io {
+    use adapter_std::talk::{Dest, member};
+
+    use crate::event_loop_talk::{self, Sockets, now};
+
+    example!("event-loop/steps");
+
+    fn ask_the_loop() -> Result<(), Box<dyn std::error::Error>> {
+        let (bob, _) = member("shop", "bob", Keyring::plain()).bind("127.0.0.1:7002").spawn()?;
+        let (addr, seed) = ("127.0.0.1:7001".parse()?, "127.0.0.1:7002".parse()?);
+        let sockets = Sockets::bind("127.0.0.1:7001")?;
+        let alice = std::thread::spawn(move || run(sockets, addr, seed).expect("the member leaves"));
+        println!("{}", bob.ask(Dest::Any, &PRICE, &"tea".into())?);
+        alice.join().expect("no panic");
+        Ok(())
+    }
+
+    #[test]
+    fn the_loop_of_the_page_responds_and_leaves() {
+        crate::guide::prints(ask_the_loop, "3\n");
+    }
+
+    #[test]
+    fn the_whole_program_serves_subscribes_holds_a_lock_and_leaves() {
+        let output =
+            "alice has an order: tea for 3\nalice holds the lock\nthe order is paid: true\nalice has left\n";
+        crate::guide::prints(event_loop_talk::main, output);
     }
 }
 
