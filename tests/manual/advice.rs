@@ -314,6 +314,66 @@ mod leader {
     }
 }
 
+mod shards {
+    use std::collections::BTreeMap;
+    use std::sync::{Arc, Mutex};
+
+    use adapter_tokio::talk::{Dest, Topic};
+
+    use super::{Instance, NAMES, SECOND, client, sleep};
+
+    example!("production/rust");
+    example!("sharding/stale");
+
+    const VISIT: Topic<String, u32> = Topic::new("visits/count");
+
+    /// Responds with the number of visits that this member has counted for the user.
+    async fn work(cluster: &Handle<Talk>) -> Result<(), Error> {
+        let visits = Arc::new(Mutex::new(BTreeMap::new()));
+        let counted = Arc::clone(&visits);
+        cluster.serve(&VISIT, 16, move |user, _request| {
+            let count = *counted.lock().unwrap().entry(user).and_modify(|count| *count += 1).or_insert(1);
+            std::future::ready(Ok(count))
+        })?;
+        drop_stale_keys(cluster, &visits).await;
+        Ok(())
+    }
+
+    #[test]
+    fn a_key_that_returns_after_a_pause_or_a_leave_has_no_stale_state() {
+        sim_kernel::run(0..1, |sim| {
+            let [alice, _bob, _carol] = NAMES.map(|name| Instance::start(sim, name, main));
+            sleep(2 * SECOND);
+            let web = client();
+            let users: Vec<_> = (0..30).map(|number| format!("user-{number}")).collect();
+            let visit = |user: &String| web.ask(Dest::owner(user), &VISIT, user).unwrap();
+            let owners = || users.iter().map(|user| web.owners(&VISIT, user, 1)).collect::<Vec<_>>();
+            let mut counts: Vec<_> = users.iter().map(visit).collect();
+            let mut previous = owners();
+            // The count of a key starts again if it has moved, and only then.
+            let mut visit_after_a_move = || {
+                sleep(15 * SECOND);
+                let current = owners();
+                assert_ne!(current, previous);
+                for (index, user) in users.iter().enumerate() {
+                    counts[index] = if current[index] == previous[index] { counts[index] + 1 } else { 1 };
+                    assert_eq!(visit(user), counts[index], "{user}");
+                }
+                previous = current;
+            };
+
+            let dave = Instance::start(sim, "dave", main);
+            visit_after_a_move();
+            dave.stop();
+            visit_after_a_move();
+            alice.host.pause();
+            visit_after_a_move();
+            alice.host.resume();
+            visit_after_a_move();
+        });
+    }
+}
+
 mod lossy {
     use adapter_tokio::Error;
     use sim_kernel::{Host, Sim};
