@@ -212,6 +212,19 @@ def test_a_server_responds_as_shown_and_completes_its_call_at_sigterm(reader, se
     assert not reader.failures()
 
 
+@pytest.mark.parametrize("server", WEB_SERVERS)
+def test_an_exception_of_the_service_is_a_500_without_its_text(reader, server):
+    reader.edit("prices.py", "    return 250", '    raise OSError("wrong password")')
+    reader.start_seed()
+    reader.start(reader.command(server))
+    [(coffee, refusal)] = reader.shown("curl .*coffee")
+    until(lambda: reader.run(coffee) == refusal)
+    [(tea, _)] = reader.shown("curl .*tea")
+    response = reader.run(f"{tea} --write-out %{{http_code}}")
+    assert response.endswith("500")
+    assert "password" not in response
+
+
 def test_a_flag_outlasts_all_members_and_the_first_request_of_a_worker_reads_it(reader):
     seed = reader.start_seed()
     reader.stop_seed(seed)
