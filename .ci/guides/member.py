@@ -10,7 +10,7 @@ from keys import read_keys, reload_keys_at_sighup
 
 async def main():
     async with swim.member(
-        "swim",
+        "shop",
         "python",
         key=read_keys(),
         bind=7002,

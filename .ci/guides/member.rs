@@ -7,7 +7,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     use adapter_tokio::talk::{LockConfig, member};
 
     let mut stop = signal(SignalKind::terminate())?;
-    let mut builder = member("swim", "rust", read_keys()?).bind(7001).join("10.0.0.1").join("10.0.0.2");
+    let mut builder = member("shop", "rust", read_keys()?).bind(7001).join("10.0.0.1").join("10.0.0.2");
     if std::fs::exists("rust.id")? {
         builder = builder.identity(adapter_tokio::Identity::from_file("rust.id")?);
     }
