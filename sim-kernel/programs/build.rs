@@ -1,4 +1,4 @@
-//! Generates the client and the server of `greeter.proto`, without the program `protoc`, and extracts the example of the manual.
+//! Generates the client and the server of `greeter.proto`, without the program `protoc`, and extracts the example of `../README.md`.
 
 use std::path::PathBuf;
 use std::{env, fs};

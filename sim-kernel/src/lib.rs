@@ -32,6 +32,9 @@
 //! });
 //! ```
 //!
+//! The README has an example with a disk. In the repository, `tests/it/bugs` shows the kinds of bugs that seeds find, and `programs`
+//! tests axum, reqwest, mini-redis, tonic and `SQLite`.
+//!
 //! # Hosts
 //!
 //! Each [`Host`] has a name, which the others resolve, an address, a `machine-id` and a disk. It finds the files of your machine and changes
@@ -50,7 +53,7 @@
 //!
 //! | | what a program notices |
 //! |---|---|
-//! | [`Host::power_off`] | who waits hears nothing; who sends fails after 15 minutes; unflushed data is gone, whole or in part |
+//! | [`Host::power_off`] | peers get no reset: reads block, and writes time out after 15 minutes; unflushed data is lost, wholly or in part |
 //! | [`Host::stop`] | the signal `SIGTERM`, as from `systemctl stop`; without a handler the program ends |
 //! | [`Sim::cut`] | silence until [`Sim::mend`]; then connections continue |
 //! | [`Sim::set_latency`], [`Sim::set_loss`] | streams are slower; datagrams are lost or overtake each other |
@@ -70,7 +73,14 @@
 //!
 //! A panic in any thread or task of a host fails the run, whatever its hook does, unless the test calls [`Sim::allow_panics`]. So
 //! does an abort, and an error of `main`. With [`HostBuilder::restart_on_error`], errors fail it only if they do not stop after the
-//! faults, and `allow_panics` turns an abort into such an error.
+//! faults, and `allow_panics` turns a panic or an abort that terminates the program into such an error. Other crashes, such as
+//! `SIGSEGV`, still fail the run. A program that hangs does not, so check after the faults that it still works.
+//!
+//! A *crash loop* is at least five errors, each less than a minute after the previous one. It fails the run if it lasts for two minutes
+//! after the faults. If a program has failed within 10 s of its last start, the simulator waits to see whether it recovers: up to one
+//! minute before [`Sim::sleep_with_faults`] returns, and another at the end of the run. In between, the test can add a host that the
+//! failing one needs. A slower loop is found only if the test itself runs long enough. Once the test has injected a fault itself, as
+//! with [`Sim::cut`] or [`Host::power_off`], a crash loop may be intended. The simulator then does not wait, and only prints a warning.
 //!
 //! The test leaves out each fault of the seed that the failure does not need. It prints what remains as one timeline: the output of
 //! all hosts, their requests and the faults. A page in the folder for temporary files has a column for each host.
@@ -105,19 +115,24 @@
 //!
 //! * Hosts share the statics of shared libraries (`.so`). What a closure shares between them needs
 //!   std's locks and channels: `parking_lot`, on which tokio waits with its feature `full`, cannot wake a thread of another host.
+//! * A host starts in the test's current directory, but with an empty `/tmp`, `/var/tmp` and `/run`. If your project is below one of
+//!   them, that directory is missing and relative paths fail, so use absolute paths.
+//! * Seeds exhaust the descriptors only of a process that has run for a second. To test a start without descriptors, use
+//!   [`Host::set_descriptor_limit`].
 //! * The global allocator must be that of libc, or wrap it. mimalloc and jemalloc are refused.
 //! * Threads switch only at system calls and when they read the clock, so a race between two uncontended locks or atomics is not found.
 //!   A spin loop also yields, after some milliseconds of real time, unless it counts or a debugger is attached. An optimised loop
 //!   that counts in memory may yield, too, and then has another count in each run of a seed: let it sleep or yield.
 //! * Reading the clock draws from the seed, so an added log line with a timestamp can change which seeds fail.
 //! * Directories are flushed as on ext4, which promises more than `fsync(2)`. Changes of names reach the disk in order, flushing any
-//!   directory saves them all, and flushing a new file saves its name.
+//!   directory saves them all, and flushing a new file saves its name. So a flush of the wrong directory is not detected.
 //! * Hosts share the locks of libc. If a host is killed inside a function such as `getpwuid`, the next caller can deadlock. Name
 //!   resolution and time zones are safe.
 //! * `/dev/stdout` and `/dev/stderr` always lead to the output of the host. `/dev/fd` and `/proc/self/fd` do not show its descriptors.
 //! * A program cannot start another one.
 //! * Random numbers of the processor (`rdrand`) do not follow the seed. aws-lc-rs uses them, ring does not.
 //! * The clock of the processor (`rdtsc`) is virtual in programs, and real in the test itself.
+//! * Code that reads the clock from the vDSO without libc, as `rustix::time` does, gets the real time. Use `std::time` in tests.
 //! * The figures in `/proc` about processors, memory and load are constant. `inotify` does not report opening and reading.
 //! * It needs Linux with glibc on x86-64. Elsewhere the crate is empty.
 #![cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
@@ -170,5 +185,5 @@ pub use run::{Seeds, failing_seeds, run, run_twice};
 pub use sim::{Host, Sim};
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/sim-kernel.md")]
-struct Manual;
+#[doc = include_str!("../README.md")]
+struct Readme;

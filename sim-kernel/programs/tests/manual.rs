@@ -1,4 +1,4 @@
-//! The example of `docs/sim-kernel.md`, which `build.rs` takes from the page: as it stands, and with other stores in its test.
+//! The example of `sim-kernel/README.md`, which `build.rs` extracts: unchanged, and with other stores in its test.
 
 use std::io::BufWriter;
 use std::panic::catch_unwind;

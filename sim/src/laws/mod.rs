@@ -1,13 +1,97 @@
 //! Invariants of the protocol, checked after every call of every [`Node`].
 //!
-//! A law judges one call and its results as plain values: the changes of the node's member table, its events, its
+//! A *law* is an invariant. It checks one call and its results as plain values: the changes of the node's member table, its events, its
 //! outputs, and the true state of every member. It cannot reach into the node, so its tests can show it a step that
-//! violates the rule; every law has such a test.
+//! violates the rule; every law has such a test. A failure names its law by one of the IDs below.
 //!
-//! A failure names its law by an id: S for safety, B for bounds, L for liveness. `docs/simulator.md` lists them, under *The laws
-//! of membership*.
+//! # Membership
 //!
-//! The engine checks S15. `expect recovery` of a scenario checks the other laws of liveness, each with a deadline.
+//! S stands for safety, B for bounds, and L for liveness. The engine checks S15. A scenario's `expect recovery` checks most liveness
+//! laws, each with a deadline. The others are checked after each call. SWIM is the paper by Das, Gupta and Motivala (2002).
+//!
+//! | law | invariant |
+//! |---|---|
+//! | S1 | The epoch and incarnation that a node knows of a member never decrease (SWIM §4.2). |
+//! | S2 | No node knows a version or a register value that the member itself never had. |
+//! | S3 | Within one incarnation a member's state only proceeds: alive, suspect, dead, left (SWIM §4.2). |
+//! | S4a | A dead or left member returns only with a newer version, until its tombstone has expired. |
+//! | S4b | Dead and left members are remembered for `tombstone`, unless the table is full. |
+//! | S5 | A member counts as left only if it was asked to leave. |
+//! | S6 | All nodes know the same address for a version, and the same value for a register's stamp. |
+//! | S7 | A running node considers itself alive, and starts each time with a later epoch. |
+//! | S8 | Events, applied in order, give the member table. |
+//! | S9 | A datagram is a valid frame with a message, within `datagram_limit`. |
+//! | S10 | A node probes in each interval, probes indirectly before a suspicion (SWIM §3.1), and leaves time to refute before a death (SWIM §4.2). |
+//! | S12 | A quiet cluster only probes; a node's outputs in a second are bounded, whatever it receives. It also confirms each announcement of a leave, at the rate of the leaving node's `gossip_interval`. |
+//! | S13 | An update is gossiped a bounded number of times (SWIM §4.1). |
+//! | S14 | Members of different clusters never know each other. |
+//! | S15 | No call panics. |
+//! | S17 | A node sends only its challenge on an accepted stream until the peer has echoed it. |
+//! | S18 | Registers of a member that was never announced are not gossiped. |
+//! | S19 | No node reports a name conflict with a member of another name, or counts its own pings as those of a duplicate. |
+//! | S20 | A frame for another member does not count as one of another cluster or key. |
+//! | S21 | A node reports that a process has exited only if it has. Firewalls and proxies that imitate an exit suspend this law until the cluster has recovered. |
+//! | S22 | A node gossips at most twice as often as its interval says, plus a burst, whatever its peers or its application do. |
+//! | S23 | A node does not believe that it is the first or the last member while one that it has known still runs, unless an operator has said so. |
+//! | S-BYZ | An attacker with the cluster key cannot make a member that responds appear left or moved. |
+//! | B1, B2 | The members in a table, and the registers of a member, stay within their limits. |
+//! | B3, B7 | The work under way is bounded, and none is left in a quiet cluster. |
+//! | B5 | A stream has a bounded lifetime. |
+//! | B8, B9 | Counters only increase, and the events that wait for the application are bounded. |
+//! | B10 | An unverified address is sent no more bytes than it has sent. |
+//! | B11 | One input causes a bounded number of outputs. |
+//! | B12 | Each member is probed within a bounded number of probes (SWIM §4.3). |
+//! | L1, L6 | Every node learns of a crash, and of a leave. |
+//! | L2, L7 | Updates and registers reach every member, under packet loss too. |
+//! | L3, L5 | Every node learns of new members, and of restarted ones. |
+//! | L4, L9 | After any faults all nodes agree, and continue to agree. |
+//! | L8 | A node's own registers are sent soon, whatever else is queued. |
+//! | L10 | A member that is reachable only through others is not declared dead. |
+//! | L11 | No member flaps for ever under constant conditions. |
+//! | L12 | If nodes watch each other, all learn within some round trips that a process has exited, also after a long idle period. |
+//! | L13 | A member that is stopped or cut off for less than the tolerated pause is not declared dead, also if only streams or only datagrams pass. |
+//! | L14 | All learn of an unresponsive member within the tolerated pause and three probe intervals. |
+//! | L15 | Once all other members have left or were seen to exit, a node knows that it is the last one. |
+//! | L16 | A report of packet loss clears within 120 probe intervals after the repair, and the time in which the local health recovers. |
+//!
+//! # State channels and identities
+//!
+//! In the `theft` laws, an attacker has the files of one member, and the operator bans that member.
+//!
+//! | law | invariant |
+//! |---|---|
+//! | `lasts` | A node reads only values that were written, and loses one only by a removal. |
+//! | `later` | With correct clocks, a node replaces a value only by one that was written later. |
+//! | `equal` | After any faults all nodes read the same values. |
+//! | `theft-table` | The attacker causes no event about a member at a node that knows the ban. |
+//! | `theft-word` | No forged message counts as proven for another member, and none arrives from the attacker once the ban is known. |
+//! | `theft-twice` | The attacker cannot make a member receive a message twice. |
+//!
+//! # Messaging
+//!
+//! Most of these laws have exemptions, which `sim list --exemptions` prints.
+//!
+//! | law | invariant |
+//! |---|---|
+//! | `order`, `sequence` | A subscriber receives one sender's messages once and in order: on each topic, and across the topics of one subscription. |
+//! | `count`, `wait` | Missing messages are counted in their place. A subscriber with backpressure misses none. |
+//! | `broadcast` | A broadcast reaches each member once, in the order of its sender, also after a partition. |
+//! | `end`, `truth` | A call completes once, by its deadline. Its request runs at most once, and never if the caller got an error saying that it did not run. |
+//! | `answered` | A call succeeds within its handler's run time plus a second. |
+//! | `leave`, `begun` | A member that leaves answers the requests that it can finish. A request is lost only if its handler has begun. |
+//! | `free`, `share` | No call waits while a member stays free. A long message hardly delays another subscription. |
+//! | `store`, `ready` | Copies of key-values never get older, and end up equal. A wait for them completes, and they then have the earlier writes. |
+//! | `lease`, `departed` | A value with a TTL expires on each copy within that TTL, and so do the values of an owner that is gone. |
+//! | `room`, `turns` | Live members get room before departed ones. A slow subscriber gets the latest values of each member. |
+//! | `done`, `handoff` | After a successful flush or leave each live receiver has everything that was sent to it. At least one member has each write and broadcast. |
+//! | `flush`, `early` | A flush succeeds if there was no fault since the previous flush. It never reports that something has arrived before the member has joined. |
+//! | `reach`, `slow` | Messages, broadcasts and key-values arrive within 10 s. A link that is only slow is never replaced. Sweeps throttle down to 32 kB/s. A throttled stream arrives in bursts of 5 840 bytes, so at a few kB/s it is silent long enough to count as stalled. |
+//! | `lock` | Each claim for a lock is granted, to one member at a time, with a rising fencing token. |
+//! | `rest` | After a while without messages, no connection and no deadline is left. |
+//!
+//! After the faults, `expect recovery` waits until their exemptions have expired. All members then call each other, publish, broadcast,
+//! write key-values and a state channel, take a lock and flush, at the same instant. With 40 members or more, that would take most of a
+//! sweep's time, so each member only calls one other member and flushes, and two members do the rest.
 
 mod bounds;
 #[cfg(feature = "scenarios")]
