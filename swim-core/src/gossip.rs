@@ -1,6 +1,12 @@
 //! Gossip: the updates that this node still has to send. They travel on every datagram, and in gossip rounds.
 //!
 //! With 64 nodes, sending suspicions only on pings would save a quarter of the bytes, but declare deaths 0.3 s later.
+//!
+//! If the updates do not fit a datagram, their queues take turns to come first, and a long value may have room only then. So with
+//! a fanout of 1, a node with three full queues sends one of its own long registers in every third round. If urgent updates alone
+//! saturate gossip, long routine values can be slower than they would be without early rounds.
+//!
+//! With the default retransmit limit, fewer than one update in a hundred misses a member, even at 30 % loss.
 
 use alloc::vec::Vec;
 use core::num::NonZeroU16;

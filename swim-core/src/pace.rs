@@ -18,6 +18,22 @@
 //!   members than without early rounds, and a single one costs a fifth more datagrams.
 //! * **Reserved for news.** A value that keeps changing is [routine](Class::Routine). A few such values would use up the budget,
 //!   so they get early rounds only while enough are left for news. In a quiet cluster, that is always so.
+//!
+//! # Routine values
+//!
+//! | rule | reason |
+//! |---|---|
+//! | the fourth change in a row is routine | a service that becomes healthy, fails and recovers is urgent each time |
+//! | changes within the same second count once | an application subscribes to many topics at its start |
+//! | a pause of two minutes halves the count | a value written once a minute stays routine, and one that stops flapping does not |
+//!
+//! # Limits
+//!
+//! * While gossip is saturated, no regular round can be thin, so each urgent update adds up to twelve short datagrams per member.
+//!   Two such updates per second then nearly double the datagrams, but add few bytes.
+//! * A node that has just started needs three changes of each value to classify it. Until then, it may forward urgent updates
+//!   a gossip interval late. Members up to 0.7 always do, and members before 0.7 have no early rounds.
+//! * The budget does not grow with the cluster. It covers a deployment that replaces 10 % of 64 members per minute.
 
 use core::time::Duration;
 

@@ -21,6 +21,13 @@
 //! verdict, because a paused process behind a firewall shows them, too. They start a suspicion, and a member that does not
 //! refute it is reported as exited.
 //!
+//! That takes [`WATCHERS`] exits within [`SIMULTANEOUS`] probe intervals. A node then checks all members if it knows at most
+//! [`CHECKS_MAX`] others, or if all those exits were at its own watches. If most processes are killed at once, most hints go to
+//! dead members. A survivor may then see only three exits, and leaves the other members to its probes.
+//!
+//! A node that has not measured a round trip yet uses the whole probe timeout for each round of pings. If it has heard of
+//! a leave that the member has not confirmed yet, it reports the leave instead of an exit.
+//!
 //! The pings follow the refusal, so a response proves that a firewall refuses. Refusals of that member then count for
 //! nothing until it restarts, so that repeated hints cannot wait for its next pause. Likewise, silence counts for nothing
 //! where datagrams are blocked.

@@ -18,7 +18,10 @@
 //! repeated after the configured timeout, because a false suspicion costs a thousand times as much: every member
 //! receives it, and its refutation.
 //!
-//! The stream is opened at the same time. It costs about ten packets, and by then most helpers have responded. It
+//! An ack is late after the mean round trip plus four deviations (RFC 6298), within a quarter of the timeout and the whole
+//! timeout. A helper sends its nack after 80 % of the timeout.
+//!
+//! The stream is opened with the repetition. It costs about ten packets, and by then most helpers have responded. It
 //! detects networks that lose only datagrams: that is reported, and the member stays alive.
 
 use alloc::vec::Vec;

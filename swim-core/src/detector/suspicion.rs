@@ -9,10 +9,14 @@
 //! ```
 //!
 //! The accuser counts the pause from its probe. The others only know when they heard of it, so they accept its verdict, but
-//! only after a ping of their own. Without a verdict, they count a whole pause from then.
+//! only after a ping of their own, which they send three probe intervals before their own deadline. Without a verdict, they
+//! count a whole pause from the time when they heard of the suspicion.
 //!
 //! Gossip and pings are datagrams, so a member behind a firewall that passes only streams would never learn of its suspicion.
-//! It gets it over a stream, and its response has the refutation.
+//! It gets it over a stream, and its response has the refutation. The accuser opens that stream at once, and other nodes in their
+//! next gossip round, so that one datagram causes no burst of connections. With a tolerated pause, the accuser always tries a
+//! stream before its verdict. It also counts the pause from the stream of its probe, unless the suspect has just responded to a
+//! datagram.
 //!
 //! If many members of another zone are suspected, the zone itself may be cut off. A few more of its members are pinged
 //! then. If none responds, the application receives one event about the zone before those about its members.
