@@ -4,7 +4,7 @@
 //! payload = header (postcard) · ids of 8 bytes each, as many as the header says · body
 //! ```
 //!
-//! The variants of [`Header`] are described in `docs/wire.md`, under *Messages of programs*.
+//! The variants of [`Header`] are described in `docs/wire.md`, under *Application messages*.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
