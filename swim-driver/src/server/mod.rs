@@ -1,9 +1,13 @@
-//! Serves requests over Unix or UDP datagrams. All adapters use this module.
+//! Serves requests from other processes over Unix or UDP datagrams. It needs no cluster.
+//!
+//! Start a server with `serve` in the `server` module of your adapter, whose documentation has a complete program.
+//! `serve_with` also takes [`Options`]. In the repository, `cargo run --example descriptors` runs a daemon that opens a
+//! file for its client, and passes the descriptor.
 //!
 //! # Handlers
 //!
-//! * A client is identified by its address. It has one handler at a time, which receives further datagrams with
-//!   [`recv`](Peer::recv). Different clients are served concurrently.
+//! * A client is identified by its address. It has one handler at a time, which receives its datagrams in order
+//!   with [`recv`](Peer::recv). Different clients are served concurrently.
 //! * A handler starts before its first datagram is parsed. If it returns without calling `recv`, the datagram is
 //!   refused.
 //! * The closure captures what handlers share. Variables of the handler belong to one client.
@@ -22,6 +26,31 @@
 //! Clients whose Unix sockets were closed make room for others. Over UDP, a server cannot detect that, and source
 //! addresses can be forged. A handler should therefore use [`recv_within`](Peer::recv_within) and return after a
 //! timeout.
+//!
+//! # macOS
+//!
+//! macOS has no abstract Unix sockets. The server needs a path there, and each client needs its own path, which it passes
+//! to [`Client::connect_with`]. The default socket buffers limit a datagram to 2 048 bytes, or 9 216 over UDP, so server
+//! and client raise them to 208 KiB, the Linux default.
+//!
+//! # From `EasyNetwork`
+//!
+//! These are the equivalents of the datagram server in the Python library `EasyNetwork`:
+//!
+//! | `AsyncUnixDatagramServer` | swim |
+//! |---|---|
+//! | `handle(client)`, an async generator | the handler, a function that takes a [`Peer`] |
+//! | `request = yield` | [`Peer::recv`] |
+//! | `yield RecvParams(timeout=…)` | [`Peer::recv_within`] |
+//! | `return` before the first `yield` | return before the first `recv`, which refuses the datagram |
+//! | a parse error thrown at the `yield` | a [`RecvError`] |
+//! | `client.send_packet(x)` | [`Peer::send`], or [`Peer::sender`] for other tasks |
+//! | `DatagramProtocol(serializer)` | [`Json`], [`Postcard`], or your own [`Encode`] and [`Decode`] |
+//! | `receive_ancillary_data`, `SocketAncillary` | [`Options::descriptors`], [`Options::credentials`] and [`Datagram`] |
+//! | `unnamed_addresses_behavior` | [`Options::unnamed`] |
+//! | `service_init` | code before `serve`; the closure captures shared state |
+//! | `serve_forever`, `shutdown` | [`Server::closed`], [`Server::shutdown`] |
+//! | unbounded queues | the [limits](#limits) above |
 //!
 //! # Another runtime
 //!
@@ -79,7 +108,7 @@ pub struct Options {
     pub datagram_limit: usize,
     /// Maximum number of descriptors in a datagram, at most 253. Additional ones are closed.
     pub descriptors: usize,
-    /// Whether to request the [`Credentials`] of senders.
+    /// Whether to request the [`Credentials`] of senders: process, user and group. Linux only.
     pub credentials: bool,
     /// How to handle senders without a name, to which no response can be sent.
     pub unnamed: Unnamed,
