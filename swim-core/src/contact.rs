@@ -29,6 +29,18 @@
 //!   who has left, so it would otherwise miss those for ever.
 //! * **A node that hears nobody cannot judge.** It still declares members dead, so that nothing waits for them. But it doubts
 //!   those failures until the members have had the time to refute them, or their tombstones expire.
+//!
+//! # Limits
+//!
+//! * Any member that responds counts as contact, even one on the same host or on the same side of a partition. The agent's
+//!   trouble `cut-off` is stricter: it requires a majority.
+//! * A node is `CutOff` once nothing has arrived for the shortest suspicion, even if some members still count as live. So one
+//!   that can receive but not send is `CutOff` only when its peers have stopped sending to it, or it has declared all dead.
+//! * A node that restarts alone cannot know whether the members of its snapshot have left meanwhile. It keeps them in memory
+//!   until one responds: up to `max_members`, each with about 400 bytes and its registers.
+//! * A snapshot from before 0.8 does not record which failed members may still run, so the node expects none of them.
+//! * A node without live peers notices about one `heal_interval` late that a doubt, or a tombstone after a restart, has expired.
+//! * A member that was seen to exit may have restarted behind a partition. The last member cannot know that.
 
 use alloc::collections::BTreeMap;
 use core::fmt;

@@ -16,6 +16,12 @@
 //! |---|---|---|
 //! | cut off | fails, because they may be running behind a partition | fails |
 //! | the last one | fails once for what was written while a peer could get it | fails, because it takes the only copy away |
+//!
+//! For the last member, a later write to the same channel, or to any key of the key-values, replaces the unconfirmed one.
+//!
+//! A relay confirms in place of the receiver. So a flush can succeed if the receiver has just crashed and is not suspected yet;
+//! the relay then counts and logs the loss. If the receiver was already suspected when the message was sent, the message counts
+//! as lost. A message that a flush has named at its timeout is named again by a later flush if it turns out to be lost.
 
 mod goal;
 mod losses;

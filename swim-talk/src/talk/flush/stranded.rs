@@ -2,7 +2,8 @@
 //!
 //! The loss of a broadcast on a link is reported once, because its receiver fetches it from any member. That does not work if
 //! this member has the only copy. So these broadcasts fail the leave, and each flush of a member that is cut off. They are sent
-//! again when a member is back.
+//! again to the first member that is back, and the others fetch them from there. A flush then succeeds. If that member's process
+//! is younger than a broadcast, only a subscription with `replay` delivers it.
 
 use super::losses::RECENT;
 use crate::context::{Context, Moment};
