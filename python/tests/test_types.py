@@ -31,6 +31,7 @@ from swim import libraries
 
 RELEASES = {"0.3.0": "e95c3cb8", "0.4.0": "9a035194"}
 LIBRARIES = [(), ("msgspec",), ("pydantic",), ("msgspec", "pydantic")]
+# For more random types and values: SWIM_EXAMPLES=2000 .ci/run python
 drawn = settings(
     derandomize=True,
     database=None,

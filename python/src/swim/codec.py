@@ -3,6 +3,10 @@
 Most values have only parts that are known to arrive (`exact`). The sender decodes any other one as a receiver would,
 and compares (`difference`), except for the changes of the program's own code (`own_code`, `bare`). `losses` finds what
 a comparison cannot show.
+
+Decoding takes several times as long, and runs the validators on the sender. It is needed for unions of non-JSON types,
+recursive types, msgspec structs, and models with `bytes`, dataclasses or unusual options. A value with the program's
+own code is sent even if its type cannot read it, because the receiver may have another type.
 """
 
 from contextlib import suppress

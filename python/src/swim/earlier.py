@@ -6,6 +6,9 @@
 | 0.5  | receive a value of any length         | its limit, in a register | it gets a reference            |
 | 0.5  | read a response in the other format   | a mark of its request    | it gets JSON with bytes inside |
 | 0.5  | send the name of a topic              | the name is there        | it is asked for the name       |
+
+While a member of 0.4 receives a topic, values over 16 MiB are fetched from their sender, which keeps up to `max_value`
+bytes of them for a minute.
 """
 
 import json

@@ -1,6 +1,9 @@
 """Finds what a library has lost of a value unasked: a masked secret, a number that became `null`, or one of two keys.
 
 It looks at the value itself, because a comparison would rely on the `__eq__` of the program.
+
+An infinity or a NaN passes only if its type omits it, or its serializer writes what the type reads back. An option such
+as `ser_json_inf_nan` is not enough.
 """
 
 import dataclasses

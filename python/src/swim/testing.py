@@ -1,4 +1,8 @@
-"""Runs several members in one process, with a network that can be partitioned, to test programs."""
+"""Runs several members in one process, with a network that can be partitioned, to test programs.
+
+A test that needs no cluster can call a handler directly, and create the items of streams with
+`swim.Message(value, "bob", 0)` and `swim.Event`.
+"""
 
 import asyncio
 import secrets

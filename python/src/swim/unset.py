@@ -3,6 +3,7 @@
 The JSON must keep all fields, and cannot get further ones: other languages and earlier releases read it. So the names
 follow it as whitespace, which every reader of JSON ignores: `_MARK`, four characters for each byte, and a line feed.
 The bytes are a compressed tree in JSON, with a list for each sequence, and an object for each record, mapping and set.
+They add about 200 bytes to a value.
 """
 
 import dataclasses

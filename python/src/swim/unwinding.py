@@ -8,6 +8,10 @@ stops the event loop. `asyncio.run` then cancels all tasks and waits for them, w
 * A task group cancels its tasks a second time, during their cleanup. asyncio does not tell which tasks belong to a
   group, and `asyncio.run` has no hook. So the public method `cancel` of each task is wrapped, to merge both requests.
   A program that cancels the task some time later may have given it a grace period, so that request is only postponed.
+
+A postponed request interrupts the task after `cleanup_within`, with a warning. A timeout inside the task, or a second
+`cancel()`, interrupts it at once. With `math.inf`, a cleanup that hangs keeps the process from exiting. A `cancel()` at
+the start of the application's own cleanup is merged, so that task completes its cleanup.
 """
 
 import asyncio
