@@ -4,11 +4,12 @@
 //!              ┌───────────────── the wait is over ────────────────────┐
 //!              ▼                                                       │
 //!  new ──► Routing ──► BeforeJoin, NoHandler, Held, AllBusy, Backoff, Paused
-//!           │ │ ▲
-//!           │ ▼ │ rejected, or lost and idempotent
-//!           │ Sent ── response, error, or lost ──► Ended ◄── any state: deadline, or cancellation
-//!           │                                        ▲
-//!           └──────── no member is left to ask ──────┘
+//!         │ │ │ ▲
+//!         │ │ ▼ │ rejected, or lost and retried
+//!         │ │ Sent ── response, error, or lost ──► Ended ◄── any state: deadline, or cancellation
+//!         │ │                                      ▲   ▲
+//!         │ └──────── no member is left to ask ────┘   │
+//!         └──► FanOut ── its last attempt finishes ────┘
 //! ```
 //!
 //! | state | the call waits because | until |
@@ -20,12 +21,27 @@
 //! | `Backoff` | its member has rejected it, or an earlier call, as busy or unreachable | [its turn](super::backlog) comes, or that member is no longer live |
 //! | `Paused` | it may have crashed too many members | [one of them](super::policy::crash_limit) turns out to run, which is checked at `until`. It fails once all are known to have stopped |
 //! | `Sent` | its request is queued, in flight, or being handled | a response or an error arrives, or the link breaks |
-//!
-//! The *handler deadline* is `wait_for_handler` after the start or the join. It moves to the deadline of the call while a member
-//! restarts, or once the call has waited for a busy member.
+//! | `FanOut` | it is a call to many members, and has open attempts | its last attempt finishes. At the deadline, `Done` lists the members of the remaining ones |
 //!
 //! A call never waits in `Routing`: within the same input, its destination chooses the next state. A call to many members has
 //! one attempt for each group of them. It is then in `FanOut`, where each attempt is `Sent`, `Backoff` or `Paused`.
+//!
+//! # The handler deadline
+//!
+//! The *handler deadline* limits the waits in `NoHandler` and `Held`. It is `wait_for_handler` after the start or the join, and
+//! never later than the deadline of the call. [`Route::AwaitHandler`] extends it to the deadline of the call in three cases.
+//! [`Route::Hold`] never extends it.
+//!
+//! | case | applies |
+//! |---|---|
+//! | the call has been in `AllBusy` | always |
+//! | the call has waited after a member rejected it as `Busy` | only with `waits_for_restart` |
+//! | a member that the call could ask is leaving, or has just left or exited | only with `waits_for_restart` |
+//!
+//! `waits_for_restart` is set by default. Setting `wait_for_handler` clears it, and so does `keep_trying`.
+//!
+//! A call with `among`, which comes from a condition or from `Dest::Nearest`, enters `NoHandler` only with such an extension.
+//! Otherwise it fails at once if no member matches, whatever its `wait_for_handler`.
 //!
 //! # Rules
 //!
@@ -33,7 +49,9 @@
 //!
 //! * **At most once.** Each attempt has its own number, and a link delivers a message at most once. A call is routed again only
 //!   on evidence that its request has not started: it was removed from the send queue, or the callee or a relay has rejected or
-//!   returned it. A broken link is no such evidence, so only an idempotent call continues after one.
+//!   returned it. A broken link is no such evidence, so only an idempotent call continues after one. Such a retry also needs an
+//!   eligible callee: the member is still live, or the destination is any member or an owner. There is no retry once a part of
+//!   that member's response has arrived.
 //! * **One end.** A call ends exactly once, and has no reply after that.
 //! * **Deadline.** No state lasts beyond the deadline of the call.
 //! * **Truthful errors.** An error says that the request has not run only if none of its attempts can have started.
@@ -100,7 +118,8 @@ pub(super) struct Retry {
     /// Identifies the attempt. The next request gets another number.
     pub(super) number: u32,
     pub(super) member: MemberId,
-    /// The result of the call if it is still waiting at its deadline.
+    /// The result of the call if it is still waiting at its deadline. A call to many members ignores it then, and lists the
+    /// member as unanswered.
     pub(super) error: CallError,
 }
 
