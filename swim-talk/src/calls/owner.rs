@@ -1,7 +1,10 @@
 //! Calls to the owner of a key.
 //!
 //! After an outage, members return one by one. For a moment the first one owns all keys, and would get each
-//! call that has waited. So such a call gives the owner from before the outage a little time to follow.
+//! call that has waited. So such a call gives the owner from before the outage a little time to follow: 250 ms,
+//! or 10 % of the time that it may still wait if that is less. Later calls for its key stay behind it.
+//!
+//! There is no such hold after all members have left or exited: the first one that restarts gets the calls.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

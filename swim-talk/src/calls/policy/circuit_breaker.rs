@@ -9,6 +9,10 @@
 //!
 //! A failure is an error of the handler, or a timeout. The requests may be the cause, too, and then all members fail them at
 //! the same rate. That is why a member is only compared with the others.
+//!
+//! A circuit opens after at least three failures in a row. The pause between probes then doubles from 20 ms to 1 s, and the
+//! member gets at most half of an even share of the calls. A waiting call also becomes a probe once the caller has expected a
+//! response in vain for 25 % of the call's timeout. That pause doubles with each failed probe, too.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

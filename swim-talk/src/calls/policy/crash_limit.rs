@@ -10,7 +10,11 @@
 //!      └───────────────────────┘ a link to one of them: that loss was no crash
 //! ```
 //!
-//! A process has ended if it has exited or restarted, or stays silent while the caller reaches others.
+//! A process has ended if it has exited or restarted, or stays silent while the caller reaches others. While the caller reaches
+//! nobody, silence proves nothing, so the call waits.
+//!
+//! A process counts once, except behind a relay, which does not say which process it had reached. A member that leaves does not
+//! count, and neither does the silence of a member that was already suspect when it got the request.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

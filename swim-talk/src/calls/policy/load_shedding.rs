@@ -1,5 +1,16 @@
 //! Load shedding at the caller: under [overload](crate::overload), a call with too little time left loses its place in the
 //! queue, and fails with `Busy` if it has less time than any job has needed.
+//!
+//! Overload begins with a *miss*, and ends after 64 to 128 jobs without one. A miss is a call that expires while it waits for a
+//! slot, or a job that times out after less time than the longest finished job and less than 75 % of its timeout. That includes
+//! a job that hangs, because the caller cannot tell the two apart.
+//!
+//! | overload | to keep its place, a call needs |
+//! |---|---|
+//! | a burst | the time of a usual job |
+//! | lasting: no member has been idle for four timeouts | twice the time of the longest recent job |
+//!
+//! With `protect_long_jobs`, the second row also applies during a burst.
 
 use core::time::Duration;
 
