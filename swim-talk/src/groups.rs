@@ -2,7 +2,8 @@
 //!
 //! What one inbox receives from one sender keeps its order. So the topics of an inbox are in one group, and so are those of
 //! two inboxes that one message can reach. Only the member knows its inboxes: its registers list topics. A sender asks for
-//! the groups when a message waits behind a backlog of another topic, and keeps one order for all until it has them.
+//! the groups when a message waits behind a backlog of another topic, and keeps one order for all until it has them. So
+//! such a message can wait for one more round trip.
 //!
 //! ```text
 //! body = (topic (u64) · number of its group (u16))*

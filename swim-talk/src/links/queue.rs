@@ -11,6 +11,9 @@
 //! ```
 //!
 //! Messages keep their order within a flow, so a [`FlowKey`] says which ones may overtake each other.
+//!
+//! The turns apply only to this queue. A message still waits behind the bytes that were already written to the socket, which
+//! can take several round trips during TCP slow start.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
