@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Subcommand;
 use serde_json::json;
-use serf_rpc::{Error, KeyReport, MembersFiltered, Refusal};
+use serf_rpc::{Error, KeyReport, Refusal};
 
 use super::{ClientArgs, Connection, failed, is_serf, members, table};
 use crate::control::{NO_KEY, SEALING_KEY};
@@ -111,11 +111,12 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
         object
     };
     client.print(|| text(&report, sealing.as_deref(), result), object)?;
-    if !matches!(args.what, KeyCommand::List { .. }) {
+    if matches!(args.what, KeyCommand::List { .. }) {
+        members::warn_of_failed(&mut client.connect()?)?;
+    } else {
         // A failed member cannot join again with a key that the others have removed.
-        let filter = MembersFiltered { status: "failed".into(), ..MembersFiltered::default() };
-        for member in members::list(&mut client.connect()?, &filter)? {
-            let name = printable(&member.name);
+        for name in members::failed_names(&mut client.connect()?)? {
+            let name = printable(&name);
             warn(&format!(
                 "{name} has failed and was not asked; copy the new key to its host before it starts again"
             ));

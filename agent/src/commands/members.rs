@@ -114,6 +114,25 @@ pub(super) fn list(node: &mut Connection, filter: &MembersFiltered) -> Result<Ve
     Ok(members)
 }
 
+/// Returns the names of the failed members. A command that asks all members does not reach them.
+pub(super) fn failed_names(node: &mut Connection) -> Result<Vec<String>, Problem> {
+    let filter = MembersFiltered { status: "failed".into(), ..MembersFiltered::default() };
+    Ok(list(node, &filter)?.into_iter().map(|member| member.name).collect())
+}
+
+/// Warns that a result does not cover the failed members.
+pub(super) fn warn_of_failed(node: &mut Connection) -> Result<(), Problem> {
+    match &failed_names(node)?[..] {
+        [] => {}
+        [name] => warn(&format!("{} has failed and was not asked", printable(name))),
+        names => warn(&format!(
+            "{} members have failed and were not asked; `swim members --status failed` lists them",
+            names.len()
+        )),
+    }
+    Ok(())
+}
+
 /// Formats members as a table. The columns for zones, identities, causes and packet loss exist only if a member has one.
 pub(super) fn text(members: &[Member]) -> String {
     let has_zones = members.iter().any(|member| zone(member).is_some());

@@ -18,6 +18,7 @@ Examples:
 
 pub(super) fn run(client: &ClientArgs) -> Result<(), Problem> {
     let mut node = client.connect()?;
+    members::warn_of_failed(&mut node)?;
     let alive = MembersFiltered { status: "alive".into(), ..MembersFiltered::default() };
     let members = members::list(&mut node, &alive)?;
     let mut silent: BTreeSet<String> = members.iter().map(|member| member.name.clone()).collect();

@@ -74,6 +74,7 @@ fn list(Selection { prefix, member, client }: &Selection) -> Result<(), Problem>
         found.extend(keys.into_iter().map(|(key, len)| (from.clone(), key, len)));
     }
     if found.is_empty() {
+        warn_of_failed_owners(&mut node, member)?;
         warn(
             "no member publishes such keys. Programs publish them with `store`; tags of `swim set` are in `swim members`",
         );
@@ -93,6 +94,7 @@ fn get(member: &String, key: &str, client: &ClientArgs) -> Result<(), Problem> {
     let mut node = connect(client, members)?;
     query(&mut node, VALUE, key, members)?;
     let Some((_, record)) = next_response(&mut node)? else {
+        warn_of_failed_owners(&mut node, members)?;
         let (member, key) = (printable(member), printable(key));
         return Err(Problem::failed(format!(
             "{member} has no value {key}; `swim store list` lists all keys"
@@ -125,6 +127,14 @@ fn watch(Selection { prefix, member, client }: &Selection) -> Result<(), Problem
             let changes = changes.iter().map(change).collect::<Vec<_>>();
             json!({"name": from, "replaces": replaces, "changes": changes})
         })?;
+    }
+    Ok(())
+}
+
+/// Warns about those of these members that have failed, because their values may never have been copied.
+fn warn_of_failed_owners(node: &mut Connection, owners: &[String]) -> Result<(), Problem> {
+    for name in members::failed_names(node)?.iter().filter(|name| owners.contains(name)) {
+        warn(&format!("{} has failed, so this node may lack some of its key-values", printable(name)));
     }
     Ok(())
 }

@@ -638,3 +638,32 @@ fn a_revoked_token_is_rejected() {
     let refused = alice.wait_for("command_refused", |_| true);
     assert!(refused["by"].is_string() && refused["reason"] == "Invalid authentication token", "{refused}");
 }
+
+#[test]
+fn an_answer_that_omits_a_failed_member_says_so_and_keeps_its_output_and_exit_code() {
+    let [mut alice, bob, carol] =
+        Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain")]);
+    carol.leave();
+    alice.wait_for_member("left", "carol");
+    let commands =
+        [("reachability", 0), ("keys list", 0), ("store list --member bob", 0), ("store get bob key", 1)];
+    for (args, code) in commands {
+        let ended = alice.command(args);
+        assert!(
+            ended.code() == Some(code) && !ended.stderr.contains("has failed"),
+            "{args}: {}",
+            ended.stderr
+        );
+    }
+    bob.crash();
+    alice.wait_for_member("failed", "bob");
+    for (args, code) in commands {
+        let ended = alice.command(args);
+        assert!(
+            ended.code() == Some(code) && ended.stderr.contains("bob has failed"),
+            "{args}: {}",
+            ended.stderr
+        );
+    }
+    assert_eq!(alice.command("reachability").lines, ["1 of 1 member responded"]);
+}
