@@ -81,13 +81,26 @@ pub use sim::{
     Broken, Checker, Flush, Kernel, Link, Machines, Network, NodeId, Rng, Seed, Step, TraceHash, Verdict,
     Violation,
 };
-// Few programs need the rest, which would hide these names on the first page of the manual.
+// Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
 #[doc(hidden)]
-pub use swim_core::*;
+#[allow(deprecated, reason = "former names stay available")]
+pub use swim_core::{
+    AcceptedLink, Ban, BanOutcome, Bound, BrokenLink, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked,
+    ClusterId, ConfigError, Contact, Coordinate, Document, ENDED_PEERS, Epoch, Histogram, IDENTITY, Identity,
+    Incarnation, InvalidDocument, InvalidKey, InvalidName, JoinError, JoinStatus, Journal, JournalInput, Key,
+    KeyFingerprint, KeyId, Keyring, KeyringError, LOST_PEERS, Load, Local, Lost, Machine, Member, MemberId,
+    Members, Membership, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
+    REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, SetRegisters, Snapshot,
+    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_listed,
+    is_reserved, read_zone,
+};
 pub use swim_core::{
     Addr, Config, DropReason, Entry, Event, Fact, Instant, JoinFailure, Name, Node, Peer, Roster, State,
     Stats,
 };
+#[cfg(buggify)]
+#[doc(hidden)]
+pub use swim_core::{SWITCHES, fired};
 pub use swim_driver::{Elapsed, Error, Events, Handle, Task, Value, Watch};
 
 /// Messages between members, as in the other adapters.
@@ -100,7 +113,26 @@ pub mod talk {
         Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, LockError, Postcard, Raw, Request,
         StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
     };
-    // Hidden, because only programs that use the state machine directly need the rest.
+    // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
     #[doc(hidden)]
-    pub use {swim_driver::talk::*, swim_talk::*};
+    #[allow(deprecated, reason = "former names stay available")]
+    pub use swim_driver::talk::{Answered, Answers, Replies, TypedReply, options};
+    #[doc(hidden)]
+    #[allow(
+        unused_imports,
+        unreachable_pub,
+        reason = "the features of swim-talk decide what it contains"
+    )]
+    pub use swim_talk::optional::*;
+    #[doc(hidden)]
+    #[allow(deprecated, reason = "former names stay available")]
+    pub use swim_talk::{
+        Answer, AnswerError, Ask, CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery,
+        Fault, FaultKind, FlushError, FlushId, Form, FormatName, Inbox, InboxId, InvalidTrace,
+        InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss, Notice,
+        OwnedDest, OwnedKey, RawResponse, Reply, RequestId, ResponseError, Schema, SendError, SenderSchema,
+        ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait, TalkConfigError,
+        TalkStats, To, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedSendError,
+        TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+    };
 }

@@ -43,9 +43,20 @@ pub use swim_talk::{
 };
 #[cfg(feature = "json")]
 pub use swim_talk::{Json, LossyJson};
-// Hidden, because only programs that use the state machine directly need the rest.
+// Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
 #[doc(hidden)]
-pub use swim_talk::*;
+#[allow(unused_imports, unreachable_pub, reason = "the features of swim-talk decide what it contains")]
+pub use swim_talk::optional::*;
+#[doc(hidden)]
+#[allow(deprecated, reason = "former names stay available")]
+pub use swim_talk::{
+    Answer, AnswerError, Ask, CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery,
+    Fault, FaultKind, FlushId, Form, FormatName, Inbox, InboxId, InvalidTrace, InvalidVoterFile, Load,
+    LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss, Notice, OwnedKey, RawResponse, Reply,
+    RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus, StoreUsage, StoreView,
+    StoresWait, TalkConfigError, TalkStats, To, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
+    TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+};
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "former functions stay available")]

@@ -133,9 +133,21 @@ pub use swim_core::{
     JoinFailure, JoinStatus, Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name,
     Node, Peer, Roster, SetRegisters, State, Stats,
 };
-// Hidden, because few programs need them, and the list above would be hard to find.
+// Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
 #[doc(hidden)]
-pub use swim_core::*;
+#[allow(deprecated, reason = "former names stay available")]
+pub use swim_core::{
+    AcceptedLink, Bound, BrokenLink, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ConfigError,
+    Coordinate, Document, ENDED_PEERS, Histogram, IDENTITY, Incarnation, InvalidDocument, InvalidKey,
+    InvalidName, Journal, JournalInput, KeyFingerprint, KeyId, KeyringError, LOST_PEERS, Link, Load, Lost,
+    Members, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
+    REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, Snapshot,
+    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_listed,
+    is_reserved, read_zone,
+};
+#[cfg(buggify)]
+#[doc(hidden)]
+pub use swim_core::{SWITCHES, fired};
 pub use swim_driver::{
     Ban, BindError, Change, Changes, ChannelState, DocumentFileError, Elapsed, Error, Events, Handle,
     Identity, IdentityError, InvalidEndpoint, IoStats, Key, KeyFileError, Limits, Options, Sockets,

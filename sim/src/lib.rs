@@ -135,11 +135,16 @@ mod search;
 mod world;
 
 #[cfg(feature = "laws")]
+#[doc(hidden)]
 pub use laws as check;
 #[cfg(feature = "scenarios")]
 pub use play::{jsonl::JsonLines, page, scenario};
 #[cfg(feature = "scenarios")]
-pub use search::{channels, lossy, networks, quality, table, thefts};
+pub use search::{channels, lossy, networks, thefts};
+// The measurements of the commands `sim quality` and `sim table`.
+#[cfg(feature = "scenarios")]
+#[doc(hidden)]
+pub use search::{quality, table};
 #[cfg(feature = "scenarios")]
 #[allow(deprecated, reason = "released programs use them")]
 pub use {

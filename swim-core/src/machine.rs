@@ -104,8 +104,9 @@ pub enum StreamId {
 /// Input of a stream.
 ///
 /// A stream of a node is one exchange: the acceptor sends a challenge, the dialer writes frames and finishes, and the
-/// acceptor responds and finishes. A [link](crate::Link) stays open until neither side has more to write, and a
-/// [watch](crate::Node::watch_exits) until one side aborts it. A stream ends when both sides have finished, or when it fails or is aborted. Neither side refers to it afterwards.
+/// acceptor responds and finishes. A link, which carries messages, stays open until neither side has more to write,
+/// and a [watch](crate::Node::watch_exits) until one side aborts it. A stream ends when both sides have finished, or when
+/// it fails or is aborted. Neither side refers to it afterwards.
 #[derive(Debug, PartialEq, Eq)]
 pub enum StreamInput<'a> {
     /// The driver accepted a connection from this address.

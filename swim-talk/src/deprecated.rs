@@ -10,6 +10,7 @@ pub type OwnedKey = ShardKey;
 
 impl Talk {
     /// Former name of [`without_messages`](Self::without_messages).
+    #[doc(hidden)]
     #[deprecated(note = "use `without_messages`")]
     #[must_use]
     pub fn silent(node: Node) -> Self {
@@ -21,6 +22,7 @@ impl Talk {
     /// # Errors
     ///
     /// See there.
+    #[doc(hidden)]
     #[deprecated(note = "use `enable_messages`")]
     pub fn speak(&mut self, now: Instant) -> Result<(), RegisterError> {
         self.enable_messages(now)

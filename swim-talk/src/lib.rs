@@ -199,6 +199,14 @@ pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};
 pub use typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedSendError, TypedService};
 
+/// The items of the feature `json`, for adapters. An application can enable that feature on this crate alone, which the
+/// `cfg` of an adapter does not see, so the adapters re-export this module by a glob. Do not add to it.
+#[doc(hidden)]
+pub mod optional {
+    #[cfg(feature = "json")]
+    pub use crate::json::{Json, LossyJson};
+}
+
 // Names of earlier releases. Unlike type aliases, these let programs import variants.
 #[doc(hidden)]
 #[deprecated(note = "use `CallError`")]

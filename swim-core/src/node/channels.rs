@@ -93,6 +93,7 @@ impl Node {
 
     /// Returns whether a state channel was removed with the register `state/<name>`, and not by
     /// [`remove_state`](Self::remove_state). Releases before 0.6 have only that way.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_channel_removed_by_register(&self, name: &str) -> bool {
         let tombstone = self.cx.channels.find(name).filter(|record| record.value.is_none());
@@ -107,6 +108,7 @@ impl Node {
 
     /// Returns whether a register of this node only repeats a state channel for members of earlier releases. Such a
     /// register gives its room to any other that is [set](Self::set).
+    #[doc(hidden)]
     #[must_use]
     pub fn is_mirror(&self, key: &str) -> bool {
         let owned = self.cx.table.local().registers();
@@ -121,6 +123,7 @@ impl Node {
 
     /// Like [`unconfirmed_channels`](Self::unconfirmed_channels), for the writes until this time. Returns 0 if this
     /// node is the first member, or all others have left.
+    #[doc(hidden)]
     #[must_use]
     pub fn unconfirmed_channels_until(&self, time: Instant) -> usize {
         match self.receivers() {

@@ -228,7 +228,7 @@ impl Node {
     /// Returns the keys, to add, use or remove one, or to set another [`Mode`](crate::Mode), whose end is in
     /// nanoseconds of [`Instant`]. Changes apply from the next datagram on, including queued ones.
     ///
-    /// A [journal](Self::keep_journal) does not record them. Use [`set_keyring`](Self::set_keyring) if there is one.
+    /// A trace of `swim-trace` does not record them. Use [`set_keyring`](Self::set_keyring) on a node that is recorded.
     #[must_use]
     pub fn keyring_mut(&mut self) -> &mut Keyring {
         &mut self.cx.keyring
@@ -237,6 +237,7 @@ impl Node {
 
 /// Receives each call of a node before the node handles it, and then the results. A new node returns the same results
 /// for the same calls.
+#[doc(hidden)]
 pub trait Journal: Send + Sync {
     /// Records a call that may change the node.
     fn told(&mut self, now: Instant, told: &JournalInput<'_>);
@@ -250,6 +251,7 @@ pub trait Journal: Send + Sync {
 }
 
 /// A call that may change a [`Node`](crate::Node). Most variants are named after the method.
+#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "they are those of the functions")]

@@ -23,6 +23,7 @@ impl Node {
     }
 
     /// Returns the open [watches](Self::watch_exits), outbound and inbound, each with the member at its other end.
+    #[doc(hidden)]
     pub fn watches(&self) -> impl Iterator<Item = (StreamId, MemberId)> {
         self.watches.iter()
     }

@@ -42,6 +42,7 @@ const WRITE_MAX: usize = 62_000;
 const FRAME_MIN: usize = 40;
 
 /// One end of a link.
+#[doc(hidden)]
 pub struct Link {
     stream: StreamId,
     order: Order,
@@ -76,6 +77,7 @@ struct Partial {
 }
 
 /// An inbound link.
+#[doc(hidden)]
 #[non_exhaustive]
 pub struct AcceptedLink {
     /// The link.
@@ -89,6 +91,7 @@ pub struct AcceptedLink {
 }
 
 /// Error for an invalid frame on a link. The stream must be aborted.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokenLink;
 
@@ -203,6 +206,7 @@ fn frame_end(prefix: [u8; STREAM_PREFIX_LEN]) -> Result<usize, BrokenLink> {
 impl Node {
     /// Sends a payload to a member in one datagram. Like any datagram, it may be lost; one that does not fit is
     /// dropped.
+    #[doc(hidden)]
     pub fn send_payload(&mut self, to: MemberId, payload: &[u8]) {
         self.record(self.cx.now, &JournalInput::SendPayload { to, payload });
         if let Some(to) = self.cx.table.find_id(to) {
@@ -212,6 +216,7 @@ impl Node {
 
     /// Returns the next payload that a member has sent in a datagram, if [links](Self::open_links) are enabled. Call
     /// this after each [`handle_datagram`](crate::Machine::handle_datagram) until it returns `None`.
+    #[doc(hidden)]
     #[must_use]
     pub fn next_payload(&mut self) -> Option<(MemberId, Box<[u8]>)> {
         self.payloads.pop_front()
@@ -232,6 +237,7 @@ impl Node {
 /// Links, for a machine around the node.
 impl Node {
     /// Enables links. From now on, [`accept_link`](Self::accept_link) returns inbound ones.
+    #[doc(hidden)]
     pub fn open_links(&mut self) {
         self.record(self.cx.now, &JournalInput::OpenLinks);
         if !mem::replace(&mut self.has_links, true) {
@@ -241,6 +247,7 @@ impl Node {
 
     /// Returns a new link to a live member, with the address to [connect](crate::Transmit::Connect) its stream to. The
     /// caller owns the stream. Returns `None` if the member is not live.
+    #[doc(hidden)]
     pub fn dial_link(&mut self, peer: MemberId) -> Option<(Link, Addr)> {
         self.record(self.cx.now, &JournalInput::DialLink(peer));
         let row = self.cx.table.find_id(peer).and_then(|index| self.cx.table.get(index))?;
@@ -263,6 +270,7 @@ impl Node {
 
     /// Returns the next inbound link. The caller owns its stream. Call this after each
     /// [`handle_stream`](crate::Machine::handle_stream) until it returns `None`.
+    #[doc(hidden)]
     #[must_use]
     pub fn accept_link(&mut self) -> Option<AcceptedLink> {
         self.accepted_links.pop_front()
@@ -270,6 +278,7 @@ impl Node {
 
     /// Starts the next frame of a link at the end of `buf`. Add as many payloads as fit, and then seal it. Returns
     /// `None` if the link is not [ready](Link::is_ready), or if the node has no sequences left.
+    #[doc(hidden)]
     pub fn link_frame<'a>(&'a mut self, link: &mut Link, buf: &'a mut Vec<u8>) -> Option<FrameWriter<'a>> {
         let Order { peer, echo, challenge, is_paired, .. } = &mut link.order;
         let echo = echo.as_mut()?;
@@ -299,6 +308,7 @@ impl Node {
     /// # Errors
     ///
     /// [`BrokenLink`] if the input is not the peer's next frame. The reason is counted in [`Node::stats`].
+    #[doc(hidden)]
     pub fn read_link<'a, 'b: 'a>(
         &mut self,
         link: &'a mut Link,
@@ -329,6 +339,7 @@ impl Node {
     }
 
     /// Returns a random number for the machine around the node. It depends on the node's seed.
+    #[doc(hidden)]
     pub fn random(&mut self) -> u64 {
         self.record(self.cx.now, &JournalInput::Random);
         self.cx.rng.u64()

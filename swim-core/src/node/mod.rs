@@ -155,6 +155,7 @@ impl Node {
     }
 
     /// Records all further calls and results of this node in `journal`, including calls of a machine around it.
+    #[doc(hidden)]
     pub fn keep_journal(&mut self, journal: Box<dyn Journal>) {
         self.journal = Some(AssertUnwindSafe(journal));
     }
@@ -448,6 +449,7 @@ impl Node {
 
     /// Returns a number that rises with the [`version`](Self::version), with each change of a register `talk/store`, and
     /// with each restart of a member.
+    #[doc(hidden)]
     #[must_use]
     pub fn internal_version(&self) -> u64 {
         self.version() + self.cx.store_changes
@@ -506,6 +508,7 @@ impl Node {
 
     /// Returns how often this node was declared dead while it was running. Members that believed it have dropped all
     /// streams to this node.
+    #[doc(hidden)]
     #[must_use]
     pub fn heard_deaths(&self) -> u64 {
         self.refutation.deaths()

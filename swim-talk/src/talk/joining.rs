@@ -129,6 +129,7 @@ impl Talk {
     }
 
     /// Returns the next line for the log: a message from before the join may not do what its program expects.
+    #[doc(hidden)]
     pub fn next_join_warning(&mut self) -> Option<&'static str> {
         self.early.warnings.pop()
     }

@@ -63,7 +63,7 @@ impl Talk {
     }
 
     /// Lets later claims without a timeout go on waiting while a voter has other settings, as it has while those are changed.
-    /// They then cause a [warning](Self::next_lock_warning) in place of [`LockError::Mismatch`]. Call it after
+    /// They then cause a [warning](crate::Notice::Warning) in place of [`LockError::Mismatch`]. Call it after
     /// [`open_locks`](Self::open_locks).
     pub fn keep_waiting_for_locks(&mut self) {
         if let Some(locks) = &mut self.locks {
@@ -124,6 +124,7 @@ impl Talk {
     }
 
     /// Returns whether this member has a claim.
+    #[doc(hidden)]
     #[must_use]
     pub fn has_claims(&self) -> bool {
         self.locks.as_ref().is_some_and(|locks| locks.has_claims())
@@ -141,6 +142,7 @@ impl Talk {
     }
 
     /// Returns the next line for the log.
+    #[doc(hidden)]
     pub fn next_lock_warning(&mut self) -> Option<String> {
         self.locks.as_mut()?.warnings.pop_front()
     }

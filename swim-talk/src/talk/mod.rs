@@ -174,12 +174,14 @@ impl Talk {
     }
 
     /// Returns the next line for the log about messages that were discarded. It names their topic, the member and the cause.
+    #[doc(hidden)]
     #[inline]
     pub fn next_discard_warning(&mut self) -> Option<String> {
         self.cx.discards.warnings.pop_front()
     }
 
     /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
+    #[doc(hidden)]
     pub fn name_inbox(&mut self, inbox: InboxId, name: &str) {
         if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
             && !name.is_empty()
@@ -191,16 +193,19 @@ impl Talk {
 
     /// Counts and logs a message that the program has taken from an inbox, and cannot decode. For a request, an
     /// [answer](Self::answer) with a [`CodecError`](crate::CallErrorKind::CodecError) does that.
+    #[doc(hidden)]
     pub fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
         self.cx.discard(Discard::Unreadable(inbox.0), from, 1, why);
     }
 
     /// Returns a line for the log if the failure of this call has shown that its member keeps failing.
+    #[doc(hidden)]
     pub fn take_call_warning(&mut self, call: CallId) -> Option<String> {
         self.calls.take_warning(call.0)
     }
 
     /// Returns whether a stream is used for messages, and not by the node.
+    #[doc(hidden)]
     #[must_use]
     pub fn carries_messages(&self, stream: StreamId) -> bool {
         self.cx.links.owns(stream)
@@ -633,6 +638,7 @@ impl Talk {
 
     /// Moves the next items of an inbox to `deliveries`: no more after 64 of them, or after 64 KiB. A program that needs more
     /// than a second for them calls [`confirm_reading`](Self::confirm_reading) once a second.
+    #[doc(hidden)]
     pub fn take_deliveries(&mut self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries) {
         self.begin(now);
         let batch = self.cx.inboxes.get_mut(inbox.0).map_or(1, |inbox| inbox.batch());
@@ -659,6 +665,7 @@ impl Talk {
     }
 
     /// Tells senders that wait for an inbox that its program still reads. They skip an inbox that is not read for 10 s.
+    #[doc(hidden)]
     pub fn confirm_reading(&mut self, now: Instant, inbox: InboxId) {
         self.begin(now);
         self.cx.report_due_reads(inbox.0);
@@ -667,6 +674,7 @@ impl Talk {
 
     /// Returns the next report of a member that could not decode a message from this one, because both use different
     /// types for the topic: their [schemas](crate::Schema) differ.
+    #[doc(hidden)]
     pub fn next_schema_mismatch(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
         self.cx.schemas.mismatches.pop_front()
     }
@@ -768,6 +776,7 @@ impl Talk {
     /// # Errors
     ///
     /// See [`poll_stores`](Self::poll_stores).
+    #[doc(hidden)]
     pub fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
         self.poll_stores(&mut StoresWait::default())
     }
@@ -798,6 +807,7 @@ impl Talk {
     }
 
     /// Returns the next line for the log: key-values that are not copied, or that may be lost with this member.
+    #[doc(hidden)]
     pub fn next_store_warning(&mut self) -> Option<String> {
         self.store.as_mut()?.warnings.pop_front()
     }

@@ -6,6 +6,7 @@ mod changes;
 mod discovery;
 mod figures;
 mod former_names;
+mod hidden_names;
 mod identities;
 mod security;
 mod serde;
