@@ -1,8 +1,13 @@
-//! Makes your program a member of a cluster, without a server or a broker.
+//! Cluster membership and messaging for your application, without a server or a broker.
 //!
-//! Each member learns which others are alive, and reads the small values that they publish. With the module `talk`, members
-//! also call each other, share a job queue, publish to subscribers, and elect a leader. This crate runs the member
-//! as a smol task.
+//! Members discover each other, detect failures with SWIM, and gossip small key-value pairs, called *registers* or
+//! *tags*. The [`talk`] module adds RPC, job queues, publish-subscribe, locks and leader election. This crate runs a
+//! member as a smol task.
+//!
+//! # Example
+//!
+//! This application joins the cluster `orders` as the member `alice`, sets a register, and prints each membership
+//! event.
 //!
 //! ```no_run
 //! use adapter_smol::{Key, member};
@@ -22,8 +27,10 @@
 //! }
 //! ```
 //!
-//! `swim keygen --suite aes-256-gcm cluster.key` creates the key, which all members share. This example runs two
-//! members in one program, and one reads the registers of the other:
+//! All members share one key. Create it with `swim keygen --suite aes-256-gcm cluster.key`. The first member needs no
+//! `join`. A member leaves the cluster when its last [`Handle`] is dropped.
+//!
+//! The next example runs two members in one process, and one reads a register of the other:
 //!
 //! ```
 //! use adapter_smol::{Key, member};
@@ -47,27 +54,52 @@
 //!
 //! # Overview
 //!
-//! | task | items |
+//! | task | start with |
 //! |---|---|
-//! | starting a member | [`member`], [`Builder`], [`Key`], [`Error`] |
-//! | identities and bans | [`Identity`], [`Ban`], [`BanOutcome`] |
-//! | commands and queries | [`Handle`], [`Member`], [`MemberId`], [`Peer`], [`Name`], [`Addr`], [`State`], [`Value`] |
-//! | calls, messages and key-values | [`talk`] |
-//! | events and changes | [`Events`], [`Event`], [`Fact`], [`JoinFailure`], [`JoinStatus`], [`JoinError`], [`Contact`], [`Watch`], [`Roster`], [`Entry`] |
-//! | tasks and timers | [`Task`], [`Elapsed`] |
-//! | a port that the cluster shares with the program | [`Transport`], [`Builder::transport`](swim_driver::Builder::transport) |
-//! | counters | [`Stats`], [`DropReason`], [`IoStats`] |
-//! | running your own machine | [`spawn`], [`spawn_with`], [`Sockets`], [`Options`], [`Limits`], [`Node`], [`Config`], [`Local`], [`ClusterId`], [`Keyring`], [`SuiteKey`], [`Epoch`], [`epoch_now`], [`seed`], [`Instant`] |
-//! | implementing a machine | [`Machine`], [`Membership`], [`SetRegisters`] |
+//! | start a member | [`member`], [`Builder`], [`Key`], [`Error`] |
+//! | list members, set and read registers, leave | [`Handle`], [`Peer`], [`Value`] |
+//! | react to membership changes | [`Events`], [`Event`], [`Fact`], [`Watch`], [`Roster`] |
+//! | call, publish, share key-values, elect a leader | [`talk`], and the methods of [`Handle<Talk>`](Handle#publish-and-subscribe) |
+//! | check the connection to the cluster | [`Handle::joined`], [`JoinError`], [`Contact`] |
+//! | authenticate and ban members | [`Identity`], [`Ban`] |
+//! | monitor a member | [`Handle::metrics`], [`Stats`], [`IoStats`] |
+//! | share a port with the application | [`Transport`] |
+//! | run a custom state machine | [`spawn`], [`Machine`], [`Node`], [`Sockets`], [`Options`] |
 //!
-//! The manual is in `docs/` of the repository. It has a tutorial, a guide with a whole program for each task, such as a job
-//! queue or a leader, and the reference of all guarantees and limits.
+//! The manual is in the `docs/` directory of the repository. It has a tutorial, a guide with a complete application for
+//! each task, and the reference of all guarantees and limits.
 //!
-//! All other items of the crate `swim_core` are available, too. Its `Key` is called [`SuiteKey`] here.
+//! # Logging
 //!
-//! # Your own machine
+//! Warnings, such as a seed name that does not resolve, are logged with [`tracing`](https://docs.rs/tracing). **They
+//! are not printed unless you install a subscriber.** Add the `tracing-subscriber` crate, and start `main` with this
+//! line:
 //!
-//! [`member`] builds a [`Node`]. [`spawn`] runs one that you built, or any other [`Machine`]:
+//! ```text
+//! tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+//! ```
+//!
+//! # Features
+//!
+//! | feature | default | adds |
+//! |---|---|---|
+//! | `talk` | on | the [`talk`] module: messaging between members |
+//! | `server` | on | the `server` module: a request server on Unix or UDP datagrams, independent of the cluster |
+//! | `ring` | off | faster encryption, with the `ring` crate; needs a C compiler |
+//! | `json` | off | topics encoded as JSON, for applications in other languages |
+//! | `serde` | off | `Serialize` and `Deserialize` for [`Config`], [`Name`] and [`MemberId`]; `Serialize` for [`Event`], [`Peer`] and [`Entry`] |
+//!
+//! New releases add fields to `Config`, so serialize it in a self-describing format, such as JSON or TOML.
+//!
+//! # Runtime
+//!
+//! The member is one task on smol's global executor. If your tasks block or compute for long, give it a thread with
+//! [`own_thread`](swim_driver::Builder::own_thread), so that it still responds to probes.
+//!
+//! # Custom state machines
+//!
+//! Most applications do not need this. [`member`] builds and runs a [`Node`], the sans-IO state machine of the protocol.
+//! [`spawn`] runs a node that you built yourself, or any other [`Machine`]:
 //!
 //! ```
 //! use std::net::SocketAddr;
@@ -89,7 +121,7 @@
 //! handle.join(&["127.0.0.1:7946".parse::<SocketAddr>()?]);
 //! while let Some(event) = events.next().await {
 //!     if let Fact::HasJoined { .. } | Fact::JoinFailed { .. } = event.fact {
-//!         handle.leave().await; // which also ends the events
+//!         handle.leave().await; // This also ends the loop.
 //!     }
 //! }
 //! # Ok(())
@@ -97,25 +129,11 @@
 //! # }
 //! ```
 //!
-//! # How it runs
+//! [`Handle::with`] calls the machine and sends its output immediately, on the calling thread. The `swim_driver` crate
+//! describes the loop that drives it.
 //!
-//! Each machine has one task, or a thread with [`own_thread`](swim_driver::Builder::own_thread), which repeats the five
-//! steps described in `swim_driver`. [`Handle::with`] sends immediately, without passing anything to that task.
-//!
-//! # Features
-//!
-//! * `server` (default): the module `server` serves requests over Unix or UDP datagrams, with a handler for each
-//!   client, typed bodies, bounded queues, file descriptors and credentials. It depends on serde, `serde_json` and
-//!   postcard.
-//! * `talk` (default): the module `talk` exchanges messages between members.
-//! * `json`: topics whose values are encoded as JSON, for programs in other languages.
-//! * `serde`: implements serde's traits for [`Config`], [`Name`] and [`MemberId`]. `Config` gains fields with releases,
-//!   so it needs a format with names, such as JSON or TOML, and not postcard.
-//!
-//! # Scope
-//!
-//! Besides a member, this crate runs any other [`Machine`]. It does not start an executor: [`smol::spawn`]
-//! decides on which thread a machine runs.
+//! This crate also re-exports the items of `swim_core` that are not listed below. `swim_core::Key` is called
+//! [`SuiteKey`] here.
 
 #[cfg(feature = "talk")]
 mod deprecated;

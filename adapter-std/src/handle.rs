@@ -13,9 +13,29 @@ use swim_driver::{ChannelState, Error, IoStats, Value};
 
 use crate::wait::{block_on, block_on_timeout};
 
-/// A running machine. It can be cloned, and used by any number of threads.
+/// A running cluster member. It can be cloned, and used by any number of threads.
 ///
-/// When the last clone is dropped, the machine ends as [`Options::farewell`](crate::Options::farewell) specifies.
+/// `member(…).spawn()` returns a `Handle`. `talk::member(…).spawn()` returns a `Handle<Talk>`, which also has the
+/// methods for messaging.
+///
+/// | task | methods |
+/// |---|---|
+/// | [Members](#members) | [`members`](Self::members), [`watch`](Self::watch), [`wait_for`](Self::wait_for) |
+/// | [Registers](#registers) | [`set`](Self::set), [`get`](Self::get) |
+/// | [Joining and leaving](#joining-and-leaving) | [`joined`](Self::joined), [`leave`](Self::leave) |
+/// | [State channels](#state-channels) | [`set_state`](Self::set_state), [`state`](Self::state), [`watch_state`](Self::watch_state) |
+/// | [Monitoring](#monitoring) | [`metrics`](Self::metrics) |
+///
+/// | task | methods of `Handle<Talk>` |
+/// |---|---|
+/// | [Publish and subscribe](#publish-and-subscribe) | [`publish`](#method.publish), [`subscribe`](#method.subscribe), [`tell`](#method.tell) |
+/// | [Calls](#calls) | [`ask`](#method.ask), [`ask_many`](#method.ask_many) |
+/// | [Services](#services) | [`serve`](#method.serve) |
+/// | [Key-values](#key-values) | [`store`](#method.store), [`store_of`](#method.store_of) |
+/// | [Locks](#locks) | [`locks`](#method.locks) |
+///
+/// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped. For a
+/// machine that you built yourself, [`Options::farewell`](crate::Options::farewell) specifies what happens then.
 pub struct Handle<M: Machine = Node> {
     owner: Arc<Owner<M>>,
 }
@@ -41,6 +61,212 @@ impl Drop for Delivery {
     }
 }
 
+/// # Members
+impl<M: Membership> Handle<M> {
+    /// Returns the name of this member.
+    #[must_use]
+    pub fn name(&self) -> Name {
+        self.owner.inner.name()
+    }
+
+    /// Returns the members that are alive or suspected, starting with this one.
+    #[must_use]
+    pub fn members(&self) -> Vec<Peer> {
+        self.owner.inner.members()
+    }
+
+    /// Returns the member with this id, whatever its state. Messages identify their sender by id.
+    #[must_use]
+    pub fn peer(&self, id: MemberId) -> Option<Peer> {
+        self.owner.inner.peer(id)
+    }
+
+    /// Returns an iterator over the members with their registers, with an item after each change. Any number of threads
+    /// can watch.
+    #[must_use]
+    pub fn watch(&self) -> Watch<M> {
+        Watch(self.owner.inner.watch())
+    }
+
+    /// Blocks until `are_ready` returns `true` for the members, and returns them. Returns `None` after `timeout`, or if
+    /// this member has ended.
+    ///
+    /// `cluster.wait_for(Duration::from_secs(30), |members| members.len() >= 3)`
+    #[allow(
+        clippy::must_use_candidate,
+        reason = "a program that continues in any case does not need the result"
+    )]
+    pub fn wait_for(&self, timeout: Duration, are_ready: impl FnMut(&Roster) -> bool) -> Option<Roster> {
+        block_on_timeout(timeout, self.owner.inner.wait_for(are_ready)).flatten()
+    }
+}
+
+/// # Registers
+///
+/// A register is a small key and value that a member publishes. The agent calls it a *tag*.
+impl<M: Membership + SetRegisters> Handle<M> {
+    /// Sets a register of this member, which all others can read. Has no effect if it already has this value.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Register`] if the key, the value or all registers together are too long, or if this member is leaving
+    /// or has left. [`Error::Ended`] if it has ended for another reason, such as a name conflict.
+    #[doc(alias = "tag")]
+    pub fn set(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.owner.inner.set(key, value)
+    }
+
+    /// Removes a register of this member. Has no effect if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Register`] if the key is invalid. After the end of this member, the same errors as [`set`](Self::set).
+    pub fn remove(&self, key: &str) -> Result<(), Error> {
+        self.owner.inner.remove(key)
+    }
+}
+
+/// # Reading registers
+impl<M: Membership> Handle<M> {
+    /// Returns the value of a register of a member that is alive or suspected. It can be this member.
+    #[doc(alias = "tag")]
+    #[must_use]
+    pub fn get(&self, member: &str, key: &str) -> Option<Value> {
+        self.owner.inner.get(member, key)
+    }
+
+    /// Returns all registers of a member that is alive or suspected, sorted by key.
+    #[doc(alias = "tag")]
+    #[must_use]
+    pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
+        self.owner.inner.registers(member)
+    }
+}
+
+/// # Joining and leaving
+impl<M: Membership> Handle<M> {
+    /// Blocks until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
+    /// seeds and no other one responds within 4 s.
+    ///
+    /// # Errors
+    ///
+    /// See [`swim_driver::Handle::joined`].
+    pub fn joined(&self) -> Result<(), Error> {
+        block_on(self.owner.inner.joined())
+    }
+
+    /// Joins the cluster through any of these members; see [`Node::join`]. Returns immediately, and events report the
+    /// outcome.
+    pub fn join(&self, seeds: &[impl Clone + Into<Addr>]) {
+        self.owner.inner.join(seeds);
+    }
+
+    /// Returns whether this member reaches others, and if not, whether any may be running. A missing value or member really
+    /// does not exist only if the state [knows the cluster](swim_core::Contact::knows_cluster).
+    #[must_use]
+    pub fn contact(&self) -> swim_core::Contact {
+        self.owner.inner.contact()
+    }
+
+    /// Leaves the cluster, then shuts down. Returns whether the node has ended by itself within `timeout`: after others
+    /// have confirmed that it left, or after its [`leave_timeout`](swim_core::Config::leave_timeout).
+    /// [`Node::leave_confirmations`] distinguishes the two.
+    ///
+    /// A member that exchanges messages first completes the requests in progress, and waits until all that it has sent or
+    /// written has arrived. If that takes too long, the result is `false`, and a warning in the log says what is missing.
+    /// The last second of `timeout`, or the second half of a shorter one, is reserved to notify the other members.
+    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
+    pub fn leave(&self, timeout: Duration) -> bool {
+        let left = block_on_timeout(timeout, self.owner.inner.leave_by_deadline(timeout)).unwrap_or(false);
+        self.shutdown();
+        left
+    }
+
+    /// Changes the address that the other members use, and keeps the registers. A member that chose its own address
+    /// does this automatically when the address of its host changes.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Config`], if nothing can be sent to this address.
+    pub fn advertise(&self, addr: impl Into<Addr>) -> Result<(), Error> {
+        self.owner.inner.advertise(addr)
+    }
+
+    /// Bans a member. The ban spreads to the other members, which requires that this member has an
+    /// [identity](crate::Identity) signed by the same operator. Members that do not
+    /// [require identities](swim_core::Member::requires_identity) still accept messages from the banned one.
+    #[must_use = "the ban may have been rejected"]
+    pub fn ban(&self, ban: &Ban) -> BanOutcome {
+        self.owner.inner.ban(ban)
+    }
+}
+
+/// # State channels
+///
+/// A state channel is a value that belongs to the cluster, and that any member may set.
+impl<M: Membership + SetRegisters> Handle<M> {
+    /// Sets a value that any member may set, and of which all see the latest. It lasts until the next write, for as long
+    /// as any member runs that has it. [`leave`](Self::leave) waits until another member has it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Register`] if the name is empty or longer than 58 bytes, if the value is longer than 512 bytes, or if the
+    /// channel is new and the cluster has 1 024. After the end of this member, the same errors as [`set`](Self::set).
+    pub fn set_state(&self, channel: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.owner.inner.set_state(channel, value)
+    }
+
+    /// Removes a state channel, also if this member does not know it yet. That is a write like any other.
+    ///
+    /// # Errors
+    ///
+    /// See [`set_state`](Self::set_state).
+    pub fn remove_state(&self, channel: &str) -> Result<(), Error> {
+        self.owner.inner.remove_state(channel)
+    }
+}
+
+/// # Reading state channels
+impl<M: Membership> Handle<M> {
+    /// Returns the value of a state channel. A member learns the channels when it [joins](Self::joined).
+    #[must_use]
+    pub fn state(&self, channel: &str) -> Option<ChannelState> {
+        self.owner.inner.state(channel)
+    }
+
+    /// Returns the state channels whose names start with `prefix`, sorted by name.
+    #[must_use]
+    pub fn states(&self, prefix: &str) -> Vec<ChannelState> {
+        self.owner.inner.states(prefix)
+    }
+
+    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed).
+    pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
+        StateChanges(self.owner.inner.watch_state(channel))
+    }
+
+    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`.
+    pub fn watch_states(&self, prefix: &str) -> StateChanges<M> {
+        StateChanges(self.owner.inner.watch_states(prefix))
+    }
+}
+
+/// # Monitoring
+impl<M: Membership> Handle<M> {
+    /// Returns the counters of this member in the text format of Prometheus. The names are those that the program
+    /// `swim` serves at `/metrics`, so a service that returns this text can be scraped in the same way.
+    #[must_use]
+    pub fn metrics(&self) -> String {
+        self.owner.inner.metrics()
+    }
+
+    /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
+    pub fn with_node<R>(&self, f: impl FnOnce(&Node) -> R) -> R {
+        self.owner.inner.with_node(f)
+    }
+}
+
+/// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self
     where
@@ -113,187 +339,6 @@ impl<M: Machine> Handle<M> {
     pub fn closed(&self) {
         block_on(self.owner.inner.closed());
         self.owner.join();
-    }
-}
-
-impl<M: Membership> Handle<M> {
-    /// Returns the name of this member.
-    #[must_use]
-    pub fn name(&self) -> Name {
-        self.owner.inner.name()
-    }
-
-    /// Returns the value of a state channel. A member learns the channels when it [joins](Self::joined).
-    #[must_use]
-    pub fn state(&self, channel: &str) -> Option<ChannelState> {
-        self.owner.inner.state(channel)
-    }
-
-    /// Returns the state channels whose names start with `prefix`, sorted by name.
-    #[must_use]
-    pub fn states(&self, prefix: &str) -> Vec<ChannelState> {
-        self.owner.inner.states(prefix)
-    }
-
-    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed).
-    pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
-        StateChanges(self.owner.inner.watch_state(channel))
-    }
-
-    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`.
-    pub fn watch_states(&self, prefix: &str) -> StateChanges<M> {
-        StateChanges(self.owner.inner.watch_states(prefix))
-    }
-
-    /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
-    pub fn with_node<R>(&self, f: impl FnOnce(&Node) -> R) -> R {
-        self.owner.inner.with_node(f)
-    }
-
-    /// Returns the members that are alive or suspected, starting with this one.
-    #[must_use]
-    pub fn members(&self) -> Vec<Peer> {
-        self.owner.inner.members()
-    }
-
-    /// Returns the member with this id, whatever its state. Messages identify their sender by id.
-    #[must_use]
-    pub fn peer(&self, id: MemberId) -> Option<Peer> {
-        self.owner.inner.peer(id)
-    }
-
-    /// Returns the value of a register of a member that is alive or suspected. It can be this member.
-    #[must_use]
-    pub fn get(&self, member: &str, key: &str) -> Option<Value> {
-        self.owner.inner.get(member, key)
-    }
-
-    /// Returns all registers of a member that is alive or suspected, sorted by key.
-    #[must_use]
-    pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
-        self.owner.inner.registers(member)
-    }
-
-    /// Returns an iterator over the members with their registers, with an item after each change. Any number of threads
-    /// can watch.
-    #[must_use]
-    pub fn watch(&self) -> Watch<M> {
-        Watch(self.owner.inner.watch())
-    }
-
-    /// Blocks until `are_ready` returns `true` for the members, and returns them. Returns `None` after `timeout`, or if
-    /// this member has ended.
-    ///
-    /// `cluster.wait_for(Duration::from_secs(30), |members| members.len() >= 3)`
-    #[allow(
-        clippy::must_use_candidate,
-        reason = "a program that continues in any case does not need the result"
-    )]
-    pub fn wait_for(&self, timeout: Duration, are_ready: impl FnMut(&Roster) -> bool) -> Option<Roster> {
-        block_on_timeout(timeout, self.owner.inner.wait_for(are_ready)).flatten()
-    }
-
-    /// Returns the counters of this member in the text format of Prometheus. The names are those that the program
-    /// `swim` serves at `/metrics`, so a service that returns this text can be scraped in the same way.
-    #[must_use]
-    pub fn metrics(&self) -> String {
-        self.owner.inner.metrics()
-    }
-
-    /// Changes the address that the other members use, and keeps the registers. A member that chose its own address
-    /// does this automatically when the address of its host changes.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Config`], if nothing can be sent to this address.
-    pub fn advertise(&self, addr: impl Into<Addr>) -> Result<(), Error> {
-        self.owner.inner.advertise(addr)
-    }
-
-    /// Joins the cluster through any of these members; see [`Node::join`]. Returns immediately, and events report the
-    /// outcome.
-    pub fn join(&self, seeds: &[impl Clone + Into<Addr>]) {
-        self.owner.inner.join(seeds);
-    }
-
-    /// Returns whether this member reaches others, and if not, whether any may be running. A missing value or member really
-    /// does not exist only if the state [knows the cluster](swim_core::Contact::knows_cluster).
-    #[must_use]
-    pub fn contact(&self) -> swim_core::Contact {
-        self.owner.inner.contact()
-    }
-
-    /// Blocks until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
-    /// seeds and no other one responds within 4 s.
-    ///
-    /// # Errors
-    ///
-    /// See [`swim_driver::Handle::joined`].
-    pub fn joined(&self) -> Result<(), Error> {
-        block_on(self.owner.inner.joined())
-    }
-
-    /// Bans a member. The ban spreads to the other members, which requires that this member has an
-    /// [identity](crate::Identity) signed by the same operator. Members that do not
-    /// [require identities](swim_core::Member::requires_identity) still accept messages from the banned one.
-    #[must_use = "the ban may have been rejected"]
-    pub fn ban(&self, ban: &Ban) -> BanOutcome {
-        self.owner.inner.ban(ban)
-    }
-
-    /// Leaves the cluster, then shuts down. Returns whether the node has ended by itself within `timeout`: after others
-    /// have confirmed that it left, or after its [`leave_timeout`](swim_core::Config::leave_timeout).
-    /// [`Node::leave_confirmations`] distinguishes the two.
-    ///
-    /// A member that exchanges messages first completes the requests in progress, and waits until all that it has sent or
-    /// written has arrived. If that takes too long, the result is `false`, and a warning in the log says what is missing.
-    /// The last second of `timeout`, or the second half of a shorter one, is reserved to notify the other members.
-    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
-    pub fn leave(&self, timeout: Duration) -> bool {
-        let left = block_on_timeout(timeout, self.owner.inner.leave_by_deadline(timeout)).unwrap_or(false);
-        self.shutdown();
-        left
-    }
-}
-
-impl<M: Membership + SetRegisters> Handle<M> {
-    /// Sets a value that any member may set, and of which all see the latest. It lasts until the next write, for as long
-    /// as any member runs that has it. [`leave`](Self::leave) waits until another member has it.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Register`] if the name is empty or longer than 58 bytes, if the value is longer than 512 bytes, or if the
-    /// channel is new and the cluster has 1 024. After the end of this member, the same errors as [`set`](Self::set).
-    pub fn set_state(&self, channel: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.owner.inner.set_state(channel, value)
-    }
-
-    /// Removes a state channel, also if this member does not know it yet. That is a write like any other.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`set_state`](Self::set_state).
-    pub fn remove_state(&self, channel: &str) -> Result<(), Error> {
-        self.owner.inner.remove_state(channel)
-    }
-
-    /// Sets a register of this member, which all others can read. Has no effect if it already has this value.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Register`] if the key, the value or all registers together are too long, or if this member is leaving
-    /// or has left. [`Error::Ended`] if it has ended for another reason, such as a name conflict.
-    pub fn set(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.owner.inner.set(key, value)
-    }
-
-    /// Removes a register of this member. Has no effect if it does not exist.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Register`] if the key is invalid. After the end of this member, the same errors as [`set`](Self::set).
-    pub fn remove(&self, key: &str) -> Result<(), Error> {
-        self.owner.inner.remove(key)
     }
 }
 

@@ -8,7 +8,9 @@ use swim_talk::{LockError, LockInfo, LockSettings, LockStatus, Talk};
 use crate::Handle;
 use crate::wait::{block_on, block_on_timeout};
 
-/// Locks.
+/// # Locks
+///
+/// Use a lock for mutual exclusion, or to elect a leader.
 impl Handle<Talk> {
     /// Starts to use locks, and to vote if this member is in the list. Call it once, at the start: a voter grants
     /// nothing for the first lease.
@@ -31,6 +33,7 @@ impl Handle<Talk> {
     /// # Errors
     ///
     /// See [`swim_driver::Handle::locks`].
+    #[doc(alias = "leader")]
     pub fn locks(&self, config: LockConfig) -> Result<Locks, LockError> {
         Ok(Locks { inner: self.inner().locks(config)?, cluster: self.clone() })
     }
@@ -40,6 +43,7 @@ impl Handle<Talk> {
 ///
 /// A holder can be paused between a check of its lease and a write. So a new holder stores its [token](Lease::token) in the
 /// resource *before it reads*, and the resource accepts a write only with the largest token that it has.
+#[doc(alias = "leader")]
 #[derive(Clone, Debug)]
 pub struct Locks {
     inner: swim_driver::talk::Locks,

@@ -1,6 +1,8 @@
-//! Messages between members: calls, subscriptions, services and key-values.
+//! Messaging between members: RPC, job queues, publish-subscribe, key-values and locks.
 //!
-//! [`member`] configures a member that exchanges messages, like [`crate::member`]:
+//! Start the member with [`talk::member`](member) instead of [`crate::member`]. Its [`Handle`] then also has the
+//! [methods for messaging](Handle#publish-and-subscribe). A [`Topic`] has a name, and the types of its request and
+//! response.
 //!
 //! ```
 //! use adapter_std::Key;
@@ -21,7 +23,16 @@
 //! # }
 //! ```
 //!
-//! This page lists what most programs use. The module also exports all other items of [`swim_talk`].
+//! | task | start with |
+//! |---|---|
+//! | call a service, or queue a job | [`Handle::ask`], [`Dest`], [`CallOptions`], [`CallError`] |
+//! | serve requests | [`Handle::serve`] |
+//! | publish and subscribe | [`Handle::publish`], [`Handle::subscribe`] |
+//! | detect lost messages | [`TypedDelivery`] |
+//! | share key-values | [`Handle::store`] |
+//! | take a lock, or elect a leader | [`Handle::locks`], [`Locks`], [`Lease`] |
+//!
+//! This module also re-exports the items of [`swim_talk`] that are not listed below.
 //!
 //! With `?`, every error of this module converts into [`Error`].
 
@@ -102,8 +113,36 @@ pub fn member_for_tasks(
     })
 }
 
-/// Messages.
+/// # Publish and subscribe
+///
+/// All methods for messages and calls are typed: the [`Topic`] determines the types and their encoding. For bytes, use
+/// a topic with the format [`Raw`].
 impl Handle<Talk> {
+    /// Sends a message to all subscribers of the topic. Blocks until the join, and while a subscriber that applies
+    /// [backpressure](WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
+    ///
+    /// # Errors
+    ///
+    /// See [`tell`](Self::tell).
+    #[doc(alias = "pubsub")]
+    pub fn publish<Q, A, F: Format<Q>>(&self, topic: &Topic<Q, A, F>, value: &Q) -> Result<usize, TellError> {
+        block_on(self.inner().publish(topic, value))
+    }
+
+    /// Subscribes to topics whose messages have the same type.
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    #[doc(alias = "pubsub")]
+    pub fn subscribe<Q, A, F: Format<Q>>(
+        &self,
+        topics: &[&Topic<Q, A, F>],
+        rules: SubscribeOptions,
+    ) -> Result<Subscription<Q, F>, RegisterError> {
+        self.inner().subscribe(topics, rules).map(Subscription)
+    }
+
     /// Sends a message without a response. Returns the number of receivers, which can be 0.
     ///
     /// # Errors
@@ -116,25 +155,6 @@ impl Handle<Talk> {
         value: &Q,
     ) -> Result<usize, TellError> {
         self.inner().tell(to, topic, value)
-    }
-
-    /// Blocks until all that this member has sent or written so far has arrived, for at most `timeout`.
-    ///
-    /// # Errors
-    ///
-    /// See [`swim_driver::Handle::flush`].
-    pub fn flush(&self, timeout: Duration) -> Result<(), FlushError> {
-        block_on(self.inner().flush(timeout))
-    }
-
-    /// Sends a message to all subscribers of the topic. Blocks until the join, and while a subscriber that applies
-    /// [backpressure](WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
-    ///
-    /// # Errors
-    ///
-    /// See [`tell`](Self::tell).
-    pub fn publish<Q, A, F: Format<Q>>(&self, topic: &Topic<Q, A, F>, value: &Q) -> Result<usize, TellError> {
-        block_on(self.inner().publish(topic, value))
     }
 
     /// Sends an event of at most 64 KiB to all members that subscribe to its topic, including this one. Each receives
@@ -152,11 +172,24 @@ impl Handle<Talk> {
         self.inner().broadcast(topic, value)
     }
 
+    /// Blocks until all that this member has sent or written so far has arrived, for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// See [`swim_driver::Handle::flush`].
+    pub fn flush(&self, timeout: Duration) -> Result<(), FlushError> {
+        block_on(self.inner().flush(timeout))
+    }
+}
+
+/// # Calls
+impl Handle<Talk> {
     /// Calls one member and blocks until it responds.
     ///
     /// # Errors
     ///
     /// [`CallError`], which also says whether the request may have been executed.
+    #[doc(alias = "RPC")]
     pub fn ask<Q, A, F: Format<Q> + Format<A>>(
         &self,
         to: Dest<'_>,
@@ -226,65 +259,6 @@ impl Handle<Talk> {
         count: usize,
     ) -> Vec<MemberId> {
         self.inner().owners(topic, key, count)
-    }
-
-    /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to
-    /// time.
-    #[must_use]
-    pub fn is_cancelled(&self, request: &Request) -> bool {
-        self.inner().is_cancelled(request)
-    }
-
-    /// Subscribes to topics whose messages have the same type.
-    ///
-    /// # Errors
-    ///
-    /// See [`Talk::open`].
-    pub fn subscribe<Q, A, F: Format<Q>>(
-        &self,
-        topics: &[&Topic<Q, A, F>],
-        rules: SubscribeOptions,
-    ) -> Result<Subscription<Q, F>, RegisterError> {
-        self.inner().subscribe(topics, rules).map(Subscription)
-    }
-
-    /// Returns an iterator over the requests on a topic, for a thread that handles them itself, and needs no lock
-    /// around its state. [`serve`](Self::serve) starts threads instead.
-    ///
-    /// ```
-    /// use std::thread;
-    /// use std::time::Duration;
-    ///
-    /// use adapter_std::Key;
-    /// use adapter_std::talk::{CallOptions, Dest, SubscribeOptions, Topic, member};
-    ///
-    /// const COUNT: Topic<u32, u32> = Topic::new("count");
-    ///
-    /// # fn main() -> Result<(), adapter_std::Error> {
-    /// let minute = Duration::from_secs(60);
-    /// let (alice, _) = member("docs", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0").spawn()?;
-    /// let mut requests = alice.requests(&COUNT, SubscribeOptions::new())?;
-    /// let caller = thread::spawn(move || alice.ask_with(Dest::Any, &COUNT, &2, CallOptions::new().timeout(minute)));
-    ///
-    /// let mut total = 40;
-    /// if let Some(request) = requests.next_timeout(minute) {
-    ///     total += request.value();
-    ///     request.answer(Ok(total));
-    /// }
-    /// assert_eq!(caller.join().expect("it does not panic")?, 42);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// See [`Talk::open`].
-    pub fn requests<Q, A, F: Format<Q> + Format<A>>(
-        &self,
-        topic: &Topic<Q, A, F>,
-        rules: SubscribeOptions,
-    ) -> Result<Requests<Q, A, F>, RegisterError> {
-        self.inner().requests(topic, rules).map(Requests)
     }
 }
 
@@ -360,13 +334,16 @@ impl<Q, A, F> fmt::Debug for Requests<Q, A, F> {
     }
 }
 
-/// Services. They run until the member ends.
+/// # Services
+///
+/// A service runs until the member stops.
 impl Handle<Talk> {
     /// Serves the requests on a topic with this number of threads.
     ///
     /// # Errors
     ///
     /// See [`Talk::open`]. Also fails if no thread can be started.
+    #[doc(alias = "RPC")]
     pub fn serve<Q, A, F, H>(&self, topic: &Topic<Q, A, F>, threads: usize, handler: H) -> Result<(), Error>
     where
         Q: Send + 'static,
@@ -455,6 +432,55 @@ impl Handle<Talk> {
     }
 }
 
+/// # Services without a handler
+impl Handle<Talk> {
+    /// Returns an iterator over the requests on a topic, for a thread that handles them itself, and needs no lock
+    /// around its state. [`serve`](Self::serve) starts threads instead.
+    ///
+    /// ```
+    /// use std::thread;
+    /// use std::time::Duration;
+    ///
+    /// use adapter_std::Key;
+    /// use adapter_std::talk::{CallOptions, Dest, SubscribeOptions, Topic, member};
+    ///
+    /// const COUNT: Topic<u32, u32> = Topic::new("count");
+    ///
+    /// # fn main() -> Result<(), adapter_std::Error> {
+    /// let minute = Duration::from_secs(60);
+    /// let (alice, _) = member("docs", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0").spawn()?;
+    /// let mut requests = alice.requests(&COUNT, SubscribeOptions::new())?;
+    /// let caller = thread::spawn(move || alice.ask_with(Dest::Any, &COUNT, &2, CallOptions::new().timeout(minute)));
+    ///
+    /// let mut total = 40;
+    /// if let Some(request) = requests.next_timeout(minute) {
+    ///     total += request.value();
+    ///     request.answer(Ok(total));
+    /// }
+    /// assert_eq!(caller.join().expect("it does not panic")?, 42);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    pub fn requests<Q, A, F: Format<Q> + Format<A>>(
+        &self,
+        topic: &Topic<Q, A, F>,
+        rules: SubscribeOptions,
+    ) -> Result<Requests<Q, A, F>, RegisterError> {
+        self.inner().requests(topic, rules).map(Requests)
+    }
+
+    /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to
+    /// time.
+    #[must_use]
+    pub fn is_cancelled(&self, request: &Request) -> bool {
+        self.inner().is_cancelled(request)
+    }
+}
+
 /// Sends any number of responses to a request.
 #[derive(Debug)]
 pub struct ResponseSender<A, F = Postcard>(swim_driver::talk::ResponseSender<A, F>);
@@ -476,7 +502,7 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
     }
 }
 
-/// Key-values.
+/// # Key-values
 impl Handle<Talk> {
     /// Starts to publish key-values of up to 1 MiB, and to copy those of the other members that do.
     ///

@@ -1,6 +1,8 @@
-//! Messages between members: calls, subscriptions and services.
+//! Messaging between members: RPC, job queues, publish-subscribe, key-values and locks.
 //!
-//! [`member`] configures a member that exchanges messages, like [`crate::member`]:
+//! Start the member with [`talk::member`](member) instead of [`crate::member`]. Its [`Handle`] then also has the
+//! [methods for messaging](Handle#publish-and-subscribe). A [`Topic`] has a name, and the types of its request and
+//! response.
 //!
 //! ```
 //! use adapter_tokio::Key;
@@ -23,7 +25,16 @@
 //! # }
 //! ```
 //!
-//! This page lists what most programs use. The module also exports all other items of [`swim_talk`].
+//! | task | start with |
+//! |---|---|
+//! | call a service, or queue a job | [`Handle::ask`], [`Dest`], [`CallOptions`], [`CallError`] |
+//! | serve requests | [`Handle::serve`] |
+//! | publish and subscribe | [`Handle::publish`], [`Handle::subscribe`] |
+//! | detect lost messages | [`TypedDelivery`] |
+//! | share key-values | [`Handle::store`] |
+//! | take a lock, or elect a leader | [`Handle::locks`], [`Locks`], [`Lease`] |
+//!
+//! This module also re-exports the items of [`swim_talk`] that are not listed below.
 //!
 //! With `?`, every error of this module converts into [`Error`](crate::Error).
 

@@ -131,6 +131,7 @@
 //!   crate itself stays `no_std`. All adapters enable it.
 //! * `serde`: implements `Serialize` and `Deserialize` for [`Config`]. It gains fields with releases, so it needs a format
 //!   with names, such as JSON or TOML, and not postcard. [`Event`], [`Peer`] and [`Entry`] get `Serialize`.
+//! * `ring`: encrypts faster, with the `ring` crate. It needs a C compiler.
 
 #![no_std]
 #![forbid(unsafe_code)]

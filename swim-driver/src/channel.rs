@@ -40,7 +40,9 @@ impl ChannelState {
     }
 }
 
-/// State channels.
+/// # State channels
+///
+/// A state channel is a value that belongs to the cluster, and that any member may set.
 impl<M: Membership> Handle<M> {
     /// Sets a value that any member may set. It lasts until the next write, for as long as any member runs that has it.
     ///
@@ -75,7 +77,7 @@ impl<M: Membership> Handle<M> {
     ///
     /// # Errors
     ///
-    /// Those of [`set_state`](Self::set_state).
+    /// See [`set_state`](Self::set_state).
     pub fn remove_state(&self, channel: &str) -> Result<(), Error>
     where
         M: SetRegisters,

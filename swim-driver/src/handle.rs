@@ -23,9 +23,30 @@ const NOTICE_TIME: Duration = Duration::from_millis(200);
 /// Longest one. The timers of runtimes overflow with `Duration::MAX`.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// A running machine. It can be cloned, and used by any number of threads and tasks.
+/// A running cluster member. It can be cloned, and used by any number of threads and tasks.
 ///
-/// When the last clone is dropped, the machine ends as [`Options::farewell`](crate::Options::farewell) specifies.
+/// `member(…).spawn()` returns a `Handle`. `talk::member(…).spawn()` returns a `Handle<Talk>`, which also has the
+/// methods for messaging.
+///
+/// | task | methods |
+/// |---|---|
+/// | [Members](#members) | [`members`](Self::members), [`watch`](Self::watch), [`wait_for`](Self::wait_for) |
+/// | [Registers](#registers) | [`set`](Self::set), [`get`](Self::get) |
+/// | [Joining and leaving](#joining-and-leaving) | [`joined`](Self::joined), [`leave`](Self::leave) |
+/// | [State channels](#state-channels) | [`set_state`](Self::set_state), [`state`](Self::state), [`watch_state`](Self::watch_state) |
+/// | [Monitoring](#monitoring) | [`metrics`](Self::metrics) |
+/// | [Tasks and timers](#tasks-and-timers) | [`spawn`](Self::spawn), [`sleep`](Self::sleep), [`timeout`](Self::timeout) |
+///
+/// | task | methods of `Handle<Talk>` |
+/// |---|---|
+/// | [Publish and subscribe](#publish-and-subscribe) | [`publish`](#method.publish), [`subscribe`](#method.subscribe), [`tell`](#method.tell) |
+/// | [Calls](#calls) | [`ask`](#method.ask), [`ask_many`](#method.ask_many) |
+/// | [Services](#services) | [`serve`](#method.serve) |
+/// | [Key-values](#key-values) | [`store`](#method.store), [`store_of`](#method.store_of) |
+/// | [Locks](#locks) | [`locks`](#method.locks) |
+///
+/// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped. For a
+/// machine that you built yourself, [`Options::farewell`](crate::Options::farewell) specifies what happens then.
 pub struct Handle<M: Machine = Node> {
     owner: Arc<Owner<M>>,
 }
@@ -59,6 +80,358 @@ struct Owner<M: Machine> {
     farewell: Option<fn(&mut M, Instant)>,
 }
 
+/// # Members
+impl<M: Membership> Handle<M> {
+    /// Returns the name of this member.
+    #[must_use]
+    pub fn name(&self) -> swim_core::Name {
+        self.with_node(|node| node.local().name().clone())
+    }
+
+    /// Returns the members that are alive or suspected, starting with this one.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// for member in cluster.members() {
+    ///     println!("{} at {}", member.name, member.addr);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn members(&self) -> Vec<Peer> {
+        self.with(|member, _| member.node().members().map(|member| member.to_peer()).collect())
+    }
+
+    /// Returns the member with this id, whatever its state. Messages identify their sender by id.
+    #[must_use]
+    pub fn peer(&self, id: MemberId) -> Option<Peer> {
+        self.with(|member, _| member.node().member_by_id(id).map(|member| member.to_peer()))
+    }
+
+    /// Returns a stream of the members with their registers, with an item after each change. Any number of tasks can
+    /// watch.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// let mut watch = cluster.watch();
+    /// while let Some(members) = watch.next().await {
+    ///     println!("{} members", members.len());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn watch(&self) -> Watch<M> {
+        Watch::new(Arc::clone(&self.owner.shared))
+    }
+
+    /// Returns a stream of the differences between two states of the member list, for the members that match.
+    ///
+    /// ```
+    /// # use swim_driver::{Change, Handle};
+    /// # async fn example(cluster: Handle) -> Result<(), swim_driver::Error> {
+    /// let mut indexers = cluster.changes(|member| member.registers.get("role").is_some_and(|role| **role == *b"indexer"));
+    /// while let Some(change) = indexers.next().await {
+    ///     match change {
+    ///         Change::Added(member) => println!("{} at {}", member.peer.name, member.peer.addr),
+    ///         Change::Removed(member) => println!("{} is gone", member.peer.name),
+    ///         _ => {}
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn changes(&self, matches: impl Fn(&Entry) -> bool + Send + 'static) -> Changes<M> {
+        Changes::new(self.watch(), matches)
+    }
+
+    /// Waits until `are_ready` returns `true` for the members, and returns them. Returns `None` if this member has
+    /// ended.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// let members = cluster.wait_for(|members| members.len() >= 3).await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn wait_for(&self, mut are_ready: impl FnMut(&Roster) -> bool) -> Option<Roster> {
+        let mut watch = self.watch();
+        loop {
+            let members = poll_fn(|cx| watch.poll_shared(cx)).await?;
+            if are_ready(&members) {
+                return Some(Arc::unwrap_or_clone(members));
+            }
+        }
+    }
+}
+
+/// # Registers
+///
+/// A register is a small key and value that a member publishes. The agent calls it a *tag*.
+impl<M: Membership + SetRegisters> Handle<M> {
+    /// Sets a register of this member, which all others can read. Has no effect if it already has this value.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// cluster.set("role", "primary")?;
+    /// let role = cluster.get("bob", "role");
+    /// if role.is_some_and(|role| role.as_str() == Some("primary")) {
+    ///     println!("bob is also a primary");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Register`] if the key, the value or all registers together are too long, or if this member is leaving
+    /// or has left. [`Error::Ended`] if it has ended for another reason, such as a name conflict.
+    #[doc(alias = "tag")]
+    pub fn set(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        let set = self.shared().while_running(|member, now| member.set(now, key, value.as_ref()));
+        self.explain(set)
+    }
+
+    /// Removes a register of this member. Has no effect if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Register`] if the key is invalid. After the end of this member, the same errors as [`set`](Self::set).
+    pub fn remove(&self, key: &str) -> Result<(), Error> {
+        let removed = self.shared().while_running(|member, now| member.remove(now, key));
+        self.explain(removed)
+    }
+
+    /// Replaces [`RegisterError::Leaving`] by the reason if the member has ended unexpectedly. `result` is `None` if it
+    /// had ended before the call.
+    pub(crate) fn explain(&self, result: Option<Result<(), RegisterError>>) -> Result<(), Error> {
+        match result.unwrap_or(Err(RegisterError::Leaving)) {
+            Err(RegisterError::Leaving) => Err(self
+                .with_node(|node| unexpected_end(node).cloned())
+                .map_or(RegisterError::Leaving.into(), Error::Ended)),
+            result => Ok(result?),
+        }
+    }
+}
+
+/// # Reading registers
+impl<M: Membership> Handle<M> {
+    /// Returns the value of a register of a member that is alive or suspected. It can be this member.
+    #[doc(alias = "tag")]
+    #[must_use]
+    pub fn get(&self, member: &str, key: &str) -> Option<Value> {
+        self.with(|node, _| live_member(node, member)?.register(key).map(Value::from))
+    }
+
+    /// Returns the [listed](swim_core::Member::listed_registers) registers of a member that is alive or suspected, sorted
+    /// by key.
+    #[doc(alias = "tag")]
+    #[must_use]
+    pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
+        self.with(|node, _| {
+            let Some(member) = live_member(node, member) else { return Vec::new() };
+            member.listed_registers().map(|(key, value)| (key.into(), value.into())).collect()
+        })
+    }
+}
+
+/// # Joining and leaving
+impl<M: Membership> Handle<M> {
+    /// Waits until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
+    /// seeds and no other one responds within 4 s.
+    ///
+    /// ```
+    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
+    /// cluster.joined().await?;
+    /// println!("{} members", cluster.members().len());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Join`] if no seed has responded within 4 s. The member keeps trying, so a later call can succeed. If
+    /// this member ends first, the same errors as [`set`](Self::set).
+    pub async fn joined(&self) -> Result<(), Error> {
+        /// Returns a number that changes with the status.
+        fn phase<M: Membership>(member: &M) -> u64 {
+            match member.node().join_status() {
+                JoinStatus::Joining { until } => until.map_or(1, Instant::as_nanos),
+                _ => 0,
+            }
+        }
+
+        let waiter = self.owner.shared.lock().watchers.register();
+        poll_fn(|cx| {
+            let mut state = self.owner.shared.lock();
+            let until = match state.machine.node().join_status() {
+                JoinStatus::Joining { until } => until,
+                JoinStatus::Failed(error) => return Poll::Ready(Err(error.into())),
+                _ => return Poll::Ready(Ok(())),
+            };
+            if state.has_ended() {
+                let reason = unexpected_end(state.machine.node()).cloned();
+                return Poll::Ready(Err(reason.map_or(RegisterError::Leaving.into(), Error::Ended)));
+            }
+            if let Some(until) = until {
+                state.alarm = Some(until);
+                state.wake_driver_by(until);
+            }
+            let version = Version { current: phase::<M>, seen: phase(&*state.machine) };
+            state.deferred.drop_wakers(waiter.wait(version, cx.waker()));
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Joins the cluster through any of these members; see [`Node::join`]. Returns immediately, and events report the
+    /// outcome. Has no effect after the end of this member.
+    pub fn join(&self, seeds: &[impl Clone + Into<Addr>]) {
+        let seeds: Vec<Addr> = seeds.iter().cloned().map(Into::into).collect();
+        self.owner.shared.while_running(|member, now| member.join(now, &seeds));
+    }
+
+    /// Returns whether this member reaches others, and if not, whether any may be running. A missing value or member really
+    /// does not exist only if the state [knows the cluster](swim_core::Contact::knows_cluster).
+    #[must_use]
+    pub fn contact(&self) -> swim_core::Contact {
+        // A node has no timer for the end of its join, so it may not have noticed that.
+        if let JoinStatus::Joining { until: Some(until) } = self.with_node(Node::join_status)
+            && until <= self.now()
+        {
+            self.owner.shared.while_running(M::handle_timeout);
+        }
+        self.with_node(Node::contact)
+    }
+
+    /// Leaves the cluster, and waits until the driver has stopped. A member that exchanges messages first completes the
+    /// requests in progress, for up to 1 s, and waits until all that it has sent or written has arrived: as long as bytes
+    /// make progress, and for up to 8 s. Any member waits until another one has its writes to state channels.
+    ///
+    /// Returns whether all has arrived, and the node has ended by itself: after others have confirmed that it left, or
+    /// after its [`leave_timeout`](swim_core::Config::leave_timeout). [`Node::leave_confirmations`] distinguishes the
+    /// two. A warning in the log says what has not arrived. If all other members have failed, a write that none of them is known to
+    /// have has not arrived.
+    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
+    pub async fn leave(&self) -> bool {
+        self.leave_by(M::leave).await
+    }
+
+    /// Like [`leave`](Self::leave), for a program that waits for at most `time`. Requests and messages get all of it,
+    /// with or without progress, except for the last second, or the second half of a shorter time. That is reserved to
+    /// notify the other members. After `time`, but no earlier than after 0.2 s, the member ends without their confirmation.
+    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
+    pub async fn leave_within(&self, time: Duration) -> bool {
+        let leave = self.leave_by_deadline(time);
+        if self.owner.shared.runtime.get().is_none() || self.owner.shared.lock().has_ended() {
+            return leave.await;
+        }
+        if let Ok(left) = self.timeout(time.clamp(NOTICE_TIME, LEAVE_TIME_MAX), leave).await {
+            return left;
+        }
+        self.shutdown().await;
+        self.with(|member, _| {
+            member.node().local().state() == swim_core::State::Left && member.leave_warning().is_none()
+        })
+    }
+
+    /// Like [`leave_within`](Self::leave_within), but waits for the confirmations of other members beyond `time`. For
+    /// callers with their own timer.
+    #[doc(hidden)]
+    pub async fn leave_by_deadline(&self, time: Duration) -> bool {
+        let reserved = Duration::from_secs(1).min(time / 2);
+        self.leave_by(|member, now| member.leave_within(now, time - reserved)).await
+    }
+
+    /// Leaves it to the caller to report [`Membership::leave_warning`]. For bindings that have their own log.
+    #[doc(hidden)]
+    pub fn mute_leave_warning(&self) {
+        self.owner.shared.lock().end_warning =
+            Some(|member| unexpected_end(member.node()).map(ToString::to_string));
+    }
+
+    async fn leave_by(&self, leave: impl FnOnce(&mut M, Instant)) -> bool {
+        self.owner.shared.lock().end_warning.get_or_insert(M::leave_warning);
+        self.owner.shared.while_running(leave);
+        self.closed().await;
+        self.with(|member, _| member.node().has_left() && member.leave_warning().is_none())
+    }
+
+    /// Waits until this member has ended. Returns the reason: [`Fact::HasLeft`], [`Fact::NameConflict`] or
+    /// [`Fact::Banned`]; `None` if the program ended it without leaving.
+    pub async fn close_reason(&self) -> Option<Fact> {
+        self.closed().await;
+        self.with_node(|node| node.ended_by().cloned())
+    }
+
+    /// Changes the address that the other members use, and keeps the registers. A member that chose its own address
+    /// no longer does so from now on.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Config`], if nothing can be sent to this address.
+    pub fn advertise(&self, addr: impl Into<Addr>) -> Result<(), Error> {
+        let addr = addr.into();
+        self.owner.shared.while_running(|member, now| member.advertise(now, &addr)).transpose()?;
+        *self.owner.shared.address.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        Ok(())
+    }
+
+    /// Bans a member. The ban spreads to the other members, which requires that this member has an
+    /// [identity](crate::Identity) signed by the same operator. Members that do not
+    /// [require identities](swim_core::Member::requires_identity) still accept messages from the banned one.
+    #[must_use = "the ban may have been rejected"]
+    pub fn ban(&self, ban: &swim_core::Ban) -> BanOutcome {
+        self.with(|member, now| member.ban(now, ban))
+    }
+}
+
+/// # Monitoring
+impl<M: Membership> Handle<M> {
+    /// Returns the counters of this member in the text format of Prometheus. The names are those that the program
+    /// `swim` serves at `/metrics`, so a service that returns this text can be scraped in the same way.
+    #[must_use]
+    pub fn metrics(&self) -> String {
+        let cluster = self.owner.shared.cluster.get().map_or("", String::as_str);
+        let mut metrics = self.with(|member, _| {
+            let mut metrics = Metrics::new(cluster, member.node().local().name());
+            member.add_metrics(&mut metrics);
+            metrics
+        });
+        self.stats().add_metrics(&mut metrics);
+        metrics.into_string()
+    }
+
+    /// Returns the mean round trip of pings between this member and another one, if there were some.
+    #[must_use]
+    pub fn round_trip(&self, member: &str) -> Option<Duration> {
+        let member = Name::new(member).ok()?.id();
+        self.with_node(|node| node.round_trip(member))
+    }
+
+    /// Returns the share of this member's pings that were lost in the last two minutes, from 0 to 1; see
+    /// [`Node::packet_loss`].
+    #[must_use]
+    pub fn packet_loss(&self) -> Option<f64> {
+        self.with_node(Node::packet_loss)
+    }
+
+    /// Returns the live members that report [lasting packet loss](swim_core::Member::is_lossy), which may include this one.
+    /// If they are the majority, the fault is in the network.
+    #[must_use]
+    pub fn lossy_members(&self) -> Vec<Peer> {
+        self.with_node(|node| node.lossy_members().map(|member| member.to_peer()).collect())
+    }
+
+    /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
+    pub fn with_node<R>(&self, f: impl FnOnce(&Node) -> R) -> R {
+        f(self.owner.shared.lock().machine.node())
+    }
+}
+
+/// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(shared: &Arc<Shared<M>>, farewell: Option<fn(&mut M, Instant)>) -> (Self, Events<M>) {
         let owner = Owner { shared: Arc::clone(shared), farewell };
@@ -204,274 +577,6 @@ impl<M: Machine> Handle<M> {
     }
 }
 
-impl<M: Membership> Handle<M> {
-    /// Calls `f` with the node. It blocks the driver, like [`with`](Self::with), but transmits nothing.
-    pub fn with_node<R>(&self, f: impl FnOnce(&Node) -> R) -> R {
-        f(self.owner.shared.lock().machine.node())
-    }
-
-    /// Returns the members that are alive or suspected, starting with this one.
-    ///
-    /// ```
-    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
-    /// for member in cluster.members() {
-    ///     println!("{} at {}", member.name, member.addr);
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn members(&self) -> Vec<Peer> {
-        self.with(|member, _| member.node().members().map(|member| member.to_peer()).collect())
-    }
-
-    /// Returns the member with this id, whatever its state. Messages identify their sender by id.
-    #[must_use]
-    pub fn peer(&self, id: MemberId) -> Option<Peer> {
-        self.with(|member, _| member.node().member_by_id(id).map(|member| member.to_peer()))
-    }
-
-    /// Returns a stream of the members with their registers, with an item after each change. Any number of tasks can
-    /// watch.
-    ///
-    /// ```
-    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
-    /// let mut watch = cluster.watch();
-    /// while let Some(members) = watch.next().await {
-    ///     println!("{} members", members.len());
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn watch(&self) -> Watch<M> {
-        Watch::new(Arc::clone(&self.owner.shared))
-    }
-
-    /// Returns a stream of the differences between two states of the member list, for the members that match.
-    ///
-    /// ```
-    /// # use swim_driver::{Change, Handle};
-    /// # async fn example(cluster: Handle) -> Result<(), swim_driver::Error> {
-    /// let mut indexers = cluster.changes(|member| member.registers.get("role").is_some_and(|role| **role == *b"indexer"));
-    /// while let Some(change) = indexers.next().await {
-    ///     match change {
-    ///         Change::Added(member) => println!("{} at {}", member.peer.name, member.peer.addr),
-    ///         Change::Removed(member) => println!("{} is gone", member.peer.name),
-    ///         _ => {}
-    ///     }
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn changes(&self, matches: impl Fn(&Entry) -> bool + Send + 'static) -> Changes<M> {
-        Changes::new(self.watch(), matches)
-    }
-
-    /// Waits until this member has ended. Returns the reason: [`Fact::HasLeft`], [`Fact::NameConflict`] or
-    /// [`Fact::Banned`]; `None` if the program ended it without leaving.
-    pub async fn close_reason(&self) -> Option<Fact> {
-        self.closed().await;
-        self.with_node(|node| node.ended_by().cloned())
-    }
-
-    /// Returns the mean round trip of pings between this member and another one, if there were some.
-    #[must_use]
-    pub fn round_trip(&self, member: &str) -> Option<Duration> {
-        let member = Name::new(member).ok()?.id();
-        self.with_node(|node| node.round_trip(member))
-    }
-
-    /// Returns the share of this member's pings that were lost in the last two minutes, from 0 to 1; see
-    /// [`Node::packet_loss`].
-    #[must_use]
-    pub fn packet_loss(&self) -> Option<f64> {
-        self.with_node(Node::packet_loss)
-    }
-
-    /// Returns the live members that report [lasting packet loss](swim_core::Member::is_lossy), which may include this one.
-    /// If they are the majority, the fault is in the network.
-    #[must_use]
-    pub fn lossy_members(&self) -> Vec<Peer> {
-        self.with_node(|node| node.lossy_members().map(|member| member.to_peer()).collect())
-    }
-
-    /// Waits until `are_ready` returns `true` for the members, and returns them. Returns `None` if this member has
-    /// ended.
-    ///
-    /// ```
-    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
-    /// let members = cluster.wait_for(|members| members.len() >= 3).await;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn wait_for(&self, mut are_ready: impl FnMut(&Roster) -> bool) -> Option<Roster> {
-        let mut watch = self.watch();
-        loop {
-            let members = poll_fn(|cx| watch.poll_shared(cx)).await?;
-            if are_ready(&members) {
-                return Some(Arc::unwrap_or_clone(members));
-            }
-        }
-    }
-
-    /// Changes the address that the other members use, and keeps the registers. A member that chose its own address
-    /// no longer does so from now on.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Config`], if nothing can be sent to this address.
-    pub fn advertise(&self, addr: impl Into<Addr>) -> Result<(), Error> {
-        let addr = addr.into();
-        self.owner.shared.while_running(|member, now| member.advertise(now, &addr)).transpose()?;
-        *self.owner.shared.address.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        Ok(())
-    }
-
-    /// Joins the cluster through any of these members; see [`Node::join`]. Returns immediately, and events report the
-    /// outcome. Has no effect after the end of this member.
-    pub fn join(&self, seeds: &[impl Clone + Into<Addr>]) {
-        let seeds: Vec<Addr> = seeds.iter().cloned().map(Into::into).collect();
-        self.owner.shared.while_running(|member, now| member.join(now, &seeds));
-    }
-
-    /// Bans a member. The ban spreads to the other members, which requires that this member has an
-    /// [identity](crate::Identity) signed by the same operator. Members that do not
-    /// [require identities](swim_core::Member::requires_identity) still accept messages from the banned one.
-    #[must_use = "the ban may have been rejected"]
-    pub fn ban(&self, ban: &swim_core::Ban) -> BanOutcome {
-        self.with(|member, now| member.ban(now, ban))
-    }
-
-    /// Returns whether this member reaches others, and if not, whether any may be running. A missing value or member really
-    /// does not exist only if the state [knows the cluster](swim_core::Contact::knows_cluster).
-    #[must_use]
-    pub fn contact(&self) -> swim_core::Contact {
-        // A node has no timer for the end of its join, so it may not have noticed that.
-        if let JoinStatus::Joining { until: Some(until) } = self.with_node(Node::join_status)
-            && until <= self.now()
-        {
-            self.owner.shared.while_running(M::handle_timeout);
-        }
-        self.with_node(Node::contact)
-    }
-
-    /// Waits until this member has joined its cluster, or is its first member: it has no seeds, or it is one of its
-    /// seeds and no other one responds within 4 s.
-    ///
-    /// ```
-    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
-    /// cluster.joined().await?;
-    /// println!("{} members", cluster.members().len());
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Join`] if no seed has responded within 4 s. The member goes on trying, so a later call can succeed. If
-    /// this member ends first, the same errors as [`set`](Self::set).
-    pub async fn joined(&self) -> Result<(), Error> {
-        /// Returns a number that changes with the status.
-        fn phase<M: Membership>(member: &M) -> u64 {
-            match member.node().join_status() {
-                JoinStatus::Joining { until } => until.map_or(1, Instant::as_nanos),
-                _ => 0,
-            }
-        }
-
-        let waiter = self.owner.shared.lock().watchers.register();
-        poll_fn(|cx| {
-            let mut state = self.owner.shared.lock();
-            let until = match state.machine.node().join_status() {
-                JoinStatus::Joining { until } => until,
-                JoinStatus::Failed(error) => return Poll::Ready(Err(error.into())),
-                _ => return Poll::Ready(Ok(())),
-            };
-            if state.has_ended() {
-                let reason = unexpected_end(state.machine.node()).cloned();
-                return Poll::Ready(Err(reason.map_or(RegisterError::Leaving.into(), Error::Ended)));
-            }
-            if let Some(until) = until {
-                state.alarm = Some(until);
-                state.wake_driver_by(until);
-            }
-            let version = Version { current: phase::<M>, seen: phase(&*state.machine) };
-            state.deferred.drop_wakers(waiter.wait(version, cx.waker()));
-            Poll::Pending
-        })
-        .await
-    }
-
-    /// Leaves the cluster, and waits until the driver has stopped. A member that exchanges messages first completes the
-    /// requests in progress, for up to 1 s, and waits until all that it has sent or written has arrived: as long as bytes
-    /// make progress, and for up to 8 s. Any member waits until another one has its writes to state channels.
-    ///
-    /// Returns whether all has arrived, and the node has ended by itself: after others have confirmed that it left, or
-    /// after its [`leave_timeout`](swim_core::Config::leave_timeout). [`Node::leave_confirmations`] distinguishes the
-    /// two. A warning in the log says what has not arrived. If all other members have failed, a write that none of them is known to
-    /// have has not arrived.
-    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
-    pub async fn leave(&self) -> bool {
-        self.leave_by(M::leave).await
-    }
-
-    /// Like [`leave`](Self::leave), for a program that waits for at most `time`. Requests and messages get all of it,
-    /// with or without progress, except for the last second, or the second half of a shorter time. That is reserved to
-    /// notify the other members. After `time`, but no earlier than after 0.2 s, the member ends without their confirmation.
-    #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
-    pub async fn leave_within(&self, time: Duration) -> bool {
-        let leave = self.leave_by_deadline(time);
-        if self.owner.shared.runtime.get().is_none() || self.owner.shared.lock().has_ended() {
-            return leave.await;
-        }
-        if let Ok(left) = self.timeout(time.clamp(NOTICE_TIME, LEAVE_TIME_MAX), leave).await {
-            return left;
-        }
-        self.shutdown().await;
-        self.with(|member, _| {
-            member.node().local().state() == swim_core::State::Left && member.leave_warning().is_none()
-        })
-    }
-
-    /// Like [`leave_within`](Self::leave_within), but waits for the confirmations of other members beyond `time`. For
-    /// callers with their own timer.
-    #[doc(hidden)]
-    pub async fn leave_by_deadline(&self, time: Duration) -> bool {
-        let reserved = Duration::from_secs(1).min(time / 2);
-        self.leave_by(|member, now| member.leave_within(now, time - reserved)).await
-    }
-
-    /// Leaves it to the caller to report [`Membership::leave_warning`]. For bindings that have their own log.
-    #[doc(hidden)]
-    pub fn mute_leave_warning(&self) {
-        self.owner.shared.lock().end_warning =
-            Some(|member| unexpected_end(member.node()).map(ToString::to_string));
-    }
-
-    async fn leave_by(&self, leave: impl FnOnce(&mut M, Instant)) -> bool {
-        self.owner.shared.lock().end_warning.get_or_insert(M::leave_warning);
-        self.owner.shared.while_running(leave);
-        self.closed().await;
-        self.with(|member, _| member.node().has_left() && member.leave_warning().is_none())
-    }
-
-    /// Returns the counters of this member in the text format of Prometheus. The names are those that the program
-    /// `swim` serves at `/metrics`, so a service that returns this text can be scraped in the same way.
-    #[must_use]
-    pub fn metrics(&self) -> String {
-        let cluster = self.owner.shared.cluster.get().map_or("", String::as_str);
-        let mut metrics = self.with(|member, _| {
-            let mut metrics = Metrics::new(cluster, member.node().local().name());
-            member.add_metrics(&mut metrics);
-            metrics
-        });
-        self.stats().add_metrics(&mut metrics);
-        metrics.into_string()
-    }
-}
-
 /// Returns why a node has ended, unless it left on request.
 pub(crate) fn unexpected_end(node: &Node) -> Option<&Fact> {
     node.ended_by().filter(|last| !matches!(last, Fact::HasLeft))
@@ -510,75 +615,6 @@ impl<M: Machine> fmt::Debug for Handle<M> {
 /// The value of a register. It prints as text.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(Arc<[u8]>);
-
-impl<M: Membership + SetRegisters> Handle<M> {
-    /// Sets a register of this member, which all others can read. Has no effect if it already has this value.
-    ///
-    /// ```
-    /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
-    /// cluster.set("role", "primary")?;
-    /// let role = cluster.get("bob", "role");
-    /// if role.is_some_and(|role| role.as_str() == Some("primary")) {
-    ///     println!("bob is also a primary");
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Register`] if the key, the value or all registers together are too long, or if this member is leaving
-    /// or has left. [`Error::Ended`] if it has ended for another reason, such as a name conflict.
-    pub fn set(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), Error> {
-        let set = self.shared().while_running(|member, now| member.set(now, key, value.as_ref()));
-        self.explain(set)
-    }
-
-    /// Removes a register of this member. Has no effect if it does not exist.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Register`] if the key is invalid. After the end of this member, the same errors as [`set`](Self::set).
-    pub fn remove(&self, key: &str) -> Result<(), Error> {
-        let removed = self.shared().while_running(|member, now| member.remove(now, key));
-        self.explain(removed)
-    }
-
-    /// Replaces [`RegisterError::Leaving`] by the reason if the member has ended unexpectedly. `result` is `None` if it
-    /// had ended before the call.
-    pub(crate) fn explain(&self, result: Option<Result<(), RegisterError>>) -> Result<(), Error> {
-        match result.unwrap_or(Err(RegisterError::Leaving)) {
-            Err(RegisterError::Leaving) => Err(self
-                .with_node(|node| unexpected_end(node).cloned())
-                .map_or(RegisterError::Leaving.into(), Error::Ended)),
-            result => Ok(result?),
-        }
-    }
-}
-
-impl<M: Membership> Handle<M> {
-    /// Returns the value of a register of a member that is alive or suspected. It can be this member.
-    #[must_use]
-    pub fn get(&self, member: &str, key: &str) -> Option<Value> {
-        self.with(|node, _| live_member(node, member)?.register(key).map(Value::from))
-    }
-
-    /// Returns the [listed](swim_core::Member::listed_registers) registers of a member that is alive or suspected, sorted
-    /// by key.
-    #[must_use]
-    pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
-        self.with(|node, _| {
-            let Some(member) = live_member(node, member) else { return Vec::new() };
-            member.listed_registers().map(|(key, value)| (key.into(), value.into())).collect()
-        })
-    }
-
-    /// Returns the name of this member.
-    #[must_use]
-    pub fn name(&self) -> swim_core::Name {
-        self.with_node(|node| node.local().name().clone())
-    }
-}
 
 fn live_member<'a>(node: &'a impl Membership, name: &str) -> Option<Member<'a>> {
     node.node()

@@ -46,6 +46,11 @@
 //! [`Runtime`]. It starts threads only for [`drive_on_thread`], to resolve the host names of members to join, because
 //! the system's resolver blocks, to notice a new address of the host, and to save the state.
 
+// Rustdoc lists the methods of `Handle` in the order of these modules, so the common ones come first.
+mod handle;
+#[cfg(feature = "talk")]
+pub mod talk;
+
 mod address;
 mod builder;
 mod channel;
@@ -55,7 +60,6 @@ mod discovery;
 mod endpoint;
 mod error;
 mod events;
-mod handle;
 mod io;
 mod key;
 mod key_text;
@@ -74,8 +78,6 @@ mod state;
 mod state_file;
 mod streams;
 mod system;
-#[cfg(feature = "talk")]
-pub mod talk;
 mod tasks;
 mod transport;
 mod turn;

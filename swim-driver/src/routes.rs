@@ -306,6 +306,7 @@ where
     thread::Builder::new().name("swim-address".into()).spawn(run).map(drop)
 }
 
+/// # Address changes
 impl<M: Membership + Send + 'static> Handle<M> {
     /// Follows the address of this host, as a [`Builder`](crate::Builder) does. A member that is bound to all addresses
     /// advertises another one when its own is gone or fails, and members answer through the other. While it knows no

@@ -13,12 +13,10 @@ use swim_core::Machine;
 use crate::handle::Handle;
 use crate::lock::{DeferredWakes, Lock, Locked};
 
-/// Tasks and timers. Code that uses these functions runs on tokio, on smol, and in the simulator.
+/// # Tasks and timers
 ///
-/// # Panics
-///
-/// All of them panic if the machine's driver has no [`Runtime`](crate::Runtime). The adapters for tokio and smol set
-/// it.
+/// Code that uses these methods runs on Tokio, on smol, and in the simulator. They panic if the driver has no
+/// [`Runtime`](crate::Runtime). The adapters for Tokio and smol provide one.
 impl<M: Machine> Handle<M> {
     /// Starts a task. It continues if the returned [`Task`] is dropped. Awaiting that returns the result.
     pub fn spawn<F>(&self, future: F) -> Task<F::Output>

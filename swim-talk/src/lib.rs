@@ -98,7 +98,7 @@
 //! | bytes, without a check of types | [`open`](Talk::open), [`publish`](Talk::publish), [`tell`](Talk::tell), [`broadcast`](Talk::broadcast), [`ask`](Talk::ask) | as above | [`next_delivery`](Talk::next_delivery), [`answer`](Talk::answer), [`next_reply`](Talk::next_reply) |
 //! | monitoring | | [`Warning`](Notice::Warning) | [`stats`](Talk::stats), [`load`](Talk::load) |
 //!
-//! `poll_ready`, its numbers, and the functions that return warnings are for drivers that wake tasks. A loop needs none of them.
+//! `poll_ready`, its numbers, and `next_warning` are for drivers that wake tasks. An event loop needs none of them.
 //!
 //! # Routing
 //!
@@ -118,6 +118,7 @@
 //! # Features
 //!
 //! * `postcard` (default) and `json`: typed [`Topic`]s with values in that format.
+//! * `ring`: encrypts faster, with the `ring` crate. It needs a C compiler.
 
 #![no_std]
 #![forbid(unsafe_code)]

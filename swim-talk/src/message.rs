@@ -15,6 +15,9 @@ use crate::schema::SenderSchema;
 use crate::topic::{CodecError, TopicId};
 
 /// An item of an inbox, returned by [`Talk::next_delivery`](crate::Talk::next_delivery).
+///
+/// This enum is for inboxes of bytes. Prefer the typed [`Talk::next_message`](crate::Talk::next_message), which reports
+/// lost messages as a [`MessageLoss`](crate::MessageLoss).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Delivery {

@@ -19,7 +19,9 @@ use crate::node::handoff::Receivers;
 use crate::stats::DropReason;
 use crate::transport::exchange::{AboutChannels, Opening, Phase, Purpose, Request, Writing};
 
-/// State channels: values that belong to the cluster, and that any member may set.
+/// # State channels
+///
+/// A state channel is a value that belongs to the cluster, and that any member may set.
 impl Node {
     /// Sets a state channel. The value lasts until the next write, for as long as any member runs that has it.
     ///
@@ -39,7 +41,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// Those of [`set_state`](Self::set_state).
+    /// See [`set_state`](Self::set_state).
     pub fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
         self.write_channel(now, channel, None)
     }
@@ -135,7 +137,7 @@ impl Node {
     }
 }
 
-/// Received messages.
+// Received messages.
 impl Node {
     /// Handles a register that another member sends.
     pub(super) fn on_register(
@@ -204,7 +206,7 @@ impl Node {
     }
 }
 
-/// Streams.
+// Streams.
 impl Node {
     /// Adds what concerns channels to the request of an outbound stream.
     pub(super) fn with_channel_request(&self, purpose: &Purpose, mut writing: Writing) -> Writing {

@@ -23,7 +23,7 @@ use crate::sync::join_status::{JoinError, JoinStatus, SeedList};
 use crate::sync::seed_timeout;
 use crate::timers::Timer;
 
-/// Commands.
+/// # Joining and leaving
 impl Node {
     /// Joins the cluster through any of these members, and retries until one of them responds.
     ///
@@ -97,7 +97,12 @@ impl Node {
         self.advance(now);
         self.leave_after_handoff(time);
     }
+}
 
+/// # Registers
+///
+/// A register is a small key and value that a member publishes. The agent calls it a *tag*.
+impl Node {
     /// Sets a register of this node, which every member can read. Nothing is sent if it has this value already.
     ///
     /// A key `state/<channel>` is listed like any other, and also writes to that [state channel](Self::set_state).
@@ -105,6 +110,7 @@ impl Node {
     /// # Errors
     ///
     /// [`RegisterError`] names the limit that the key, the value or all registers together would exceed.
+    #[doc(alias = "tag")]
     pub fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError> {
         self.record(now, &JournalInput::Set { key, value });
         self.write_register(now, key, Some(value))
@@ -167,7 +173,7 @@ impl Node {
     }
 }
 
-/// Settings.
+/// # Settings and keys
 impl Node {
     /// Changes the settings. Any field can change at any time, on one node after the other.
     ///

@@ -16,7 +16,7 @@ pub const LOST_PEERS: &str =
 /// Cause for a node that is the [last one](Contact::Last) after a failure.
 pub const ENDED_PEERS: &str = "all other members have failed or left, and this one is the last";
 
-/// Contact with other members.
+/// # Contact with other members
 impl Node {
     /// Returns whether this node reaches other members, and if not, whether any may be running, as of its last call. O(1) while
     /// another member is live.

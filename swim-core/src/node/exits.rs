@@ -10,6 +10,7 @@ use crate::node::commands::JournalInput;
 use crate::stats::DropReason;
 use crate::transport::exchange::{Phase, Purpose};
 
+/// # Detecting process exits
 impl Node {
     /// Detects within some round trips that the process of a member has ended, instead of seconds later by probes.
     /// [`Fact::Exited`](crate::Fact::Exited) reports it.

@@ -24,6 +24,7 @@ use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::{Outgoing, Recipient};
 
+/// # Bans
 impl Node {
     /// Bans a member in the whole cluster: all members reject identities of this name that were issued before the ban.
     /// This node needs an [identity](swim_codec::Keyring::set_identity) to verify the ban's signature.

@@ -234,7 +234,7 @@ impl Node {
     }
 }
 
-/// Links, for a machine around the node.
+// Links, for a machine around the node.
 impl Node {
     /// Enables links. From now on, [`accept_link`](Self::accept_link) returns inbound ones.
     #[doc(hidden)]
@@ -346,7 +346,7 @@ impl Node {
     }
 }
 
-/// Conversion of a stream into a link.
+// Conversion of a stream into a link.
 impl Node {
     /// Hands a stream that has requested a link over to the machine around this node.
     pub(super) fn hand_over_link(&mut self, exchange: Exchange) {

@@ -9,7 +9,7 @@ use crate::members::view::Member;
 use crate::node::Node;
 use crate::node::commands::JournalInput;
 
-/// Packet loss.
+/// # Packet loss
 impl Node {
     /// Measures the packet loss of this node with the probes that it sends anyway, and tells the other members while it is
     /// [lossy](Member::is_lossy). That changes no failure detection, timer or route. The builders of the adapters call this.

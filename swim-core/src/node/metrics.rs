@@ -112,6 +112,7 @@ const fn state_label(state: State) -> &'static str {
     }
 }
 
+/// # Prometheus metrics
 impl Node {
     /// Adds the metrics of this node to others.
     pub fn add_metrics(&self, metrics: &mut Metrics) {

@@ -8,40 +8,44 @@ use core::net::IpAddr;
 use core::panic::AssertUnwindSafe;
 use core::time::Duration;
 
-use swim_codec::{
-    Addr, AddrRef, ClusterId, Coordinate, Headers, Incarnation, KeyMismatches, Keyring, MemberId, Status,
-};
+use swim_codec::{Addr, AddrRef, ClusterId, Coordinate, KeyMismatches, MemberId};
 
 use crate::channels::Channels;
-use crate::config::{Config, ConfigError, Local, validate_addr};
+use crate::config::Config;
 use crate::context::Context;
 use crate::detector::Detector;
 use crate::detector::watch::Watches;
 use crate::event::{Event, Fact};
 use crate::limits::{BadSignatureLimit, BadTagLimit, IntroductionLimit, RateLimit};
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
+use crate::members::MemberIndex;
 use crate::members::coordinate::estimate;
-use crate::members::row::Belief;
-use crate::members::view::{Member, Members};
+use crate::members::view::Member;
 use crate::members::zones::Zones;
-use crate::members::{MemberIndex, Table};
 use crate::node::commands::{Journal, JournalInput};
 use crate::node::handoff::Handoff;
 use crate::node::links::AcceptedLink;
 use crate::refutation::Refutation;
 use crate::replay::ReplayProtection;
-use crate::rng::{Rng, first_sequence};
 use crate::stats::{Load, Stats};
 use crate::sync::Sync;
 use crate::timers::Timer;
 use crate::transport::Outgoing;
 use crate::verify::Verify;
 
-mod channels;
-mod claims;
+// Rustdoc lists the methods of `Node` in the order of these modules, so the common ones come first.
+mod basics;
+
 pub(crate) mod commands;
-mod compose;
+
+mod channels;
+
+pub(crate) mod snapshot;
+
 pub(crate) mod contact;
+
+mod claims;
+mod compose;
 mod exits;
 mod handoff;
 mod identities;
@@ -50,7 +54,6 @@ pub(crate) mod links;
 mod loss;
 pub(crate) mod metrics;
 mod receive;
-pub(crate) mod snapshot;
 mod streams;
 
 /// Deadlines after this time never expire.
@@ -58,13 +61,22 @@ const LAST: Instant = Instant::from_nanos(u64::MAX - 1);
 /// Upper bound of [`Config::gossip_fanout`].
 const FANOUT_MAX: usize = 16;
 
-/// One member of a cluster.
+/// One member of a cluster, as a sans-IO state machine.
 ///
-/// It has three kinds of methods. *Commands* ([`join`](Self::join), [`leave`](Self::leave), [`set`](Self::set),
-/// [`remove`](Self::remove)) are for the application. `handle_*` and `poll_*` are for the driver, see [`Machine`]. All
-/// others are queries and change nothing.
+/// An application that uses an adapter rarely needs this type, because the adapter's `Handle` has the common methods.
 ///
-/// After a command or a `handle_*`, call [`poll_transmit`](Machine::poll_transmit) and
+/// | task | methods |
+/// |---|---|
+/// | [Creating a node](#creating-a-node) | [`new`](Self::new) |
+/// | [Members](#members) | [`members`](Self::members), [`member`](Self::member), [`local`](Self::local) |
+/// | [Joining and leaving](#joining-and-leaving) | [`join`](Self::join), [`join_status`](Self::join_status), [`leave`](Self::leave) |
+/// | [Registers](#registers) | [`set`](Self::set), [`remove`](Self::remove) |
+/// | [State channels](#state-channels) | [`set_state`](Self::set_state), [`channel`](Self::channel) |
+/// | [Saving a snapshot](#saving-a-snapshot) | [`snapshot`](Self::snapshot), [`restore`](Self::restore) |
+/// | [Status and counters](#status-and-counters) | [`stats`](Self::stats), [`health`](Self::health), [`ended_by`](Self::ended_by) |
+///
+/// An event loop drives a node through the `handle_*` and `poll_*` methods of [`Machine`]. After each `handle_*`
+/// method, and each other method that changes the node, call [`poll_transmit`](Machine::poll_transmit) and
 /// [`poll_event`](Machine::poll_event) until they return `None`, and then [`poll_timeout`](Machine::poll_timeout).
 pub struct Node {
     cx: Context,
@@ -95,65 +107,6 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node without other members.
-    ///
-    /// `seed` determines every random choice. Take it from the operating system, or from a test.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`] names the field of `config` that is out of range, or rejects an address in `local` to which
-    /// nothing can be sent.
-    pub fn new(
-        config: Config,
-        local: Local,
-        keyring: Keyring,
-        seed: [u8; 32],
-        now: Instant,
-    ) -> Result<Self, ConfigError> {
-        config.validate()?;
-        let local = Local { addr: local.addr.canonical(), ..local };
-        validate_addr(&local.addr)?;
-        let now = now.min(LAST);
-        let mut rng = Rng::new(seed);
-        let belief = Belief {
-            addr: local.addr,
-            epoch: local.epoch,
-            incarnation: Incarnation::default(),
-            status: Status::Alive,
-        };
-        let table = Table::new(local.cluster, local.name, belief, now, &mut rng);
-        let replay = ReplayProtection::new(config.max_members, &mut rng);
-        let introductions = IntroductionLimit::new(now, &mut rng);
-        let headers = Headers::new(local.cluster, table.local().id, local.epoch, first_sequence(seed));
-        let mut cx = Context::new(config, local.cluster, keyring, headers, table, now, rng);
-        cx.announce_arrival(MemberIndex::LOCAL);
-        let heal_interval = cx.config.heal_interval;
-        cx.timers.set(Timer::Heal, now + heal_interval / 2 + cx.rng.duration_up_to(heal_interval));
-        let mut node = Self {
-            cx,
-            detector: Detector::default(),
-            watches: Watches::default(),
-            sync: Sync::new(),
-            verify: Verify::default(),
-            refutation: Refutation::default(),
-            channels: Channels::default(),
-            handoff: Handoff::Idle,
-            leave_confirmed_by: BTreeSet::new(),
-            introductions,
-            subject_pings: RateLimit::default(),
-            replay,
-            has_links: false,
-            accepted_links: VecDeque::new(),
-            payloads: VecDeque::new(),
-            bad_tags: BadTagLimit::default(),
-            bad_signatures: BadSignatureLimit::default(),
-            mismatches: KeyMismatches::default(),
-            journal: None,
-        };
-        node.publish_identity();
-        Ok(node)
-    }
-
     /// Records all further calls and results of this node in `journal`, including calls of a machine around it.
     #[doc(hidden)]
     pub fn keep_journal(&mut self, journal: Box<dyn Journal>) {
@@ -258,7 +211,7 @@ impl Machine for Node {
     }
 }
 
-/// Time.
+// Time.
 impl Node {
     /// Advances the node's time, which never goes backwards. A call much later than the next deadline reveals a stall.
     pub(crate) fn advance(&mut self, now: Instant) {
@@ -398,43 +351,8 @@ fn draw_for_gossip(cx: &mut Context) -> ([MemberIndex; FANOUT_MAX], u8) {
     (picked, u8::try_from(count).unwrap_or(fanout))
 }
 
-/// Queries.
+/// # Status and counters
 impl Node {
-    /// Returns the live and suspect members, this node first (until it leaves). O(1) for each.
-    #[must_use]
-    pub fn members(&self) -> Members<'_> {
-        Members::new(&self.cx.table, &self.cx.registers)
-    }
-
-    /// Returns the members that have failed or left and are not forgotten yet.
-    pub fn departed(&self) -> impl Iterator<Item = Member<'_>> {
-        let rows = self.cx.table.departed().iter().filter_map(|&index| self.cx.table.get(index));
-        rows.filter(|row| row.announced).map(|row| Member::new(row, &self.cx.registers))
-    }
-
-    /// Returns a member by its name, in any state. O(1).
-    #[must_use]
-    pub fn member(&self, name: &str) -> Option<Member<'_>> {
-        self.announced(self.cx.table.find(name))
-    }
-
-    /// Returns a member by its id, in any state. O(1).
-    #[must_use]
-    pub fn member_by_id(&self, id: MemberId) -> Option<Member<'_>> {
-        self.announced(self.cx.table.find_id(id))
-    }
-
-    fn announced(&self, index: Option<MemberIndex>) -> Option<Member<'_>> {
-        let row = self.cx.table.get(index?)?;
-        row.announced.then(|| Member::new(row, &self.cx.registers))
-    }
-
-    /// Returns this node as a member.
-    #[must_use]
-    pub fn local(&self) -> Member<'_> {
-        Member::new(self.cx.table.local(), &self.cx.registers)
-    }
-
     /// Returns the node's cluster.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
@@ -525,7 +443,10 @@ impl Node {
     pub fn ended_by(&self) -> Option<&Fact> {
         self.cx.ended_by.as_ref()
     }
+}
 
+/// # Round-trip times
+impl Node {
     /// Returns the network coordinate of this node. It is useful after a few probes. Before, its
     /// [`error`](Coordinate::error) is 1.5.
     #[must_use]

@@ -254,7 +254,7 @@ impl Node {
     }
 }
 
-/// Opening frames.
+// Opening frames.
 impl Node {
     /// Opens a frame for this node. Other frames are counted, and the reason is returned.
     #[inline(always)]

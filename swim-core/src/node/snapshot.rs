@@ -66,7 +66,7 @@ impl Saved {
     }
 }
 
-/// Writing.
+/// # Saving a snapshot
 impl Node {
     /// Returns the state of this node, for [`restore`](Self::restore) after a restart: its name and epoch, its seeds,
     /// and all members with their addresses, claims and registers, and the state channels. It contains no keys. O(n).
@@ -135,7 +135,7 @@ impl Node {
     }
 }
 
-/// Restoring.
+/// # Restoring a snapshot
 impl Node {
     /// Restarts the node that wrote the snapshot.
     ///

@@ -281,7 +281,7 @@ impl Node {
     }
 }
 
-/// Received data.
+// Received data.
 impl Node {
     fn on_stream_data(&mut self, slot: u8, mut exchange: Exchange, bytes: &[u8]) {
         if let Some(inbound) = &mut exchange.inbound {

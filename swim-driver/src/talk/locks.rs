@@ -59,7 +59,9 @@ impl LockConfig {
     }
 }
 
-/// Locks.
+/// # Locks
+///
+/// Use a lock for mutual exclusion, or to elect a leader.
 impl Handle<Talk> {
     /// Starts to use locks, and to vote if this member is in the list. Call it once, at the start: a voter grants
     /// nothing for the first lease. With a file, it blocks until that is written.
@@ -76,7 +78,8 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`LockError::Settings`], [`LockError::File`], and those of [`Talk::open_locks`].
+    /// [`LockError::Settings`], [`LockError::File`], and the errors of [`Talk::open_locks`].
+    #[doc(alias = "leader")]
     pub fn locks(&self, config: LockConfig) -> Result<Locks, LockError> {
         let settings = LockSettings::new(config.voters, config.lease)?;
         if self.with(|talk, _| talk.lock_settings().is_some()) {
@@ -119,6 +122,7 @@ impl Handle<Talk> {
 ///
 /// A holder can be paused between a check of its lease and a write. So a new holder stores its [token](Lease::token) in the
 /// resource *before it reads*, and the resource accepts a write only with the largest token that it has.
+#[doc(alias = "leader")]
 #[derive(Clone)]
 pub struct Locks {
     cluster: Handle<Talk>,

@@ -4,9 +4,6 @@
 //! the machine. This module encodes values, and wakes the tasks that wait.
 
 mod call;
-mod locks;
-mod serve;
-mod store;
 mod subscription;
 mod voter_file;
 
@@ -66,8 +63,76 @@ pub fn options() -> Options<Talk> {
     Options { limits: Limits::for_links(), farewell: Some(Talk::leave) }
 }
 
-/// Messages.
+/// # Publish and subscribe
+///
+/// All methods for messages and calls are typed: the [`Topic`] determines the types and their encoding. For bytes, use
+/// a topic with the format [`Raw`](swim_talk::Raw).
 impl Handle<Talk> {
+    /// Sends a message to all subscribers of the topic. It runs no handler, unless a service
+    /// [asks for that](SubscribeOptions::messages_as_requests).
+    ///
+    /// Waits for the [join](Self::joined), and while an inbox is full whose subscriber lets senders
+    /// [wait](swim_talk::WhenFull::Wait). Returns the number of members with the topic, which can be 0. The message is not
+    /// sent before the future is polled, or if the future is dropped while it waits.
+    ///
+    /// # Errors
+    ///
+    /// See [`tell`](Self::tell).
+    #[doc(alias = "pubsub")]
+    pub fn publish<Q, A, F: Format<Q>>(
+        &self,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+    ) -> impl Future<Output = Result<usize, TellError>> + Send + use<Q, A, F> {
+        let full_name = match topic.name() {
+            "" => Cow::Owned(topic.as_str().into()),
+            name => Cow::Borrowed(name),
+        };
+        let (shared, name, mut topic) = (Arc::clone(self.shared()), topic.name(), topic.message_id());
+        let body = F::encode_message(value, &mut topic);
+        async move {
+            let body = body.map_err(TellError::Codec)?;
+            trace_message(name, &body);
+            let sent = poll_fn(|cx| shared.poll_publish(cx, topic, &full_name, &body)).await;
+            sent.map_err(|error| shared.tell_error(error))
+        }
+    }
+
+    /// Subscribes to topics whose messages have the same type.
+    ///
+    /// ```
+    /// # use swim_driver::{Error, Handle};
+    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
+    /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
+    /// use swim_driver::talk::TypedDelivery;
+    ///
+    /// const NEWS: Topic<String> = Topic::new("news");
+    /// let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
+    /// while let Some(delivery) = news.next().await {
+    ///     match delivery {
+    ///         TypedDelivery::Message { value, .. } => println!("{value}"),
+    ///         TypedDelivery::Missed { count, .. } => println!("{count} messages were lost"),
+    ///         other => println!("{other:?}"),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    #[doc(alias = "pubsub")]
+    pub fn subscribe<Q, A, F: Format<Q>>(
+        &self,
+        topics: &[&Topic<Q, A, F>],
+        rules: SubscribeOptions,
+    ) -> Result<Subscription<Q, F>, RegisterError> {
+        // Finding a schema runs code of the program, and a panic under the lock would end the member.
+        let _cached = topics.first().map(|topic| topic.message_id());
+        Ok(Subscription::new(self, self.open(|talk, now| talk.subscribe(now, topics, rules))?))
+    }
+
     /// Sends a message without a response, to subscribers or else to the handler of a member that serves the topic.
     /// Returns the number of receivers, which can be 0.
     ///
@@ -105,35 +170,6 @@ impl Handle<Talk> {
             sent
         });
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
-    }
-
-    /// Sends a message to all subscribers of the topic. It runs no handler, unless a service
-    /// [asks for that](SubscribeOptions::messages_as_requests).
-    ///
-    /// Waits for the [join](Self::joined), and while an inbox is full whose subscriber lets senders
-    /// [wait](swim_talk::WhenFull::Wait). Returns the number of members with the topic, which can be 0. The message is not
-    /// sent before the future is polled, or if the future is dropped while it waits.
-    ///
-    /// # Errors
-    ///
-    /// See [`tell`](Self::tell).
-    pub fn publish<Q, A, F: Format<Q>>(
-        &self,
-        topic: &Topic<Q, A, F>,
-        value: &Q,
-    ) -> impl Future<Output = Result<usize, TellError>> + Send + use<Q, A, F> {
-        let full_name = match topic.name() {
-            "" => Cow::Owned(topic.as_str().into()),
-            name => Cow::Borrowed(name),
-        };
-        let (shared, name, mut topic) = (Arc::clone(self.shared()), topic.name(), topic.message_id());
-        let body = F::encode_message(value, &mut topic);
-        async move {
-            let body = body.map_err(TellError::Codec)?;
-            trace_message(name, &body);
-            let sent = poll_fn(|cx| shared.poll_publish(cx, topic, &full_name, &body)).await;
-            sent.map_err(|error| shared.tell_error(error))
-        }
     }
 
     /// Sends an event of at most 64 KiB to all members that subscribe to its topic, including this one. Each receives
@@ -194,9 +230,12 @@ impl Handle<Talk> {
         // This member has ended, so nothing more arrives.
         self.with(|talk, _| talk.undelivered()).map_or(Ok(()), Err)
     }
+}
 
+/// # Calls
+impl Handle<Talk> {
     /// Calls one member and waits for its response. The request is sent immediately. Dropping the future cancels the
-    /// call. If the destination has several members, it returns the first result, and the other handlers go on.
+    /// call. If the destination has several members, it returns the first result, and the other handlers continue.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
@@ -207,6 +246,7 @@ impl Handle<Talk> {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "RPC")]
     pub fn ask<Q, A, F: Format<Q> + Format<A>>(
         &self,
         to: Dest<'_>,
@@ -318,48 +358,13 @@ impl Handle<Talk> {
     ) -> Vec<MemberId> {
         self.with(|talk, now| talk.owners(now, topic.id(), key.as_ref(), count))
     }
+}
 
-    /// Returns whether the caller no longer waits for a response. For handlers that cannot be dropped, such as long
-    /// computations.
-    #[must_use]
-    pub fn is_cancelled(&self, request: &Request) -> bool {
-        !self.shared().lock().machine.is_open(request.id())
-    }
+// Declared here, because the adapters document the methods of `Handle` in the order of the source.
+mod serve;
 
-    /// Subscribes to topics whose messages have the same type.
-    ///
-    /// ```
-    /// # use swim_driver::{Error, Handle};
-    /// # use swim_talk::{CallOptions, Dest, CallError, SubscribeOptions, Talk, Topic};
-    /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
-    /// use swim_driver::talk::TypedDelivery;
-    ///
-    /// const NEWS: Topic<String> = Topic::new("news");
-    /// let mut news = cluster.subscribe(&[&NEWS], SubscribeOptions::new())?;
-    /// while let Some(delivery) = news.next().await {
-    ///     match delivery {
-    ///         TypedDelivery::Message { value, .. } => println!("{value}"),
-    ///         TypedDelivery::Missed { count, .. } => println!("{count} messages were lost"),
-    ///         other => println!("{other:?}"),
-    ///     }
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// See [`Talk::open`].
-    pub fn subscribe<Q, A, F: Format<Q>>(
-        &self,
-        topics: &[&Topic<Q, A, F>],
-        rules: SubscribeOptions,
-    ) -> Result<Subscription<Q, F>, RegisterError> {
-        // Finding a schema runs code of the program, and a panic under the lock would end the member.
-        let _cached = topics.first().map(|topic| topic.message_id());
-        Ok(Subscription::new(self, self.open(|talk, now| talk.subscribe(now, topics, rules))?))
-    }
-
+/// # Services without a handler
+impl Handle<Talk> {
     /// Returns the requests on a topic one by one. [`serve`](Self::serve) calls a handler for each instead.
     ///
     /// # Errors
@@ -389,6 +394,19 @@ impl Handle<Talk> {
         Ok(Requests::new(self, self.open(|talk, now| talk.serve(now, topics, rules))?))
     }
 
+    /// Returns whether the caller no longer waits for a response. For handlers that cannot be dropped, such as long
+    /// computations.
+    #[must_use]
+    pub fn is_cancelled(&self, request: &Request) -> bool {
+        !self.shared().lock().machine.is_open(request.id())
+    }
+}
+
+mod locks;
+mod store;
+
+/// # Bytes
+impl Handle<Talk> {
     /// Reads an inbox or a call that was opened on the machine itself, using [`with`](Self::with). Calls `next` until
     /// it returns `Some`, each time the machine reports that `number`, the number of the inbox or the call, is ready.
     /// Returns `None` after the end of this member.

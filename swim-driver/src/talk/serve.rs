@@ -20,7 +20,9 @@ use crate::handle::Handle;
 use crate::state::Shared;
 use crate::tasks::Task;
 
-/// Services. They run until the member ends, or until their [`Task`] is aborted.
+/// # Services
+///
+/// A service runs until the member stops, or until its [`Task`] is aborted.
 impl Handle<Talk> {
     /// Serves the requests on a topic. Calls `handler` for each request in its own task, with at most `max_active`
     /// tasks at a time. The future of the handler is dropped when its caller no longer waits. A second call for the
@@ -48,6 +50,7 @@ impl Handle<Talk> {
     /// # Panics
     ///
     /// See [`spawn`](Self::spawn).
+    #[doc(alias = "RPC")]
     pub fn serve<Q, A, F, H, R>(
         &self,
         topic: &Topic<Q, A, F>,

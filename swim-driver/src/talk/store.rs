@@ -17,7 +17,7 @@ use swim_talk::{
 use crate::handle::Handle;
 use crate::state::Shared;
 
-/// Key-values.
+/// # Key-values
 impl Handle<Talk> {
     /// Starts to publish key-values of up to 1 MiB, and to copy those of the other members that do.
     ///
@@ -66,7 +66,7 @@ impl Handle<Talk> {
     /// # Errors
     ///
     /// [`StoreError::NotOpen`] before [`store`](Self::store), [`StoreError::NotJoined`] if no seed has responded within
-    /// 4 s (the member goes on trying, and later calls fail at once until it has joined, so sleep between them),
+    /// 4 s (the member keeps trying, and later calls fail at once until it has joined, so sleep between them),
     /// [`StoreError::Refused`] if the values of a member exceed a limit, and [`StoreError::Register`] if this member ends first.
     pub async fn stores_ready(&self) -> Result<(), StoreError> {
         self.wait_for_stores(StoresWait::default()).await

@@ -47,7 +47,9 @@ pub struct Subscription<Q, F = Postcard> {
     typed: TypedInbox<Q, F>,
 }
 
-/// An item of a [`Subscription`].
+/// An item of a [`Subscription`]: a message, or a report of lost messages.
+///
+/// With an adapter, match on this enum to detect lost messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TypedDelivery<Q> {
@@ -96,7 +98,9 @@ pub struct Received<Q> {
     pub value: Result<Q, Loss>,
 }
 
-/// Messages of a subscription were lost.
+/// The reason why a [`Received`] has no value.
+///
+/// Prefer [`TypedDelivery`], which reports the same losses, unless you need the metadata of `Received`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Loss {

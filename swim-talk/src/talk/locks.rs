@@ -13,8 +13,10 @@ use crate::locks::{
     ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, Locks, VoterRecord, VoterState,
 };
 
-/// Locks with a fencing token. An adapter writes the voter's file and notices a suspended host. In another loop, these are
-/// [duties of the program](Self::open_locks).
+/// # Locks
+///
+/// Each lease has a fencing token. An adapter writes the voter's file and detects a suspended host. A custom event loop
+/// [must do both itself](Self::open_locks).
 impl Talk {
     /// Starts to use locks, and to vote if this member is in the list.
     ///
@@ -37,6 +39,7 @@ impl Talk {
     /// # Errors
     ///
     /// [`LockError::AlreadyOpen`], [`LockError::Leaving`], and [`LockError::Register`] if the node has no room for a topic.
+    #[doc(alias = "leader")]
     pub fn open_locks(
         &mut self,
         now: Instant,

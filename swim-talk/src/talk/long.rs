@@ -1,7 +1,6 @@
 //! Long messages: the limits of other members, and messages that exceed that of this one.
 
 use bytes::Bytes;
-use swim_core::MemberId;
 
 use super::Talk;
 use crate::call_error::{CallError, CallErrorKind};
@@ -10,13 +9,6 @@ use crate::inbox::{Audience, Series};
 use crate::links::Lane;
 
 impl Talk {
-    /// Returns the [`max_message`](crate::TalkConfig::max_message) of a member that uses
-    /// [`long_messages`](crate::TalkConfig::long_messages). Others do not publish it.
-    #[must_use]
-    pub fn max_message_of(&self, member: MemberId) -> Option<usize> {
-        self.cx.max_message_of(member)
-    }
-
     /// Reports a message whose body was discarded: to its caller, or to its readers.
     pub(super) fn on_too_long(&mut self, received: &Received) {
         let Self { cx, calls, .. } = self;

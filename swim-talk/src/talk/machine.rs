@@ -27,7 +27,7 @@ const RECEIVERS_MAX: usize = 4_096;
 /// link is idle for at most 3 s. Load balancers close idle connections, some after a few seconds.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// Effects of commands and inputs.
+// Effects of commands and inputs.
 impl Talk {
     /// Precedes each command and input: sets the time, and queues a burst before anything that it depends on changes.
     pub(super) fn begin(&mut self, now: Instant) {

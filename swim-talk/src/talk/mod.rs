@@ -8,13 +8,13 @@ use core::fmt;
 use bytes::Bytes;
 use swim_core::{
     Addr, Ban, BanOutcome, Config, ConfigError, Instant, JoinStatus, Keyring, MemberId, Name, Node,
-    RegisterError, SeedList, StreamId, is_reserved,
+    RegisterError, SeedList, StreamId,
 };
 
 use crate::broadcast::Broadcasts;
 use crate::calls::{CallEvent, CallOptions, Calls};
-use crate::config::{TalkConfig, TalkConfigError};
-use crate::context::{Context, Discard, MAX_MESSAGE, Ready};
+use crate::config::TalkConfig;
+use crate::context::{Context, Discard, Ready};
 use crate::dest::{Dest, SendError};
 use crate::header::{Intent, Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
@@ -27,19 +27,26 @@ use crate::stats::{Load, TalkStats};
 use crate::store::{
     Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
-use crate::subscriptions::{BACKPRESSURE_WINDOW, Subscriptions};
+use crate::subscriptions::Subscriptions;
 use crate::topic::{CodecError, TopicId};
 
-mod farewell;
-mod flush;
-mod joining;
+// Rustdoc lists the methods of `Talk` in the order of these modules, so the common ones come first.
+mod membership;
+
+mod notices;
+
+mod typed;
+
 mod leave;
+
+mod flush;
+
+mod farewell;
+mod joining;
 mod locks;
 mod long;
 mod machine;
-mod notices;
 mod overtaking;
-mod typed;
 
 use self::flush::{Flushes, Losses, OwnBroadcasts};
 use self::joining::Early;
@@ -51,12 +58,27 @@ use self::overtaking::HeldNumbers;
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
 const BATCH_BYTES: usize = 64 * 1024;
 
-/// A member of a cluster that exchanges messages with the others.
+/// A cluster member that exchanges messages, as a sans-IO state machine.
 ///
-/// It wraps a [`Node`], and is a [`Machine`](swim_core::Machine), too, so the same drivers run it. A driver must allow
-/// streams that stay open, without a limit of time or bytes, and more of them than for a node.
+/// Use this type directly in your own event loop: the crate documentation has [a complete loop](crate#a-whole-loop).
+/// With an adapter, use the methods of its `Handle<Talk>` instead.
 ///
-/// The front page has [a whole loop](crate#a-whole-loop), and [the functions by subject](crate#the-functions-by-subject).
+/// | task | methods |
+/// |---|---|
+/// | [Membership](#membership) | [`new`](Self::new), [`join`](Self::join), [`set`](Self::set), [`node`](Self::node) |
+/// | [Notices](#notices) | [`poll_notice`](Self::poll_notice) |
+/// | [Typed: messages](#typed-messages) | [`subscribe`](Self::subscribe), [`next_message`](Self::next_message), [`publish_value`](Self::publish_value), [`tell_value`](Self::tell_value) |
+/// | [Typed: services](#typed-services) | [`serve`](Self::serve), [`next_request`](Self::next_request), [`respond`](Self::respond) |
+/// | [Typed: calls](#typed-calls) | [`call`](Self::call), [`next_response`](Self::next_response) |
+/// | [Leaving](#leaving) | [`leave`](Self::leave) |
+/// | [Locks](#locks) | [`open_locks`](Self::open_locks), [`claim_lock`](Self::claim_lock), [`release_claim`](Self::release_claim) |
+/// | [Key-values](#key-values) | [`open_store`](Self::open_store), [`write_store`](Self::write_store), [`store_of`](Self::store_of) |
+///
+/// The *typed* methods encode values, and check that sender and receiver use the same type. The sections titled
+/// [*Bytes*](#bytes-sending-messages) have their counterparts for raw payloads.
+///
+/// A `Talk` wraps a [`Node`], and implements [`Machine`](swim_core::Machine), too, so the same drivers run it. A driver
+/// must allow more streams than for a node, and must not limit their duration or length.
 pub struct Talk {
     cx: Context,
     publisher: Publisher,
@@ -85,220 +107,227 @@ pub struct Talk {
 impl core::panic::UnwindSafe for Talk {}
 impl core::panic::RefUnwindSafe for Talk {}
 
-/// Membership.
+/// # Closing and cancelling
+///
+/// These methods apply to typed inboxes and calls, too: pass their `id()`.
 impl Talk {
-    /// Creates a member that exchanges messages.
-    ///
-    /// # Errors
-    ///
-    /// [`TalkConfigError`] if a field of `config` is out of range, or the node has no room for another register.
-    pub fn new(node: Node, config: TalkConfig) -> Result<Self, TalkConfigError> {
-        config.validate()?;
-        let mut talk = Self::without_messages(node);
-        talk.cx.config = config;
-        if config.long_messages {
-            talk.cx.links.lanes.has_long_messages = true;
-            let max = (config.max_message as u64).to_be_bytes();
-            talk.cx.node.set(talk.cx.now, MAX_MESSAGE, &max).map_err(TalkConfigError::Register)?;
+    /// Closes an inbox. Its messages are dropped, and its requests rejected. Requests that were delivered can still be
+    /// answered.
+    pub fn close(&mut self, now: Instant, inbox: InboxId) {
+        self.begin(now);
+        let (topics, usage) = self.cx.close_inbox(inbox.0);
+        for topic in topics {
+            self.cx.subscriptions.remove(&mut self.cx.node, self.cx.now, topic.raw(), usage);
         }
-        if config.backpressure_window > TalkConfig::default().backpressure_window {
-            let window = (config.backpressure_window as u64).to_be_bytes();
-            talk.cx.node.set(talk.cx.now, BACKPRESSURE_WINDOW, &window).map_err(TalkConfigError::Register)?;
-        }
-        talk.enable_messages(talk.cx.now).map_err(TalkConfigError::Register)?;
-        Ok(talk)
-    }
-
-    /// Creates a member that exchanges no messages until [`enable_messages`](Self::enable_messages) is called. For
-    /// programs that may need all registers for themselves.
-    #[must_use]
-    pub fn without_messages(node: Node) -> Self {
-        Self {
-            publisher: Publisher::default(),
-            calls: Calls::new(node.local().epoch()),
-            responder: Responder::default(),
-            broadcasts: Broadcasts::new(node.now()),
-            store: None,
-            locks: None,
-            early: Early::default(),
-            flushes: Flushes::default(),
-            losses: Losses::default(),
-            own_broadcasts: OwnBroadcasts::default(),
-            leaving: None,
-            held: HeldNumbers::default(),
-            notices: Notices::default(),
-            next_keepalive: None,
-            members_version: 0,
-            heard_deaths: 0,
-            cx: Context::new(node, TalkConfig::default()),
-        }
-    }
-
-    /// Starts to exchange messages, and publishes that in a register.
-    ///
-    /// # Errors
-    ///
-    /// [`RegisterError::Full`] if the node has no room for the register.
-    pub fn enable_messages(&mut self, now: Instant) -> Result<(), RegisterError> {
-        Subscriptions::enable(&mut self.cx.node, now)?;
-        self.cx.node.open_links();
-        Ok(())
-    }
-
-    /// Returns the node, with its members and registers.
-    #[must_use]
-    pub fn node(&self) -> &Node {
-        &self.cx.node
-    }
-
-    /// Returns the counters of messages.
-    #[must_use]
-    pub fn stats(&self) -> &TalkStats {
-        &self.cx.stats
-    }
-
-    /// Returns the members to which messages may currently take a relay. For the laws of the simulator.
-    #[doc(hidden)]
-    pub fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
-        self.cx.relayed_members()
-    }
-
-    /// Returns the numbers of calls that wait and of handlers that run.
-    #[must_use]
-    pub fn load(&self) -> Load {
-        Load {
-            calls_waiting: self.calls.count_waiting(),
-            requests_waiting: self.responder.count_queued() + self.cx.inboxes.count_jobs(),
-            handlers_running: self.cx.inboxes.count_active(),
-        }
-    }
-
-    /// Returns the next line for the log about messages that were discarded. It names their topic, the member and the cause.
-    #[doc(hidden)]
-    #[inline]
-    pub fn next_discard_warning(&mut self) -> Option<String> {
-        self.cx.discards.warnings.pop_front()
-    }
-
-    /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
-    #[doc(hidden)]
-    pub fn name_inbox(&mut self, inbox: InboxId, name: &str) {
-        if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
-            && !name.is_empty()
-            && !inbox.names.iter().any(|known| known == name)
-        {
-            inbox.names.push(name.into());
-        }
-    }
-
-    /// Counts and logs a message that the program has taken from an inbox, and cannot decode. For a request, an
-    /// [answer](Self::answer) with a [`CodecError`](crate::CallErrorKind::CodecError) does that.
-    #[doc(hidden)]
-    pub fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
-        self.cx.discard(Discard::Unreadable(inbox.0), from, 1, why);
-    }
-
-    /// Returns a line for the log if the failure of this call has shown that its member keeps failing.
-    #[doc(hidden)]
-    pub fn take_call_warning(&mut self, call: CallId) -> Option<String> {
-        self.calls.take_warning(call.0)
-    }
-
-    /// Returns whether a stream is used for messages, and not by the node.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn carries_messages(&self, stream: StreamId) -> bool {
-        self.cx.links.owns(stream)
-    }
-
-    /// See [`Node::join`].
-    pub fn join(&mut self, now: Instant, seeds: &[Addr]) {
-        self.cx.node.join(now, seeds);
+        self.responder.on_inbox_closed(&mut self.cx, inbox);
         self.process(now);
     }
 
-    /// See [`Node::set`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Node::set`]. Also [`RegisterError::Reserved`] for a key that starts with `talk/`.
-    pub fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError> {
-        if is_reserved(key) { Err(RegisterError::Reserved) } else { self.cx.node.set(now, key, value) }
-    }
-
-    /// See [`Node::remove`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Node::remove`]. Also [`RegisterError::Reserved`] for a key that starts with `talk/`.
-    pub fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError> {
-        if is_reserved(key) { Err(RegisterError::Reserved) } else { self.cx.node.remove(now, key) }
-    }
-
-    /// See [`Node::set_state`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Node::set_state`].
-    pub fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
-        self.cx.node.set_state(now, channel, value)
-    }
-
-    /// See [`Node::remove_state`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Node::remove_state`].
-    pub fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
-        self.cx.node.remove_state(now, channel)
-    }
-
-    /// See [`Node::reconfigure`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Node::reconfigure`].
-    pub fn reconfigure(&mut self, now: Instant, config: Config) -> Result<(), ConfigError> {
-        self.cx.node.reconfigure(now, config)
-    }
-
-    /// See [`Node::set_keyring`].
-    pub fn set_keyring(&mut self, keyring: Keyring) {
-        self.cx.node.set_keyring(keyring);
-    }
-
-    /// See [`Node::ban`].
-    pub fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
-        let outcome = self.cx.node.ban(now, ban);
-        self.process(now);
-        outcome
-    }
-
-    /// See [`Node::advertise`].
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError::UnusableAddress`] if nothing can be sent to `addr`.
-    pub fn advertise(&mut self, now: Instant, addr: &Addr) -> Result<(), ConfigError> {
-        let advertised = self.cx.node.advertise(now, addr);
-        self.process(now);
-        advertised
-    }
-
-    /// See [`Node::describe_seeds`].
-    pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
-        self.cx.node.describe_seeds(now, seeds);
+    /// Cancels a call, with its handlers. It has no further replies.
+    pub fn cancel(&mut self, now: Instant, call: CallId) {
+        self.begin(now);
+        self.calls.cancel(&mut self.cx, call.0);
         self.process(now);
     }
 
-    /// Returns whether messages, calls and broadcasts wait for the [join](Node::join_status).
+    /// Lets a call continue without a reader: its requests are still sent and handled, and its replies are dropped. It is freed
+    /// at its end.
+    pub fn detach(&mut self, call: CallId) {
+        self.calls.detach(call.0);
+    }
+
+    /// Returns whether the caller still waits for a response.
     #[must_use]
-    pub fn is_joining(&self) -> bool {
-        self.cx.is_joining()
+    pub fn is_open(&self, request: RequestId) -> bool {
+        self.responder.is_open(request)
     }
 }
 
-/// Messages as bytes. Types are compared only if the id of the topic [has a schema](crate::Topic::message_id).
+/// # Key-values
+impl Talk {
+    /// Starts to publish key-values, and to copy those of the other members that do.
+    ///
+    /// Others never see this member's store without the `initial` values, which replace those from before a restart.
+    /// Does nothing but [write](Self::write_store) them if the store is open.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Register`] if the node has no room for another register or topic, and the errors of
+    /// [`write_store`](Self::write_store).
+    pub fn open_store(
+        &mut self,
+        now: Instant,
+        config: StoreConfig,
+        initial: StoreWrite,
+    ) -> Result<(), StoreError> {
+        if self.store.is_some() {
+            return self.write_store(now, initial);
+        }
+        self.begin(now);
+        self.store = Some(Box::new(Store::open(&mut self.cx, config, initial)?));
+        self.process(now);
+        Ok(())
+    }
+
+    /// Changes the limits of the open store. Copies that were refused are requested again.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`] before [`open_store`](Self::open_store).
+    pub fn configure_store(
+        &mut self,
+        now: Instant,
+        change: impl FnOnce(StoreConfig) -> StoreConfig,
+    ) -> Result<(), StoreError> {
+        self.store.as_mut().ok_or(StoreError::NotOpen)?.configure(now, change);
+        self.process(now);
+        Ok(())
+    }
+
+    /// Changes key-values of this member, all or none. Others see these changes together.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError`] if a key, a value, or all values together exceed a limit, and after this member has left.
+    pub fn write_store(&mut self, now: Instant, write: StoreWrite) -> Result<(), StoreError> {
+        self.begin(now);
+        self.store.as_mut().ok_or(StoreError::NotOpen)?.write(&mut self.cx, write)?;
+        self.process(now);
+        Ok(())
+    }
+
+    /// Returns the key-values of a member, as far as they are known here. Those of a member that has left or failed
+    /// stay for [`StoreConfig::keep_departed`].
+    #[must_use]
+    pub fn store_of(&self, member: MemberId) -> Option<StoreView<'_>> {
+        self.store.as_ref()?.view(member)
+    }
+
+    /// Returns the members whose key-values are known here, including this one and departed ones. See [`StoreChange::name`].
+    pub fn store_owners(&self) -> impl Iterator<Item = (MemberId, Option<&Name>)> {
+        self.store.iter().flat_map(|store| store.owners())
+    }
+
+    /// Returns how current the copy of a member's key-values is.
+    #[must_use]
+    pub fn store_status(&self, member: MemberId) -> StoreStatus {
+        self.store.as_ref().map_or(StoreStatus::NotOpen, |store| store.status(&self.cx, member))
+    }
+
+    /// Returns the memory that key-values use; `None` before [`open_store`](Self::open_store).
+    #[must_use]
+    pub fn store_usage(&self) -> Option<StoreUsage> {
+        self.store.as_ref().map(|store| store.usage(&self.cx))
+    }
+
+    /// Returns `None` once the copies have all changes that the live members have announced. Otherwise returns the
+    /// number that [`poll_ready`](swim_core::Machine::poll_ready) returns when that may be so. Beside members that write
+    /// all the time, that may never happen; [`poll_stores`](Self::poll_stores) ignores later changes.
+    ///
+    /// # Errors
+    ///
+    /// See [`poll_stores`](Self::poll_stores).
+    #[doc(hidden)]
+    pub fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
+        self.poll_stores(&mut StoresWait::default())
+    }
+
+    /// Returns `None` once this member has joined, and the copies have all changes that the live members had announced
+    /// at the first call with this `wait`. Otherwise returns the number that
+    /// [`poll_ready`](swim_core::Machine::poll_ready) returns when it is time to ask again.
+    ///
+    /// A new member also waits for the values of departed members, but for no more than a second.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`], [`StoreError::NotJoined`] if no seed has responded, unless the wait is
+    /// [`until_joined`](StoresWait::until_joined), and [`StoreError::Refused`] if all
+    /// copies are there except for some that exceed a limit.
+    pub fn poll_stores(&mut self, wait: &mut StoresWait) -> Result<Option<u64>, StoreError> {
+        self.store.as_mut().ok_or(StoreError::NotOpen)?.poll_ready(&mut self.cx, wait)
+    }
+
+    /// Ends the key-values of a member that has left or failed, on all members. This one needs no open store.
+    /// Those of a member that still counts as alive end if it departs within two minutes.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError::Leaving`].
+    pub fn prune_store(&mut self, now: Instant, member: MemberId) -> Result<(), SendError> {
+        self.broadcast(now, STORE_TOPIC, Bytes::copy_from_slice(member.as_bytes())).map(drop)
+    }
+
+    /// Returns the next line for the log: key-values that are not copied, or that may be lost with this member.
+    #[doc(hidden)]
+    pub fn next_store_warning(&mut self) -> Option<String> {
+        self.store.as_mut()?.warnings.pop_front()
+    }
+
+    /// Starts to record changes of all keys that start with `prefix`, on all members, including this one.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotOpen`] before [`open_store`](Self::open_store).
+    pub fn watch_store(&mut self, prefix: &str) -> Result<WatchId, StoreError> {
+        let store = self.store.as_mut().ok_or(StoreError::NotOpen)?;
+        let id = self.cx.next_id();
+        store.watch(id, prefix);
+        // For the existing values.
+        self.cx.ready.push(Ready::Watch(id));
+        Ok(WatchId(id))
+    }
+
+    /// Returns the next changes; `None` until there are some. The first ones are the existing values.
+    pub fn next_store_change(&mut self, watch: WatchId) -> Option<StoreChange> {
+        self.store.as_mut()?.next_change(watch.0)
+    }
+
+    /// Ends [`watch_store`](Self::watch_store).
+    pub fn unwatch_store(&mut self, watch: WatchId) {
+        if let Some(store) = &mut self.store {
+            store.unwatch(watch.0);
+        }
+    }
+}
+
+/// # Service discovery
+impl Talk {
+    /// Returns the live members that serve requests on a topic, sorted by id, including this one. Members learn of a
+    /// new service within some round trips.
+    pub fn serving(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
+        self.begin(now);
+        let Context { subscriptions, node, now, .. } = &mut self.cx;
+        let mut serving: Vec<MemberId> = subscriptions.serving(node, *now, &topic).collect();
+        serving.sort_unstable();
+        serving
+    }
+
+    /// Returns the live members that a message on a topic would reach now, including this one.
+    pub fn subscribers(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
+        self.begin(now);
+        self.cx.receivers_where(&topic, &|_| true)
+    }
+
+    /// Returns the [owner](Dest::Owner) of a key, and the members that would own it next, at most `count` in all. The
+    /// result is the same on all members that know the same members.
+    pub fn owners(&mut self, now: Instant, topic: TopicId, key: &[u8], count: usize) -> Vec<MemberId> {
+        self.begin(now);
+        let Context { subscriptions, node, now, .. } = &mut self.cx;
+        ShardKey::new(key).owners(subscriptions.serving(node, *now, &topic), count)
+    }
+
+    /// Returns the [`max_message`](crate::TalkConfig::max_message) of a member that uses
+    /// [`long_messages`](crate::TalkConfig::long_messages). Others do not publish it.
+    #[must_use]
+    pub fn max_message_of(&self, member: MemberId) -> Option<usize> {
+        self.cx.max_message_of(member)
+    }
+}
+
+/// # Bytes: sending messages
+///
+/// These methods take bytes, and compare types only if the topic id [has a schema](crate::Topic::message_id). Prefer
+/// the [typed methods](#typed-messages).
 impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
     /// most once, and in order. A member that only serves the topic [runs its handler](SubscribeOptions::tells_as_requests).
@@ -465,136 +494,9 @@ impl Talk {
     }
 }
 
-/// Services.
-impl Talk {
-    /// Returns the live members that serve requests on a topic, sorted by id, including this one. Members learn of a
-    /// new service within some round trips.
-    pub fn serving(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
-        self.begin(now);
-        let Context { subscriptions, node, now, .. } = &mut self.cx;
-        let mut serving: Vec<MemberId> = subscriptions.serving(node, *now, &topic).collect();
-        serving.sort_unstable();
-        serving
-    }
-
-    /// Returns the live members that a message on a topic would reach now, including this one.
-    pub fn subscribers(&mut self, now: Instant, topic: TopicId) -> Vec<MemberId> {
-        self.begin(now);
-        self.cx.receivers_where(&topic, &|_| true)
-    }
-
-    /// Returns the [owner](Dest::Owner) of a key, and the members that would own it next, at most `count` in all. The
-    /// result is the same on all members that know the same members.
-    pub fn owners(&mut self, now: Instant, topic: TopicId, key: &[u8], count: usize) -> Vec<MemberId> {
-        self.begin(now);
-        let Context { subscriptions, node, now, .. } = &mut self.cx;
-        ShardKey::new(key).owners(subscriptions.serving(node, *now, &topic), count)
-    }
-}
-
-/// Calls as bytes. [`call`](Self::call) and [`respond`](Self::respond) take values, and compare their types.
-impl Talk {
-    /// Sends a request. Its responses are returned by [`next_reply`](Self::next_reply).
-    ///
-    /// Every call ends exactly once, at the latest at its timeout. If a member does not accept the request, another one
-    /// gets it, as far as the destination allows. A call to [`Dest::Any`] waits here until a member is free.
-    ///
-    /// # Errors
-    ///
-    /// [`SendError`] if the call does not start.
-    pub fn ask(
-        &mut self,
-        now: Instant,
-        to: Dest<'_>,
-        topic: TopicId,
-        body: Bytes,
-        ask: CallOptions,
-    ) -> Result<CallId, SendError> {
-        self.begin(now);
-        self.cx.schemas.add_local(&topic);
-        let call = self.calls.ask(&mut self.cx, to, topic, body, ask)?;
-        self.process(now);
-        Ok(call)
-    }
-
-    /// Returns the next reply to a call; `None` until there is one, and after the last.
-    pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
-        let reply = self.take_reply(now, call);
-        if self.notices.are_polled() {
-            self.warn_of_call(call, "");
-        }
-        reply
-    }
-
-    #[inline]
-    fn take_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
-        self.begin(now);
-        let reply = self.calls.next_reply(&mut self.cx, call);
-        if reply.is_some() {
-            self.repeat_notice(Ready::Call(call.0));
-        }
-        self.process_loopback(now);
-        reply
-    }
-
-    /// Cancels a call, with its handlers. It has no further replies.
-    pub fn cancel(&mut self, now: Instant, call: CallId) {
-        self.begin(now);
-        self.calls.cancel(&mut self.cx, call.0);
-        self.process(now);
-    }
-
-    /// Lets a call go on without a reader: its requests are still sent and handled, and its replies are dropped. It is freed
-    /// at its end.
-    pub fn detach(&mut self, call: CallId) {
-        self.calls.detach(call.0);
-    }
-
-    /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Fault`].
-    ///
-    /// A whole response waits while the queue to its caller is full, and counts as
-    /// [active](SubscribeOptions::max_active) until then.
-    ///
-    /// Before each part of a response in parts, check whether the caller [has room](Self::has_room) for it. A call ends
-    /// with an error if 16 MiB of parts are unread.
-    ///
-    /// # Errors
-    ///
-    /// [`ResponseError::Closed`] if the request has ended, [`ResponseError::Full`] if the part may be tried again, and
-    /// [`ResponseError::Send`] if the response cannot be sent. The caller then receives an error.
-    pub fn answer(
-        &mut self,
-        now: Instant,
-        request: RequestId,
-        answer: RawResponse,
-    ) -> Result<(), ResponseError> {
-        self.begin(now);
-        let answered = self.responder.answer(&mut self.cx, request, answer);
-        self.process(now);
-        answered
-    }
-
-    /// Returns whether the caller accepts the next part of a response: it has at most 1 MiB of unread parts, or does
-    /// not use [flow control](CallOptions::in_parts).
-    #[must_use]
-    pub fn has_room(&self, request: RequestId) -> bool {
-        self.responder.has_room(request)
-    }
-
-    /// Requests a [`Notice::RoomToAnswer`] for when the next part of a response may be tried, or the request has ended.
-    /// Returns its number for [`poll_ready`](swim_core::Machine::poll_ready).
-    pub fn wait_to_answer(&mut self, request: RequestId) -> u64 {
-        self.responder.wait_to_answer(&mut self.cx, request)
-    }
-
-    /// Returns whether the caller still waits for a response.
-    #[must_use]
-    pub fn is_open(&self, request: RequestId) -> bool {
-        self.responder.is_open(request)
-    }
-}
-
-/// Inboxes for bytes.
+/// # Bytes: receiving messages and requests
+///
+/// Prefer the typed methods [`subscribe`](Self::subscribe) and [`serve`](Self::serve).
 impl Talk {
     /// Opens an inbox, which subscribes to topics and serves their requests. So this member also owns keys, unless the inbox is
     /// for [`messages_only`](SubscribeOptions::messages_only). [`subscribe`](Self::subscribe) and [`serve`](Self::serve) each do one
@@ -678,164 +580,230 @@ impl Talk {
     pub fn next_schema_mismatch(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
         self.cx.schemas.mismatches.pop_front()
     }
+}
 
-    /// Closes an inbox. Its messages are dropped, and its requests rejected. Requests that were delivered can still be
-    /// answered.
-    pub fn close(&mut self, now: Instant, inbox: InboxId) {
+/// # Bytes: calls
+///
+/// Prefer the typed methods [`call`](Self::call) and [`respond`](Self::respond).
+impl Talk {
+    /// Sends a request. Its responses are returned by [`next_reply`](Self::next_reply).
+    ///
+    /// Every call ends exactly once, at the latest at its timeout. If a member does not accept the request, another one
+    /// gets it, as far as the destination allows. A call to [`Dest::Any`] waits here until a member is free.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError`] if the call does not start.
+    pub fn ask(
+        &mut self,
+        now: Instant,
+        to: Dest<'_>,
+        topic: TopicId,
+        body: Bytes,
+        ask: CallOptions,
+    ) -> Result<CallId, SendError> {
         self.begin(now);
-        let (topics, usage) = self.cx.close_inbox(inbox.0);
-        for topic in topics {
-            self.cx.subscriptions.remove(&mut self.cx.node, self.cx.now, topic.raw(), usage);
+        self.cx.schemas.add_local(&topic);
+        let call = self.calls.ask(&mut self.cx, to, topic, body, ask)?;
+        self.process(now);
+        Ok(call)
+    }
+
+    /// Returns the next reply to a call; `None` until there is one, and after the last.
+    pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
+        let reply = self.take_reply(now, call);
+        if self.notices.are_polled() {
+            self.warn_of_call(call, "");
         }
-        self.responder.on_inbox_closed(&mut self.cx, inbox);
+        reply
+    }
+
+    #[inline]
+    fn take_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
+        self.begin(now);
+        let reply = self.calls.next_reply(&mut self.cx, call);
+        if reply.is_some() {
+            self.repeat_notice(Ready::Call(call.0));
+        }
+        self.process_loopback(now);
+        reply
+    }
+
+    /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Fault`].
+    ///
+    /// A whole response waits while the queue to its caller is full, and counts as
+    /// [active](SubscribeOptions::max_active) until then.
+    ///
+    /// Before each part of a response in parts, check whether the caller [has room](Self::has_room) for it. A call
+    /// fails if 16 MiB of parts are unread.
+    ///
+    /// # Errors
+    ///
+    /// [`ResponseError::Closed`] if the request has ended, [`ResponseError::Full`] if the part may be tried again, and
+    /// [`ResponseError::Send`] if the response cannot be sent. The caller then receives an error.
+    pub fn answer(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        answer: RawResponse,
+    ) -> Result<(), ResponseError> {
+        self.begin(now);
+        let answered = self.responder.answer(&mut self.cx, request, answer);
+        self.process(now);
+        answered
+    }
+
+    /// Returns whether the caller accepts the next part of a response: it has at most 1 MiB of unread parts, or does
+    /// not use [flow control](CallOptions::in_parts).
+    #[must_use]
+    pub fn has_room(&self, request: RequestId) -> bool {
+        self.responder.has_room(request)
+    }
+
+    /// Requests a [`Notice::RoomToAnswer`] for when the next part of a response may be tried, or the request has ended.
+    /// Returns its number for [`poll_ready`](swim_core::Machine::poll_ready).
+    pub fn wait_to_answer(&mut self, request: RequestId) -> u64 {
+        self.responder.wait_to_answer(&mut self.cx, request)
+    }
+}
+
+/// # Settings and keys
+impl Talk {
+    /// Creates a member that exchanges no messages until [`enable_messages`](Self::enable_messages) is called. For
+    /// programs that may need all registers for themselves.
+    #[must_use]
+    pub fn without_messages(node: Node) -> Self {
+        Self {
+            publisher: Publisher::default(),
+            calls: Calls::new(node.local().epoch()),
+            responder: Responder::default(),
+            broadcasts: Broadcasts::new(node.now()),
+            store: None,
+            locks: None,
+            early: Early::default(),
+            flushes: Flushes::default(),
+            losses: Losses::default(),
+            own_broadcasts: OwnBroadcasts::default(),
+            leaving: None,
+            held: HeldNumbers::default(),
+            notices: Notices::default(),
+            next_keepalive: None,
+            members_version: 0,
+            heard_deaths: 0,
+            cx: Context::new(node, TalkConfig::default()),
+        }
+    }
+
+    /// Starts to exchange messages, and publishes that in a register.
+    ///
+    /// # Errors
+    ///
+    /// [`RegisterError::Full`] if the node has no room for the register.
+    pub fn enable_messages(&mut self, now: Instant) -> Result<(), RegisterError> {
+        Subscriptions::enable(&mut self.cx.node, now)?;
+        self.cx.node.open_links();
+        Ok(())
+    }
+
+    /// See [`Node::reconfigure`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Node::reconfigure`].
+    pub fn reconfigure(&mut self, now: Instant, config: Config) -> Result<(), ConfigError> {
+        self.cx.node.reconfigure(now, config)
+    }
+
+    /// See [`Node::set_keyring`].
+    pub fn set_keyring(&mut self, keyring: Keyring) {
+        self.cx.node.set_keyring(keyring);
+    }
+
+    /// See [`Node::ban`].
+    pub fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
+        let outcome = self.cx.node.ban(now, ban);
+        self.process(now);
+        outcome
+    }
+
+    /// See [`Node::advertise`].
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError::UnusableAddress`] if nothing can be sent to `addr`.
+    pub fn advertise(&mut self, now: Instant, addr: &Addr) -> Result<(), ConfigError> {
+        let advertised = self.cx.node.advertise(now, addr);
+        self.process(now);
+        advertised
+    }
+
+    /// See [`Node::describe_seeds`].
+    pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
+        self.cx.node.describe_seeds(now, seeds);
         self.process(now);
     }
 }
 
-/// Key-values.
+/// # Counters
 impl Talk {
-    /// Starts to publish key-values, and to copy those of the other members that do.
-    ///
-    /// Others never see this member's store without the `initial` values, which replace those from before a restart.
-    /// Does nothing but [write](Self::write_store) them if the store is open.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::Register`] if the node has no room for another register or topic, and those of
-    /// [`write_store`](Self::write_store).
-    pub fn open_store(
-        &mut self,
-        now: Instant,
-        config: StoreConfig,
-        initial: StoreWrite,
-    ) -> Result<(), StoreError> {
-        if self.store.is_some() {
-            return self.write_store(now, initial);
-        }
-        self.begin(now);
-        self.store = Some(Box::new(Store::open(&mut self.cx, config, initial)?));
-        self.process(now);
-        Ok(())
-    }
-
-    /// Changes the limits of the open store. Copies that were refused are requested again.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::NotOpen`] before [`open_store`](Self::open_store).
-    pub fn configure_store(
-        &mut self,
-        now: Instant,
-        change: impl FnOnce(StoreConfig) -> StoreConfig,
-    ) -> Result<(), StoreError> {
-        self.store.as_mut().ok_or(StoreError::NotOpen)?.configure(now, change);
-        self.process(now);
-        Ok(())
-    }
-
-    /// Changes key-values of this member, all or none. Others see these changes together.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError`] if a key, a value, or all values together exceed a limit, and after this member has left.
-    pub fn write_store(&mut self, now: Instant, write: StoreWrite) -> Result<(), StoreError> {
-        self.begin(now);
-        self.store.as_mut().ok_or(StoreError::NotOpen)?.write(&mut self.cx, write)?;
-        self.process(now);
-        Ok(())
-    }
-
-    /// Returns the key-values of a member, as far as they are known here. Those of a member that has left or failed
-    /// stay for [`StoreConfig::keep_departed`].
+    /// Returns the counters of messages.
     #[must_use]
-    pub fn store_of(&self, member: MemberId) -> Option<StoreView<'_>> {
-        self.store.as_ref()?.view(member)
+    pub fn stats(&self) -> &TalkStats {
+        &self.cx.stats
     }
 
-    /// Returns the members whose key-values are known here, including this one and departed ones. See [`StoreChange::name`].
-    pub fn store_owners(&self) -> impl Iterator<Item = (MemberId, Option<&Name>)> {
-        self.store.iter().flat_map(|store| store.owners())
-    }
-
-    /// Returns how current the copy of a member's key-values is.
-    #[must_use]
-    pub fn store_status(&self, member: MemberId) -> StoreStatus {
-        self.store.as_ref().map_or(StoreStatus::NotOpen, |store| store.status(&self.cx, member))
-    }
-
-    /// Returns the memory that key-values use; `None` before [`open_store`](Self::open_store).
-    #[must_use]
-    pub fn store_usage(&self) -> Option<StoreUsage> {
-        self.store.as_ref().map(|store| store.usage(&self.cx))
-    }
-
-    /// Returns `None` once the copies have all changes that the live members have announced. Otherwise returns the
-    /// number that [`poll_ready`](swim_core::Machine::poll_ready) returns when that may be so. Beside members that write
-    /// all the time, that may never happen; [`poll_stores`](Self::poll_stores) ignores later changes.
-    ///
-    /// # Errors
-    ///
-    /// See [`poll_stores`](Self::poll_stores).
+    /// Returns the members to which messages may currently take a relay. For the laws of the simulator.
     #[doc(hidden)]
-    pub fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
-        self.poll_stores(&mut StoresWait::default())
+    pub fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
+        self.cx.relayed_members()
     }
 
-    /// Returns `None` once this member has joined, and the copies have all changes that the live members had announced
-    /// at the first call with this `wait`. Otherwise returns the number that
-    /// [`poll_ready`](swim_core::Machine::poll_ready) returns when it is time to ask again.
-    ///
-    /// A new member also waits for the values of departed members, but for no more than a second.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::NotOpen`], [`StoreError::NotJoined`] if no seed has responded, unless the wait is
-    /// [`until_joined`](StoresWait::until_joined), and [`StoreError::Refused`] if all
-    /// copies are there except for some that exceed a limit.
-    pub fn poll_stores(&mut self, wait: &mut StoresWait) -> Result<Option<u64>, StoreError> {
-        self.store.as_mut().ok_or(StoreError::NotOpen)?.poll_ready(&mut self.cx, wait)
-    }
-
-    /// Ends the key-values of a member that has left or failed, on all members. This one needs no open store.
-    /// Those of a member that still counts as alive end if it departs within two minutes.
-    ///
-    /// # Errors
-    ///
-    /// [`SendError::Leaving`].
-    pub fn prune_store(&mut self, now: Instant, member: MemberId) -> Result<(), SendError> {
-        self.broadcast(now, STORE_TOPIC, Bytes::copy_from_slice(member.as_bytes())).map(drop)
-    }
-
-    /// Returns the next line for the log: key-values that are not copied, or that may be lost with this member.
-    #[doc(hidden)]
-    pub fn next_store_warning(&mut self) -> Option<String> {
-        self.store.as_mut()?.warnings.pop_front()
-    }
-
-    /// Starts to record changes of all keys that start with `prefix`, on all members, including this one.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::NotOpen`] before [`open_store`](Self::open_store).
-    pub fn watch_store(&mut self, prefix: &str) -> Result<WatchId, StoreError> {
-        let store = self.store.as_mut().ok_or(StoreError::NotOpen)?;
-        let id = self.cx.next_id();
-        store.watch(id, prefix);
-        // For the existing values.
-        self.cx.ready.push(Ready::Watch(id));
-        Ok(WatchId(id))
-    }
-
-    /// Returns the next changes; `None` until there are some. The first ones are the existing values.
-    pub fn next_store_change(&mut self, watch: WatchId) -> Option<StoreChange> {
-        self.store.as_mut()?.next_change(watch.0)
-    }
-
-    /// Ends [`watch_store`](Self::watch_store).
-    pub fn unwatch_store(&mut self, watch: WatchId) {
-        if let Some(store) = &mut self.store {
-            store.unwatch(watch.0);
+    /// Returns the numbers of calls that wait and of handlers that run.
+    #[must_use]
+    pub fn load(&self) -> Load {
+        Load {
+            calls_waiting: self.calls.count_waiting(),
+            requests_waiting: self.responder.count_queued() + self.cx.inboxes.count_jobs(),
+            handlers_running: self.cx.inboxes.count_active(),
         }
+    }
+
+    /// Returns the next line for the log about messages that were discarded. It names their topic, the member and the cause.
+    #[doc(hidden)]
+    #[inline]
+    pub fn next_discard_warning(&mut self) -> Option<String> {
+        self.cx.discards.warnings.pop_front()
+    }
+
+    /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
+    #[doc(hidden)]
+    pub fn name_inbox(&mut self, inbox: InboxId, name: &str) {
+        if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
+            && !name.is_empty()
+            && !inbox.names.iter().any(|known| known == name)
+        {
+            inbox.names.push(name.into());
+        }
+    }
+
+    /// Counts and logs a message that the program has taken from an inbox, and cannot decode. For a request, an
+    /// [answer](Self::answer) with a [`CodecError`](crate::CallErrorKind::CodecError) does that.
+    #[doc(hidden)]
+    pub fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
+        self.cx.discard(Discard::Unreadable(inbox.0), from, 1, why);
+    }
+
+    /// Returns a line for the log if the failure of this call has shown that its member keeps failing.
+    #[doc(hidden)]
+    pub fn take_call_warning(&mut self, call: CallId) -> Option<String> {
+        self.calls.take_warning(call.0)
+    }
+
+    /// Returns whether a stream is used for messages, and not by the node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn carries_messages(&self, stream: StreamId) -> bool {
+        self.cx.links.owns(stream)
     }
 }
 

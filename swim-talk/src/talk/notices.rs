@@ -134,12 +134,12 @@ impl Notices {
     }
 }
 
-/// Notices.
+/// # Notices
 impl Talk {
     /// Returns the next notice. Call it in each turn of the loop until it returns `None`, also in the turn in which the
     /// member has ended. Calls and flushes that are open at that end get no notice.
     ///
-    /// It takes the place of `poll_event`, `poll_ready`, and all functions that return warnings. They read the same queues,
+    /// It replaces `poll_event`, `poll_ready` and [`next_warning`](Self::next_warning). They read the same queues,
     /// so do not call it on a member that an adapter or `swim-driver` runs.
     #[must_use]
     pub fn poll_notice(&mut self, now: Instant) -> Option<Notice> {

@@ -20,13 +20,17 @@ use crate::typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedSendEr
 const TOPICS_HIDDEN: &str = "this member has over 252 topics, and members of releases before 0.4 do not see the others; \
     upgrade them, or use a name that ends in / for all topics below it";
 
-/// Typed messages. Members compare the [schemas](crate::Schema) of their types, so no value arrives as another one.
+/// # Typed: messages
+///
+/// Members compare the [schemas](crate::Schema) of their types, so a value is never decoded as another type.
+/// [`close`](Self::close) ends a subscription.
 impl Talk {
     /// Subscribes to topics whose messages have the same type. A subscriber gets no requests, and owns no keys.
     ///
     /// # Errors
     ///
     /// See [`open`](Self::open).
+    #[doc(alias = "pubsub")]
     pub fn subscribe<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
@@ -65,6 +69,7 @@ impl Talk {
     /// # Errors
     ///
     /// [`TypedSendError`] if no member will receive it.
+    #[doc(alias = "pubsub")]
     pub fn publish_value<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
@@ -137,14 +142,17 @@ impl Talk {
     }
 }
 
-/// Typed services.
+/// # Typed: services
+///
+/// [`close`](Self::close) stops a service.
 impl Talk {
-    /// Serves the requests on topics with the same types. A [told](Self::tell_value) message without a subscriber here counts
-    /// as a request whose response is dropped.
+    /// Serves the requests on topics with the same types. A [one-way message](Self::tell_value) without a subscriber here
+    /// counts as a request whose response is dropped.
     ///
     /// # Errors
     ///
     /// See [`open`](Self::open).
+    #[doc(alias = "RPC")]
     pub fn serve<Q, A, F: Format<Q> + Format<A>>(
         &mut self,
         now: Instant,
@@ -222,7 +230,9 @@ impl Talk {
     }
 }
 
-/// Typed calls.
+/// # Typed: calls
+///
+/// [`cancel`](Self::cancel) or [`detach`](Self::detach) a call whose result you will not read.
 impl Talk {
     /// Sends a request; see [`ask`](Self::ask). A [`Notice::Reply`](crate::Notice::Reply) follows, at the latest at the timeout.
     ///
@@ -240,6 +250,7 @@ impl Talk {
     /// # Errors
     ///
     /// [`CallError`] if the call does not start.
+    #[doc(alias = "RPC")]
     pub fn call<Q, A, F: Format<Q> + Format<A>>(
         &mut self,
         now: Instant,

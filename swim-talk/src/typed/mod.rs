@@ -237,6 +237,9 @@ impl fmt::Display for TypedSendError {
 impl core::error::Error for TypedSendError {}
 
 /// Messages of a subscription were lost at this position. The subscription continues.
+///
+/// In your own event loop, match on this enum to detect lost messages.
+/// [`Talk::next_message`](crate::Talk::next_message) returns it. With an adapter, match on `TypedDelivery` instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageLoss {

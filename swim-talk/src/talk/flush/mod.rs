@@ -96,7 +96,7 @@ impl Flushes {
     }
 }
 
-/// Flushes.
+/// # Flushing
 impl Talk {
     /// Starts to wait until all that this member has sent or written so far has arrived, for at most `timeout`, up to
     /// 1 h. [`poll_flush`](Self::poll_flush) returns the result.

@@ -28,7 +28,7 @@ pub(super) struct Leaving {
     pub(super) lost: Lost,
 }
 
-/// Leaving.
+/// # Leaving
 impl Talk {
     /// Leaves the cluster without losing a message or a call.
     ///
@@ -165,7 +165,7 @@ impl Talk {
     }
 }
 
-/// Queries.
+// Queries.
 impl Talk {
     /// Returns what the leave waits for. While the program may still send, that is all that it has sent by now.
     pub(super) fn leave_goal(&self) -> Option<Goal> {
