@@ -13,7 +13,7 @@ use swim_driver::{Driving, Interest, Options, Sockets, Source, Turn};
 use crate::handle::{Events, Handle};
 use crate::wait::SocketWaiter;
 
-/// Configures a member; see [`member`].
+/// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.
 pub type Builder = swim_driver::Builder<(Handle, Events)>;
 
 /// Configures a member of `cluster`. Its `name` must be unique. All members share the key of the cluster.

@@ -34,13 +34,15 @@
 //! # fn main() -> Result<(), adapter_std::Error> {
 //! let key = Key::from_bytes([7; 32]);
 //! let (alice, _) = member("docs", "alice", key.clone()).bind("127.0.0.1:0").spawn()?;
-//! let (bob, mut events) = member("docs", "bob", key).bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
+//! let (bob, mut events) = member("docs", "bob", key)
+//!     .bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
 //! alice.set("role", "primary")?;
 //! while bob.get("alice", "role").is_none() {
 //!     events.next();
 //! }
 //! for member in bob.members() {
-//!     println!("{} at {}: {:?}", member.name, member.addr, bob.registers(member.name.as_str()));
+//!     let registers = bob.registers(member.name.as_str());
+//!     println!("{} at {}: {registers:?}", member.name, member.addr);
 //! }
 //! # Ok(())
 //! # }
@@ -98,13 +100,14 @@
 //! use adapter_std::{BanOutcome, Key, Name, OperatorKey, member};
 //!
 //! # fn main() -> Result<(), adapter_std::Error> {
-//! // Use a random secret, and the current time in milliseconds since 1970. Keep this key off the hosts of the cluster.
+//! // Use a random secret, and the current time in milliseconds since 1970.
+//! // Keep this key off the hosts of the cluster.
 //! let operator = OperatorKey::new([1; 32], 1_800_000_000_000);
 //! let alice = operator.identity(Name::new("alice")?, [2; 32], 1_800_000_001_000);
 //!
 //! let key = Key::from_bytes([7; 32]);
-//! let (cluster, _) =
-//!     member("docs", "alice", key).identity(alice).require_identities().bind("127.0.0.1:0").spawn()?;
+//! let (cluster, _) = member("docs", "alice", key)
+//!     .identity(alice).require_identities().bind("127.0.0.1:0").spawn()?;
 //! let ban = operator.ban(Name::new("bob")?, 1_800_000_002_000);
 //! assert_eq!(cluster.ban(&ban), BanOutcome::ShutOut);
 //! # Ok(())
@@ -120,7 +123,8 @@
 //! use std::net::SocketAddr;
 //! use std::time::Duration;
 //!
-//! use adapter_std::{ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node, Sockets, epoch_now, seed, spawn};
+//! use adapter_std::{ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node};
+//! use adapter_std::{Sockets, epoch_now, seed, spawn};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let sockets = Sockets::bind("127.0.0.1:0".parse::<SocketAddr>()?)?;

@@ -12,8 +12,9 @@ use crate::wait::{block_on, block_on_timeout};
 ///
 /// Use a lock for mutual exclusion, or to elect a leader.
 impl Handle<Talk> {
-    /// Starts to use locks, and to vote if this member is in the list. Call it once, at the start: a voter grants
-    /// nothing for the first lease.
+    /// Enables locks, for mutual exclusion or leader election. This member votes if it is one of the configured voters.
+    ///
+    /// Call it once, at startup: a voter grants nothing during the first lease period.
     ///
     /// ```
     /// use std::time::Duration;
@@ -43,7 +44,6 @@ impl Handle<Talk> {
 ///
 /// A holder can be paused between a check of its lease and a write. So a new holder stores its [token](Lease::token) in the
 /// resource *before it reads*, and the resource accepts a write only with the largest token that it has.
-#[doc(alias = "leader")]
 #[derive(Clone, Debug)]
 pub struct Locks {
     inner: swim_driver::talk::Locks,

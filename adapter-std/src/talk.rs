@@ -13,7 +13,8 @@
 //! # fn main() -> Result<(), adapter_std::Error> {
 //! let key = Key::from_bytes([7; 32]);
 //! let (alice, _) = member("docs", "alice", key.clone()).bind("127.0.0.1:0").spawn()?;
-//! let (bob, _) = member("docs", "bob", key).bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
+//! let (bob, _) = member("docs", "bob", key)
+//!     .bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
 //!
 //! alice.serve(&ADD, 4, |(a, b), _request| Ok(a + b))?;
 //! # bob.wait_for(std::time::Duration::from_secs(120), |_| bob.serving(&ADD).len() == 1);
@@ -88,7 +89,7 @@ pub use swim_driver::talk::Response as Answered;
 #[deprecated(note = "use `TypedCallEvent`")]
 pub use swim_driver::talk::TypedCallEvent as TypedReply;
 
-/// Configures a member; see [`member`].
+/// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions

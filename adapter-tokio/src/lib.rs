@@ -36,13 +36,15 @@
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
 //! let key = Key::from_bytes([7; 32]);
 //! let (alice, _) = member("docs", "alice", key.clone()).bind("127.0.0.1:0").spawn()?;
-//! let (bob, mut events) = member("docs", "bob", key).bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
+//! let (bob, mut events) = member("docs", "bob", key)
+//!     .bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
 //! alice.set("role", "primary")?;
 //! while bob.get("alice", "role").is_none() {
 //!     events.next().await;
 //! }
 //! for member in bob.members() {
-//!     println!("{} at {}: {:?}", member.name, member.addr, bob.registers(member.name.as_str()));
+//!     let registers = bob.registers(member.name.as_str());
+//!     println!("{} at {}: {registers:?}", member.name, member.addr);
 //! }
 //! # Ok(())
 //! # })
@@ -105,7 +107,8 @@
 //! ```
 //! use std::net::SocketAddr;
 //!
-//! use adapter_tokio::{ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node, Sockets, epoch_now, seed, spawn};
+//! use adapter_tokio::{ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node};
+//! use adapter_tokio::{Sockets, epoch_now, seed, spawn};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
@@ -177,7 +180,7 @@ use swim_driver::{Driving, drive, drive_on_thread};
 
 use crate::runtime::Tokio;
 
-/// Configures a member; see [`member`].
+/// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.
 pub type Builder = swim_driver::Builder<(Handle, Events)>;
 
 /// Configures a member of `cluster`. Its `name` must be unique. All members share the key of the cluster.

@@ -14,7 +14,8 @@
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
 //! let key = Key::from_bytes([7; 32]);
 //! let (alice, _) = member("docs", "alice", key.clone()).bind("127.0.0.1:0").spawn()?;
-//! let (bob, _) = member("docs", "bob", key).bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
+//! let (bob, _) = member("docs", "bob", key)
+//!     .bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
 //!
 //! alice.serve(&ADD, 16, |(a, b), _request| async move { Ok(a + b) })?;
 //! # bob.timeout(std::time::Duration::from_secs(120), bob.wait_for(|_| bob.serving(&ADD).len() == 1)).await?;
@@ -73,7 +74,7 @@ pub use swim_talk::{
 pub use crate::deprecated::{serve, serve_many};
 use crate::{Events, Handle, run};
 
-/// Configures a member; see [`member`].
+/// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions

@@ -83,54 +83,6 @@ pub struct Builder<S> {
 
 #[expect(clippy::needless_pass_by_value, reason = "callers pass literals and temporary values")]
 impl<S> Builder<S> {
-    /// For adapters, and for programs with their own event loop, which call [`Driving::turn`]:
-    ///
-    /// ```
-    /// use swim_driver::{Builder, Error, Key};
-    ///
-    /// # fn main() -> Result<(), Error> {
-    /// let member = Builder::new("orders", "alice", Key::from_bytes([7; 32]), |handle, events, driving| {
-    ///     Ok((handle, events, driving))
-    /// });
-    /// let (cluster, events, driving) = member.bind("127.0.0.1:0").spawn()?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn new(cluster: &str, name: &str, keys: impl Into<Keyring>, start: Start<S>) -> Self {
-        Self::with_kind(Kind::Node(start, None), cluster, name, keys.into())
-    }
-
-    /// Like [`new`](Self::new), for a member that exchanges messages. The futures of its handle need no runtime, so an own
-    /// event loop can poll them. It serves with [`Handle::requests`], because [`Handle::serve`] starts tasks.
-    #[cfg(feature = "talk")]
-    pub fn talking(cluster: &str, name: &str, keys: impl Into<Keyring>, start: Start<S, Talk>) -> Self {
-        Self::with_kind(Kind::Talk(start, None, Launch::start_talk), cluster, name, keys.into())
-    }
-
-    fn with_kind(kind: Kind<S>, cluster: &str, name: &str, keyring: Keyring) -> Self {
-        Self {
-            cluster: cluster.into(),
-            name: name.into(),
-            keyring,
-            identity: None,
-            requires_identities: false,
-            bans: Vec::new(),
-            config: Config::lan(),
-            tolerated_pause: None,
-            bind: None,
-            advertise: None,
-            transport: None,
-            join: Vec::new(),
-            zone: None,
-            registers: Vec::new(),
-            state: None,
-            has_own_thread: false,
-            #[cfg(feature = "talk")]
-            messages: TalkConfig::default(),
-            kind,
-        }
-    }
-
     /// Sets the address for UDP and TCP: an address of this host, or a port alone for all its IPv4 and IPv6 addresses.
     /// The default is port 7946.
     ///
@@ -414,6 +366,58 @@ impl<S> Builder<S> {
             }
         }
         Ok((node, state))
+    }
+}
+
+/// # For adapters and custom event loops
+impl<S> Builder<S> {
+    /// Creates a builder whose member is driven by calls of [`Driving::turn`]:
+    ///
+    /// ```
+    /// use swim_driver::{Builder, Error, Key};
+    ///
+    /// # fn main() -> Result<(), Error> {
+    /// let key = Key::from_bytes([7; 32]);
+    /// let member = Builder::new("orders", "alice", key, |handle, events, driving| {
+    ///     Ok((handle, events, driving))
+    /// });
+    /// let (cluster, events, driving) = member.bind("127.0.0.1:0").spawn()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn new(cluster: &str, name: &str, keys: impl Into<Keyring>, start: Start<S>) -> Self {
+        Self::with_kind(Kind::Node(start, None), cluster, name, keys.into())
+    }
+
+    /// Like [`new`](Self::new), for a member that exchanges messages. The futures of its handle need no runtime, so a custom
+    /// event loop can poll them. It serves with [`Handle::requests`], because [`Handle::serve`] starts tasks.
+    #[cfg(feature = "talk")]
+    pub fn talking(cluster: &str, name: &str, keys: impl Into<Keyring>, start: Start<S, Talk>) -> Self {
+        Self::with_kind(Kind::Talk(start, None, Launch::start_talk), cluster, name, keys.into())
+    }
+
+    fn with_kind(kind: Kind<S>, cluster: &str, name: &str, keyring: Keyring) -> Self {
+        Self {
+            cluster: cluster.into(),
+            name: name.into(),
+            keyring,
+            identity: None,
+            requires_identities: false,
+            bans: Vec::new(),
+            config: Config::lan(),
+            tolerated_pause: None,
+            bind: None,
+            advertise: None,
+            transport: None,
+            join: Vec::new(),
+            zone: None,
+            registers: Vec::new(),
+            state: None,
+            has_own_thread: false,
+            #[cfg(feature = "talk")]
+            messages: TalkConfig::default(),
+            kind,
+        }
     }
 }
 

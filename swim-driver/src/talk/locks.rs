@@ -63,8 +63,10 @@ impl LockConfig {
 ///
 /// Use a lock for mutual exclusion, or to elect a leader.
 impl Handle<Talk> {
-    /// Starts to use locks, and to vote if this member is in the list. Call it once, at the start: a voter grants
-    /// nothing for the first lease. With a file, it blocks until that is written.
+    /// Enables locks, for mutual exclusion or leader election. This member votes if it is one of the configured voters.
+    ///
+    /// Call it once, at startup: a voter grants nothing during the first lease period. If the voter has a file, the
+    /// call blocks until the file is written.
     ///
     /// ```
     /// # use swim_driver::talk::LockConfig;
@@ -122,7 +124,6 @@ impl Handle<Talk> {
 ///
 /// A holder can be paused between a check of its lease and a write. So a new holder stores its [token](Lease::token) in the
 /// resource *before it reads*, and the resource accepts a write only with the largest token that it has.
-#[doc(alias = "leader")]
 #[derive(Clone)]
 pub struct Locks {
     cluster: Handle<Talk>,

@@ -37,7 +37,7 @@ impl Talk {
         &self.cx.node
     }
 
-    /// See [`Node::join`].
+    /// Joins the cluster through any of these seeds; see [`Node::join`].
     pub fn join(&mut self, now: Instant, seeds: &[Addr]) {
         self.cx.node.join(now, seeds);
         self.process(now);
@@ -49,7 +49,7 @@ impl Talk {
         self.cx.is_joining()
     }
 
-    /// See [`Node::set`].
+    /// Sets a register of this member; see [`Node::set`].
     ///
     /// # Errors
     ///
@@ -59,7 +59,7 @@ impl Talk {
         if is_reserved(key) { Err(RegisterError::Reserved) } else { self.cx.node.set(now, key, value) }
     }
 
-    /// See [`Node::remove`].
+    /// Removes a register of this member; see [`Node::remove`].
     ///
     /// # Errors
     ///
@@ -68,7 +68,7 @@ impl Talk {
         if is_reserved(key) { Err(RegisterError::Reserved) } else { self.cx.node.remove(now, key) }
     }
 
-    /// See [`Node::set_state`].
+    /// Sets a state channel; see [`Node::set_state`].
     ///
     /// # Errors
     ///
@@ -77,7 +77,7 @@ impl Talk {
         self.cx.node.set_state(now, channel, value)
     }
 
-    /// See [`Node::remove_state`].
+    /// Removes a state channel; see [`Node::remove_state`].
     ///
     /// # Errors
     ///

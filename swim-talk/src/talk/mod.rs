@@ -705,7 +705,7 @@ impl Talk {
         Ok(())
     }
 
-    /// See [`Node::reconfigure`].
+    /// Changes the settings of the node; see [`Node::reconfigure`].
     ///
     /// # Errors
     ///
@@ -714,19 +714,19 @@ impl Talk {
         self.cx.node.reconfigure(now, config)
     }
 
-    /// See [`Node::set_keyring`].
+    /// Replaces the keys; see [`Node::set_keyring`].
     pub fn set_keyring(&mut self, keyring: Keyring) {
         self.cx.node.set_keyring(keyring);
     }
 
-    /// See [`Node::ban`].
+    /// Bans a member in the whole cluster; see [`Node::ban`].
     pub fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
         let outcome = self.cx.node.ban(now, ban);
         self.process(now);
         outcome
     }
 
-    /// See [`Node::advertise`].
+    /// Changes the advertised address; see [`Node::advertise`].
     ///
     /// # Errors
     ///
@@ -737,7 +737,7 @@ impl Talk {
         advertised
     }
 
-    /// See [`Node::describe_seeds`].
+    /// Reports seeds that the driver resolves by name; see [`Node::describe_seeds`].
     pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
         self.cx.node.describe_seeds(now, seeds);
         self.process(now);
