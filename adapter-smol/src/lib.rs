@@ -209,6 +209,7 @@ where
 /// Runs `machine` on `sockets` with the default [`Options`].
 ///
 /// Its clock starts now, at [`Instant::ZERO`](swim_core::Instant::ZERO), so create the machine with that time.
+#[must_use = "dropping the handle stops the machine"]
 pub fn spawn<M>(machine: M, sockets: Sockets) -> (Handle<M>, Events<M>)
 where
     M: Machine<Event: Send> + Send + 'static,
@@ -217,6 +218,7 @@ where
 }
 
 /// Like [`spawn`], with other [`Options`].
+#[must_use = "dropping the handle stops the machine"]
 pub fn spawn_with<M>(machine: M, sockets: Sockets, options: Options<M>) -> (Handle<M>, Events<M>)
 where
     M: Machine<Event: Send> + Send + 'static,

@@ -26,8 +26,11 @@ pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {
 
 /// Runs `machine` on `sockets` with the default [`Options`].
 ///
-/// Its clock starts now, at [`Instant::ZERO`](swim_core::Instant::ZERO), so create the machine with that time. Fails
-/// only if no thread or descriptor is available.
+/// Its clock starts now, at [`Instant::ZERO`](swim_core::Instant::ZERO), so create the machine with that time.
+///
+/// # Errors
+///
+/// If no thread or file descriptor is available.
 pub fn spawn<M>(machine: M, sockets: Sockets) -> io::Result<(Handle<M>, Events<M>)>
 where
     M: Machine<Event: Send> + Send + 'static,
@@ -36,6 +39,10 @@ where
 }
 
 /// Like [`spawn`], with other [`Options`].
+///
+/// # Errors
+///
+/// See [`spawn`].
 pub fn spawn_with<M>(machine: M, sockets: Sockets, options: Options<M>) -> io::Result<(Handle<M>, Events<M>)>
 where
     M: Machine<Event: Send> + Send + 'static,
@@ -47,6 +54,10 @@ where
 
 /// Like [`spawn_with`], but returns the asynchronous handle and events of the other adapters. They can be used in any
 /// runtime, because the machine has its own thread.
+///
+/// # Errors
+///
+/// See [`spawn`].
 pub fn spawn_for_tasks<M>(
     machine: M,
     sockets: Sockets,

@@ -69,6 +69,10 @@ use crate::wait::{SocketWaiter, block_on, block_on_timeout, wait_for_sockets};
 ///
 /// Over UDP, use the address that clients send to. A server at `0.0.0.0` or `[::]` responds from the address that the
 /// system chooses, and clients ignore responses from another address.
+///
+/// # Errors
+///
+/// [`BindError`] if the socket cannot be bound, or if no thread can be started.
 pub fn serve<F, E>(addr: impl Into<Addr>, handler: F) -> Result<Server, BindError>
 where
     F: Fn(Peer) -> Result<(), E> + Send + Sync + 'static,
@@ -78,6 +82,10 @@ where
 }
 
 /// Like [`serve`], with other [`Options`].
+///
+/// # Errors
+///
+/// See [`serve`]. Also [`BindError::Options`] if an option is out of range.
 pub fn serve_with<F, E>(addr: impl Into<Addr>, options: Options, handler: F) -> Result<Server, BindError>
 where
     F: Fn(Peer) -> Result<(), E> + Send + Sync + 'static,
@@ -186,16 +194,29 @@ pub struct Peer(server::Peer);
 
 impl Peer {
     /// Blocks until the client's next message. The first call never blocks.
+    ///
+    /// # Errors
+    ///
+    /// [`RecvError`] if no message was received. Except after [`Closed`](RecvError::Closed), the next attempt can
+    /// succeed.
     pub fn recv<T: Decode>(&mut self) -> Result<T, RecvError> {
         block_on(self.0.recv())
     }
 
     /// Like [`recv`](Self::recv), but returns [`RecvError::Timeout`] after `time`.
+    ///
+    /// # Errors
+    ///
+    /// See [`recv`](Self::recv).
     pub fn recv_within<T: Decode>(&mut self, time: Duration) -> Result<T, RecvError> {
         block_on(self.0.recv_within(time))
     }
 
     /// Sends to the client immediately, or fails.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError`] if the message was not sent.
     pub fn send(&self, body: impl Encode) -> Result<(), SendError> {
         self.0.send(body)
     }
@@ -233,26 +254,47 @@ pub struct Client {
 impl Client {
     /// Connects to a running server. The system chooses the client's own address, which for Unix sockets works only on
     /// Linux.
+    ///
+    /// # Errors
+    ///
+    /// If the socket cannot be created or connected.
     pub fn connect(server: impl Into<Addr>) -> io::Result<Self> {
         Self::connect_with(server, None, Options::default())
     }
 
     /// Like [`connect`](Self::connect), with a local address. Uses only the options for the file and for receiving.
+    ///
+    /// # Errors
+    ///
+    /// See [`connect`](Self::connect).
     pub fn connect_with(server: impl Into<Addr>, local: Option<&Addr>, options: Options) -> io::Result<Self> {
         Ok(Self { connection: Connection::open(local, &server.into(), options)? })
     }
 
     /// Sends immediately, or fails. Reconnects if the server was restarted.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError`] if the message was not sent.
     pub fn send(&self, body: impl Encode) -> Result<(), SendError> {
         self.connection.send(body)
     }
 
     /// Blocks until the server's next message.
+    ///
+    /// # Errors
+    ///
+    /// [`RecvError`] if no message was received. Except after [`Closed`](RecvError::Closed), the next attempt can
+    /// succeed.
     pub fn recv<T: Decode>(&mut self) -> Result<T, RecvError> {
         T::decode(self.receive(|| Ok(None))?).map_err(RecvError::Parse)
     }
 
     /// Like [`recv`](Self::recv), but returns [`RecvError::Timeout`] after `time`.
+    ///
+    /// # Errors
+    ///
+    /// See [`recv`](Self::recv).
     #[allow(
         clippy::disallowed_methods,
         reason = "this measures how long a thread is blocked, not the time of a machine"

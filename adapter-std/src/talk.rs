@@ -266,6 +266,7 @@ impl Handle<Talk> {
 /// Messages of one type, in the order of their arrival. Dropping it ends the subscription.
 ///
 /// The iterator blocks until the next message, and ends when this member has ended.
+#[must_use = "dropping it ends the subscription"]
 pub struct Subscription<Q, F = Postcard>(swim_driver::talk::Subscription<Q, F>);
 
 impl<Q, F: Format<Q>> Subscription<Q, F> {
@@ -305,6 +306,7 @@ impl<Q, F: Format<Q>> Iterator for Subscription<Q, F> {
 /// The requests on a topic. Dropping it refuses those that are queued.
 ///
 /// The iterator blocks until the next request, and ends when this member has ended.
+#[must_use = "dropping it stops the service"]
 pub struct Requests<Q, A, F = Postcard>(swim_driver::talk::Requests<Q, A, F>);
 
 impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
@@ -585,6 +587,7 @@ impl Handle<Talk> {
 
 /// Changes of key-values. As an iterator, it blocks until the next ones, and ends with this member. A slow reader gets
 /// the latest values, and not each value in between.
+#[must_use = "dropping it ends the watch"]
 pub struct StoreChanges(swim_driver::talk::StoreChanges);
 
 impl StoreChanges {

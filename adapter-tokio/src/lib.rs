@@ -208,9 +208,14 @@ where
     Ok((handle, events))
 }
 
-/// Runs `machine` on `sockets` with the default [`Options`]. Call it within a runtime that has IO and time enabled.
+/// Runs `machine` on `sockets` with the default [`Options`].
 ///
 /// Its clock starts now, at [`Instant::ZERO`](swim_core::Instant::ZERO), so create the machine with that time.
+///
+/// # Panics
+///
+/// If it is called outside a Tokio runtime. The runtime must have IO and time enabled.
+#[must_use = "dropping the handle stops the machine"]
 pub fn spawn<M>(machine: M, sockets: Sockets) -> (Handle<M>, Events<M>)
 where
     M: Machine<Event: Send> + Send + 'static,
@@ -219,6 +224,11 @@ where
 }
 
 /// Like [`spawn`], with other [`Options`].
+///
+/// # Panics
+///
+/// See [`spawn`].
+#[must_use = "dropping the handle stops the machine"]
 pub fn spawn_with<M>(machine: M, sockets: Sockets, options: Options<M>) -> (Handle<M>, Events<M>)
 where
     M: Machine<Event: Send> + Send + 'static,

@@ -65,6 +65,10 @@ pub type Client = swim_driver::server::Client<Tokio>;
 ///
 /// Over UDP, use the address that clients send to. A server at `0.0.0.0` or `[::]` responds from the address that the
 /// system chooses, and clients ignore responses from another address.
+///
+/// # Errors
+///
+/// [`BindError`] if the socket cannot be bound.
 pub fn serve<F, Fut, E>(addr: impl Into<Addr>, handler: F) -> Result<Server, BindError>
 where
     F: Fn(Peer) -> Fut + Send + Sync + 'static,
@@ -75,6 +79,10 @@ where
 }
 
 /// Like [`serve`], with other [`Options`].
+///
+/// # Errors
+///
+/// See [`serve`]. Also [`BindError::Options`] if an option is out of range.
 pub fn serve_with<F, Fut, E>(addr: impl Into<Addr>, options: Options, handler: F) -> Result<Server, BindError>
 where
     F: Fn(Peer) -> Fut + Send + Sync + 'static,

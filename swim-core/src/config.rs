@@ -6,7 +6,7 @@ use core::time::Duration;
 use swim_codec::{Addr, ClusterId, Epoch, Name};
 
 /// The identity of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Local {
     /// The node's cluster. Frames of other clusters are dropped.
     pub cluster: ClusterId,
@@ -219,7 +219,11 @@ impl Config {
         }
     }
 
-    /// Checks every field, and returns an error for the first one that is out of range.
+    /// Checks every field.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] names the first field that is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         const MS: Duration = Duration::from_millis(1);
         const HOUR: Duration = Duration::from_secs(3_600);

@@ -117,7 +117,7 @@ pub(crate) fn add(counter: &mut u64, by: u64) {
 macro_rules! drop_reasons {
     ($($(#[$doc:meta])+ $reason:ident = $text:literal,)+) => {
         /// Reason for which input or output was dropped.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum DropReason {
             $($(#[$doc])+ $reason,)+

@@ -172,7 +172,11 @@ pub fn epoch_now() -> Epoch {
     Epoch::new(later_than(last.unwrap_or_else(|last| last))).unwrap_or(Epoch::MAX)
 }
 
-/// Returns a seed for a machine's random number generator. Fails if that of the operating system does.
+/// Returns a seed for a machine's random number generator.
+///
+/// # Errors
+///
+/// If the operating system's random number generator fails.
 pub fn seed() -> io::Result<[u8; 32]> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)?;

@@ -17,7 +17,7 @@ pub(crate) const PORT: u16 = 7946;
 
 /// The endpoint of a member: `10.0.0.1:7946`, `[::1]:7946`, `db-1:7946`, `unix:/run/swim.sock`, or `unix:@swim` for a
 /// Unix socket without a file. It prints in the same form.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Endpoint {
     /// A host and a port.
     Host(HostPort),
@@ -26,7 +26,7 @@ pub enum Endpoint {
 }
 
 /// A host and a port. A name is resolved only when it is used.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
     /// Name or IP address, without brackets.
     pub name: String,
@@ -82,6 +82,10 @@ pub enum InvalidEndpoint {
 
 impl Endpoint {
     /// Parses an endpoint. Without a `default_port`, the port is required.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidEndpoint`] if the text is neither a host with a port nor a Unix socket.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, InvalidEndpoint> {
         let text = text.trim();
         let Some(name) = text.strip_prefix("unix:").filter(|_| system::HAS_UNIX_SOCKETS) else {
@@ -97,8 +101,12 @@ impl Endpoint {
         })
     }
 
-    /// Returns an error if no member can listen there, or if others cannot use the endpoint as it is: for a multicast
-    /// address, and for the path of a Unix socket that is too long, relative, or a directory.
+    /// Checks that a member can listen at the endpoint, and that others can use it unchanged.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidEndpoint`] for a multicast address, and for the path of a Unix socket that is too long, relative, or a
+    /// directory.
     pub fn check(&self) -> Result<(), InvalidEndpoint> {
         match self {
             Self::Host(_) => match self.ip() {
@@ -125,7 +133,11 @@ impl Endpoint {
         }
     }
 
-    /// Returns an error if the endpoint has port 0 or an unspecified address, so that other members cannot send to it.
+    /// Checks that other members can send to the endpoint.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidEndpoint`] if the endpoint has port 0 or an unspecified address.
     pub fn check_remote(&self) -> Result<(), InvalidEndpoint> {
         match self {
             Self::Host(host) if host.port == 0 || self.ip().is_some_and(|ip| ip.is_unspecified()) => {
@@ -162,6 +174,10 @@ impl FromStr for Endpoint {
 
 impl HostPort {
     /// Parses a host. Without a `default_port`, the port is required.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidEndpoint`] if the text is not a host with a port.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, InvalidEndpoint> {
         let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
         let (host, port) = match text.rsplit_once(':') {
@@ -195,6 +211,10 @@ impl HostPort {
     }
 
     /// Resolves the name with the system's resolver, which can block for a long time.
+    ///
+    /// # Errors
+    ///
+    /// If the name cannot be resolved.
     pub fn resolve(&self) -> io::Result<impl Iterator<Item = SocketAddr> + use<>> {
         (self.name.as_str(), self.port).to_socket_addrs()
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::mem;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
@@ -188,18 +188,26 @@ pub enum Change {
     Removed(Entry),
 }
 
+type Condition = dyn Fn(&Entry) -> bool + Send;
+
 /// Changes of the members that match a condition: first those that exist, then what happens to them. Several changes of
 /// a member between two reads result in one.
 pub struct Changes<M: Machine = Node> {
     watch: Watch<M>,
-    matches: Box<dyn Fn(&Entry) -> bool + Send>,
+    /// The mutex is never locked. It makes the stream `Sync`.
+    matches: Box<Mutex<Condition>>,
     known: BTreeMap<Name, Entry>,
     unread: VecDeque<Change>,
 }
 
 impl<M: Membership> Changes<M> {
     pub(crate) fn new(watch: Watch<M>, matches: impl Fn(&Entry) -> bool + Send + 'static) -> Self {
-        Self { watch, matches: Box::new(matches), known: BTreeMap::new(), unread: VecDeque::new() }
+        Self {
+            watch,
+            matches: Box::new(Mutex::new(matches)),
+            known: BTreeMap::new(),
+            unread: VecDeque::new(),
+        }
     }
 
     /// Returns the next change, or `None` after the node has ended. Cancel safe.
@@ -209,7 +217,8 @@ impl<M: Membership> Changes<M> {
 
     fn compare(&mut self, members: &Roster) {
         let mut known = mem::take(&mut self.known);
-        for after in members.members().filter(|member| (self.matches)(member)) {
+        let matches = self.matches.get_mut().unwrap_or_else(PoisonError::into_inner);
+        for after in members.members().filter(|member| matches(member)) {
             let name = after.peer.name.clone();
             match known.remove(&name) {
                 Some(before) if before == *after => {}

@@ -450,8 +450,11 @@ impl<M: Machine> Handle<M> {
 
     /// Calls `f` with the machine and the current time, then immediately transmits what the machine has to send.
     ///
-    /// `f` blocks the driver, so it must be short. It panics if it uses a handle or the events. If it panics, the
-    /// machine ends, because its state may be inconsistent. After the end, `f` gets the machine in its last state.
+    /// `f` blocks the driver, so it must be short. After the machine has stopped, `f` gets it in its last state.
+    ///
+    /// # Panics
+    ///
+    /// If `f` uses a handle or the events. Any panic in `f` stops the machine, because its state may be inconsistent.
     pub fn with<R>(&self, f: impl FnOnce(&mut M, Instant) -> R) -> R {
         self.owner.shared.with(f)
     }

@@ -94,7 +94,7 @@ pub struct Identity(swim_core::Identity);
 ///
 /// `swim ban alice --signed-by operator.key alice.ban` creates one. [`Handle::ban`](crate::Handle::ban) sends it to the
 /// cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ban(swim_core::Ban);
 
 impl Identity {

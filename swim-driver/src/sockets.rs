@@ -88,12 +88,20 @@ impl Sockets {
     ///
     /// The path of a Unix socket should be absolute, because the other members receive it unchanged. A file that a dead
     /// process left there is replaced. The file is removed when the sockets are dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`BindError`] if a socket cannot be bound, for example because the address is in use.
     pub fn bind(addr: impl Into<Addr>) -> Result<Self, BindError> {
         BindParams { addr: addr.into(), mode: None }.bind()
     }
 
     /// Like [`bind`](Self::bind), but sets the permissions of the files of Unix sockets, whatever the umask. With
     /// `0o600`, only processes of the same user can send. Other addresses have no file, and ignore `mode`.
+    ///
+    /// # Errors
+    ///
+    /// See [`bind`](Self::bind).
     pub fn bind_with_mode(addr: impl Into<Addr>, mode: u32) -> Result<Self, BindError> {
         BindParams { addr: addr.into(), mode: Some(mode) }.bind()
     }

@@ -73,7 +73,7 @@ pub struct Driving<M: Machine> {
 }
 
 /// A socket that an adapter waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Source {
     /// The datagram socket.
     Datagrams,

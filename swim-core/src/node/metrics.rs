@@ -13,7 +13,7 @@ use crate::stats::Histogram;
 pub struct Metrics(String);
 
 /// Type of a metric.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum MetricKind {
     /// The value only increases.

@@ -13,7 +13,7 @@ pub(crate) use windows::*;
 
 /// The process that sent a datagram. The system verifies it: only a privileged process can send other credentials.
 #[cfg(feature = "server")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Credentials {
     /// Process id, or 0 if the process is in a PID namespace that the receiver cannot see.
     pub pid: i32,

@@ -246,6 +246,10 @@ impl Handle<Talk> {
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Errors
+    ///
+    /// The future returns a [`CallError`], which also says whether the request may have been executed.
     #[doc(alias = "RPC")]
     pub fn ask<Q, A, F: Format<Q> + Format<A>>(
         &self,
@@ -269,6 +273,10 @@ impl Handle<Talk> {
 
     /// Like [`ask_with`](Self::ask_with), but also returns which member has responded. After an error,
     /// [`CallError::member`] returns the member that has not.
+    ///
+    /// # Errors
+    ///
+    /// See [`ask`](Self::ask).
     pub fn ask_one<Q, A, F: Format<Q> + Format<A>>(
         &self,
         to: Dest<'_>,

@@ -152,6 +152,7 @@ impl Handle<Talk> {
 }
 
 /// The requests on a topic. Dropping it refuses those that are queued.
+#[must_use = "dropping it stops the service"]
 pub struct Requests<Q, A, F = Postcard> {
     open: OpenInbox,
     service: TypedService<Q, A, F>,

@@ -39,6 +39,7 @@ impl Drop for OpenInbox {
 }
 
 /// A stream of messages of one type, in the order of their arrival. Dropping it ends the subscription.
+#[must_use = "dropping it ends the subscription"]
 pub struct Subscription<Q, F = Postcard> {
     open: OpenInbox,
     /// Messages that were taken from the machine together, so that it is locked once for all of them.

@@ -12,3 +12,4 @@ mod security;
 mod serde;
 mod state;
 mod stores;
+mod traits;
