@@ -1,8 +1,8 @@
 //! Messaging between members: RPC, job queues, publish-subscribe, key-values and locks.
 //!
-//! Start the member with [`talk::member`](member) instead of [`crate::member`]. Its [`Handle`] then also has the
-//! [methods for messaging](Handle#publish-and-subscribe). A [`Topic`] has a name, and the types of its request and
-//! response.
+//! Start the member with [`talk::member`](member) instead of [`adapter_smol::member`](crate::member). Its [`Handle`]
+//! then also has the [methods for messaging](Handle#publish-and-subscribe). A [`Topic`] has a name, and the types of
+//! its request and response.
 //!
 //! ```
 //! use adapter_smol::Key;

@@ -94,7 +94,8 @@
 //! # Identities
 //!
 //! Members with identities authenticate each other, and a compromised one can be banned. `swim keygen` creates the
-//! files for [`Identity::from_file`], and `swim ban` those for [`Ban::from_file`]. An application can also sign them:
+//! files for [`Identity::from_file`], and `swim ban` creates the files for [`Ban::from_file`]. An application can
+//! also sign them:
 //!
 //! ```
 //! use adapter_std::{BanOutcome, Key, Name, OperatorKey, member};

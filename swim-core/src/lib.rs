@@ -189,9 +189,13 @@ pub use node::Node;
 #[doc(hidden)]
 #[deprecated(note = "use `JournalInput`")]
 pub use node::commands::JournalInput as Told;
-pub use node::commands::{Journal, JournalInput, Membership, SetRegisters};
+#[doc(hidden)]
+pub use node::commands::{Journal, JournalInput};
+pub use node::commands::{Membership, SetRegisters};
 #[doc(hidden)]
 pub use node::contact::{ENDED_PEERS, LOST_PEERS};
+// The re-export is hidden, and not the type, because rustdoc would omit its auto traits, which .ci/semver compares.
+#[doc(hidden)]
 pub use node::links::{AcceptedLink, BrokenLink, Link};
 pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;

@@ -182,9 +182,11 @@ pub use locks::{
     ClaimId, ClaimState, InvalidVoterFile, LockError, LockInfo, LockSettings, LockStatus, VoterRecord,
     VoterState,
 };
+#[doc(hidden)]
+pub use message::Deliveries;
 pub use message::{
-    CallId, Deliveries, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp,
-    TraceContext, WatchId,
+    CallId, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext,
+    WatchId,
 };
 pub use owners::ShardKey;
 pub use responder::{RawResponse, ResponseError};

@@ -133,7 +133,6 @@ impl Message {
 }
 
 /// Items that [`Talk::take_deliveries`](crate::Talk::take_deliveries) has taken from an inbox, oldest first.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Deliveries {
     /// Each message with the bodies of those that follow it, and are equal otherwise.

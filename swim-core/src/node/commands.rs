@@ -243,7 +243,6 @@ impl Node {
 
 /// Receives each call of a node before the node handles it, and then the results. A new node returns the same results
 /// for the same calls.
-#[doc(hidden)]
 pub trait Journal: Send + Sync {
     /// Records a call that may change the node.
     fn told(&mut self, now: Instant, told: &JournalInput<'_>);
@@ -257,7 +256,6 @@ pub trait Journal: Send + Sync {
 }
 
 /// A call that may change a [`Node`](crate::Node). Most variants are named after the method.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "they are those of the functions")]

@@ -42,7 +42,6 @@ const WRITE_MAX: usize = 62_000;
 const FRAME_MIN: usize = 40;
 
 /// One end of a link.
-#[doc(hidden)]
 pub struct Link {
     stream: StreamId,
     order: Order,
@@ -77,7 +76,6 @@ struct Partial {
 }
 
 /// An inbound link.
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct AcceptedLink {
     /// The link.
@@ -91,7 +89,6 @@ pub struct AcceptedLink {
 }
 
 /// Error for an invalid frame on a link. The stream must be aborted.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokenLink;
 

@@ -53,7 +53,7 @@ impl<Q, F> TypedInbox<Q, F> {
 }
 
 impl<Q, F: Format<Q>> TypedInbox<Q, F> {
-    /// Decodes the body of a message, for a program that [takes many at once](crate::Deliveries::next_with).
+    /// Decodes the body of a message, for a driver that takes many messages at once.
     ///
     /// # Errors
     ///
