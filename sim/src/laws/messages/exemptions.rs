@@ -210,6 +210,11 @@ exemptions! {
         end: "It covers only the messages before that, and ends when a later one is read.",
         reason: "A reader takes that for a restart, and may count those messages as missed although it has read them.",
     }
+    CrossedClose = "crossed-close" {
+        cause: "A peer has closed an idle connection while the member was writing to it.",
+        end: "It covers only that member's flush, until the connection has closed.",
+        reason: "The peer cannot send a receipt after its FIN, so the sender reports the message as unconfirmed.",
+    }
 }
 
 /// Time after a fault within which connections may still break, or be missing.

@@ -405,6 +405,8 @@ pub(super) fn flush(ends: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep<
             } else if step.running.iter().any(|&holder| step.was_refused(holder, step.by.member, since)) {
                 // A member that refuses the key-values cannot confirm them.
                 Some(Exemption::StoreLimit)
+            } else if step.crossings.has_affected(step.by.member, since) {
+                Some(Exemption::CrossedClose)
             } else {
                 // Messages on a dead link count as lost only when it is closed, which can be after the earlier flush.
                 step.fault(around, since).or_else(|| step.fault_among(&[Exemption::DeadLink], around, since))

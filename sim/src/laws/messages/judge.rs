@@ -8,6 +8,7 @@ use std::time::Duration;
 use swim_core::{Fact, Incarnation, Instant};
 use swim_talk::StoreConfig;
 
+use super::crossings::Crossings;
 use super::delivery::{Gap, Ledger};
 use super::tally::Tally;
 use super::views::{Views, run_of};
@@ -34,6 +35,7 @@ pub(super) struct MessageStep<'a> {
     pub(super) leavers: &'a BTreeSet<MemberRun>,
     pub(super) views: &'a Views,
     pub(super) faults: &'a FaultLog,
+    pub(super) crossings: &'a Crossings,
     /// Maximum number of receivers of a message that no other member forwards.
     pub(super) max_direct: usize,
     pub(super) store_limits: StoreConfig,
@@ -116,6 +118,7 @@ impl Tallies {
 pub(crate) struct MessageJudge {
     faults: FaultLog,
     pub(super) views: Views,
+    crossings: Crossings,
     running: BTreeSet<MemberRun>,
     leavers: BTreeSet<MemberRun>,
     /// The phase of each member whose process is about to end, or has crashed.
@@ -151,6 +154,7 @@ impl MessageJudge {
         Self {
             faults,
             views: Views::default(),
+            crossings: Crossings::default(),
             running: BTreeSet::new(),
             leavers: BTreeSet::new(),
             exits: BTreeMap::new(),
@@ -258,6 +262,7 @@ impl MessageJudge {
                 leavers: &self.leavers,
                 views: &self.views,
                 faults: &self.faults,
+                crossings: &self.crossings,
                 max_direct: self.max_direct,
                 store_limits: self.store_limits,
                 refusals: &self.refusals,
@@ -290,6 +295,7 @@ impl Checker<Program> for MessageJudge {
             }
         }
         self.views.record_contact(step.now, by.member, crate::laws::HasNode::node(step.machine).contact());
+        self.crossings.record(step.now, by.member, *step.call, step.sent);
         for to in step.machine.relayed_members() {
             self.views.record_relay(step.now, by.member, to);
         }

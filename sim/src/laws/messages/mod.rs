@@ -5,6 +5,7 @@
 //! one of the [exemptions] that the law lists in [`laws`] excuses it.
 
 mod calls;
+mod crossings;
 mod delivery;
 mod exemptions;
 mod faults;
@@ -345,7 +346,8 @@ fn laws() -> Vec<MessageLaw> {
         law("handoff", with_memory(flushes::handoff), &[],
             &[SlowReader, FullInbox, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
-            &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer]),
+            &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer,
+                CrossedClose]),
         law("early", with_memory(lifetime::early), &[], &[]),
         law("ready", with_memory(lifetime::ready), FAULTS, &[DeclaredDead, StoreLimit]),
         law("reach", with_memory(links::reach), FAULTS,
