@@ -133,6 +133,9 @@ fn watch(Selection { prefix, member, client }: &Selection) -> Result<(), Problem
 
 /// Warns about those of these members that have failed, because their values may never have been copied.
 fn warn_of_failed_owners(node: &mut Connection, owners: &[String]) -> Result<(), Problem> {
+    if owners.is_empty() {
+        return Ok(());
+    }
     for name in members::failed_names(node)?.iter().filter(|name| owners.contains(name)) {
         warn(&format!("{} has failed, so this node may lack some of its key-values", printable(name)));
     }
