@@ -56,3 +56,23 @@ fn a_stream_to_a_suspect_ends_in_time_if_another_stream_has_brought_the_suspicio
         run(seed, text, Vec::new());
     }
 }
+
+/// With these seeds, a member of another zone is the first accuser: by chance in the small zones, and as the predecessor of `n1`
+/// where `n16` has no ring of its own.
+#[depth::large_test]
+fn a_dead_host_is_detected_in_time_if_another_zone_suspects_it_first() {
+    let small_zones = "n0..n2 | n3..n5 | n6..n8 | n9..n11 | n12..n14 | n15..n17";
+    let cases =
+        [(18, small_zones, [20, 25, 145, 288, 314]), (17, "n0..n7 | n8..n15 | n16", [1, 154, 188, 205, 307])];
+    for (count, zones, seeds) in cases {
+        for seed in seeds {
+            let text = format!(
+                "cluster {count} with tolerated_pause 4 s\nzones {zones}\nexpect agreement within 30 s\nrun {} ms\n\
+                 vanish n{}\nexpect agreement within 7 s",
+                5_000 + seed * 137 % 3_000,
+                seed % count
+            );
+            run(seed, &text, Vec::new());
+        }
+    }
+}

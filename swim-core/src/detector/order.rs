@@ -9,7 +9,7 @@
 //! random, which coordinates and anti-entropy need, and which finds a member whose predecessor has failed, too.
 //!
 //! A suspicion is short only once others have confirmed it. So the few nodes that hear of it from the accuser itself
-//! give their next random turn to the suspect.
+//! give their next random turn to the suspect. If the accuser is in another zone, the suspect's two predecessors do so.
 //!
 //! Few turns go to other zones, so a small one that is cut off could lose its first member before three are suspected. So
 //! after a failed probe there, the next random turn goes to the same zone.
@@ -68,6 +68,11 @@ impl Detector {
 
     pub(super) fn is_first_successor(&mut self, cx: &Context, member: MemberId) -> bool {
         self.successors(cx).first().is_some_and(|successor| successor.member == member)
+    }
+
+    fn is_successor(&mut self, cx: &Context, member: MemberIndex) -> bool {
+        let id = cx.table.get(member).map(|row| row.id);
+        self.successors(cx).iter().any(|successor| Some(successor.member) == id)
     }
 
     /// Returns the target of the next probe.
@@ -141,13 +146,25 @@ impl Detector {
         }
     }
 
-    /// Handles a suspicion that its accuser has sent. A node with a bad health score leaves it to others.
-    pub(crate) fn on_accusation(&mut self, cx: &mut Context, suspect: MemberIndex, accuser: MemberId) {
-        // If the suspect's own ring accuses it of nothing, its whole zone may be cut off. That takes longer to find out,
-        // and is reported before the death of any member.
+    /// Handles an accusation, which `is_direct` if it counts as sent by its accuser. A node with a bad health score leaves the
+    /// confirmation to others.
+    pub(crate) fn on_accusation(
+        &mut self,
+        cx: &mut Context,
+        suspect: MemberIndex,
+        accuser: MemberId,
+        is_direct: bool,
+    ) {
         let zone = cx.table.zone_of(suspect);
         let is_outsider = cx.table.find_id(accuser).is_some_and(|accuser| cx.table.zone_of(accuser) != zone);
-        if is_outsider && has_ring(&cx.table, zone) {
+        // If only other zones accuse the suspect, its whole zone may be cut off. That takes longer to find out, and must be
+        // reported before the death of any member. So only its predecessors in that zone confirm.
+        let should_confirm = if is_outsider && has_ring(&cx.table, zone) {
+            zone == cx.table.zone_of(MemberIndex::LOCAL) && self.is_successor(cx, suspect)
+        } else {
+            is_direct
+        };
+        if !should_confirm {
             return;
         }
         let is_fit = cx.health.score() == 0 && cx.lifecycle == Lifecycle::Running;

@@ -101,7 +101,7 @@ impl Node {
                 self.detector.confirm_suspicion(&mut self.cx, index, by);
                 // In a zone, the first accuser may not have counted.
                 if by == sender && self.cx.table.zone_of(index) != ZoneIndex::NONE {
-                    self.detector.on_accusation(&mut self.cx, index, by);
+                    self.detector.on_accusation(&mut self.cx, index, by, true);
                 }
             }
             // A leave is always gossiped as often as the limit allows, because a member that misses it detects a
@@ -128,11 +128,10 @@ impl Node {
             (Ordering::Greater, _) => {
                 let belief = belief_of(claim);
                 self.verify.adopt(&mut self.cx, &mut self.detector, index, belief, relay, is_own_claim);
-                // In a small cluster, another member often passes the suspicion on before its accuser has told enough.
-                if let Status::Suspect { by } = claim.status
-                    && (by == sender || self.cx.table.live() <= ALL_CONFIRM_MAX)
-                {
-                    self.detector.on_accusation(&mut self.cx, index, by);
+                if let Status::Suspect { by } = claim.status {
+                    // In a small cluster, another member often passes the suspicion on before its accuser has told enough.
+                    let is_direct = by == sender || self.cx.table.live() <= ALL_CONFIRM_MAX;
+                    self.detector.on_accusation(&mut self.cx, index, by, is_direct);
                 }
             }
         }
