@@ -213,6 +213,7 @@ impl Broadcasts {
         }
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         [self.store.next_deadline(), self.sync.next_round].into_iter().flatten().min()
     }

@@ -217,6 +217,7 @@ impl Calls {
         self.balance.remove_member(member);
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.table.next_deadline()
     }

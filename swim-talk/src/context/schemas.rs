@@ -95,6 +95,7 @@ impl Schemas {
         if self.held.is_empty() { None } else { self.held.remove(&inbox) }
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         if self.requested.is_empty() {
             None

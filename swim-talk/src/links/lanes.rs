@@ -253,6 +253,7 @@ impl Lanes {
     }
 
     /// Returns whether a link is the carrier of its lane, and has something to write.
+    #[inline]
     pub(super) fn has_messages_for(&self, key: LaneKey, stream: StreamId, framing: Framing) -> bool {
         self.get(key).is_some_and(|lane| lane.carrier == Some(stream) && lane.queue.can_write(framing))
     }

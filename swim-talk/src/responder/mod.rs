@@ -346,6 +346,7 @@ impl Responder {
         self.requests.owes(member)
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.requests.next_deadline().into_iter().chain(self.callers.next_deadline()).min()
     }

@@ -83,6 +83,7 @@ impl Flush {
 }
 
 impl Flushes {
+    #[inline]
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         if self.is_idle() { None } else { self.open.values().map(|flush| flush.until).min() }
     }
