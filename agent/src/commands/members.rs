@@ -124,9 +124,9 @@ pub(super) fn failed_names(node: &mut Connection) -> Result<Vec<String>, Problem
 pub(super) fn warn_of_failed(node: &mut Connection) -> Result<(), Problem> {
     match &failed_names(node)?[..] {
         [] => {}
-        [name] => warn(&format!("{} has failed and was not asked", printable(name))),
+        [name] => warn(&format!("{} has failed, so the result lacks its response", printable(name))),
         names => warn(&format!(
-            "{} members have failed and were not asked; `swim members --status failed` lists them",
+            "{} members have failed, so the result lacks their responses; `swim members --status failed` lists them",
             names.len()
         )),
     }
