@@ -44,6 +44,8 @@ delay_host() {
         vde_switch --daemon --hub --tap "in-$1" --sock "/run/vde-$1" </dev/null || exit
     # It exits at the end of its standard input.
     sleep infinity | wirefilter -v "/run/vde-$1:tap://out-$1" -d "$2" >"/run/vde-$1.log" 2>&1 &
+    # It also drops packets while it waits for a processor, which would make a transfer depend on the load of the machine.
+    chrt --fifo --pid 1 $! || echo "warning: wirefilter has no real-time priority, so it may drop packets on a busy machine" >&2
 }
 
 # soon COMMAND… repeats a command until it succeeds, and prints how long that took. After `soon_timeout` seconds, it fails the
