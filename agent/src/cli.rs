@@ -89,8 +89,7 @@ file. SWIM_JOIN_FILE names a file with the value. The command line overrides the
 the file. `swim run --help` also lists the parameters of the protocol.
 
 Ctrl-C or SIGTERM makes the node leave the cluster, which usually takes under a second, and at most twice leave_timeout and 2 s: \
-8 s by default. A second signal ends it immediately. SIGHUP \
-reloads the settings.";
+8 s by default. A second signal stops it immediately. SIGHUP reloads the settings.";
 
 const CONFIG_EXAMPLES: &str = "\
 Examples:

@@ -126,9 +126,9 @@ pub struct Config {
     /// ends. It applies once the driver has called [`Node::watch_exits`](crate::Node::watch_exits), as the builders of
     /// all adapters do. 0 to 2; 0 leaves the detection of all failures to probes.
     pub watched_members: u8,
-    /// The longest pause of a member that is no failure, such as a collection of garbage or a live migration. A member
-    /// that is stopped or cut off for less is not declared dead. One that stays silent is known to all within three probe
-    /// intervals more, in 99 of 100 cases, at any size. From 3 probe intervals to 1 day.
+    /// The longest pause that does not count as a failure, such as a garbage collection or a live migration. A member that
+    /// is stopped or cut off for less is not declared dead. If it stays unresponsive, all members know of its failure within
+    /// three more probe intervals, in 99 % of cases, at any cluster size. From 3 probe intervals to 1 day.
     ///
     /// It replaces the minimum duration of a suspicion. With `None`, as in all presets, that grows with the cluster.
     ///

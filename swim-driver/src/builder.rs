@@ -172,9 +172,9 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Sets the longest pause of a member that is no failure, whatever the [`config`](Self::config) is. A member that is
-    /// stopped or cut off for less is not declared dead, and one that stays silent is known to all within three probe
-    /// intervals more: see [`Config::tolerated_pause`].
+    /// Sets the longest pause that does not count as a failure, regardless of [`config`](Self::config). A member that is
+    /// stopped or cut off for less is not declared dead. If it stays unresponsive, all members know of its failure within
+    /// three more probe intervals: see [`Config::tolerated_pause`].
     pub fn tolerated_pause(mut self, pause: Duration) -> Self {
         (self.tolerated_pause, self.config.tolerated_pause) = (Some(pause), Some(pause));
         self

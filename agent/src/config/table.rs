@@ -231,7 +231,7 @@ const SETTINGS: &[Setting] = &[
         section: Section::Join,
         metavar: "COMMAND",
         help: "Shell command that prints IP addresses of members, each with an optional port, such as the CLI of a cloud. It \
-               runs at the start, again and again while the node is alone, and every 5 to 10 minutes after that",
+               runs at the start, repeatedly while the node is alone, and every 5 to 10 minutes after that",
         sample: "\"cat /etc/swim/hosts\"",
         range: "a command that ends within 30s",
         change: Change::Reload,
@@ -344,7 +344,7 @@ const SETTINGS: &[Setting] = &[
         key: "plain_until",
         section: Section::Authentication,
         metavar: "TIME",
-        help: "Time from which plain frames are always refused",
+        help: "Time after which plain frames are always refused",
         sample: "\"2030-01-31T12:00:00Z\"",
         range: "a time in UTC, at most 30 days away; required unless plain_frames is refuse",
         change: Change::Reload,
@@ -436,8 +436,8 @@ const SETTINGS: &[Setting] = &[
         synonyms: &["voters"],
         section: Section::Commands,
         metavar: "NAME",
-        help: "Members that grant the locks of `swim lock`; the same on all nodes. A voter should have a state, beside which \
-               it keeps its counter",
+        help: "Members that grant the locks of `swim lock`; the same on all nodes. Set `state` on each voter, so that its \
+               token counter survives a restart",
         sample: "[\"db-1\", \"db-2\", \"db-3\"]",
         range: "1, 3 or 5 names",
         shape: Shape::List,
@@ -600,7 +600,7 @@ const SETTINGS: &[Setting] = &[
         section: Section::Operation,
         metavar: "TIME",
         help: "Time for which DNS and /services/traefik keep the instances of members that failed while this node reached \
-               nobody. That of `tombstone` if not given; 0 drops them at once",
+               nobody. The `tombstone` period if not given; 0 drops them immediately",
         sample: "\"5m\"",
         range: "0 or more",
         set: |settings, values| time(one(values)).map(|time| settings.keep_silent_instances = Some(time)),
@@ -748,8 +748,8 @@ const PROTOCOL: &[Setting] = &[
         synonyms: &["failure_timeout", "node_timeout", "acceptable_heartbeat_pause"],
         section: Section::Protocol,
         metavar: "TIME",
-        help: "Longest pause of a member that is no failure; all know of one that stays silent within three probe intervals \
-               more. Without it, the time grows with the cluster",
+        help: "Longest pause that does not count as a failure. If a member stays unresponsive, all members know of its failure \
+               within three more probe intervals. If not given, the detection time grows with the cluster",
         sample: "\"5s\"",
         range: "3 probe intervals to 1day",
         change: Change::Reload,
@@ -809,7 +809,7 @@ const PROTOCOL: &[Setting] = &[
     protocol!(
         watched_members,
         u8,
-        "Members to which a node keeps an idle connection, so that all know at once when a process ends; 0 turns that off"
+        "Number of members to which a node keeps an idle connection, to detect a process exit immediately; 0 disables this"
     ),
 ];
 

@@ -109,7 +109,7 @@ def member(
     `swim run` is `local`.
     `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
     or 15 with `"wan"`. All know of a silent one within that minimum more. By default it grows with the cluster.
-    `watch_exits`: keep idle connections to two members, so that all know at once when a process ends.
+    `watch_exits`: keep idle connections to two members, to detect a process exit immediately.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
     `backpressure_window`: the unread bytes at which a publisher waits for a subscription of this member: 1 to 64 MiB.

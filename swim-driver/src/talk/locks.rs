@@ -51,8 +51,8 @@ impl LockConfig {
         Self { file: Some(file.into()), ..self }
     }
 
-    /// Lets [`Locks::lock`] and [`Locks::run`] go on waiting while a voter has other settings, as it has while those are changed.
-    /// The member then logs a warning in place of [`LockError::Mismatch`]. Candidates for a leader want this.
+    /// Lets [`Locks::lock`] and [`Locks::run`] keep waiting while a voter's settings differ, as during a reconfiguration.
+    /// The member then logs a warning instead of returning [`LockError::Mismatch`]. Use this for leader election.
     #[must_use]
     pub fn keep_waiting(self) -> Self {
         Self { keeps_waiting: true, ..self }

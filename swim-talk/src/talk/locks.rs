@@ -65,8 +65,8 @@ impl Talk {
         self.locks.as_ref().map(|locks| &locks.settings)
     }
 
-    /// Lets later claims without a timeout go on waiting while a voter has other settings, as it has while those are changed.
-    /// They then cause a [warning](crate::Notice::Warning) in place of [`LockError::Mismatch`]. Call it after
+    /// Lets later claims without a timeout keep waiting while a voter's settings differ, as during a reconfiguration.
+    /// They then cause a [warning](crate::Notice::Warning) instead of [`LockError::Mismatch`]. Call it after
     /// [`open_locks`](Self::open_locks).
     pub fn keep_waiting_for_locks(&mut self) {
         if let Some(locks) = &mut self.locks {

@@ -30,16 +30,18 @@ Examples:
   swim lock backup -- sh -c 'echo token $SWIM_LOCK_TOKEN'
   # Skip the command if another host has the lock
   swim lock backup --wait 0s -- date
-  # The same from cron: a skip is silent, and no failure
+  # The same from cron: a skip is silent, and exits with 0
   swim lock backup --wait 0s --skip-code 0 --quiet -- date
   # Show holders and waiters
   swim lock --list
 
 All nodes need the same setting lock_voters. The command gets its own process group, the fencing token in SWIM_LOCK_TOKEN, \
-and the signals of swim lock; it cannot read a terminal, and gets /dev/null in place of one. The lock is released when the whole group has ended. If the lease \
-is not renewed, the group gets SIGTERM 2 s before its end, or a fifth of a shorter lease, and SIGKILL at its end.
+and the signals of swim lock. It cannot use a terminal: if standard input is one, it reads /dev/null. The lock is released \
+when the whole group has exited. If the lease is not renewed, the group gets SIGTERM 2 s before the lease expires, or 20 % \
+of the lease if that is shorter, and SIGKILL when it expires.
 
-The exit code is that of the command, or 75 if the lock was not acquired or was lost. --skip-code tells a skip from those failures.";
+The exit code is that of the command, or 75 if the lock was not acquired or was lost. --skip-code \
+distinguishes a skip from these failures.";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -65,19 +67,19 @@ struct Options {
     /// Give up after this time, such as 5s; with 0s, take the lock only if it is free. Without it, wait forever
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     wait: Option<Duration>,
-    /// With --wait: exit with this code in place of 75 if the command is skipped, because another one has the lock
+    /// With --wait: exit with this code instead of 75 if the command is skipped because the lock is held
     #[arg(long, value_name = "CODE", requires = "wait")]
     skip_code: Option<u8>,
     /// With --wait: print nothing if the command is skipped
     #[arg(long, requires = "wait")]
     quiet: bool,
-    /// Without --wait: go on waiting while the node restarts or the settings of the voters differ, and say why
+    /// Without --wait: keep waiting while the node restarts or the voters' settings differ, and log the reason
     #[arg(long, conflicts_with = "wait")]
     keep_waiting: bool,
-    /// Keep the lock until the processes that have left the command's group have ended, too; Linux only
+    /// Keep the lock until the processes that have left the command's group have also exited; Linux only
     #[arg(long)]
     wait_for_daemons: bool,
-    /// Never end the processes that have left the command's group, even after a signal or the loss of the lock
+    /// Never kill the processes that have left the command's group, even after a signal or the loss of the lock
     #[arg(long, conflicts_with = "wait_for_daemons")]
     keep_daemons: bool,
 }
