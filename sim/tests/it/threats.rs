@@ -168,6 +168,7 @@ fn replayed_datagrams_are_dropped_before_and_after_a_restart() {
         cluster.network.add_rule(eavesdropper.clone());
         cluster.run_for(Duration::from_secs(times(120).min(600)));
         let mut rng = Rng::new(Seed::from(3));
+        let restart = cluster.now();
         let replay = |cluster: &mut Cluster<Node>, rng: &mut Rng| {
             let late = |cluster: &Cluster<Node>| {
                 [DropReason::Replayed, DropReason::TooOld, DropReason::EarlierEpoch, DropReason::Unproven]
@@ -176,8 +177,19 @@ fn replayed_datagrams_are_dropped_before_and_after_a_restart() {
                     .sum::<u64>()
             };
             let (before, unchanged) = (late(cluster), versions(cluster));
-            let replays = times(2_000);
-            (0..replays).for_each(|_| eavesdropper.replay(cluster, rng));
+            let mut replays = 0;
+            for capture in (0..times(2_000)).filter_map(|_| eavesdropper.pick(rng)) {
+                // A copy may be accepted instead of an original that is still in flight, or that the new process dropped
+                // because it did not know the sender yet.
+                let is_in_flight = cluster.now().since(capture.at) < SECOND;
+                let is_first_contact = capture.at >= restart && capture.at.since(restart) < SECOND;
+                if !is_in_flight && !is_first_contact {
+                    let from = cluster.machines().addr(capture.from).clone();
+                    cluster.inject(from, capture.to, &capture.bytes);
+                    replays += 1;
+                }
+            }
+            assert!(replays > times(2_000) * 3 / 4, "only {replays} replays");
             cluster.run_for(Duration::ZERO);
             assert_eq!((late(cluster) - before, versions(cluster)), (replays, unchanged));
         };
