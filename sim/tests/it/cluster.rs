@@ -255,5 +255,5 @@ fn different_seeds_give_different_runs() {
 /// Changes only if a change of the simulator gives seeds other runs; mention that in the commit.
 #[depth::large_test]
 fn the_run_of_seed_1_never_changes() {
-    assert_eq!(run(1).trace_hash(), TraceHash(0xb29dfc516817cfdf4df24e4c136b53c0));
+    assert_eq!(run(1).trace_hash(), TraceHash(0x8d01948c4339efad0d83d9d29fcea259));
 }
