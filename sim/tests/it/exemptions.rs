@@ -83,15 +83,12 @@ fn a_process_need_not_deliver_a_broadcast_from_before_its_start() {
     assert_eq!(violated(text), None);
 }
 
-/// A thief has claimed a later epoch of n5, which refutes that when its check for a second node times out, long after the ban.
+/// A thief has claimed a later epoch of a member, which refutes that when its check for a second node times out.
+///
+/// About one seed in 500 leads to that. `sim sweep --class b --json` finds another one, with `raised-epoch` in its line.
 #[depth::large_test]
 fn a_reader_may_count_the_messages_from_before_a_raised_epoch_again() {
-    let text = "cluster 7 sealed hmac with identities, max_direct 64, links 1 ms to 5 ms loss 18 %\nrenew n0\n\
-                expect agreement within 30 s\ntell everyone -> everyone 600 of 8 B every 1 s\n\
-                broadcast everyone 75 of 8 B every 8 s\ncrash n1\nsteal n1 every 90 ms for 20 min\nreaddress n0\n\
-                run 5 s\nrun 3.667 s\nban n1 at n6\nexpect everyone but n1 believes n1 banned within 2 min\nrun 10 s\n\
-                renew n1\nexpect agreement within 3 min\nadd 1\nask everyone -> everyone within 30 s\n\
-                expect answer within 40 s\nexpect progress";
-    let outcome = crate::scenarios::run(14_530_741_238_135, text, Vec::new());
+    let seed = 71;
+    let outcome = crate::scenarios::run(seed, &sim::thefts::text(seed), Vec::new());
     assert!(outcome.judgements.to_string().contains("raised-epoch"), "{}", outcome.judgements);
 }
