@@ -140,7 +140,10 @@ pub(super) fn departed_members_are_remembered(
                 // A new register of a departed member does not extend its tombstone.
                 let claim = |row: &Row| (row.version, row.state);
                 let is_update = change.before.as_ref().is_none_or(|before| claim(before) != claim(row));
-                let since = since.filter(|_| !is_update).unwrap_or(step.now);
+                // Only the departure of a live member has an event.
+                let has_event = change.before.as_ref().is_some_and(Row::is_live);
+                let changed_at = step.stale_since.filter(|_| !has_event).unwrap_or(step.now);
+                let since = since.filter(|_| !is_update).unwrap_or(changed_at);
                 departed.insert(change.subject.clone(), since);
             }
             None => {
@@ -300,6 +303,16 @@ mod tests {
             (forgets.now, forgets.config.max_members) = (at(10 + seconds), max_members);
             let expected = if is_allowed { Ok(()) } else { Err("forgot x after 86399s".into()) };
             assert_eq!(forgets.check(law), expected);
+        }
+    }
+
+    #[test]
+    fn a_tombstone_that_was_renewed_without_an_event_may_be_older_than_its_observation() {
+        for (before, is_allowed) in [(Dead, true), (Alive, false)] {
+            let law = &mut each_run(departed_members_are_remembered);
+            TestStep { stale_since: Some(at(9)), ..changes(row(1, 0, before), row(1, 0, Left)) }.obeys(law);
+            let forgets = TestStep::new().change("x", Some(row(1, 0, Left)), None);
+            assert_eq!(TestStep { now: at(9 + 24 * 3600), ..forgets }.check(law).is_ok(), is_allowed);
         }
     }
 

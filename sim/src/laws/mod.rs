@@ -360,6 +360,7 @@ impl<M: HasNode> Checker<M> for Judge {
             id_of: &id_of,
             input,
             changes: view.changes(),
+            stale_since: view.stale_since(),
             table: view.table(),
             own: view.table().get(view.name()),
             events: step.events,

@@ -36,6 +36,8 @@ pub(super) struct NodeStep<'a> {
     pub(super) input: Input,
     /// Changes of the node's member table in this call.
     pub(super) changes: &'a [Change],
+    /// In a large table, a change without an event may be as old as this.
+    pub(super) stale_since: Option<Instant>,
     /// The member table after the call.
     pub(super) table: &'a Table,
     /// The node's row about itself.

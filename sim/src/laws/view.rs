@@ -97,6 +97,8 @@ pub(super) struct View {
     counters: [u64; 3],
     /// Number of updates since the whole table was compared.
     partial_updates: u32,
+    /// Time of the first of these updates that may have missed a change.
+    stale_since: Option<Instant>,
     /// Highest reading of the host's clock, without commands.
     clock: Instant,
     /// Highest reading of the host's clock.
@@ -121,6 +123,7 @@ impl View {
             changes: Vec::new(),
             counters: [0; 3],
             partial_updates: 0,
+            stale_since: None,
             clock: Instant::ZERO,
             latest: Instant::ZERO,
             due: None,
@@ -169,17 +172,29 @@ impl View {
         &self.changes
     }
 
+    /// Earliest time of a change without an event among them, if that may be before the last call.
+    pub(super) fn stale_since(&self) -> Option<Instant> {
+        self.stale_since
+    }
+
     /// Updates the table after a call that caused these events.
     pub(super) fn update(&mut self, node: &Node, events: &[Event]) {
         self.changes.clear();
+        if self.partial_updates == 0 {
+            self.stale_since = None;
+        }
         let stats = node.stats();
         let counters = [node.version(), stats.claims_adopted, stats.registers_adopted];
         let has_lagged = events.iter().any(|event| matches!(event.fact, Fact::Lagged { .. }));
         let has_all_events = node.version() == self.counters[0] + events.len() as u64 && !has_lagged;
-        let events_suffice = counters == self.counters || self.table.len() > SMALL_TABLE && has_all_events;
+        let has_changed = counters != self.counters;
+        let events_suffice = !has_changed || self.table.len() > SMALL_TABLE && has_all_events;
         self.counters = counters;
         if events_suffice && self.partial_updates < PARTIAL_UPDATES_MAX && !self.table.is_empty() {
             self.partial_updates += 1;
+            if has_changed {
+                self.stale_since.get_or_insert(self.clock);
+            }
             for name in events.iter().filter_map(|event| event.fact.member()) {
                 match node.member(name.as_str()) {
                     Some(member) => self.update_row(&member),
