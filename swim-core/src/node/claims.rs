@@ -96,6 +96,14 @@ impl Node {
             {
                 self.check_address(index, sender, claim, relay);
             }
+            // The same for a member that has not moved. Nothing else would reach it soon in a large cluster.
+            (Ordering::Less, Status::Alive)
+                if !row.is_live()
+                    && claim.epoch == row.epoch
+                    && is_implausible_incarnation(claim.incarnation, row.incarnation) =>
+            {
+                self.ping_subject(index);
+            }
             // This node's own suspicion returns for a while after the suspect has responded.
             (Ordering::Equal, Status::Suspect { by }) if by != self.cx.id() => {
                 self.detector.confirm_suspicion(&mut self.cx, index, by);

@@ -212,6 +212,22 @@ fn a_member_that_is_dead_here_and_alive_elsewhere_in_one_incarnation_is_pinged()
     }
 }
 
+/// Others reject that incarnation, so they neither pass the death on, nor can they refute it.
+#[test]
+fn a_member_that_is_dead_here_with_an_implausible_incarnation_and_alive_elsewhere_is_pinged() {
+    for (incarnation, pings) in [(1 << 20, 0), ((1 << 20) + 1, 1)] {
+        let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+        lab.declare_dead(&[bob], &[carol]);
+        lab.receive(bob, &[bob.dead(incarnation, carol)]);
+        assert_eq!((lab.known(bob).state(), lab.known(bob).incarnation().get()), (State::Dead, incarnation));
+        lab.clear();
+        lab.receive(carol, &[bob.alive(0); 2]);
+        assert_eq!(lab.pings(bob).len(), pings, "{incarnation}");
+        let is_told = lab.claims(bob, "bob").iter().any(|claim| claim.status.state() == State::Dead);
+        assert_eq!(is_told, pings > 0);
+    }
+}
+
 #[test]
 fn an_implausible_incarnation_is_accepted_from_its_owner() {
     let (mut lab, [bob]) = Lab::among(["bob"]);
