@@ -15,7 +15,7 @@ use crate::world::agreement::{Group, state_name};
 /// Interval between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The register of a lossy member, see `docs/wire.md`.
-const LOSSY: &str = "talk/101";
+pub(super) const LOSSY: &str = "talk/101";
 
 /// Returns when the condition became true, or why it did not.
 pub(super) fn expect<M: Participant>(

@@ -19,6 +19,7 @@ use swim_codec::{Record, Snapshot};
 use swim_core::{Config, Fact, Instant, Machine as _, Membership as _, State};
 
 use super::draws::DELAY_MAX_MS;
+use super::expect::LOSSY;
 use super::format::NodeSet;
 use super::play::Stage;
 use super::report;
@@ -329,7 +330,7 @@ impl<M: Participant> Recovery<'_, M> {
         self.world.cluster.run_for(address_check.max(Duration::from_millis(DELAY_MAX_MS)));
         self.pass(CORE, &first);
         self.turn_switches_off(CORE, &first);
-        self.stay(CORE, &first, together);
+        self.stay(SETTLED_CORE, &first, together);
     }
 
     /// Makes single changes, of which all nodes must learn soon.
@@ -591,6 +592,10 @@ const CORE: &[Gate] = &[
     Gate { rule: "equal", bound: core, matters: has_same_channels },
 ];
 
+/// The same once they agree. A member may end its report of packet loss at any time, which the others learn a moment later.
+const SETTLED_CORE: &[Gate] =
+    &[CORE[0], CORE[1], Gate { matters: has_same_registers_but_loss_reports, ..CORE[2] }, CORE[3]];
+
 /// All nodes run without faults.
 const CALM: &[Gate] = &[
     Gate { rule: "L4", bound: healing, matters: knows_all },
@@ -638,6 +643,10 @@ fn knows_all(mistake: &Mistake) -> bool {
 
 fn has_same_registers(mistake: &Mistake) -> bool {
     matches!(mistake, Mistake::Unknown | Mistake::Register(_))
+}
+
+fn has_same_registers_but_loss_reports(mistake: &Mistake) -> bool {
+    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if key == LOSSY)
 }
 
 /// Leaves out the registers of state channels.
