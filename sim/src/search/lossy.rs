@@ -11,6 +11,9 @@ use crate::{NodeId, Rng, Seed};
 const CHILD: u64 = 45;
 /// Time for which a node remembers a lost ping, with a margin for slower probes.
 const WINDOW: &str = "150 s";
+/// Time within which a report clears while the network keeps losing packets. A report ends at a much lower share than it
+/// starts, which chance losses can reach in one window.
+const TWO_WINDOWS: &str = "300 s";
 
 /// Returns the scenario of this seed. Every third one has lossy members.
 #[must_use]
@@ -37,7 +40,8 @@ pub fn text(seed: u64) -> String {
     let shortest =
         if rng.chance(0.2) { rng.number(50..=if has_lossy_members { 150 } else { 600 }) } else { 0 };
     let latency = format!("{} to {}", Time(shortest), Time(shortest + rng.number(1..=20 + shortest / 2)));
-    let usual = format!("{latency} loss {} %", [0.0, 0.0, 0.3, 1.0][rng.index(4)]);
+    let usual_loss = [0.0, 0.0, 0.3, 1.0][rng.index(4)];
+    let usual = format!("{latency} loss {usual_loss} %");
     // With identities, a ping to a member that has restarted can be lost for lack of a certificate.
     let identities = if count <= 24 && rng.chance(0.15) { ", identities" } else { "" };
     // A key adds challenges. Most runs have none, because it doubles their time.
@@ -49,7 +53,8 @@ pub fn text(seed: u64) -> String {
         Time(rng.number(0..=150_000))
     );
     if has_lossy_members {
-        text += &lossy_members(rng, &members, &latency, &usual);
+        let clearing = if usual_loss >= 1.0 { TWO_WINDOWS } else { WINDOW };
+        text += &lossy_members(rng, &members, &latency, &usual, clearing);
     } else {
         let mut broken = Vec::new();
         for _ in 0..rng.number(1..=3) {
@@ -62,8 +67,8 @@ pub fn text(seed: u64) -> String {
     text
 }
 
-/// Lets the first members lose packets until all know, and repairs them.
-fn lossy_members(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) -> String {
+/// Lets the first members lose packets until all know, and repairs them. Their reports must end within `clearing`.
+fn lossy_members(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str, clearing: &str) -> String {
     // Half of the members are no longer an exception, but the network.
     let most = ((members.len() - 1) / 2).min(3 + members.len() / 8);
     let lossy = &members[..if rng.chance(0.5) { 1 } else { 1 + rng.index(most) }];
@@ -80,7 +85,7 @@ fn lossy_members(rng: &mut Rng, members: &[NodeId], latency: &str, usual: &str) 
     let lossy = nodes(lossy);
     let _ = write!(
         text,
-        "run {}\n{repair}expect everyone believes {lossy} not lossy within {WINDOW}\n\
+        "run {}\n{repair}expect everyone believes {lossy} not lossy within {clearing}\n\
          expect no lossy members but {lossy}\n",
         Time(rng.number(0..=300_000))
     );
