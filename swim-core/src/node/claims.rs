@@ -87,22 +87,17 @@ impl Node {
             {
                 self.check_address(index, sender, claim, relay);
             }
-            // Others reject an implausible incarnation, so they never pass it on. A member that has moved since then can
-            // learn of it only from this node.
+            // Others reject an implausible incarnation and never pass it on, so the member can learn of it only from this
+            // node. The usual probes reach it only if it is live here and has not moved.
             (Ordering::Less, Status::Alive)
-                if claim.addr != row.addr_ref()
-                    && claim.epoch == row.epoch
+                if claim.epoch == row.epoch
                     && is_implausible_incarnation(claim.incarnation, row.incarnation) =>
             {
-                self.check_address(index, sender, claim, relay);
-            }
-            // The same for a member that has not moved. Nothing else would reach it soon in a large cluster.
-            (Ordering::Less, Status::Alive)
-                if !row.is_live()
-                    && claim.epoch == row.epoch
-                    && is_implausible_incarnation(claim.incarnation, row.incarnation) =>
-            {
-                self.ping_subject(index);
+                if claim.addr != row.addr_ref() {
+                    self.check_address(index, sender, claim, relay);
+                } else if !row.is_live() {
+                    self.ping_subject(index);
+                }
             }
             // This node's own suspicion returns for a while after the suspect has responded.
             (Ordering::Equal, Status::Suspect { by }) if by != self.cx.id() => {
