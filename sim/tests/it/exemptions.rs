@@ -83,9 +83,9 @@ fn a_process_need_not_deliver_a_broadcast_from_before_its_start() {
     assert_eq!(violated(text), None);
 }
 
-/// A thief has claimed a later epoch of a member, which refutes that when its check for a second node times out.
+/// A thief has claimed a later epoch of a member, which raises its epoch to refute that.
 ///
-/// About one seed in 500 leads to that. `sim sweep --class b --json` finds another one, with `raised-epoch` in its line.
+/// Few seeds lead to that. `sim sweep --class b --json` finds another one, with `raised-epoch` in its line.
 #[depth::large_test]
 fn a_reader_may_count_the_messages_from_before_a_raised_epoch_again() {
     let seed = 71;

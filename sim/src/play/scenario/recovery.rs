@@ -593,8 +593,12 @@ const CORE: &[Gate] = &[
 ];
 
 /// The same once they agree. A member may end its report of packet loss at any time, which the others learn a moment later.
-const SETTLED_CORE: &[Gate] =
-    &[CORE[0], CORE[1], Gate { matters: has_same_registers_but_loss_reports, ..CORE[2] }, CORE[3]];
+const SETTLED_CORE: &[Gate] = &[
+    Gate { rule: "L9", bound: core, matters: knows_all },
+    Gate { rule: "L9", bound: core, matters: knows_no_others },
+    Gate { rule: "L9", bound: core, matters: has_same_registers_but_loss_reports },
+    Gate { rule: "equal", bound: core, matters: has_same_channels },
+];
 
 /// All nodes run without faults.
 const CALM: &[Gate] = &[
