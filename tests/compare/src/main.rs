@@ -99,7 +99,7 @@ fn main() -> ExitCode {
             println!("{verdict}: tests/compare/run {flag}{command} {seed}\n  {}", lines.join("\n  "));
         }
         let done = done.fetch_add(1, Relaxed) + 1;
-        if done % (count / 10).max(100) == 0 {
+        if done.is_multiple_of((count / 10).max(100)) {
             eprintln!("{done} of {count}");
         }
         !lines.is_empty()
