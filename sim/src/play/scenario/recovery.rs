@@ -610,6 +610,9 @@ const CALM: &[Gate] = &[
 
 /// A register may take the room of dozens of mirrors, and of their tombstones, which gossip then does not carry. A member that
 /// still has such a mirror loses it only by anti-entropy with its owner. It repeats a write that all members have.
+///
+/// This gate also covers the reports of packet loss. Members change those at any time, so the bound of an earlier write does
+/// not apply to them.
 const MIRRORS: Gate = Gate { rule: "L7", bound: healing, matters: has_same_registers };
 
 /// A node has set a register.
@@ -620,7 +623,8 @@ const UPDATE: &[Gate] = &[
 ];
 
 /// A node has set a register while a few datagrams are lost.
-const SPREAD: &[Gate] = &[Gate { rule: "L2", bound: lossy_dissemination, matters: has_same_registers }];
+const SPREAD: &[Gate] =
+    &[Gate { rule: "L2", bound: lossy_dissemination, matters: has_same_registers_but_loss_reports }, MIRRORS];
 
 /// Some nodes have set many registers at once.
 const STORM: &[Gate] = &[Gate { rule: "L8", bound: storm, matters: has_same_tags }, MIRRORS];
@@ -653,9 +657,10 @@ fn has_same_registers_but_loss_reports(mistake: &Mistake) -> bool {
     has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if key == LOSSY)
 }
 
-/// Leaves out the registers of state channels.
+/// Leaves out the registers of state channels, and the reports of packet loss.
 fn has_same_tags(mistake: &Mistake) -> bool {
-    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if is_channel(key))
+    has_same_registers_but_loss_reports(mistake)
+        && !matches!(mistake, Mistake::Register(key) if is_channel(key))
 }
 
 fn has_same_channels(mistake: &Mistake) -> bool {
