@@ -215,7 +215,8 @@ fn the_routine_value_of_a_lone_writer_is_as_quick_as_news() {
 
 #[depth::large_test]
 fn the_last_value_of_a_routine_tag_arrives_before_the_leave_of_its_writer() {
-    for seed in crate::seeds(6) {
+    // In the fixed seed, the ping that verifies a leave is lost, and the ack of a regular probe confirms the leave instead.
+    for seed in crate::seeds(6).chain([62_620_978_681]) {
         println!("seed {seed}");
         let mut rng = Rng::new(Seed::from(seed));
         let mut nodes = Nodes::new(seed).watching().judged().start(24);

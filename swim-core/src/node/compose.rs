@@ -101,7 +101,8 @@ impl Node {
                 // another address than the advertised one.
                 let is_check = PingPurpose::of(nonce) == Some(PingPurpose::Check);
                 let len_max = if piggyback == Piggyback::Allowed { usize::MAX } else { request_len };
-                let last_values = if is_check && piggyback == Piggyback::Allowed && self.cx.is_leaving() {
+                // Any ack can confirm a leave, also that of a regular probe.
+                let last_values = if piggyback == Piggyback::Allowed && self.cx.is_leaving() {
                     self.routine_tags()
                 } else {
                     Vec::new()
