@@ -208,11 +208,25 @@ fn an_owner_that_does_not_return_from_an_outage_delays_only_its_own_calls_and_on
     }
 }
 
+/// Runs until the first worker no longer lists the caller as dead. Until then it may drop the caller's connection, which is a
+/// known issue.
+fn wait_until_the_worker_knows_the_caller(queue: &mut Queue) {
+    for _ in 0..20_000 {
+        if queue.cluster.app(queue.nodes[2]).talk.node().members().any(|member| member.name().id() == id(0)) {
+            return;
+        }
+        queue.run(1);
+    }
+    panic!("the worker does not know the caller");
+}
+
 #[test]
 fn a_new_call_does_not_overtake_one_that_waits_for_the_owner_of_its_key() {
-    for seed in seeds() {
+    // In the fixed seed, the worker drops that connection.
+    for seed in seeds().chain([6_847_445_748_372]) {
         let (mut queue, owners) = wait_through_an_outage(seed);
         return_one_worker(&mut queue);
+        wait_until_the_worker_knows_the_caller(&mut queue);
         let mut rng = Rng::new(Seed::from(seed));
         for key in 0..owners.len() {
             let options = CallOptions::new().wait_for_handler(ms([0, 1, 1_000, 5_000][rng.index(4)]));
