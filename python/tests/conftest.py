@@ -96,7 +96,7 @@ def run_program():
 @pytest.fixture(scope="session")
 def releases(tmp_path_factory):
     """Return the class `Topic` of earlier releases, by version."""
-    commits = {"0.5.0": "56150805", "0.6.0": "8a46cbec", "0.7.0": "9f9b690c", "0.8.0": "705f8595"}
+    commits = {"0.5.0": "56150805", "0.6.0": "8a46cbec", "0.7.0": "9f9b690c", "0.8.0": "705f8595", "0.9.0": "d95fde97"}
     return {name: topic_of_release(commit, tmp_path_factory.mktemp("release")) for name, commit in commits.items()}
 
 

@@ -175,7 +175,7 @@ def test_no_drawn_value_fares_worse_than_with_an_earlier_release(releases):
     for seed in range(first, first + 4 * int(os.environ.get("SWIM_EXAMPLES", "100"))):
         kind, value, meant = draw(random.Random(seed))
         now = outcome(kind, value)
-        for version in ("0.6.0", "0.7.0", "0.8.0"):
+        for version in ("0.6.0", "0.7.0", "0.8.0", "0.9.0"):
             release = releases[version]
             before = outcome(kind, value, release)
             if before == repr(meant):

@@ -73,16 +73,10 @@ impl Difference<'_> {
         self.pairs().map(|(new, _)| new.of).max().unwrap_or(0) as f64
     }
 
-    /// Returns the seconds that the simulator of 0.8.0 omits: it accepts a connection one round trip before Linux does.
-    fn handshake_allowance(&self) -> f64 {
-        let longest_round_trip = 0.003;
-        if self.version == "0.8.0" { longest_round_trip } else { 0.0 }
-    }
-
     fn exceeds(&self, errors: f64) -> bool {
         // What hardly a user would notice.
         let floor = match self.measure {
-            Measure::Seconds(_) => 0.02 + 0.25 * self.before() + self.handshake_allowance(),
+            Measure::Seconds(_) => 0.02 + 0.25 * self.before(),
             _ => (0.01 * self.attempts()).max(0.5),
         };
         let rise = self.rise();

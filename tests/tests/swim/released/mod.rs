@@ -53,7 +53,7 @@ const OF_THE_FIRST: &[Test] = &[
 /// The commit of a release, the version that its members publish (the first ones publish none), and its tests.
 type TestedRelease = (&'static str, Option<&'static str>, &'static [&'static [Test]]);
 
-const RELEASES: [TestedRelease; 9] = [
+const RELEASES: [TestedRelease; 10] = [
     ("81cf4bb", None, &[TESTS, OF_THE_FIRST]),
     ("7fba5368", None, &[TESTS, OF_COMMANDS]),
     ("4af54013", Some("0.2.0"), &[TESTS, OF_COMMANDS]),
@@ -63,6 +63,7 @@ const RELEASES: [TestedRelease; 9] = [
     ("8a46cbec", Some("0.6.0"), &[TESTS, OF_COMMANDS]),
     ("9f9b690c", Some("0.7.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
     ("705f8595", Some("0.8.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
+    ("d95fde97", Some("0.9.0"), &[TESTS, OF_COMMANDS, OF_0_5]),
 ];
 
 /// The program of a release.
