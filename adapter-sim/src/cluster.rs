@@ -1,24 +1,27 @@
 //! A simulated cluster whose members run programs.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sim::{Broken, NodeId, Seed, Step};
-use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Name, Node, ZONE, read_zone};
+use swim_core::{Addr, Config, Instant, Name, read_zone};
 use swim_driver::{Events, Handle};
 use swim_talk::{Talk, TalkConfig};
 
+pub(crate) use self::start::StateFile;
+use self::start::{Addresses, Starter};
 use crate::faults::Faults;
 use crate::host::{Hardware, Host};
 use crate::net::sockets::Directory;
-use crate::program::{Program, Setup, fail};
+use crate::program::{Program, Setup};
+
+mod start;
 
 /// Result of a program, with any error that `?` accepts.
 pub type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
@@ -59,10 +62,29 @@ pub struct Cluster {
     /// rustflags = ["--cfg", "tokio_unstable"]
     /// ```
     pub tokio: bool,
+    /// Names of the seeds of the members that are spawned next, as for [`join`](swim_driver::Builder::join). A seed may be spawned
+    /// later, or never. With `None`, the default, a member's seeds are all others that were spawned before it starts.
+    pub seeds: Option<Vec<String>>,
+    /// Time until the members that are spawned next start. They are down meanwhile.
+    pub start_after: Duration,
+    /// Time for which the members that are spawned next have already run when they join. Their first [`Epoch`](swim_core::Epoch)
+    /// is that much older, so a restart raises it as after months in production. That time is not simulated.
+    ///
+    /// Let the empty cluster run for as long first, which takes no real time. Otherwise the member dates its writes too early,
+    /// like one whose clock is behind.
+    pub uptime: Duration,
+    /// Whether the members that are spawned next restore their state at a restart, as with
+    /// [`state_file`](swim_driver::Builder::state_file). A crash loses the last second.
+    pub state_file: bool,
+    /// Whether the process of the members that are spawned next exits when their program returns, as at the end of `main`. Its
+    /// tasks are dropped, the member delivers its messages and leaves, and it is then down until a [`restart`](Self::restart). To
+    /// exit without a leave, call [`Handle::abort`] first.
+    pub exits: bool,
     sim: sim::Cluster<Program>,
     members: BTreeMap<NodeId, Member>,
-    /// Addresses of all members, which new ones join.
-    seeds: Rc<RefCell<Vec<Addr>>>,
+    addresses: Addresses,
+    /// Set while a process has exited, and is not down yet.
+    has_exit: Rc<Cell<bool>>,
     directory: Arc<Directory>,
     /// Actions of the test by their time and number.
     actions: BTreeMap<(Instant, usize), Action>,
@@ -90,9 +112,15 @@ impl Cluster {
             talk: TalkConfig::default(),
             zone: None,
             tokio: false,
+            seeds: None,
+            start_after: Duration::ZERO,
+            uptime: Duration::ZERO,
+            state_file: false,
+            exits: false,
             sim,
             members: BTreeMap::new(),
-            seeds: Rc::default(),
+            addresses: Addresses::default(),
+            has_exit: Rc::default(),
             directory: Arc::default(),
             actions: BTreeMap::new(),
             last_action: 0,
@@ -103,7 +131,7 @@ impl Cluster {
     /// Starts a member and its program. The member joins the others, and the program gets the same handle as on tokio.
     ///
     /// The closure runs again when the member restarts, and its captured values survive, as a disk does. The member leaves when
-    /// the program has returned and all handles are dropped.
+    /// the program has returned and all handles are dropped; see also [`exits`](Self::exits).
     ///
     /// # Panics
     ///
@@ -137,50 +165,45 @@ impl Cluster {
     {
         let name = Name::new(name)
             .unwrap_or_else(|error| panic!("{name:?} is not a valid name for a member: {error}"));
-        let (program, last_epoch, seeds) = (Rc::new(program), Cell::new(None), Rc::clone(&self.seeds));
-        let (config, messages, known) = (self.config.clone(), self.talk, name.clone());
-        let zone = self.zone.clone();
-        if let Some(text) = zone.as_ref().filter(|zone| read_zone(zone.as_bytes()).is_none()) {
+        if let Some(text) = self.zone.as_ref().filter(|zone| read_zone(zone.as_bytes()).is_none()) {
             panic!("{}", swim_driver::Error::Zone(text.clone()));
         }
+        let addr = self.addresses.assign(&name);
         let disk = self.seed().child(DISKS).child(self.members.len() as u64);
         let hardware = Hardware::new(disk, Arc::clone(&self.directory));
-        let setup =
-            Setup { seed: self.seed(), reads_events, has_tokio: self.tokio, hardware: hardware.clone() };
+        let setup = Setup {
+            seed: self.seed(),
+            reads_events,
+            has_tokio: self.tokio,
+            hardware: hardware.clone(),
+            exit: self.exits.then(|| Rc::clone(&self.has_exit)),
+            state_file: self.state_file.then(StateFile::default),
+        };
+        let starter = Starter {
+            name: name.clone(),
+            config: self.config.clone(),
+            talk: self.talk,
+            zone: self.zone.clone(),
+            seeds: self.addresses.seeds(self.seeds.as_deref()),
+            uptime: Cell::new(self.uptime),
+            last_epoch: Cell::new(None),
+        };
+        let program = Rc::new(program);
         let start: Start = Rc::new(move |addr, seed, now| {
-            // The epoch is the time of the start, from 1, because a node derives the dates of its writes from it.
-            let epoch = Epoch::after(last_epoch.get(), 1 + now.as_nanos() / 1_000_000).unwrap_or(Epoch::MAX);
-            last_epoch.set(Some(epoch));
-            let local = Local { cluster: ClusterId::from_name(NAME), name: known.clone(), addr, epoch };
-            let others: Vec<Addr> =
-                seeds.borrow().iter().filter(|seed| **seed != local.addr).cloned().collect();
-            let keys = Keyring::sealed(Key::from_bytes(KEY));
-            let node = Node::new(config.clone(), local, keys, seed, now);
-            let mut node = node.unwrap_or_else(|error| panic!("the settings of {known}: {error}"));
-            node.watch_exits();
-            node.report_loss();
-            if let Some(zone) = &zone {
-                let set = node.set(now, ZONE, zone.as_bytes());
-                set.unwrap_or_else(|error| panic!("the zone of {known}: {error}"));
-            }
-            node.join(now, &others);
-            let talk = Talk::new(node, messages);
-            let talk = talk.unwrap_or_else(|error| panic!("the settings of {known}: {error}"));
+            let talk = starter.start(addr, seed, now, setup.state_file.as_ref());
             let program = Rc::clone(&program);
-            Program::new(talk, Seed::from(seed).child(1), now, &setup, |handle, events, failure| {
-                Box::pin(async move {
-                    let _member = handle.clone(); // keeps the member if the program drops its handle
-                    if let Err(error) = program(handle, events).await {
-                        fail(&failure, format!("its program ended with an error: {error}"));
-                    }
-                })
+            Program::new(talk, Seed::from(seed).child(1), now, &setup, move |handle, events| {
+                program(handle, events)
             })
         });
 
-        let [.., high, low] = (self.members.len() + 1).to_be_bytes();
-        let addr = Addr::from(SocketAddr::from(([10, 0, high, low], PORT)));
-        self.seeds.borrow_mut().push(addr.clone());
-        let node = self.sim.add(addr.clone(), |seed, now| start(addr, seed, now));
+        let node = if self.start_after.is_zero() {
+            self.sim.add(addr.clone(), |seed, now| start(addr, seed, now))
+        } else {
+            let node = self.sim.reserve(addr);
+            self.at(self.now() + self.start_after, move |cluster| cluster.restart(node));
+            node
+        };
         self.sim.open_ports(node);
         self.members.insert(node, Member { name, start, hardware });
         node
@@ -282,13 +305,26 @@ impl Cluster {
                 self.with(node, |_, _| ());
             }
             let next = self.actions.keys().next().map(|&(at, _)| at).filter(|at| *at <= deadline);
-            let found = self.sim.run_until(next.unwrap_or(deadline), &mut done);
+            let has_exit = &self.has_exit;
+            let found = self.sim.run_until(next.unwrap_or(deadline), |sim| has_exit.get() || done(sim));
             self.panic_on_violation();
+            if self.has_exit.take() {
+                self.remove_exited();
+                continue;
+            }
             if found.is_some() || next.is_none() {
                 return found;
             }
             if let Some((_, action)) = self.actions.pop_first() {
                 action(self);
+            }
+        }
+    }
+
+    fn remove_exited(&mut self) {
+        for node in self.nodes().collect::<Vec<_>>() {
+            if self.machines().get(node).is_some_and(Program::has_exited) {
+                self.crash(node);
             }
         }
     }

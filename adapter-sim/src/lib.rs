@@ -39,6 +39,33 @@
 //! does. So does the header `Date` of HTTP/2, unless the program sets it. `tokio::time::advance` ends the run: call
 //! `tokio::time::sleep`, which takes no real time.
 //!
+//! # Differences from a real member
+//!
+//! A simulated member has the settings of one from `member().spawn()`. It also watches other processes, reports packet loss, and has
+//! the milliseconds since 1970 as its epoch. The simulation begins on 1 January 2026. Fields of [`Cluster`] remove these differences:
+//!
+//! | by default | as in production |
+//! |---|---|
+//! | all other members are seeds | [`seeds`](Cluster::seeds), [`start_after`](Cluster::start_after) |
+//! | a process is as young as the run | [`uptime`](Cluster::uptime) |
+//! | a restart forgets peers and state channels | [`state_file`](Cluster::state_file) |
+//! | tasks outlive the program, and keep its member running | [`exits`](Cluster::exits) |
+//! | connections have no send buffer, and fall silent at a crash | [`Kernel::Linux`] |
+//!
+//! These remain:
+//!
+//! * Tasks take no time, and a panic in a handler ends the run instead of refusing the request.
+//! * [`Handle::now`] counts from the start of the run in all members, and not from the start of each process.
+//! * The epoch rises at each restart, even if the wall clock was set back. Real members need a state file for that.
+//! * All members have one key, which authenticates but does not encrypt. They have no identities, and no initial registers except
+//!   the zone.
+//! * A member keeps its address, and resolves no host names.
+//! * Voters of locks have no file, and no host is suspended.
+//! * There is no driver. So each message is written at once instead of in a batch, the number of connections is limited only by
+//!   `max_links`, and the driver's counters are 0.
+//! * A member does not log why it has ended or that it is lossy, and its metrics lack the name of the cluster.
+//! * At the end of its process, a member waits for its messages as long as [`Handle::leave`] does, even if no peer responds.
+//!
 //! # Sockets, files and clocks
 //!
 //! [`net`], [`fs`] and [`time`] replace those of tokio and `std`. [`Cluster::tokio`] adds a runtime of tokio. Without it

@@ -1,8 +1,9 @@
 //! A member and its program as one machine, so that the faults of machines meet both.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::mem;
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,14 +13,15 @@ use swim_core::{Addr, Event, Instant, Machine, Node, StreamId, StreamInput, Tran
 use swim_driver::{Events, Handle, Simulated, simulate, talk};
 use swim_talk::Talk;
 
+use crate::cluster::{Outcome, StateFile};
 use crate::host::{Hardware, Host};
 use crate::net::sockets::Sockets;
 use crate::report::program_panic_text;
 use crate::runtime::Runtime;
-use crate::tasks::{Local, Progress, Queue, Tasks, VirtualRuntime};
+use crate::tasks::{Progress, Queue, Tasks, VirtualRuntime};
 
 /// The first failure of a program, which ends the run.
-pub(crate) type FailureText = Rc<RefCell<Option<String>>>;
+type FailureText = Rc<RefCell<Option<String>>>;
 
 /// A member and its program.
 ///
@@ -35,6 +37,10 @@ pub struct Program {
     has_ended: bool,
     /// Set if the program reads the events. Otherwise the test does.
     reads_events: bool,
+    main: Rc<Cell<Main>>,
+    /// See [`Setup::exit`].
+    exit: Option<Rc<Cell<bool>>>,
+    state_file: Option<StateFile>,
     failure: FailureText,
     progress: Arc<Progress>,
     host: Arc<Host>,
@@ -47,6 +53,18 @@ pub(crate) struct Setup {
     pub(crate) reads_events: bool,
     pub(crate) has_tokio: bool,
     pub(crate) hardware: Hardware,
+    /// Tells the cluster that the process has exited; `None` if it outlives its main task.
+    pub(crate) exit: Option<Rc<Cell<bool>>>,
+    pub(crate) state_file: Option<StateFile>,
+}
+
+/// State of a program's main task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Main {
+    Running,
+    Returned,
+    /// The other tasks were dropped, and the process exits as soon as the member has ended.
+    Exiting,
 }
 
 /// Open streams of a member, which are aborted when it ends.
@@ -61,12 +79,12 @@ struct Finished {
 }
 
 impl Program {
-    pub(crate) fn new(
+    pub(crate) fn new<P: Future<Output = Outcome>>(
         talk: Talk,
         seed: Seed,
         now: Instant,
         setup: &Setup,
-        main: impl FnOnce(Handle<Talk>, Events<Talk>, FailureText) -> Local,
+        program: impl FnOnce(Handle<Talk>, Events<Talk>) -> P + 'static,
     ) -> Self {
         let (name, addr) = (talk.node().local().name().clone(), talk.node().local().addr().clone());
         let host = Host::new(&name, &addr, &setup.hardware);
@@ -76,15 +94,28 @@ impl Program {
             simulate(addr, now, talk::options(), VirtualRuntime(Arc::clone(&queue)));
         let failure = FailureText::default();
         let tokio = setup.has_tokio.then(|| Runtime::new(now, seed.child(0), &host));
-        let main = main(handle, events, Rc::clone(&failure));
+        let main = Rc::new(Cell::new(Main::Running));
+        let task = {
+            let (failure, main) = (Rc::clone(&failure), Rc::clone(&main));
+            Box::pin(async move {
+                let _member = handle.clone(); // keeps the member if the program drops its handle
+                if let Err(error) = program(handle, events).await {
+                    fail(&failure, format!("its program ended with an error: {error}"));
+                }
+                main.set(Main::Returned);
+            })
+        };
         Self {
             talk: Some(Box::new(talk)),
             member,
-            tasks: Tasks::new(&queue, Rng::new(seed), tokio, main),
+            tasks: Tasks::new(&queue, Rng::new(seed), tokio, task),
             now,
             streams: Streams::default(),
             has_ended: false,
             reads_events: setup.reads_events,
+            main,
+            exit: setup.exit.clone(),
+            state_file: setup.state_file.clone(),
             failure,
             progress: Progress::new(format!("{name}, seed {}", setup.seed)),
             host,
@@ -95,6 +126,10 @@ impl Program {
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.failure.borrow().clone()
+    }
+
+    pub(crate) fn has_exited(&self) -> bool {
+        self.has_ended && self.main.get() == Main::Exiting
     }
 
     pub(crate) fn host(&self) -> &Arc<Host> {
@@ -122,11 +157,35 @@ impl Program {
                 outcome = progress.observe(*now, || host.run(*now, || tasks.run_one()));
             }
         });
-        self.has_ended = !is_member_running;
+        let had_ended = mem::replace(&mut self.has_ended, !is_member_running);
         if let Err(panic) = outcome {
             fail(failure, program_panic_text(&*panic));
         } else if let Err(endless) = tasks.schedule(*now) {
             fail(failure, endless.into());
+        }
+        if let (Some(file), Some(talk), false) = (&self.state_file, &self.talk, had_ended) {
+            if self.has_ended {
+                file.save(talk.node(), self.now);
+            } else {
+                file.save_if_due(talk.node(), self.now);
+            }
+        }
+        if self.exit.is_some() && self.main.get() == Main::Returned {
+            self.begin_exit();
+        }
+        if let Some(exit) = self.exit.as_ref().filter(|_| self.has_exited()) {
+            exit.set(true);
+        }
+    }
+
+    /// Does what the end of a runtime does: it drops the tasks, and the driver delivers the member's messages.
+    fn begin_exit(&mut self) {
+        let Self { talk, member, tasks, now, host, .. } = self;
+        self.main.set(Main::Exiting);
+        member.lend(talk, *now, || host.run(*now, || tasks.clear()));
+        let now = self.now;
+        if let Some(talk) = self.member(now) {
+            talk.leave_without_serving(now);
         }
     }
 }
@@ -134,7 +193,7 @@ impl Program {
 const NO_TASK_RUNS: &str = "no task runs between the calls of a machine";
 
 /// Records a failure, unless there is one already.
-pub(crate) fn fail(failure: &FailureText, text: String) {
+fn fail(failure: &FailureText, text: String) {
     failure.borrow_mut().get_or_insert(text);
 }
 
@@ -185,7 +244,8 @@ impl Machine for Program {
             // A handle that the test has dropped may have left a message or a goodbye.
             transmit = self.member(self.now).and_then(|talk| talk.poll_transmit(buf));
         }
-        if self.has_ended {
+        // After an exit, the host closes the streams.
+        if self.has_ended && !self.has_exited() {
             transmit = self.streams.0.pop_first().map(|(stream, _)| Transmit::Abort { stream });
         }
         if let Some(transmit) = &transmit {
@@ -239,10 +299,14 @@ impl Streams {
 /// Crashes: drops the tasks, and sends nothing of what their destructors ask for.
 impl Drop for Program {
     fn drop(&mut self) {
+        let has_exited = self.has_exited();
         let Self { talk, member, tasks, now, host, .. } = self;
         if talk.is_some() {
             member.abort();
             member.lend(talk, *now, || host.run(*now, || tasks.clear()));
+            if has_exited {
+                return;
+            }
             // The disk keeps what was flushed, and peers hear nothing until the host runs again.
             host.hardware.lock_disk().lose_power();
             host.hardware.directory.set_power(&host.name, host.sockets.ip, false);

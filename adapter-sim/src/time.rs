@@ -10,7 +10,7 @@ use swim_core::Instant;
 use crate::host::Host;
 
 /// Date at which the clocks of all members begin: 1 January 2026.
-const BEGIN: Duration = Duration::from_secs(1_767_225_600);
+pub(crate) const BEGIN: Duration = Duration::from_secs(1_767_225_600);
 
 /// Reads the wall clock of a member. It jumps under [`run_with_faults`](crate::Cluster::run_with_faults).
 #[derive(Clone, Copy, Debug)]

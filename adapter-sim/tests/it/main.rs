@@ -7,6 +7,7 @@ mod handles;
 mod host;
 mod net;
 mod programs;
+mod starts;
 mod stores;
 mod written_for_0_5;
 mod written_for_0_6;
