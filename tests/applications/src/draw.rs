@@ -1,0 +1,513 @@
+//! Draws a plan from a seed: few operations and few options, and mostly no fault.
+//!
+//! A plan has one or two subjects. Each subject has a *provider* step, such as a subscription, and *user* steps, such as a burst
+//! of messages. Members get one side or both, and a life: as a service, as one that is deployed again, or as a script.
+
+use adapter_sim::{Rng, Seed};
+
+use crate::plan::{
+    Call, End, Failure, Fault, FaultKind, How, Inbox, Lock, Member, Plan, Send, Serve, Step, Subscribe, To,
+    Way, WhenFull, Write, is_many,
+};
+
+const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+const KB: u32 = 1_000;
+const MB: u32 = 1_000_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subject {
+    Messages,
+    Jobs,
+    Broadcasts,
+    Calls,
+    Streams,
+    KeyValues,
+    Channels,
+    Locks,
+}
+
+/// The kind of load in a plan. The rare ones bring together what independent choices would hardly ever combine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Load {
+    /// Less than any limit.
+    Light,
+    /// Bursts of up to so many bytes.
+    Bursts(u32),
+    /// Long transfers on slow or long links, at the same time as other work.
+    Pressure,
+    /// One large call after the other, between two members.
+    Repetition,
+    /// More members than a message reaches directly.
+    Crowd,
+}
+
+struct Draw {
+    rng: Rng,
+    load: Load,
+    /// Probability of each option.
+    options: f64,
+    /// Most long pauses are near this time, so that the lives of members end close to each other.
+    period_ms: u32,
+    /// Each with whether it has the sides of the members the other way round.
+    subjects: Vec<(Subject, bool)>,
+    /// The topic of the inboxes, and the topics that are sent to.
+    topics: (&'static str, &'static [&'static str]),
+    /// Names of the members on the first side and on the second one.
+    sides: [Vec<&'static str>; 2],
+}
+
+impl Plan {
+    /// Returns the plan of a seed.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        let mut draw = Draw::new(seed);
+        loop {
+            let plan = Self { schedule: seed, ..draw.plan() };
+            // Costly plans are rarer in proportion, or a few of them would take most of the time.
+            let affordable = if matches!(draw.load, Load::Light | Load::Bursts(_)) { 15e6 } else { 300e6 };
+            if draw.rng.chance((affordable / plan.bytes()).min(1.0)) {
+                return plan;
+            }
+        }
+    }
+
+    /// Estimates the bytes that cross the network.
+    #[must_use]
+    pub fn bytes(&self) -> f64 {
+        let members = self.names().len() as f64;
+        let response = |step: &Step| match step {
+            Step::Serve(serve) => f64::from(serve.bytes) * f64::from(serve.parts.max(1)),
+            _ => 0.0,
+        };
+        let response = self.steps().map(response).fold(0.0, f64::max);
+        let mut bytes = 1.0;
+        for member in &self.members {
+            let runs = f64::from((1 + member.copies) * (1 + member.reruns));
+            for step in member.steps.iter().map(Step::inner) {
+                let (count, length, is_for_many) = match step {
+                    Step::Send(send) => {
+                        let is_for_one = matches!(&send.how, Some(How::Tell(to)) if !is_many(to.as_ref()));
+                        (
+                            send.count,
+                            send.bytes.iter().map(|&it| f64::from(it)).sum::<f64>()
+                                / send.bytes.len().max(1) as f64,
+                            !is_for_one,
+                        )
+                    }
+                    Step::Call(call) => {
+                        (call.count, f64::from(call.bytes) + response, is_many(call.to.as_ref()))
+                    }
+                    Step::WriteKeys(write) => (write.count, f64::from(write.bytes), true),
+                    _ => continue,
+                };
+                bytes += runs * f64::from(count) * length * if is_for_many { members - 1.0 } else { 1.0 };
+            }
+        }
+        bytes
+    }
+}
+
+/// Members and their surroundings.
+impl Draw {
+    fn new(seed: u64) -> Self {
+        use Subject::{Broadcasts, Calls, Channels, Jobs, KeyValues, Locks, Messages, Streams};
+        let rng = Rng::new(Seed::from(seed).child(0));
+        let (subjects, topics, sides) = (vec![], ("", &[][..]), [vec![], vec![]]);
+        let mut draw = Self { rng, load: Load::Light, options: 0.0, period_ms: 0, subjects, topics, sides };
+        draw.load = match draw.rng.below(1_000) {
+            0..1 => Load::Crowd,
+            1..3 => Load::Repetition,
+            3..33 => Load::Pressure,
+            33..130 => Load::Bursts(8 * MB),
+            130..350 => Load::Bursts(3 * MB),
+            _ => Load::Light,
+        };
+        let all = [
+            Messages, Messages, Messages, Jobs, Broadcasts, Calls, Calls, Calls, Streams, KeyValues,
+            Channels, Locks,
+        ];
+        let subjects = match draw.load {
+            Load::Light | Load::Bursts(_) => (0..draw.pick(&[1, 1, 2])).map(|_| draw.pick(&all)).collect(),
+            Load::Pressure => vec![
+                draw.pick(&[Calls, Streams, KeyValues, Locks]),
+                draw.pick(&[Messages, Messages, KeyValues]),
+            ],
+            Load::Repetition => vec![draw.pick(&[Calls, Streams, Streams])],
+            Load::Crowd => vec![Broadcasts],
+        };
+        for (position, subject) in subjects.into_iter().enumerate() {
+            let is_reversed = position > 0 && draw.rng.chance(0.4);
+            draw.subjects.push((subject, is_reversed));
+        }
+        draw.options = match draw.load {
+            Load::Light | Load::Bursts(_) => draw.pick(&[0.05, 0.15, 0.3]),
+            _ => 0.03,
+        };
+        draw.period_ms = draw.pick(&[2_000, 5_000, 10_000, 20_000]);
+        draw.topics = draw.pick(&[
+            ("job/a", &["job/a"][..]),
+            ("job/a", &["job/a"]),
+            ("job/a", &["job/a", "job/b"]),
+            ("job/", &["job/a", "job/b"]),
+            ("job/", &["job/"]),
+        ]);
+        draw
+    }
+
+    fn plan(&mut self) -> Plan {
+        let count = if self.load == Load::Repetition { 2 } else { self.pick(&[2, 2, 2, 3, 3, 4]) };
+        // Each side has a member, and the others take either, both or none.
+        let mut sides = vec![[true, false], [false, true]];
+        sides.resize_with(count, || [self.rng.chance(0.5), self.rng.chance(0.5)]);
+        if self.rng.chance(0.4) {
+            self.rng.shuffle(&mut sides);
+        }
+        self.sides =
+            [0, 1].map(|side| NAMES.into_iter().zip(&sides).filter(|it| it.1[side]).map(|it| it.0).collect());
+        // Members that have the same start begin together, and scripts may end together.
+        let start_ms = self.pick(&[0, 3_000, 3_000, 5_000, 8_000]);
+        let mut members = Vec::new();
+        for (name, sides) in NAMES.into_iter().zip(sides) {
+            let start_ms = match (self.rng.chance(0.25), sides[1]) {
+                _ if members.is_empty() => 0,
+                (false, false) => 0,
+                (true, false) | (false, true) => start_ms,
+                (true, true) => self.pick(&[0, 1_000, 10_000]),
+            };
+            members.push(Member { name: name.into(), start_ms, ..self.member(sides, members.is_empty()) });
+        }
+        let mut plan = Plan {
+            latency_ms: self.sometimes(0.3, &[10, 30, 75, 120]),
+            kb_per_second: self.sometimes(0.2, &[200, 1_000, 10_000]),
+            seeds: NAMES[..self.pick(&[0, 0, 2, count])].iter().map(|&name| name.into()).collect(),
+            three_voters: self.rng.chance(0.5),
+            members,
+            ..Plan::default()
+        };
+        let mut faults = self.pick(&[0, 0, 0, 0, 0, 0, 1, 1, 2]);
+        match self.load {
+            Load::Light | Load::Bursts(_) => {}
+            Load::Pressure if self.rng.chance(0.6) => {
+                (plan.kb_per_second, faults) = (self.pick(&[500, 1_000]), 0)
+            }
+            Load::Pressure | Load::Repetition => {
+                (plan.latency_ms, plan.kb_per_second, faults) = (self.pick(&[30, 75, 120]), 0, 0);
+            }
+            Load::Crowd => {
+                let crowd =
+                    Member { name: "e".into(), copies: 69, steps: self.crowd_steps(), ..Member::default() };
+                plan.members.push(crowd);
+                faults = self.pick(&[0, 1, 1]);
+            }
+        }
+        plan.faults = (0..faults).map(|_| self.fault(count)).collect();
+        plan
+    }
+
+    fn crowd_steps(&mut self) -> Vec<Step> {
+        let topics = vec![self.topics.1[0].into()];
+        let broadcast = Send { how: Some(How::Broadcast), topics, bytes: vec![0], count: 1, gap_ms: 0 };
+        vec![Step::Joined, Step::Sleep(self.pause()), Step::Send(broadcast)]
+    }
+
+    fn member(&mut self, sides: [bool; 2], is_first: bool) -> Member {
+        let mut member = Member {
+            copies: match self.load {
+                Load::Repetition => 0,
+                Load::Pressure if !sides[1] => self.sometimes(0.4, &[4, 5]),
+                _ => self.sometimes(0.25, &[1, 1, 2, 4]),
+            },
+            far_ms: self.option(&[40, 80]),
+            uptime_days: self.sometimes(0.2, &[1, 10, 30, 45, 60, 80, 400]),
+            state_file: self.rng.chance(self.options),
+            long_messages: self.rng.chance(self.options / 2.0),
+            newer_types: self.rng.chance(self.options / 2.0),
+            steps: self.provider_steps(sides),
+            ..Member::default()
+        };
+        let user_steps = self.user_steps(sides);
+        let uses = !user_steps.is_empty();
+        member.steps.extend(user_steps);
+        // The first member is a seed, and most promises need one that stays.
+        let ends = match (is_first, uses) {
+            _ if self.load == Load::Repetition => 0.0,
+            (true, _) => 0.1,
+            (false, true) => 0.6,
+            (false, false) => 0.4,
+        };
+        if self.rng.chance(ends) {
+            let within = End::LeaveWithin(self.pick(&[500, 3_000, 30_000]));
+            member.end =
+                Some(self.pick(&[End::Leave, End::Leave, End::Leave, within, End::Return, End::Exit]));
+            member.reruns = self.pick(if uses { &[0, 0, 1, 2] } else { &[0, 1, 1, 2] });
+            member.downtime_ms = self.pick(&[0, 100, 1_000, 5_000]);
+            member.last_stays = self.rng.chance(if uses { 0.2 } else { 0.8 });
+            if !uses {
+                member.steps.push(Step::Sleep(self.pause()));
+            }
+        }
+        member
+    }
+
+    fn provider_steps(&mut self, sides: [bool; 2]) -> Vec<Step> {
+        let mut steps = Vec::new();
+        if self.rng.chance(self.options + 0.05) {
+            steps.push(Step::Joined);
+            steps.push(Step::Sleep(if self.rng.chance(0.3) { 300 } else { self.pause() }));
+        }
+        for (subject, is_reversed) in self.subjects.clone() {
+            let step = sides[usize::from(is_reversed)].then(|| self.provider_step(subject));
+            let Some(step) = step.flatten() else { continue };
+            steps.push(step.clone());
+            // The program opens a closed inbox again, or has two.
+            if let Step::Subscribe(Subscribe { inbox, .. }) | Step::Serve(Serve { inbox, .. }) = step
+                && (inbox.close_ms > 0 || self.rng.chance(self.options / 3.0))
+            {
+                steps.push(Step::Sleep(inbox.close_ms + self.pick(&[0, 100, 2_000])));
+                steps.extend(self.provider_step(subject));
+            }
+        }
+        steps
+    }
+
+    fn user_steps(&mut self, sides: [bool; 2]) -> Vec<Step> {
+        let mut subjects = self.subjects.clone();
+        subjects.retain(|&(_, is_reversed)| sides[usize::from(!is_reversed)]);
+        if subjects.is_empty() {
+            return Vec::new();
+        }
+        if self.load != Load::Repetition && self.rng.chance(0.25) {
+            subjects.push(self.pick(&subjects));
+        }
+        let mut steps = Vec::new();
+        if self.rng.chance(0.5) {
+            steps.push(Step::Joined);
+        }
+        if self.load == Load::Pressure {
+            steps.push(Step::Sleep(self.pick(&[5_000, 8_000])));
+        } else if self.rng.chance(0.4) {
+            steps.push(Step::Sleep(self.time(500, 8_000)));
+        }
+        let runs_at_once = self.rng.chance(if self.load == Load::Pressure { 0.8 } else { 0.4 });
+        for (position, &(subject, is_reversed)) in subjects.iter().enumerate() {
+            let step = self.user_step(subject, is_reversed);
+            let is_last = position + 1 == subjects.len();
+            steps.push(if runs_at_once && !is_last { Step::Spawn(Box::new(step)) } else { step });
+        }
+        if self.rng.chance(0.5) {
+            steps.push(Step::Flush(self.pick(&[2_000, 30_000, 30_000])));
+        }
+        if self.rng.chance(0.4) {
+            steps.push(Step::Sleep(if self.rng.chance(0.3) { self.time(100, 40_000) } else { self.pause() }));
+        }
+        steps
+    }
+
+    fn fault(&mut self, members: usize) -> Fault {
+        let member = self.rng.index(members);
+        let other = NAMES[(member + 1 + self.rng.index(members - 1)) % members];
+        let (cut, loss) = (FaultKind::CutFrom(other.into()), FaultKind::Loss(self.pick(&[2, 10])));
+        let kinds = [cut, loss, FaultKind::Pause, FaultKind::Kill, FaultKind::Reset, FaultKind::BlackHole];
+        Fault {
+            kind: self.rng.chance(0.6).then(|| self.pick(&kinds)),
+            member: NAMES[member].into(),
+            at_ms: if self.rng.chance(0.2) { 0 } else { self.time(2_000, 15_000) },
+            for_ms: self.pick(&[1_000, 3_000, 10_000, 40_000]),
+        }
+    }
+}
+
+/// Steps.
+impl Draw {
+    fn provider_step(&mut self, subject: Subject) -> Option<Step> {
+        Some(match subject {
+            Subject::Messages | Subject::Broadcasts => self.subscribe(subject),
+            Subject::Calls if self.rng.chance(self.options / 2.0) => self.subscribe(subject),
+            Subject::Jobs | Subject::Calls | Subject::Streams => self.serve(subject),
+            Subject::KeyValues => Step::OpenStore,
+            Subject::Locks if self.rng.chance(0.5) => Step::Spawn(Box::new(self.user_step(subject, false))),
+            Subject::Channels | Subject::Locks => return None,
+        })
+    }
+
+    fn user_step(&mut self, subject: Subject, is_reversed: bool) -> Step {
+        match subject {
+            Subject::Messages if self.rng.chance(0.6) => self.send(None),
+            Subject::Jobs if self.rng.chance(self.options) => self.send(None),
+            Subject::Messages | Subject::Jobs => {
+                let to = self.to(is_reversed);
+                self.send(Some(How::Tell(to)))
+            }
+            Subject::Broadcasts => self.send(Some(How::Broadcast)),
+            Subject::Calls | Subject::Streams => self.call(subject, is_reversed),
+            Subject::KeyValues => Step::WriteKeys(self.write(MB)),
+            Subject::Channels => Step::WriteChannels(self.write(500)),
+            Subject::Locks => {
+                let (times, hold_ms) = self.pick(&[(1, 100), (1, 15_000), (3, 1_000), (20, 100), (200, 20)]);
+                Step::Lock(Lock { times, hold_ms })
+            }
+        }
+    }
+
+    fn inbox(&mut self) -> Inbox {
+        Inbox {
+            topic: self.topics.0.into(),
+            when_full: match self.rng.below(10) {
+                0 => Some(WhenFull::DropNewest),
+                1..4 => Some(WhenFull::Wait),
+                _ => None,
+            },
+            max_messages: self.option(&[1, 10, 100]),
+            max_bytes: self.option(&[10 * KB, MB, 64 * MB]),
+            close_ms: if self.rng.chance(self.options) { self.pause() } else { 0 },
+        }
+    }
+
+    fn subscribe(&mut self, subject: Subject) -> Step {
+        Step::Subscribe(Subscribe {
+            inbox: self.inbox(),
+            coalesce: self.rng.chance(self.options / 2.0),
+            replay: subject == Subject::Broadcasts && self.rng.chance(0.4),
+            busy_ms: self.sometimes(0.25, &[5_000, 9_000, 30_000]),
+            read_ms: self.sometimes(0.4, &[1, 10, 50, 200]),
+        })
+    }
+
+    fn serve(&mut self, subject: Subject) -> Step {
+        let mut serve = Serve {
+            inbox: self.inbox(),
+            way: self.rng.chance(0.5).then(|| self.pick(&[Way::Answer, Way::Handle, Way::Run])),
+            handlers: self.sometimes(0.3, &[1, 2]),
+            one_per_member: self.rng.chance(self.options / 2.0),
+            messages_as_requests: self.rng.chance(self.options),
+            work_ms: self.sometimes(0.6, &[1, 20, 300, 3_000]),
+            failure: self.rng.chance(self.options).then(|| self.pick(&[Failure::Refuse, Failure::Nested])),
+            bytes: if self.rng.chance(0.3) { self.burst(16 * MB).1 / 10 } else { 0 },
+            parts: 0,
+        };
+        if subject == Subject::Streams {
+            serve.way = Some(self.pick(&[Way::Stream, Way::Stream, Way::Parts]));
+            (serve.parts, serve.bytes) = self.burst(MB);
+        }
+        if serve.way == Some(Way::Stream) {
+            // `serve_many` has no options.
+            serve.inbox =
+                Inbox { topic: serve.inbox.topic, close_ms: serve.inbox.close_ms, ..Inbox::default() };
+            (serve.one_per_member, serve.messages_as_requests) = (false, false);
+        }
+        Step::Serve(serve)
+    }
+
+    fn send(&mut self, how: Option<How>) -> Step {
+        let (count, bytes) = self.burst(if how == Some(How::Broadcast) { 60 * KB } else { 15 * MB });
+        // A long message is followed by a short one.
+        let is_mixed = self.rng.chance(0.2);
+        Step::Send(Send {
+            how,
+            topics: self.topics.1.iter().map(|&topic| topic.into()).collect(),
+            bytes: if is_mixed { vec![bytes, 0] } else { vec![bytes] },
+            count: if is_mixed { 2 * count } else { count },
+            gap_ms: self.gap(count),
+        })
+    }
+
+    fn call(&mut self, subject: Subject, is_reversed: bool) -> Step {
+        let (count, bytes) = self.burst(15 * MB);
+        let keep_trying = self.rng.chance(0.3);
+        let mut call = Call {
+            to: self.to(is_reversed),
+            topic: "job/a".into(),
+            bytes,
+            count: count.min(60),
+            gap_ms: self.gap(count.min(60)),
+            at_once: self.rng.chance(0.4),
+            ask_many: self.rng.chance(0.25),
+            timeout_ms: if keep_trying { 30_000 } else { self.sometimes(0.4, &[500, 30_000, 120_000]) },
+            keep_trying,
+            run_to_end: self.rng.chance(self.options),
+            drop_ms: self.sometimes(self.options + 0.05, &[1, 5, 100, 2_000]),
+        };
+        if subject == Subject::Streams {
+            call.ask_many = true;
+            call.count = self.pick(&[1, 1, 2, 4, 4]);
+            call.bytes = if call.count == 1 { bytes } else { 0 };
+            call.timeout_ms = self.pick(&[0, 120_000, 120_000]);
+        }
+        if self.load == Load::Repetition {
+            (call.count, call.at_once, call.timeout_ms, call.drop_ms) = (12, false, 120_000, 0);
+            call.bytes = if call.ask_many { 0 } else { call.bytes };
+        }
+        Step::Call(call)
+    }
+
+    fn write(&mut self, bytes_max: u32) -> Write {
+        let (count, bytes) = self.burst(bytes_max);
+        let count = count.min(if bytes_max == MB { 1_000 } else { 50 });
+        let more_keys = self.pick(&[0, 3, count.min(50) - 1, count.min(50) - 1]);
+        Write { count, more_keys, bytes, gap_ms: self.gap(count), removes: self.rng.chance(self.options) }
+    }
+
+    fn to(&mut self, is_reversed: bool) -> Option<To> {
+        let named = To::Named(self.pick(&self.sides[usize::from(is_reversed)].clone()).into());
+        let all = [
+            named.clone(),
+            named,
+            To::Owner,
+            To::Owner,
+            To::All,
+            To::All,
+            To::Matching,
+            To::AnyMatching,
+            To::Nearest,
+        ];
+        self.rng.chance(0.8).then(|| self.pick(&all))
+    }
+
+    /// Returns a number of messages and their length.
+    fn burst(&mut self, bytes_max: u32) -> (u32, u32) {
+        let volume = match self.load {
+            Load::Light | Load::Crowd => {
+                return (self.pick(&[1, 1, 2, 3, 3, 10, 10, 60, 60, 600]), self.pick(&[0, 100]));
+            }
+            Load::Bursts(volume) => volume,
+            Load::Pressure => self.pick(&[3 * MB, 15 * MB, 15 * MB]),
+            Load::Repetition => 24 * MB,
+        };
+        let mut lengths = vec![10 * KB, 100 * KB, 200 * KB, MB, 5 * MB, 15 * MB];
+        lengths.retain(|&bytes| bytes <= volume);
+        // Limits are met by one long message as well as by many.
+        let bytes = if self.rng.chance(0.25) { lengths[lengths.len() - 1] } else { self.pick(&lengths) };
+        let bytes = bytes.min(bytes_max);
+        ((volume / bytes).min(if self.load == Load::Repetition { 2_400 } else { 600 }), bytes)
+    }
+
+    /// Returns the pause between the messages of a burst, which then takes at most a minute.
+    fn gap(&mut self, count: u32) -> u32 {
+        self.sometimes(0.5, &[1, 10, 100, 1_000]).min(60_000 / count)
+    }
+}
+
+/// Choices.
+impl Draw {
+    fn pick<T: Clone>(&mut self, values: &[T]) -> T {
+        values[self.rng.index(values.len())].clone()
+    }
+
+    /// Returns one of the values with this probability, and otherwise 0.
+    fn sometimes(&mut self, probability: f64, values: &[u32]) -> u32 {
+        if self.rng.chance(probability) { self.pick(values) } else { 0 }
+    }
+
+    fn option(&mut self, values: &[u32]) -> u32 {
+        self.sometimes(self.options, values)
+    }
+
+    fn pause(&mut self) -> u32 {
+        self.period_ms / 4 * self.pick(&[2, 4, 4, 5, 6, 8])
+    }
+
+    /// Returns a round number of milliseconds, in which each order of magnitude is equally likely.
+    fn time(&mut self, least: u64, most: u64) -> u32 {
+        u32::try_from(self.rng.scaled(least..=most) / 100 * 100).expect("at most `most`")
+    }
+}

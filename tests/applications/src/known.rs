@@ -1,0 +1,362 @@
+//! The faults that are known and not fixed, each with a *switch* that recognises its violations.
+//!
+//! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
+
+use crate::history::{Call, Inbox, Item, Message, Place, Reply, Write};
+use crate::oracle::{Facts, Law, Subject, Violation};
+use crate::plan::{Failure, How, Step, To, Way, is_many};
+
+/// A known fault.
+pub struct Switch {
+    pub name: &'static str,
+    pub fault: &'static str,
+    /// The laws that it breaks.
+    laws: &'static [Law],
+    trigger: Trigger,
+}
+
+/// Recognises the subject of a violation.
+enum Trigger {
+    Inbox(fn(&Facts<'_>, &Inbox, &str) -> bool),
+    /// It has to hold for one of the messages.
+    Message(fn(&Facts<'_>, &Inbox, &Message) -> bool),
+    Call(fn(&Facts<'_>, &Call) -> bool),
+    Write(fn(&Facts<'_>, &Write) -> bool),
+    /// For the sender, caller, writer or claimant, and the time at which it has acted.
+    Process(fn(&Facts<'_>, usize, f64) -> bool),
+}
+
+impl Switch {
+    /// Returns whether this fault can have caused a violation.
+    #[must_use]
+    pub fn explains(&self, facts: &Facts<'_>, violation: &Violation) -> bool {
+        let history = facts.history;
+        if !self.laws.contains(&violation.law) {
+            return false;
+        }
+        match (&self.trigger, &violation.subject) {
+            (Trigger::Inbox(is), Subject::Messages { inbox, sender, .. }) => {
+                is(facts, &history.inboxes[*inbox], sender)
+            }
+            (Trigger::Message(is), Subject::Messages { inbox, messages, .. }) => messages
+                .iter()
+                .any(|&message| is(facts, &history.inboxes[*inbox], &history.messages[message])),
+            (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
+            (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
+            (Trigger::Process(is), subject) => match subject {
+                Subject::Messages { messages, .. } => messages
+                    .iter()
+                    .any(|&it| is(facts, history.messages[it].process, history.messages[it].began)),
+                Subject::Call(call) => is(facts, history.calls[*call].process, history.calls[*call].began),
+                Subject::Write { write, .. } => {
+                    is(facts, history.writes[*write].process, history.writes[*write].at)
+                }
+                Subject::Claim(claim) => {
+                    is(facts, history.claims[*claim].process, history.claims[*claim].began)
+                }
+                Subject::Flush(flush) => {
+                    is(facts, history.flushes[*flush].process, history.flushes[*flush].began)
+                }
+                Subject::Run => false,
+            },
+            _ => false,
+        }
+    }
+}
+
+/// The first switch that explains a violation counts, so the narrower ones come first.
+pub const SWITCHES: &[Switch] = &[
+    Switch {
+        name: "R1",
+        fault: "The messages of a sender that restarts after 25 to 49 days are dropped.",
+        laws: &[Law::Accounted, Law::Lossless],
+        trigger: Trigger::Message(|facts, _, message| {
+            let millis = u64::from(facts.member(facts.name(message.process)).uptime_days) * 86_400_000;
+            is_rerun(facts, message.process) && millis % (1 << 32) >= 1 << 31 && !message.is_broadcast()
+        }),
+    },
+    Switch {
+        name: "R3",
+        fault: "The order and the stamps of broadcasts do not follow the runs of their sender.",
+        laws: &[Law::Order],
+        trigger: Trigger::Message(|facts, _, message| {
+            message.is_broadcast() && is_rerun(facts, message.process)
+        }),
+    },
+    Switch {
+        name: "L1",
+        fault: "A service cannot read a message whose sender has left.",
+        laws: &[Law::Readable],
+        trigger: Trigger::Inbox(|facts, inbox, _| inbox.service().is_some() && !has_two_versions(facts)),
+    },
+    Switch {
+        name: "L9",
+        fault: "A message of a compatible type is unreadable if its sender has left, or is reached through a relay.",
+        laws: &[Law::Readable],
+        trigger: Trigger::Inbox(|facts, _, _| has_two_versions(facts)),
+    },
+    Switch {
+        name: "L2",
+        fault: "A message for matching or nearest members is not reported as missed if a send queue is full.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, _, message| {
+            matches!(message.how, Some(How::Tell(Some(To::Matching | To::Nearest))))
+                && facts.history.bytes_sent() > 3e6
+        }),
+    },
+    Switch {
+        name: "L3",
+        fault: "Broadcasts that are no longer retained are not reported as missed.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, _, message| message.is_broadcast() && !facts.is_retained(message)),
+    },
+    Switch {
+        name: "L5",
+        fault: "A flush succeeds if messages were lost before the join, more than 30 s ago.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, _, message| message.is_joining && !facts.is_calm()),
+    },
+    Switch {
+        name: "R7",
+        fault: "A seed that has not joined completes the join of another member.",
+        laws: &[Law::Accounted, Law::Lossless, Law::Durable, Law::Answered],
+        trigger: Trigger::Process(|facts, process, time| {
+            let (own, seeds) = (facts.process(process), facts.plan.seed_names());
+            let is_seed = |name| seeds.contains(name) || facts.member(&own.name).state_file;
+            let mut others =
+                facts.history.processes.iter().filter(|it| it.name != own.name && is_seed(&it.name));
+            time < own.started + facts.settle
+                && others.any(|seed| (seed.started - own.started).abs() < facts.settle)
+        }),
+    },
+    Switch {
+        name: "N2",
+        fault: "A service does not count the jobs that its full inbox has dropped last.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Inbox(|facts, inbox, _| {
+            let view = facts.process(inbox.process).last_view.as_ref();
+            inbox.service().is_some() && view.is_some_and(|view| view.counters["inboxes_full"] > 0)
+        }),
+    },
+    Switch {
+        name: "N5",
+        fault: "If a leave times out, a message that is partly sent is not reported as missed.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            !facts.stays(message.process)
+                && facts.plan.kb_per_second > 0
+                && inbox.options().topic.ends_with('/')
+        }),
+    },
+    Switch {
+        name: "R6",
+        fault: "An inbox forgets the losses of a sender's run before the last but one.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let is_busy = inbox.subscription().is_none_or(|it| it.busy_ms + it.read_ms > 0);
+            is_busy && !message.is_broadcast() && facts.runs_of(facts.name(message.process)).count() >= 3
+        }),
+    },
+    Switch {
+        name: "N3",
+        fault: "With `coalesce` and backpressure, the publisher skips a subscriber that reads at once.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Inbox(|_, inbox, _| {
+            inbox.subscription().is_some_and(|it| it.coalesce && it.inbox.waits())
+        }),
+    },
+    Switch {
+        name: "N4",
+        fault: "Publishers wait for a service with backpressure that gets none of their messages, and then skip its member.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Inbox(|facts, inbox, _| {
+            let mut others = facts
+                .history
+                .inboxes
+                .iter()
+                .filter(|it| it.process == inbox.process && !std::ptr::eq(*it, inbox));
+            others.any(|other| other.service().is_some() && other.options().waits())
+        }),
+    },
+    Switch {
+        name: "L14",
+        fault: "A leave fails for the broadcasts that a new member fetches.",
+        laws: &[Law::Flushed],
+        trigger: Trigger::Process(|facts, _, _| facts.history.messages.iter().any(Message::is_broadcast)),
+    },
+    Switch {
+        name: "L15",
+        fault: "With `coalesce`, a message to one member and a published one can overtake each other.",
+        laws: &[Law::Order],
+        trigger: Trigger::Message(|_, inbox, message| {
+            inbox.subscription().is_some_and(|it| it.coalesce) && matches!(message.how, Some(How::Tell(_)))
+        }),
+    },
+    Switch {
+        name: "L8",
+        fault: "Messages to one member do not wait for its inbox with backpressure, which drops them.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Message(|_, inbox, message| {
+            inbox.options().waits() && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All))
+        }),
+    },
+    Switch {
+        name: "R2",
+        fault: "A restarted publisher does not wait for a subscriber that has the messages of its last run unread.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            inbox.options().waits() && is_rerun(facts, message.process)
+        }),
+    },
+    Switch {
+        name: "L7",
+        fault: "A long message is evicted by the next one, before an idle reader can wake.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Message(|_, inbox, message| !inbox.options().waits() && message.bytes > 4_000_000),
+    },
+    Switch {
+        name: "B2",
+        fault: "Streamed responses fill the send queue, and displace messages.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Process(|facts, process, _| {
+            let mut inboxes = facts.history.inboxes.iter().filter(|inbox| inbox.process == process);
+            inboxes
+                .any(|inbox| inbox.service().is_some_and(|it| it.streams() && it.parts * it.bytes > 500_000))
+        }),
+    },
+    Switch {
+        name: "N1",
+        fault: "A new inbox counts messages as missed that a closed one has read.",
+        laws: &[Law::TrueMissed],
+        trigger: Trigger::Inbox(|facts, inbox, _| {
+            let read = |other: &Inbox| other.items.iter().any(|(_, item)| matches!(item, Item::Message(..)));
+            facts
+                .history
+                .inboxes
+                .iter()
+                .any(|it| it.process == inbox.process && it.closed.is_some() && read(it))
+        }),
+    },
+    Switch {
+        name: "R4",
+        fault: "The confirmation of key-values by a holder outlives its restart.",
+        laws: &[Law::Durable],
+        trigger: Trigger::Write(|facts, write| {
+            let mut holders =
+                facts.history.processes.iter().enumerate().filter(|(_, it)| it.store_opened.is_some());
+            matches!(write.place, Place::Key { .. })
+                && holders.any(|(holder, it)| {
+                    is_rerun(facts, holder) && holder != write.process && it.started > write.at
+                })
+        }),
+    },
+    Switch {
+        name: "L6",
+        fault: "A member that is about to leave confirms a write to a channel, and takes it along.",
+        laws: &[Law::Durable],
+        trigger: Trigger::Write(|facts, write| {
+            let mut others =
+                facts.history.processes.iter().enumerate().filter(|(other, _)| *other != write.process);
+            matches!(write.place, Place::Channel(_))
+                && others.any(|(_, it)| it.ended.is_some_and(|at| at > write.at))
+        }),
+    },
+    Switch {
+        name: "C1",
+        fault: "`Incoming::answer` passes on the error of a nested call, which says that no handler has run.",
+        laws: &[Law::AtMostOnce, Law::NotRun],
+        trigger: Trigger::Call(|facts, _| {
+            facts.plan.steps().any(|step| {
+                matches!(step, Step::Serve(serve) if serve.failure == Some(Failure::Nested)
+                    && matches!(serve.way, Some(Way::Answer | Way::Parts)))
+            })
+        }),
+    },
+    Switch {
+        name: "C2",
+        fault: "`ask` takes the rejection by one of many members for the result.",
+        laws: &[Law::NotRun, Law::Answered],
+        trigger: Trigger::Call(|_, call| {
+            is_many(call.step.to.as_ref())
+                && !call.step.ask_many
+                && matches!(call.replies.as_slice(), [Reply::Error { may_have_run: false, .. }])
+        }),
+    },
+    Switch {
+        name: "C3",
+        fault: "A handler with `run_to_end` is dropped when its caller leaves.",
+        laws: &[Law::RunsToEnd],
+        trigger: Trigger::Call(|facts, call| !facts.stays(call.process)),
+    },
+    Switch {
+        name: "C4",
+        fault: "A stream of responses ends without an error when its own member has left.",
+        laws: &[Law::Response],
+        trigger: Trigger::Call(|facts, call| {
+            call.step.ask_many && call.end.is_some_and(|(at, _)| facts.ending(call.process) <= at)
+        }),
+    },
+    Switch {
+        name: "C6",
+        fault: "A cancellation overtakes its long request.",
+        laws: &[Law::Cancelled],
+        trigger: Trigger::Call(|_, call| call.step.bytes >= 50_000),
+    },
+    Switch {
+        name: "C7",
+        fault: "A replaced service returns when its successor ends.",
+        laws: &[Law::Replaced],
+        trigger: Trigger::Call(|facts, _| facts.history.inboxes.iter().any(|inbox| inbox.closed.is_some())),
+    },
+    Switch {
+        name: "R8",
+        fault: "A call to an owner does not try a member again that has had no handler.",
+        laws: &[Law::Answered],
+        trigger: Trigger::Call(|_, call| call.step.to == Some(To::Owner) && has_kept_trying(call)),
+    },
+    Switch {
+        name: "R9",
+        fault: "A call to a named member does not wait for its handler.",
+        laws: &[Law::Answered],
+        trigger: Trigger::Call(|_, call| matches!(call.step.to, Some(To::Named(_))) && has_kept_trying(call)),
+    },
+    Switch {
+        name: "B4",
+        fault: "A long request of `ask_many` fills the send queue, which drops its first credit.",
+        laws: &[Law::Answered],
+        trigger: Trigger::Call(|_, call| call.step.ask_many && call.step.bytes > 4_000_000),
+    },
+    Switch {
+        name: "B1",
+        fault: "Finished streams keep the budget for the growth of windows.",
+        laws: &[Law::Steady],
+        trigger: Trigger::Call(|_, call| call.step.ask_many),
+    },
+    Switch {
+        name: "B3",
+        fault: "Long messages fill all send queues, which drop the renewal of a lease.",
+        laws: &[Law::Kept, Law::Granted],
+        trigger: Trigger::Process(|facts, _, _| facts.history.bytes_sent() > 3e6),
+    },
+    Switch {
+        name: "B6",
+        fault: "A waiter loses its place to others that are nearer to the voters.",
+        laws: &[Law::Fair],
+        trigger: Trigger::Process(|facts, _, _| facts.round_trip > 0.01),
+    },
+];
+
+fn is_rerun(facts: &Facts<'_>, process: usize) -> bool {
+    facts.runs_of(facts.name(process)).next() != Some(process)
+}
+
+fn has_two_versions(facts: &Facts<'_>) -> bool {
+    let members = &facts.plan.members;
+    members.iter().any(|member| member.newer_types != members[0].newer_types)
+}
+
+/// Returns whether a call has found no handler in spite of `keep_trying`.
+fn has_kept_trying(call: &Call) -> bool {
+    call.step.keep_trying
+        && call.replies.iter().any(|it| matches!(it, Reply::Error { kind, .. } if kind == "NoHandler"))
+}

@@ -1,0 +1,316 @@
+//! The laws of calls and streamed responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::facts::{INBOX, OVERHEAD};
+use super::{Facts, Law, Subject, Verdict};
+use crate::history::{Call, CallEnd, Handler, Inbox, Job, Reply, seconds};
+use crate::plan::{Serve, To, Way, is_many};
+
+/// A call with the handlers that have started for it.
+struct Calling<'a> {
+    facts: &'a Facts<'a>,
+    number: usize,
+    call: &'a Call,
+    handlers: Vec<&'a Handler>,
+}
+
+pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+    let history = facts.history;
+    for (number, call) in history.calls.iter().enumerate() {
+        let handlers = history.handlers.iter().filter(|handler| handler.job == Job::Call(number)).collect();
+        let calling = Calling { facts, number, call, handlers };
+        calling.judge_starts(verdict);
+        calling.judge_responses(verdict);
+        if facts.is_calm() {
+            calling.judge_progress(verdict);
+            calling.judge_handlers(verdict);
+            calling.judge_pace(verdict);
+        }
+    }
+}
+
+fn serve(inbox: &Inbox) -> &Serve {
+    inbox.service().expect("only a service runs handlers")
+}
+
+/// Safety, which holds under all faults.
+impl Calling<'_> {
+    fn judge_starts(&self, verdict: &mut Verdict) {
+        let step = &self.call.step;
+        let members: BTreeSet<&str> = self.handlers.iter().map(|handler| self.member_of(handler)).collect();
+        let most = if is_many(step.to.as_ref()) { members.len() } else { 1 };
+        // Manual: "the handler starts at most once, unless `idempotent`"
+        if !step.keep_trying {
+            let count = self.handlers.len();
+            verdict.demand(Law::AtMostOnce, count <= most, || {
+                self.violation(&format!("has started {count} handlers"))
+            });
+        }
+        for reply in &self.call.replies {
+            let Reply::Error { from, may_have_run: false, text, .. } = reply else { continue };
+            let has_run = match from {
+                Some(member) if step.ask_many && is_many(step.to.as_ref()) => {
+                    members.contains(member.as_str())
+                }
+                _ => !members.is_empty(),
+            };
+            verdict.demand(Law::NotRun, !has_run, || {
+                self.violation(&format!("has run at {members:?}, and failed: {text}"))
+            });
+        }
+        for handler in &self.handlers {
+            let (inboxes, own) = (&self.facts.history.inboxes, &self.facts.history.inboxes[handler.inbox]);
+            // Manual: "until you abort the returned task or serve the topic again"
+            let is_replaced = inboxes[handler.inbox + 1..].iter().any(|later| {
+                later.process == own.process && later.service().is_some() && later.opened < self.call.began
+            });
+            if matches!(serve(own).way, None | Some(Way::Stream)) {
+                verdict
+                    .demand(Law::Replaced, !is_replaced, || self.violation("has started a replaced handler"));
+            }
+        }
+    }
+
+    fn judge_responses(&self, verdict: &mut Verdict) {
+        let mut parts: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut open = BTreeSet::new();
+        for reply in &self.call.replies {
+            let is_right = match reply {
+                Reply::Response { from, call, part } => {
+                    let next = parts.entry(from).or_default();
+                    *next += 1;
+                    if part.is_some() {
+                        open.insert(from.as_str());
+                    }
+                    *call == self.number && part.unwrap_or(0) + 1 == *next && self.has_finished_at(from)
+                }
+                Reply::End { from } => {
+                    open.remove(from.as_str());
+                    let count = parts.get(from.as_str()).copied().unwrap_or(0);
+                    let mut handlers = self.handlers.iter().filter(|handler| self.member_of(handler) == from);
+                    handlers.any(|handler| serve(&self.facts.history.inboxes[handler.inbox]).parts == count)
+                }
+                Reply::Error { from: Some(from), .. } => {
+                    open.remove(from.as_str());
+                    true
+                }
+                // Manual: "At the timeout, `Done` lists the members that have not finished."
+                Reply::Error { from: None, .. } | Reply::Done { unanswered: 1.. } => {
+                    open.clear();
+                    true
+                }
+                Reply::Done { unanswered: 0 } => true,
+            };
+            verdict.demand(Law::Response, is_right, || self.violation(&format!("has got {reply:?}")));
+        }
+        if matches!(self.call.end, Some((_, CallEnd::Returned))) {
+            let has_end = open.is_empty() && !self.call.replies.is_empty();
+            verdict
+                .demand(Law::Response, has_end, || self.violation("has ended without its end or an error"));
+        }
+    }
+
+    fn member_of(&self, handler: &Handler) -> &str {
+        self.facts.name(self.facts.history.inboxes[handler.inbox].process)
+    }
+
+    fn has_finished_at(&self, member: &str) -> bool {
+        self.handlers.iter().any(|handler| handler.finished.is_some() && self.member_of(handler) == member)
+    }
+
+    fn violation(&self, what: &str) -> (Subject, String) {
+        let (caller, began) = (self.facts.describe(self.call.process), self.call.began);
+        (Subject::Call(self.number), format!("call {} of {caller} at {began:.3} s {what}", self.number))
+    }
+}
+
+/// Progress, which holds without faults.
+impl Calling<'_> {
+    fn deadline(&self) -> f64 {
+        self.call.began + seconds(self.call.step.timeout())
+    }
+
+    /// Returns the services of the topic that the destination allows.
+    fn services(&self) -> Vec<&Inbox> {
+        let is_allowed = |inbox: &&Inbox| match &self.call.step.to {
+            Some(To::Named(name)) => self.facts.name(inbox.process) == name,
+            Some(To::Nearest) => inbox.process != self.call.process,
+            _ => true,
+        };
+        let inboxes =
+            self.facts.history.inboxes.iter().filter(|inbox| inbox.options().covers(&self.call.step.topic));
+        inboxes.filter(|inbox| inbox.service().is_some()).filter(is_allowed).collect()
+    }
+
+    /// Returns more than the seconds that all work beside this call takes, or `None` if it may exceed a limit.
+    fn time_needed(&self) -> Option<f64> {
+        let (facts, history) = (self.facts, self.facts.history);
+        let services: Vec<&Serve> = history.inboxes.iter().filter_map(Inbox::service).collect();
+        let work = services.iter().map(|serve| seconds(serve.work_ms)).fold(0.0, f64::max);
+        let response =
+            services.iter().map(|it| f64::from(it.bytes) * f64::from(it.parts.max(1))).fold(0.0, f64::max);
+        let end = self.call.end.map_or(self.deadline(), |(at, _)| at);
+        // The request of a call that has not succeeded may be on its way, or run, long after the call.
+        let is_beside = |call: &&Call| {
+            let is_over = call.has_succeeded() && !is_many(call.step.to.as_ref());
+            call.began <= end && (!is_over || call.end.is_some_and(|(at, _)| at > self.call.began))
+        };
+        // Manual: "lets handlers run until the timeout if the call is cancelled"
+        let stalls = |call: &Call| call.step.run_to_end && !std::ptr::eq(call, self.call);
+        if services.iter().any(|serve| serve.streams()) && history.calls.iter().filter(is_beside).any(stalls)
+        {
+            return None;
+        }
+        let requests = history.calls.iter().filter(is_beside).map(|call| call.step.bytes);
+        let messages =
+            history.messages.iter().filter(|message| message.began <= end).map(|message| message.bytes);
+        let writes = history.writes.iter().map(|write| f64::from(write.bytes)).sum::<f64>();
+        let sizes: Vec<f64> = requests.chain(messages).map(|bytes| f64::from(bytes) + OVERHEAD).collect();
+        let (count, bytes) = (sizes.len().max(1), sizes.iter().sum::<f64>() + writes);
+
+        // Manual: "Requests are always rejected with `Busy`."
+        let overflows = |serve: &&Serve| {
+            let max_bytes = if serve.inbox.max_bytes == 0 { INBOX } else { f64::from(serve.inbox.max_bytes) };
+            bytes > max_bytes || (1..count).contains(&(serve.inbox.max_messages as usize))
+        };
+        // Manual: "4 MiB per member, 64 MiB in total"
+        let is_alone = count == 1 && writes == 0.0;
+        if !facts.fits_all_queues(bytes)
+            || !is_alone && (bytes > facts.queue_limit() || services.iter().any(overflows))
+        {
+            return None;
+        }
+        let count = count as f64;
+        Some(
+            facts.settle
+                + count * (work + 2.0 * facts.round_trip)
+                + facts.transfer_time(bytes + count * response),
+        )
+    }
+
+    fn judge_progress(&self, verdict: &mut Verdict) {
+        let (facts, call, step) = (self.facts, self.call, &self.call.step);
+        // Manual: "After this step, messages, broadcasts and writes fail with `Leaving`, and new calls may get no response."
+        let Some((end, CallEnd::Returned)) = call.end.filter(|(at, _)| *at < facts.ending(call.process))
+        else {
+            return;
+        };
+        let services = self.services();
+        // Manual: "the handler returned an error or panicked"
+        // Manual: "the handler streams its response; use `ask_many`"
+        let fails =
+            |inbox: &&Inbox| serve(inbox).failure.is_some() || serve(inbox).streams() && !step.ask_many;
+        if !facts.is_in_cluster(call.process, call.began) || services.iter().any(fails) {
+            return;
+        }
+        // Manual: "Give calls a timeout of at least four times your longest job"
+        let Some(needed) = self
+            .time_needed()
+            .filter(|needed| call.began + 4.0 * needed - 3.0 * facts.settle < self.deadline())
+        else {
+            return;
+        };
+        let known = |inbox: &Inbox| (inbox.opened + facts.settle).max(facts.since(inbox.process));
+        let closed = |inbox: &Inbox| inbox.closed.unwrap_or(f64::INFINITY).min(facts.ending(inbox.process));
+        let is_gone = |inbox: &&Inbox| {
+            let gone = inbox.closed.or(facts.process(inbox.process).ended).unwrap_or(f64::INFINITY);
+            // Only a watch detects a crash at once, and it may not be open yet.
+            gone + if facts.process(inbox.process).has_crashed { 30.0 } else { facts.settle } < call.began
+        };
+        let (lasting, ending): (Vec<&Inbox>, Vec<&Inbox>) =
+            services.iter().filter(|inbox| !is_gone(inbox)).partition(|inbox| closed(inbox) > end + needed);
+
+        let must_succeed = if step.keep_trying && matches!(step.to, None | Some(To::Owner | To::Named(_))) {
+            // Manual: "An idempotent call is not retried after `Refused`, after a partial response, or at a named member that was
+            // declared dead."
+            // Manual: "So the call fails with `Lost` once three processes have died with its request"
+            let is_named_gone = matches!(&step.to, Some(To::Named(name)) if !call.members.contains(name)
+                || facts.runs_of(name).any(|run| facts.process(run).has_crashed || (call.began - 30.0..=end).contains(&facts.ending(run)) && facts.process(run).ended.is_none_or(|at| at + facts.settle > call.began)));
+            let crashes = facts.history.processes.iter().filter(|process| process.has_crashed).count();
+            !is_named_gone
+                && crashes < 3
+                && !ending.iter().any(|inbox| serve(inbox).streams())
+                && lasting.iter().any(|inbox| {
+                    known(inbox).max(call.began) + 4.0 * needed + 10.0 * crashes as f64 <= self.deadline()
+                        && closed(inbox) > self.deadline()
+                })
+        } else {
+            // Manual: "Running requests get 1 s to finish"
+            // Manual: "the member or connection failed after the request was sent"
+            ending.is_empty() && lasting.iter().any(|inbox| known(inbox) <= call.began)
+        };
+        if !must_succeed {
+            return;
+        }
+        let is_answered_by = |member: &str| {
+            call.replies.iter().any(|reply| {
+                matches!(reply, Reply::End { from } | Reply::Response { from, part: None, .. } if from == member)
+            })
+        };
+        let has_succeeded = match step.ask_many && is_many(step.to.as_ref()) {
+            true => lasting.iter().all(|it| known(it) > call.began || is_answered_by(facts.name(it.process))),
+            false => call.has_succeeded(),
+        };
+        verdict.demand(Law::Answered, has_succeeded, || {
+            let errors: Vec<_> =
+                call.replies.iter().filter(|it| !matches!(it, Reply::Response { .. })).collect();
+            self.violation(&format!("has ended at {end:.3} s with {errors:?}"))
+        });
+    }
+
+    /// Judges whether the handlers of a call without a waiting caller run on or stop.
+    fn judge_handlers(&self, verdict: &mut Verdict) {
+        let (facts, call) = (self.facts, self.call);
+        let caller = facts.process(call.process);
+        // Manual: "If the cancellation is lost with a connection, the handler runs until it returns or its deadline passes."
+        if caller.has_crashed {
+            return;
+        }
+        for handler in &self.handlers {
+            let inbox = &facts.history.inboxes[handler.inbox];
+            let due = handler.began + seconds(serve(inbox).work_ms);
+            // Manual: "lets handlers run until the timeout if the call is cancelled"
+            if call.step.run_to_end
+                && due + facts.settle < self.deadline()
+                && due < facts.ending(inbox.process)
+            {
+                let what = format!("has lost its handler at {}", self.member_of(handler));
+                verdict.demand(Law::RunsToEnd, handler.finished.is_some(), || self.violation(&what));
+            }
+            // Manual: "Its future is dropped when the caller no longer waits."
+            if let Some((dropped, CallEnd::Dropped)) = call.end
+                && !call.step.run_to_end
+                && matches!(serve(inbox).way, None | Some(Way::Run | Way::Stream))
+                && due > handler.began.max(dropped) + 0.1 + 10.0 * facts.round_trip + self.time_to_cancel()
+            {
+                let what = format!("was dropped at {dropped:.3} s, and its handler has run until {due:.3} s");
+                verdict.demand(Law::Cancelled, handler.finished.is_none(), || self.violation(&what));
+            }
+        }
+    }
+
+    /// Returns more than the time for which a cancellation waits behind other bytes of its caller.
+    fn time_to_cancel(&self) -> f64 {
+        let backlogs = self.facts.backlogs(self.call.process, |_| true);
+        self.facts.transfer_time(backlogs.into_values().fold(0.0, f64::max))
+    }
+
+    /// Compares the last of many equal calls in a row with the second one, if nothing else happens.
+    fn judge_pace(&self, verdict: &mut Verdict) {
+        let (history, call) = (self.facts.history, self.call);
+        let is_last = call.step.count >= 4 && call.position + 1 == call.step.count && !call.step.at_once;
+        let is_alone = history.calls.len() == call.step.count as usize
+            && history.messages.is_empty()
+            && history.writes.is_empty()
+            && history.inboxes.len() == 1;
+        if !is_last || !is_alone || !history.calls.iter().all(Call::has_succeeded) {
+            return;
+        }
+        let time = |call: &Call| call.end.map_or(0.0, |(at, _)| at - call.began);
+        let (second, last) = (time(&history.calls[1]), time(call));
+        verdict.demand(Law::Steady, last <= 1.5 * second + 0.1 + 4.0 * self.facts.round_trip, || {
+            self.violation(&format!("has taken {last:.3} s, and the second one {second:.3} s"))
+        });
+    }
+}

@@ -1,0 +1,265 @@
+//! What follows from a plan and its history for several laws: who knows whom, what a fault affects, and how long bytes take.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Flush, History, Job, Message, Place, Process, seconds};
+use crate::plan::{FaultKind, Member, Plan};
+
+/// The limit of a send queue and of an inbox, and the window of backpressure, in bytes.
+const QUEUE: f64 = (4 << 20) as f64;
+pub(super) const INBOX: f64 = (4 << 20) as f64;
+pub(super) const WINDOW: f64 = (1 << 20) as f64;
+/// The limit of all send queues together.
+const ALL_QUEUES: f64 = (64 << 20) as f64;
+/// More than the bytes that a message takes besides its text.
+pub(super) const OVERHEAD: f64 = 200.0;
+/// Seconds after a fault until dead connections have closed, and relays are given up.
+const AFTERMATH: f64 = 75.0;
+/// Seconds within which a member that has started before its seed tries again.
+const JOIN_RETRY: f64 = 35.0;
+
+/// A plan with its history.
+pub struct Facts<'a> {
+    pub plan: &'a Plan,
+    pub history: &'a History,
+    /// The longest round trip between two members, in seconds.
+    pub round_trip: f64,
+    /// Seconds within which all members learn of a join, a leave or a subscription.
+    pub settle: f64,
+    /// The first process that is a seed, and runs until the end. Without it, the members may form several clusters.
+    root: Option<usize>,
+    members: BTreeMap<String, &'a Member>,
+    /// Number and bytes of each member's broadcasts.
+    broadcasts: BTreeMap<&'a str, (usize, f64)>,
+}
+
+impl<'a> Facts<'a> {
+    #[must_use]
+    pub fn new(plan: &'a Plan, history: &'a History) -> Self {
+        let far_ms = plan.members.iter().map(|member| member.far_ms).max().unwrap_or(0);
+        let round_trip = 2.0 * seconds(2 + plan.latency_ms + 2 * far_ms);
+        let seeds = plan.seed_names();
+        let root = history.processes.iter().position(|it| seeds.contains(&it.name) && it.ending.is_none());
+        let members = plan.names().into_iter().collect();
+        let mut broadcasts: BTreeMap<&str, (usize, f64)> = BTreeMap::new();
+        for message in history.messages.iter().filter(|message| message.is_broadcast()) {
+            let (count, bytes) = broadcasts.entry(&history.processes[message.process].name).or_default();
+            *count += 1;
+            *bytes += f64::from(message.bytes) + OVERHEAD;
+        }
+        // Manual: "A message can be lost silently just after subscribing"
+        Self { plan, history, round_trip, settle: 1.5 + 10.0 * round_trip, root, members, broadcasts }
+    }
+
+    #[must_use]
+    pub fn process(&self, process: usize) -> &'a Process {
+        &self.history.processes[process]
+    }
+
+    #[must_use]
+    pub fn name(&self, process: usize) -> &'a str {
+        &self.process(process).name
+    }
+
+    /// Returns the program of a member.
+    #[must_use]
+    pub fn member(&self, name: &str) -> &'a Member {
+        self.members[name]
+    }
+
+    /// Returns the processes of a member, in the order of their starts.
+    pub fn runs_of(&self, name: &'a str) -> impl Iterator<Item = usize> + use<'a> {
+        let processes = self.history.processes.iter().enumerate();
+        processes.filter(move |(_, process)| process.name == name).map(|(number, _)| number)
+    }
+
+    pub(super) fn describe(&self, process: usize) -> String {
+        let name = self.name(process);
+        match self.runs_of(name).position(|run| run == process) {
+            Some(run @ 1..) => format!("{name} (run {})", run + 1),
+            _ => name.into(),
+        }
+    }
+
+    /// Returns whether a process runs until the end.
+    #[must_use]
+    pub fn stays(&self, process: usize) -> bool {
+        self.process(process).ending.is_none()
+    }
+
+    /// Returns the time at which a process has begun to end.
+    #[must_use]
+    pub fn ending(&self, process: usize) -> f64 {
+        self.process(process).ending.unwrap_or(f64::INFINITY)
+    }
+}
+
+/// Membership.
+impl Facts<'_> {
+    /// Returns the time from which a process knows the others and is known to them, unless a fault prevents that.
+    pub(super) fn since(&self, process: usize) -> f64 {
+        let Some(root) = self.root else { return f64::INFINITY };
+        let (started, root_started) = (self.process(process).started, self.process(root).started);
+        match started >= root_started {
+            true => started + self.settle,
+            false => root_started + JOIN_RETRY + self.settle,
+        }
+    }
+
+    /// Returns whether what a process sends at its start waits for a join of the whole cluster.
+    pub(super) fn joins_at_once(&self, process: usize) -> bool {
+        // Manual: "A member without seeds starts a new cluster. So does a member that is among its own seeds, while no other seed
+        // responds."
+        // Manual: "Messages, calls, broadcasts and `stores_ready` wait up to 4 s for the join."
+        self.root.is_some_and(|root| self.since(root) <= self.process(process).started)
+    }
+
+    /// Returns whether what a process sends at this time is for the whole cluster.
+    pub(super) fn is_in_cluster(&self, process: usize, time: f64) -> bool {
+        self.joins_at_once(process) || self.since(process) <= time
+    }
+
+    /// Returns the flush or leave that reports on a message, if it has succeeded.
+    pub(super) fn confirmation_of(&self, number: usize) -> Option<&Flush> {
+        let message = &self.history.messages[number];
+        let accepted = message.accepted()?;
+        for flush in self.history.flushes.iter().filter(|flush| flush.process == message.process) {
+            match flush.result {
+                // Manual: "A flush fails once for messages that were lost since the previous flush"
+                Some((at, Err(_))) if at >= message.began => return None,
+                // A publisher in a task may have waited beyond the start of a flush.
+                Some((_, Ok(()))) if flush.messages > number && flush.began >= accepted => {
+                    return Some(flush);
+                }
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+/// Faults.
+impl Facts<'_> {
+    #[must_use]
+    pub fn is_calm(&self) -> bool {
+        self.plan.faults.is_empty()
+    }
+
+    /// Returns whether no fault has an effect between these times.
+    pub(super) fn is_calm_during(&self, from: f64, until: f64) -> bool {
+        let mut faults = self.plan.faults.iter();
+        faults.all(|fault| {
+            seconds(fault.at_ms) > until || seconds(fault.at_ms + fault.for_ms) + AFTERMATH < from
+        })
+    }
+
+    /// Returns whether one of two processes has declared the other one dead.
+    #[must_use]
+    pub fn has_death(&self, one: usize, other: usize) -> bool {
+        self.process(one).declared_dead.contains(self.name(other))
+            || self.process(other).declared_dead.contains(self.name(one))
+    }
+
+    /// Returns whether no fault can have broken or stalled the connection between two processes. Packet loss does neither.
+    pub(super) fn is_connected(&self, one: usize, other: usize) -> bool {
+        let is_party = |name: &String| name == self.name(one) || name == self.name(other);
+        let mut faults = self.plan.faults.iter();
+        !self.has_death(one, other)
+            && !faults.any(|fault| match &fault.kind {
+                Some(FaultKind::Loss(_)) => false,
+                Some(FaultKind::CutFrom(peer)) => is_party(&fault.member) && is_party(peer),
+                _ => is_party(&fault.member),
+            })
+    }
+}
+
+/// Bytes.
+impl Facts<'_> {
+    /// Returns more than the seconds that these bytes take from one member to another.
+    pub(super) fn transfer_time(&self, bytes: f64) -> f64 {
+        // A stream has a window of at least 1 MiB for each round trip, and the simulated kernel buffers for 100 MB/s.
+        let mut rate = (WINDOW / self.round_trip).min(50e6);
+        if self.plan.kb_per_second > 0 {
+            rate = rate.min(f64::from(self.plan.kb_per_second) * 1e3);
+        }
+        let has_loss = self.plan.faults.iter().any(|fault| matches!(fault.kind, Some(FaultKind::Loss(_))));
+        bytes / rate * if has_loss { 100.0 } else { 2.0 }
+    }
+
+    /// Returns a backlog that surely fits into the send queues.
+    pub(super) fn queue_limit(&self) -> f64 {
+        // Manual: "4 MiB per member, 64 MiB in total"
+        0.9 * QUEUE.min(ALL_QUEUES / self.members.len() as f64)
+    }
+
+    /// Returns whether one long message to all members surely fits into their empty send queues.
+    pub(super) fn fits_all_queues(&self, bytes: f64) -> bool {
+        bytes * self.members.len() as f64 <= 0.9 * ALL_QUEUES
+    }
+
+    /// Returns whether all members surely retain a broadcast for as long as a plan lasts.
+    #[must_use]
+    pub fn is_retained(&self, broadcast: &Message) -> bool {
+        // Manual: "ten minutes, 1 024 or 4 MiB; 25 % per sender"
+        let fits = |(count, bytes): (usize, f64), share: usize| {
+            count * share <= 1_000 && bytes * share as f64 <= 4e6
+        };
+        fits(self.broadcasts[self.name(broadcast.process)], 4)
+            && fits(self.broadcasts.values().fold((0, 0.0), |all, own| (all.0 + own.0, all.1 + own.1)), 1)
+    }
+
+    /// Returns more than the bytes that a process has queued for one member, after each of its messages that `counts`, its requests
+    /// and its responses.
+    pub(super) fn backlogs(&self, process: usize, counts: impl Fn(&Message) -> bool) -> BTreeMap<Sent, f64> {
+        let history = self.history;
+        let mut sent = Vec::new();
+        for (number, message) in history.messages.iter().enumerate().filter(|(_, it)| it.process == process) {
+            let bytes = if counts(message) { f64::from(message.bytes) + OVERHEAD } else { 0.0 };
+            sent.push((message.accepted().unwrap_or(message.began), Sent::Message(number), bytes));
+        }
+        for (number, call) in history.calls.iter().enumerate().filter(|(_, it)| it.process == process) {
+            // A call may wait, and be sent again, until its end.
+            let times = [call.began, call.end.map_or(call.began, |(at, _)| at)];
+            sent.extend(times.map(|at| (at, Sent::Request(number), f64::from(call.step.bytes) + OVERHEAD)));
+        }
+        for (number, handler) in history.handlers.iter().enumerate() {
+            let inbox = &history.inboxes[handler.inbox];
+            // Streams have their own flow control.
+            if let (Some(at), Job::Call(_), true) = (handler.finished, handler.job, inbox.process == process)
+                && let Some(serve) = inbox.service().filter(|serve| !serve.streams())
+            {
+                sent.push((at, Sent::Response(number), f64::from(serve.bytes) + OVERHEAD));
+            }
+        }
+        sent.sort_by(|a, b| a.0.total_cmp(&b.0));
+
+        // Any member may fetch key-values and broadcasts from any other, at any time.
+        let keys =
+            history.writes.iter().filter(|write| matches!(write.place, Place::Key { .. })).map(|it| it.bytes);
+        let broadcasts = history.messages.iter().filter(|it| it.is_broadcast()).map(|it| it.bytes);
+        let fetched: f64 = keys.chain(broadcasts).map(f64::from).sum();
+
+        let mut backlogs = BTreeMap::from([(Sent::Fetched, fetched)]);
+        let mut idle_at = self.process(process).started + self.settle.max(4.0);
+        let mut backlog: f64 = 0.0;
+        for (at, what, bytes) in sent {
+            // A connection may have to be opened first.
+            if backlog == 0.0 {
+                idle_at = idle_at.max(at + 5.0 * self.round_trip);
+            }
+            backlog = (backlog - (at - idle_at).max(0.0) / self.transfer_time(1.0)).max(0.0) + bytes;
+            idle_at = idle_at.max(at);
+            backlogs.insert(what, backlog + fetched);
+        }
+        backlogs
+    }
+}
+
+/// Something in a send queue, with its position in the history.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Sent {
+    Message(usize),
+    Request(usize),
+    Response(usize),
+    Fetched,
+}

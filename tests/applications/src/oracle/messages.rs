@@ -1,0 +1,424 @@
+//! The laws of messages, broadcasts, and messages that run a handler.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::facts::{INBOX, OVERHEAD, Sent, WINDOW};
+use super::{Facts, Law, Subject, Verdict};
+use crate::history::{Inbox, Item, Job, Message};
+use crate::plan::{How, To, is_many};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    Never,
+    /// The sender chooses one of several members.
+    Maybe,
+    Surely,
+}
+
+/// An inbox with all that it has delivered.
+struct Reading<'a> {
+    facts: &'a Facts<'a>,
+    number: usize,
+    inbox: &'a Inbox,
+    /// Messages in the order of their delivery, with their stamps.
+    delivered: Vec<(usize, Option<u64>)>,
+    /// The messages that may be for it.
+    addressed: Vec<usize>,
+}
+
+pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+    let history = facts.history;
+    for (number, inbox) in history.inboxes.iter().enumerate() {
+        let mut delivered = Vec::new();
+        for (_, item) in &inbox.items {
+            if let Item::Message(message, stamp) = item {
+                delivered.push((*message, *stamp));
+            }
+        }
+        for handler in history.handlers.iter().filter(|handler| handler.inbox == number) {
+            if let Job::Message(message) = handler.job {
+                delivered.push((message, None));
+            }
+        }
+        let mut reading = Reading { facts, number, inbox, delivered, addressed: Vec::new() };
+        reading.addressed =
+            (0..history.messages.len()).filter(|&it| reading.reach(it) != Reach::Never).collect();
+        reading.judge_once(verdict);
+        let senders: BTreeSet<&str> =
+            history.messages.iter().map(|message| facts.name(message.process)).collect();
+        for sender in senders {
+            reading.judge_losses(sender, verdict);
+            if inbox.subscription().is_some() {
+                reading.judge_order(sender, verdict);
+            }
+        }
+    }
+    judge_single_receivers(facts, verdict);
+}
+
+/// A message for one member reaches one process, and a job runs once in each.
+fn judge_single_receivers(facts: &Facts<'_>, verdict: &mut Verdict) {
+    let history = facts.history;
+    let mut receivers = BTreeMap::new();
+    let mut jobs = BTreeSet::new();
+    let read = history.inboxes.iter().enumerate().flat_map(|(number, inbox)| {
+        inbox.items.iter().filter_map(move |(_, item)| match item {
+            Item::Message(message, _) => Some((number, *message)),
+            _ => None,
+        })
+    });
+    let run = history.handlers.iter().filter_map(|handler| match handler.job {
+        Job::Message(message) => Some((handler.inbox, message)),
+        Job::Call(_) => None,
+    });
+    for (inbox, number) in read.chain(run) {
+        let (message, process) = (&history.messages[number], history.inboxes[inbox].process);
+        let is_for_one = matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()));
+        let is_first_receiver = *receivers.entry(number).or_insert(process) == process;
+        let is_first_run = history.inboxes[inbox].service().is_none() || jobs.insert((process, number));
+        verdict.demand(Law::Once, (is_first_receiver || !is_for_one) && is_first_run, || {
+            let sender = facts.name(message.process).into();
+            let text = format!("message {number} has arrived again, at {}", facts.describe(process));
+            (Subject::Messages { inbox, sender, messages: vec![number] }, text)
+        });
+    }
+}
+
+/// The laws.
+impl Reading<'_> {
+    fn judge_once(&self, verdict: &mut Verdict) {
+        let mut seen = BTreeSet::new();
+        for &(number, _) in &self.delivered {
+            let is_right = seen.insert(number) && self.addressed.binary_search(&number).is_ok();
+            let sender = self.facts.name(self.message(number).process);
+            verdict.demand(Law::Once, is_right, || {
+                self.violation(sender, vec![number], "should not have delivered")
+            });
+        }
+    }
+
+    fn judge_losses(&self, sender: &str, verdict: &mut Verdict) {
+        let delivered: BTreeSet<usize> = self.delivered.iter().map(|(number, _)| *number).collect();
+        let is_of_sender = |number: &usize| self.facts.name(self.message(*number).process) == sender;
+        let sent: Vec<usize> = self.addressed.iter().copied().filter(is_of_sender).collect();
+        let (missed, unreadable) = self.reported(sender);
+        verdict.demand(Law::Readable, unreadable.is_empty(), || {
+            self.violation(sender, vec![], &format!("has found a message unreadable ({})", unreadable[0]))
+        });
+        let reported = missed + unreadable.len() as u64;
+
+        let mut owed: Vec<usize> = sent.iter().copied().filter(|&number| self.is_owed(number)).collect();
+        if self.inbox.subscription().is_some_and(|step| step.coalesce) {
+            // Manual: "a message takes the place of an unread one from the same sender and topic"
+            let last: BTreeMap<&str, usize> = sent.iter().map(|&it| (&*self.message(it).topic, it)).collect();
+            owed.retain(|&number| last[&*self.message(number).topic] == number);
+        }
+        if !owed.is_empty() {
+            let lost: Vec<usize> = owed.iter().copied().filter(|it| !delivered.contains(it)).collect();
+            // The manual promises no count for broadcasts, which may be on topics that the member has never seen.
+            let broadcasts = lost.iter().filter(|&&number| self.message(number).is_broadcast()).count();
+            let least = (lost.len() - broadcasts + broadcasts.min(1)) as u64;
+            verdict.demand(Law::Accounted, reported >= least, || {
+                self.violation(sender, lost.clone(), &format!("has reported {reported} as missed, and lacks"))
+            });
+            if reported >= least && unreadable.is_empty() {
+                self.judge_lossless(sender, &owed, &delivered, verdict);
+            }
+        }
+
+        // A service has one counter for all senders.
+        let has_gap_in_broadcasts = self.facts.history.messages.iter().any(|message| {
+            message.is_broadcast()
+                && self.facts.name(message.process) == sender
+                && !self.facts.is_retained(message)
+        });
+        if self.inbox.subscription().is_some() && !has_gap_in_broadcasts {
+            let lost =
+                sent.iter().filter(|it| !delivered.contains(it) && !self.was_read_earlier(**it)).count();
+            verdict.demand(Law::TrueMissed, missed <= lost as u64, || {
+                self.violation(
+                    sender,
+                    vec![],
+                    &format!("has reported {missed} as missed, and lacks only {lost} messages"),
+                )
+            });
+        }
+    }
+
+    fn judge_lossless(
+        &self,
+        sender: &str,
+        owed: &[usize],
+        delivered: &BTreeSet<usize>,
+        verdict: &mut Verdict,
+    ) {
+        let has_room = self.has_room_for_all();
+        let mut safe = Vec::new();
+        for process in self.facts.runs_of(self.facts.name(self.message(owed[0]).process)) {
+            let backlogs = self.facts.backlogs(process, |message| !self.holds_back(message));
+            for &number in owed.iter().filter(|&&number| self.message(number).process == process) {
+                let message = self.message(number);
+                if (has_room || self.holds_back(message))
+                    && self.arrives(number, backlogs[&Sent::Message(number)])
+                {
+                    safe.push(number);
+                }
+            }
+        }
+        if !safe.is_empty() {
+            safe.retain(|number| !delivered.contains(number));
+            verdict.demand(Law::Lossless, safe.is_empty(), || {
+                self.violation(sender, safe.clone(), "has missed")
+            });
+        }
+    }
+
+    fn judge_order(&self, sender: &str, verdict: &mut Verdict) {
+        let facts = self.facts;
+        let coalesces = self.inbox.subscription().is_some_and(|step| step.coalesce);
+        let mut last = BTreeMap::new();
+        for &(number, stamp) in &self.delivered {
+            let message = self.message(number);
+            if facts.name(message.process) != sender {
+                continue;
+            }
+            // Manual: "With `SubscribeOptions::coalesce`, a message takes the place of an unread one from the same sender and topic."
+            // Manual: "A message can be overtaken if its connection breaks or it is relayed."
+            // Manual: "A new subscription that combines already subscribed topics is ordered only after the sender's backlog has
+            // drained"
+            let is_by_topic =
+                coalesces || !facts.is_connected(message.process, self.inbox.process) || self.has_twin();
+            // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
+            let series = (message.is_broadcast(), is_by_topic.then_some(&message.topic));
+            let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
+            // Two tasks have no order while both wait.
+            let is_overtaken = number < earlier
+                && message.accepted().is_some_and(|at| {
+                    at < self.message(earlier).began
+                        || self.message(earlier).how == message.how && at == message.began
+                });
+            let has_lower_stamp = number > earlier && stamp.is_some() && stamp <= earlier_stamp;
+            verdict.demand(Law::Order, !is_overtaken && !has_lower_stamp, || {
+                let what = if is_overtaken {
+                    "has delivered, in this order,"
+                } else {
+                    "has stamps that do not rise for"
+                };
+                self.violation(sender, vec![earlier, number], what)
+            });
+        }
+    }
+
+    fn violation(&self, sender: &str, messages: Vec<usize>, what: &str) -> (Subject, String) {
+        let kind = if self.inbox.service().is_some() { "service" } else { "subscription" };
+        let list = match messages.as_slice() {
+            [] => String::new(),
+            [first, .., last] if messages.len() > 5 => {
+                format!(" {} of the messages {first} to {last}", messages.len())
+            }
+            all => format!(" the messages {all:?}"),
+        };
+        let text =
+            format!("the {kind} of {} {what}{list} from {sender}", self.facts.describe(self.inbox.process));
+        (Subject::Messages { inbox: self.number, sender: sender.into(), messages }, text)
+    }
+}
+
+/// Which messages the inbox can expect.
+impl Reading<'_> {
+    fn message(&self, number: usize) -> &Message {
+        &self.facts.history.messages[number]
+    }
+
+    /// Returns the number of missed messages from a sender, and why others were unreadable.
+    fn reported(&self, sender: &str) -> (u64, Vec<String>) {
+        if self.inbox.service().is_some() {
+            // Manual: "Dropped messages are counted in the metric `swim_messaging_total`"
+            let Some(view) = &self.facts.process(self.inbox.process).last_view else { return (0, vec![]) };
+            let unreadable = (0..view.counters["messages_unreadable"]).map(|_| "by its counter".into());
+            return (view.counters["messages_missed"] + view.counters["jobs_dropped"], unreadable.collect());
+        }
+        let (mut missed, mut unreadable) = (0, Vec::new());
+        for (_, item) in &self.inbox.items {
+            match item {
+                Item::Missed { from, count } if from == sender => missed += count,
+                Item::Unreadable { from, why } if from == sender => unreadable.push(why.clone()),
+                _ => {}
+            }
+        }
+        (missed, unreadable)
+    }
+
+    fn reach(&self, number: usize) -> Reach {
+        let (facts, message) = (self.facts, self.message(number));
+        // Manual: "The error when sending a message. No member has received it."
+        if !self.inbox.options().covers(&message.topic) || matches!(message.result, Some((_, Err(_)))) {
+            return Reach::Never;
+        }
+        let name = facts.name(self.inbox.process);
+        let is_only_choice = || {
+            let mut inboxes =
+                facts.history.inboxes.iter().filter(|inbox| inbox.options().covers(&message.topic));
+            inboxes.all(|inbox| facts.name(inbox.process) == name)
+        };
+        let reach = match &message.how {
+            Some(How::Tell(Some(To::Named(receiver)))) if receiver != name => Reach::Never,
+            Some(How::Tell(Some(To::Nearest))) if message.process == self.inbox.process => Reach::Never,
+            // Manual: "selects one of the members that serve the topic"
+            Some(How::Tell(Some(To::Owner))) if self.inbox.service().is_none() => Reach::Maybe,
+            Some(How::Tell(None | Some(To::AnyMatching | To::Owner))) if !is_only_choice() => Reach::Maybe,
+            _ => Reach::Surely,
+        };
+        let Some(serve) = self.inbox.service() else { return reach };
+        match &message.how {
+            // Manual: "`publish` and `broadcast` run no handler"
+            Some(How::Broadcast) => Reach::Never,
+            None if !serve.messages_as_requests => Reach::Never,
+            // Manual: "If a receiver serves the topic without subscribing to it, it runs its handler"
+            _ if reach == Reach::Surely && self.has_twin() => Reach::Maybe,
+            _ => reach,
+        }
+    }
+
+    /// Returns whether its process has or had another inbox.
+    fn has_twin(&self) -> bool {
+        self.facts.history.inboxes.iter().filter(|inbox| inbox.process == self.inbox.process).count() > 1
+    }
+
+    /// Returns whether the member has read a message before this inbox was opened, so that it is not lost.
+    fn was_read_earlier(&self, number: usize) -> bool {
+        let facts = self.facts;
+        let mut inboxes = facts.history.inboxes.iter();
+        !self.message(number).is_broadcast()
+            && inboxes.any(|inbox| {
+                facts.name(inbox.process) == facts.name(self.inbox.process)
+                    && inbox
+                        .items
+                        .iter()
+                        .take_while(|(at, _)| *at < self.inbox.opened)
+                        .any(|(_, item)| matches!(item, Item::Message(read, _) if *read == number))
+            })
+    }
+
+    /// Returns whether the inbox must deliver a message or report it.
+    fn is_owed(&self, number: usize) -> bool {
+        let (facts, message) = (self.facts, self.message(number));
+        let (sender, receiver) = (message.process, self.inbox.process);
+        let Some(accepted) = message.accepted().filter(|_| self.reach(number) == Reach::Surely) else {
+            return false;
+        };
+        // Manual: "Closes an inbox. Its messages are dropped"
+        if self.inbox.closed.is_some() || !facts.stays(receiver) {
+            return false;
+        }
+        // Manual: "A message can be lost silently just after subscribing"
+        if self.inbox.opened + facts.settle > message.began || facts.since(receiver) > message.began {
+            return false;
+        }
+        let confirmation = facts.confirmation_of(number);
+        // Manual: "the sender crashes | its last messages may reach nobody"
+        if facts.process(sender).has_crashed && confirmation.is_none() {
+            return false;
+        }
+        // Manual: "If it has sent anything meanwhile, its next `flush` or `leave` fails."
+        if message.is_joining && accepted >= facts.process(sender).started + 4.0 {
+            return confirmation.is_some() && !message.is_broadcast();
+        }
+        if !facts.is_in_cluster(sender, message.began) {
+            return false;
+        }
+        if facts.is_calm() {
+            return true;
+        }
+        if message.is_broadcast() {
+            // Manual: "reaches all members, including those that were partitioned for up to ten minutes"
+            return facts.stays(sender) || confirmation.is_some() && facts.is_connected(sender, receiver);
+        }
+        // Manual: "`Missed` counts only messages whose publisher knew the subscriber."
+        let knew_inbox = message.known.iter().any(|name| name == facts.name(receiver))
+            && facts.is_calm_during(self.inbox.opened, self.inbox.opened + facts.settle);
+        // Manual: "or while the subscriber is declared dead"
+        // Manual: "Otherwise they log what was lost, and reachable subscribers get `Missed`."
+        knew_inbox
+            && !facts.has_death(sender, receiver)
+            && (facts.stays(sender) || confirmation.is_some() || facts.is_connected(sender, receiver))
+    }
+
+    /// Returns whether a message has to reach the member, given the bytes in its send queue.
+    fn arrives(&self, number: usize, backlog: f64) -> bool {
+        let (facts, message) = (self.facts, self.message(number));
+        let sender = facts.process(message.process);
+        // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
+        let has_left_in_time = sender.ended.zip(sender.ending).is_none_or(|(ended, ending)| {
+            let leave = facts.history.flushes.iter().find(|it| it.process == message.process && it.is_leave);
+            leave.is_none() && ended - ending < 4.0
+        });
+        if !has_left_in_time && facts.confirmation_of(number).is_none() {
+            return false;
+        }
+        if message.is_broadcast() {
+            return self.facts.is_retained(message);
+        }
+        // Manual: "a connection is reset, as by a firewall that has forgotten it | messages in flight are lost"
+        if !facts.is_connected(message.process, self.inbox.process) || message.is_joining && !facts.is_calm()
+        {
+            return false;
+        }
+        // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
+        let own = f64::from(message.bytes) + OVERHEAD;
+        match self.holds_back(message) {
+            true => {
+                backlog + WINDOW + own.min(WINDOW) <= facts.queue_limit()
+                    && facts.fits_all_queues(own + WINDOW)
+            }
+            false => backlog <= facts.queue_limit() || backlog == own && facts.fits_all_queues(own),
+        }
+    }
+
+    /// Returns whether the inbox makes the sender of a message wait.
+    fn holds_back(&self, message: &Message) -> bool {
+        self.inbox.options().waits()
+            && self.inbox.options().covers(&message.topic)
+            && matches!(message.how, None | Some(How::Tell(Some(To::All))))
+            && !self.is_skipped()
+    }
+
+    /// Returns whether publishers may give up waiting for the member.
+    fn is_skipped(&self) -> bool {
+        let history = self.facts.history;
+        // Manual: "`publish` then waits while that subscriber has 1 MiB unread for the topic or prefix, unless it has read nothing
+        // for 10 s."
+        let pauses = |inbox: &Inbox| match inbox.subscription() {
+            Some(step) => step.busy_ms > 8_000,
+            None => !history.calls.is_empty(),
+        };
+        let mut inboxes = history.inboxes.iter().filter(|inbox| inbox.process == self.inbox.process);
+        inboxes.any(|inbox| inbox.options().waits() && pauses(inbox))
+    }
+
+    /// Returns whether the inbox cannot overflow.
+    fn has_room_for_all(&self) -> bool {
+        let (facts, options) = (self.facts, self.inbox.options());
+        let messages = facts.history.messages.iter().filter(|message| options.covers(&message.topic));
+        // Manual: "So a subscriber to `job/` reads a long `job/part` before the following `job/done`."
+        let own_types = facts.member(facts.name(self.inbox.process)).newer_types;
+        let is_idle = self.inbox.subscription().is_some_and(|step| step.busy_ms == 0 && step.read_ms == 0)
+            && (options.max_messages, options.max_bytes, options.waits()) == (0, 0, false)
+            && facts.is_calm()
+            && messages.clone().all(|message| {
+                message.process != self.inbox.process
+                    && facts.member(facts.name(message.process)).newer_types == own_types
+            });
+        if is_idle && !self.is_skipped() {
+            return true;
+        }
+        // Manual: "10 000 messages or 4 MiB"
+        let requests = facts.history.calls.iter().filter(|_| self.inbox.service().is_some());
+        let sizes = messages.map(|message| message.bytes).chain(requests.map(|call| call.step.bytes));
+        let sizes: Vec<f64> = sizes.map(|bytes| f64::from(bytes) + OVERHEAD).collect();
+        let max_messages = if options.max_messages == 0 { 10_000 } else { options.max_messages as usize };
+        let max_bytes = if options.max_bytes == 0 { INBOX } else { f64::from(options.max_bytes) };
+        sizes.len() <= max_messages
+            && sizes.iter().sum::<f64>() <= if self.is_skipped() { max_bytes.min(WINDOW) } else { max_bytes }
+    }
+}

@@ -1,0 +1,189 @@
+//! Judges a [`History`] by the manual. It knows the plan and what the applications have seen, and nothing of the implementation.
+//!
+//! Each exemption has a comment that begins with `Manual:` and quotes its sentence. A test looks that sentence up.
+
+mod calls;
+mod facts;
+mod locks;
+mod messages;
+mod state;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+pub use self::facts::Facts;
+use crate::history::Flush;
+use crate::plan::{How, is_many};
+
+macro_rules! laws {
+    ($($law:ident: $promise:literal,)+) => {
+        /// A promise of the manual.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Law {
+            $(#[doc = $promise] $law,)+
+        }
+
+        impl Law {
+            pub const ALL: &[Self] = &[$(Self::$law),+];
+
+            #[must_use]
+            pub fn promise(self) -> &'static str {
+                match self {
+                    $(Self::$law => $promise,)+
+                }
+            }
+        }
+    };
+}
+
+laws! {
+    Once: "A message arrives at most once, and only at its receivers.",
+    Accounted: "Each message is delivered, reported as missed, or reported to its sender.",
+    TrueMissed: "`Missed` counts only messages that were lost.",
+    Lossless: "Without a fault, nothing is lost under backpressure or within the limits.",
+    Readable: "A value of a compatible type is readable.",
+    Order: "The messages of a sender keep their order, across its restarts.",
+    AtMostOnce: "A handler starts at most once, unless the call is idempotent.",
+    NotRun: "No handler has started if `may_have_run` is false.",
+    Response: "A response belongs to its call, and a stream is whole or ends with an error.",
+    Answered: "Without a fault, a call that leaves enough time gets its response.",
+    RunsToEnd: "With `run_to_end`, a handler finishes although its call is cancelled.",
+    Cancelled: "Dropping a call drops its handler.",
+    Replaced: "A service ends when its topic is served again.",
+    Steady: "A repeated call is as quick as the second one.",
+    Durable: "After a successful flush or leave, a write outlives its writer.",
+    Current: "A reader catches up with a running writer.",
+    OneHolder: "A lock has one holder, and tokens rise.",
+    Kept: "No lock is lost needlessly.",
+    Fair: "Each of n waiters gets the lock within 2n grants.",
+    Granted: "A waiter gets a free lock.",
+    Flushed: "Without a fault, a flush and a leave succeed.",
+    Rest: "Each step ends, nothing panics, and afterwards all queues are empty.",
+}
+
+/// The record of a history that a violation is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// Messages of one sender at an inbox. The list is empty if the reader cannot tell which they were.
+    Messages {
+        inbox: usize,
+        sender: String,
+        messages: Vec<usize>,
+    },
+    Call(usize),
+    /// A write, and the process that lacks it.
+    Write {
+        write: usize,
+        reader: usize,
+    },
+    Claim(usize),
+    Flush(usize),
+    Run,
+}
+
+#[derive(Clone, Debug)]
+pub struct Violation {
+    pub law: Law,
+    pub subject: Subject,
+    pub text: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "broken law: {:?}: {} But {}.", self.law, self.law.promise(), self.text)
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Verdict {
+    pub violations: Vec<Violation>,
+    /// How often each law has demanded something.
+    pub demands: BTreeMap<Law, u64>,
+}
+
+impl Verdict {
+    fn demand(&mut self, law: Law, holds: bool, violation: impl FnOnce() -> (Subject, String)) {
+        *self.demands.entry(law).or_default() += 1;
+        if !holds {
+            let (subject, text) = violation();
+            self.violations.push(Violation { law, subject, text });
+        }
+    }
+}
+
+/// Checks all laws.
+#[must_use]
+pub fn judge(facts: &Facts<'_>) -> Verdict {
+    let mut verdict = Verdict::default();
+    let panic = facts.history.panic.clone();
+    verdict.demand(Law::Rest, panic.is_none(), || (Subject::Run, panic.unwrap_or_default()));
+    if verdict.violations.is_empty() {
+        messages::judge(facts, &mut verdict);
+        calls::judge(facts, &mut verdict);
+        state::judge(facts, &mut verdict);
+        locks::judge(facts, &mut verdict);
+        judge_flushes(facts, &mut verdict);
+        judge_rest(facts, &mut verdict);
+    }
+    verdict
+}
+
+fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
+    for (number, flush) in facts.history.flushes.iter().enumerate() {
+        if let Some((at, result)) = &flush.result
+            && must_succeed(facts, flush)
+        {
+            verdict.demand(Law::Flushed, result.is_ok(), || {
+                let what = if flush.is_leave { "leave" } else { "flush" };
+                let (process, error) = (facts.describe(flush.process), result.clone().unwrap_err());
+                (Subject::Flush(number), format!("the {what} of {process} has failed at {at:.3} s: {error}"))
+            });
+        }
+    }
+}
+
+fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
+    let history = facts.history;
+    // Manual: "A flush fails once for messages that were lost since the previous flush, as in a full queue or a broken connection."
+    if !facts.is_calm() || history.processes.iter().any(|process| process.has_crashed) {
+        return false;
+    }
+    let backlog = facts.backlogs(flush.process, |_| true).into_values().fold(0.0, f64::max);
+    if backlog > facts.queue_limit() {
+        return false;
+    }
+    // Manual: "`flush`, `leave` and `swim state` wait up to 4 s for the join."
+    let joined = facts.since(flush.process).max(facts.process(flush.process).started + 4.0);
+    if joined > flush.began && !facts.joins_at_once(flush.process) {
+        return false;
+    }
+    // Manual: "an unreachable member, or no receiver for a message sent before the join"
+    let mut early =
+        history.messages.iter().filter(|message| message.process == flush.process && message.is_joining);
+    if early.any(|message| matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))) {
+        return false;
+    }
+    // Manual: "Both return `true` if all data has arrived and no message is still queued for a local handler."
+    let mut own_inboxes = history.inboxes.iter().filter(|inbox| inbox.process == flush.process);
+    if own_inboxes.any(|inbox| inbox.service().is_some_and(|it| flush.is_leave || it.streams())) {
+        return false;
+    }
+    // Manual: "Queued messages keep their order, so backpressure on one delays the later ones on all topics."
+    if backlog > facts::WINDOW / 2.0 && history.inboxes.iter().any(|inbox| inbox.options().waits()) {
+        return false;
+    }
+    // Manual: "After a timeout, the error names each member with unacknowledged data."
+    0.5 + 15.0 * facts.round_trip + facts.transfer_time(backlog) < flush.timeout.min(4.0)
+}
+
+fn judge_rest(facts: &Facts<'_>, verdict: &mut Verdict) {
+    for (number, process) in facts.history.processes.iter().enumerate().filter(|(_, it)| it.ended.is_none()) {
+        let is_at_rest =
+            process.busy == 0 && process.last_view.as_ref().is_some_and(|view| view.gauges.is_empty());
+        verdict.demand(Law::Rest, is_at_rest, || {
+            let state =
+                process.last_view.as_ref().map_or("hangs".into(), |view| format!("has {:?}", view.gauges));
+            (Subject::Run, format!("at {:.0} s, {} {state}", facts.history.end, facts.describe(number)))
+        });
+    }
+}

@@ -1,0 +1,108 @@
+//! The laws of key-values and state channels.
+
+use std::collections::BTreeMap;
+
+use super::{Facts, Law, Subject, Verdict};
+use crate::history::{Flush, Place, Write};
+
+/// Less than the bytes of departed members' key-values that a member keeps.
+const DEPARTED_BYTES: f64 = 60e6;
+
+pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+    let history = facts.history;
+    let mut places: BTreeMap<&Place, Vec<usize>> = BTreeMap::new();
+    for (number, write) in history.writes.iter().enumerate() {
+        places.entry(&write.place).or_default().push(number);
+    }
+    for (place, writes) in places {
+        let Some(&lasting) = writes.iter().rfind(|&&number| must_last(facts, number)) else { continue };
+        let later = &writes[writes.partition_point(|&number| number < lasting)..];
+        for (reader, process) in history.processes.iter().enumerate() {
+            let Some(view) = &process.last_view else { continue };
+            let opened = if matches!(place, Place::Key { .. }) { process.store_opened } else { Some(0.0) };
+            let Some(since) = opened.map(|opened| opened.max(facts.since(reader))) else { continue };
+            if since + facts.settle > history.end {
+                continue;
+            }
+            let read = view.values.get(place);
+            let is_right = match read {
+                Some(write) => later.contains(write),
+                None => later.iter().any(|&write| history.writes[write].is_removal),
+            };
+            let law = if facts.stays(history.writes[lasting].process) { Law::Current } else { Law::Durable };
+            verdict.demand(law, is_right, || {
+                let (writer, name) =
+                    (facts.describe(history.writes[lasting].process), facts.describe(reader));
+                let text =
+                    format!("{name} reads {read:?} for {place:?}, instead of write {lasting} of {writer}");
+                (Subject::Write { write: lasting, reader }, text)
+            });
+            if matches!(place, Place::Key { .. }) {
+                judge_lag(facts, &writes, reader, since, verdict);
+            }
+        }
+    }
+}
+
+/// Returns whether all readers must end with this write or a later one.
+fn must_last(facts: &Facts<'_>, number: usize) -> bool {
+    let history = facts.history;
+    let writer = history.writes[number].process;
+    if facts.stays(writer) {
+        return facts.since(writer) + facts.settle < history.end;
+    }
+    let mut flushes = history.flushes.iter().filter(|flush| flush.process == writer && flush.writes > number);
+    flushes.any(|flush| flush.has_succeeded() && hands_over(facts, &history.writes[number], flush))
+}
+
+/// Returns whether a successful flush has brought a write to a member that keeps it.
+fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
+    let history = facts.history;
+    let Write { process: writer, ref place, at, .. } = *write;
+    let flushed = flush.result.as_ref().map_or(flush.began, |(at, _)| *at);
+    // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | succeeds"
+    if !facts.is_in_cluster(writer, at) || !facts.is_calm_during(0.0, flushed + facts.settle) {
+        return false;
+    }
+    match place {
+        // Manual: "A value lasts while any member that has it runs."
+        // Manual: "a state channel write | one other member has it"
+        Place::Channel(_) => {
+            !history.processes.iter().enumerate().any(|(other, it)| other != writer && it.has_crashed)
+        }
+        Place::Key { owner, .. } => {
+            // Manual: "A restart of the owner discards its earlier values."
+            let is_last_run = facts.runs_of(owner).last() == Some(writer);
+            // Manual: "key-values written in the last minute | all live members with a store have them"
+            let has_holder = history.processes.iter().enumerate().any(|(holder, process)| {
+                let opened = process.store_opened.unwrap_or(f64::INFINITY);
+                facts.stays(holder) && (opened + facts.settle).max(facts.since(holder)) <= flush.began
+            });
+            // Manual: "departed members' copies exceed `max_departed_bytes` (64 MiB), oldest first"
+            is_last_run && has_holder && flush.began - at < 55.0 && history.bytes_sent() < DEPARTED_BYTES
+        }
+    }
+}
+
+/// Demands that a watch reports each write to a key soon, or a later one.
+fn judge_lag(facts: &Facts<'_>, writes: &[usize], reader: usize, since: f64, verdict: &mut Verdict) {
+    let history = facts.history;
+    let is_alone = history.messages.is_empty() && history.calls.is_empty();
+    if !facts.is_calm() || !is_alone || writes.iter().any(|&write| history.writes[write].is_removal) {
+        return;
+    }
+    let allowed = 2.0 * facts.settle + facts.transfer_time(history.bytes_sent());
+    // Manual: "A slow reader of `watch_store` gets each member's latest values, and skips intermediate ones."
+    let mut seen = f64::INFINITY;
+    for &number in writes.iter().rev() {
+        let write = &history.writes[number];
+        seen = seen.min(write.seen.get(&reader).copied().unwrap_or(f64::INFINITY));
+        let lag = seen.min(history.end) - write.at.max(since).max(facts.since(write.process));
+        if facts.stays(write.process) {
+            verdict.demand(Law::Current, lag <= allowed, || {
+                let text = format!("{} has seen write {number} after {lag:.3} s", facts.describe(reader));
+                (Subject::Write { write: number, reader }, text)
+            });
+        }
+    }
+}

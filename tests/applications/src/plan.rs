@@ -1,0 +1,421 @@
+//! An application and its surroundings, as data. Its text is JSON without the fields that have their default.
+//!
+//! Each field's default is the most ordinary choice, so that the shrinker only has to remove fields and to lower numbers. Members
+//! refer to each other by name, so that any of them can be removed.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+macro_rules! records {
+    ($($item:item)*) => {$(
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        $item
+    )*};
+}
+
+macro_rules! choices {
+    ($($item:item)*) => {$(
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        $item
+    )*};
+}
+
+records! {
+    pub struct Plan {
+        /// Seed of the simulator, which decides the delays of packets and the order of tasks.
+        pub schedule: u64,
+        /// One-way latency of all links, in addition to that of a local network.
+        pub latency_ms: u32,
+        /// Bandwidth between any two members, at least 100; 0 for no limit.
+        pub kb_per_second: u32,
+        /// The seeds of all members; the first member if there are none.
+        pub seeds: Vec<String>,
+        /// Whether the first three members vote on locks. Otherwise the first one does.
+        pub three_voters: bool,
+        pub members: Vec<Member>,
+        pub faults: Vec<Fault>,
+    }
+
+    /// A program, and the members that run it.
+    pub struct Member {
+        pub name: String,
+        /// Number of further members with the same program. Those of `b` are `b2`, `b3`, and so on.
+        pub copies: u32,
+        pub start_ms: u32,
+        /// Additional one-way latency of its links.
+        pub far_ms: u32,
+        /// Age of its first process.
+        pub uptime_days: u32,
+        pub state_file: bool,
+        pub long_messages: bool,
+        /// Whether its types are a compatible, later version.
+        pub newer_types: bool,
+        pub steps: Vec<Step>,
+        /// How the process ends after its steps; `None` if it keeps running.
+        pub end: Option<End>,
+        /// Number of times that the program starts again after its end, under the same name.
+        pub reruns: u32,
+        pub downtime_ms: u32,
+        /// Whether the last process keeps running in spite of `end`, as after a deployment.
+        pub last_stays: bool,
+    }
+
+    /// The options that subscriptions and services share.
+    pub struct Inbox {
+        /// A topic, or a prefix if it ends in `/`.
+        pub topic: String,
+        pub when_full: Option<WhenFull>,
+        /// 0 for the default, as in `max_bytes`.
+        pub max_messages: u32,
+        pub max_bytes: u32,
+        /// Time after which the program closes it; 0 for never.
+        pub close_ms: u32,
+    }
+
+    pub struct Subscribe {
+        pub inbox: Inbox,
+        pub coalesce: bool,
+        pub replay: bool,
+        /// Time before the first read.
+        pub busy_ms: u32,
+        /// Time for each message.
+        pub read_ms: u32,
+    }
+
+    pub struct Serve {
+        pub inbox: Inbox,
+        /// `None` for `serve_with`.
+        pub way: Option<Way>,
+        /// 0 for the default.
+        pub handlers: u32,
+        pub one_per_member: bool,
+        pub messages_as_requests: bool,
+        pub work_ms: u32,
+        pub failure: Option<Failure>,
+        /// Length of the response, or of each part of a stream.
+        pub bytes: u32,
+        /// Number of parts, if the way is a stream.
+        pub parts: u32,
+    }
+
+    pub struct Send {
+        /// `None` for `publish`.
+        pub how: Option<How>,
+        /// The messages take these in turns. With a prefix, each message has its own topic below it.
+        pub topics: Vec<String>,
+        /// The messages take these lengths in turns.
+        pub bytes: Vec<u32>,
+        pub count: u32,
+        pub gap_ms: u32,
+    }
+
+    pub struct Call {
+        /// `None` for `Dest::Any`.
+        pub to: Option<To>,
+        pub topic: String,
+        pub bytes: u32,
+        pub count: u32,
+        pub gap_ms: u32,
+        /// Whether the calls overlap. Otherwise each follows the end of the last one.
+        pub at_once: bool,
+        pub ask_many: bool,
+        /// 0 for the default.
+        pub timeout_ms: u32,
+        pub keep_trying: bool,
+        pub run_to_end: bool,
+        /// Time after which the caller drops the call; 0 for never.
+        pub drop_ms: u32,
+    }
+
+    /// Writes to key-values or state channels. Each member has its own keys and channels.
+    pub struct Write {
+        pub count: u32,
+        /// Number of further keys that the writes take in turns.
+        pub more_keys: u32,
+        pub bytes: u32,
+        pub gap_ms: u32,
+        pub removes: bool,
+    }
+
+    pub struct Lock {
+        pub times: u32,
+        pub hold_ms: u32,
+    }
+
+    pub struct Fault {
+        /// `None` for a partition between the member and all others.
+        pub kind: Option<FaultKind>,
+        pub member: String,
+        pub at_ms: u32,
+        pub for_ms: u32,
+    }
+}
+
+choices! {
+    /// A process takes its steps one after the other. Subscriptions and services continue in tasks.
+    pub enum Step {
+        Sleep(u32),
+        Joined,
+        Subscribe(Subscribe),
+        Serve(Serve),
+        Send(Send),
+        Call(Call),
+        OpenStore,
+        WriteKeys(Write),
+        WriteChannels(Write),
+        Lock(Lock),
+        /// With this timeout in milliseconds.
+        Flush(u32),
+        /// Takes a step in a task, for which the process does not wait.
+        Spawn(Box<Step>),
+    }
+
+    pub enum End {
+        Leave,
+        LeaveWithin(u32),
+        /// Returns from `main`.
+        Return,
+        /// Exits without a leave.
+        Exit,
+    }
+
+    pub enum WhenFull {
+        DropNewest,
+        Wait,
+    }
+
+    /// A way to serve requests other than `serve_with`.
+    pub enum Way {
+        /// `requests`, and `Incoming::answer`.
+        Answer,
+        /// `requests`, and `Incoming::handle`.
+        Handle,
+        /// `requests`, and `Incoming::run`.
+        Run,
+        /// `serve_many`.
+        Stream,
+        /// `requests`, `Incoming::answers` and `Incoming::end`.
+        Parts,
+    }
+
+    pub enum Failure {
+        Refuse,
+        /// The handler returns the error of its own call, which no member serves.
+        Nested,
+    }
+
+    pub enum How {
+        Broadcast,
+        /// `None` for `Dest::Any`.
+        Tell(Option<To>),
+    }
+
+    pub enum To {
+        Named(String),
+        Owner,
+        All,
+        /// All members that match a condition, which all do.
+        Matching,
+        AnyMatching,
+        /// More members than there are, so all but the sender.
+        Nearest,
+    }
+
+    pub enum FaultKind {
+        /// A partition between the member and this one only.
+        CutFrom(String),
+        Pause,
+        /// The process is killed, and starts again at the end of the fault.
+        Kill,
+        /// Its connections are reset.
+        Reset,
+        /// Its open connections stop delivering.
+        BlackHole,
+        /// Its links lose this percentage of packets.
+        Loss(u32),
+    }
+}
+
+impl Plan {
+    /// Returns the name of each member with its program.
+    #[must_use]
+    pub fn names(&self) -> Vec<(String, &Member)> {
+        let mut names = Vec::new();
+        for member in &self.members {
+            names.push((member.name.clone(), member));
+            names.extend((2..member.copies + 2).map(|copy| (format!("{}{copy}", member.name), member)));
+        }
+        names
+    }
+
+    /// Returns the names of the seeds.
+    #[must_use]
+    pub fn seed_names(&self) -> Vec<String> {
+        match (self.seeds.as_slice(), self.members.first()) {
+            ([], Some(first)) => vec![first.name.clone()],
+            (seeds, _) => seeds.to_vec(),
+        }
+    }
+
+    /// Returns the names of the voters; none if no member takes a lock.
+    #[must_use]
+    pub fn voters(&self) -> Vec<String> {
+        let names = self.names();
+        let count = match self.steps().any(|step| matches!(step, Step::Lock(_))) {
+            false => 0,
+            true if self.three_voters && names.len() >= 3 => 3,
+            true => 1,
+        };
+        names.into_iter().take(count).map(|(name, _)| name).collect()
+    }
+
+    /// Returns the steps of all programs, with the spawned ones in place of `Spawn`.
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.members.iter().flat_map(|member| &member.steps).map(Step::inner)
+    }
+
+    /// Returns whether all names are present, all that are mentioned belong to a member, and the protocol has its bandwidth.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        let names = self.names();
+        let is_member = |name: &String| names.iter().any(|(member, _)| member == name);
+        let is_reachable = |to: &Option<To>| !matches!(to, Some(To::Named(name)) if !is_member(name));
+        let is_valid_step = |step: &Step| match step {
+            Step::Subscribe(Subscribe { inbox, .. }) | Step::Serve(Serve { inbox, .. }) => {
+                !inbox.topic.is_empty()
+            }
+            Step::Send(Send { how: Some(How::Tell(to)), .. }) if !is_reachable(to) => false,
+            Step::Send(send) => !send.topics.is_empty(),
+            Step::Call(call) => !call.topic.is_empty() && is_reachable(&call.to),
+            _ => true,
+        };
+        let is_valid_fault = |fault: &Fault| {
+            is_member(&fault.member)
+                && !matches!(&fault.kind, Some(FaultKind::CutFrom(other)) if !is_member(other))
+        };
+        !self.members.is_empty()
+            && !(1..100).contains(&self.kb_per_second)
+            && self.members.iter().all(|member| !member.name.is_empty())
+            && self.seeds.iter().all(is_member)
+            && self.steps().all(is_valid_step)
+            && self.faults.iter().all(is_valid_fault)
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let mut json = serde_json::to_value(self).expect("a plan has no maps");
+        remove_defaults(&mut json);
+        json
+    }
+}
+
+impl Step {
+    /// Returns the step itself, or the one that it spawns.
+    #[must_use]
+    pub fn inner(&self) -> &Self {
+        match self {
+            Self::Spawn(step) => step.inner(),
+            step => step,
+        }
+    }
+}
+
+impl Inbox {
+    /// Returns whether it receives this topic.
+    #[must_use]
+    pub fn covers(&self, topic: &str) -> bool {
+        topic == self.topic || (self.topic.ends_with('/') && topic.starts_with(&self.topic))
+    }
+
+    /// Returns whether it applies backpressure.
+    #[must_use]
+    pub fn waits(&self) -> bool {
+        self.when_full == Some(WhenFull::Wait)
+    }
+}
+
+impl Serve {
+    /// Returns whether its responses are streams.
+    #[must_use]
+    pub fn streams(&self) -> bool {
+        matches!(self.way, Some(Way::Stream | Way::Parts))
+    }
+}
+
+impl Call {
+    /// Returns its timeout in milliseconds.
+    #[must_use]
+    pub fn timeout(&self) -> u32 {
+        if self.timeout_ms == 0 { 5_000 } else { self.timeout_ms }
+    }
+}
+
+/// Returns whether a destination can be several members.
+#[must_use]
+pub fn is_many(to: Option<&To>) -> bool {
+    matches!(to, Some(To::All | To::Matching | To::Nearest))
+}
+
+fn remove_defaults(json: &mut Value) {
+    match json {
+        Value::Array(items) => items.iter_mut().for_each(remove_defaults),
+        Value::Object(fields) => {
+            fields.values_mut().for_each(remove_defaults);
+            // A key with a capital is a variant.
+            fields.retain(|key, value| {
+                let is_default =
+                    value.is_null() || *value == false || *value == 0 || *value == Value::Array(vec![]);
+                !is_default || key.starts_with(char::is_uppercase)
+            });
+        }
+        _ => {}
+    }
+}
+
+/// Prints a line for each member, step and fault.
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_json(f, &self.to_json(), 0)
+    }
+}
+
+fn write_json(f: &mut fmt::Formatter<'_>, json: &Value, indent: usize) -> fmt::Result {
+    let Value::Object(fields) = json else { return write!(f, "{json}") };
+    let is_list = |key: &str| ["members", "steps", "faults"].contains(&key);
+    // By key, because the feature `preserve_order` of `serde_json` depends on the other packages of a build.
+    let mut fields: Vec<_> = fields.iter().collect();
+    fields.sort_by_key(|(key, _)| (is_list(key), *key == "faults", *key != "name", *key != "inbox", *key));
+    f.write_str("{")?;
+    for (position, (key, value)) in fields.into_iter().enumerate() {
+        write!(f, "{}\"{key}\": ", if position == 0 { "" } else { ", " })?;
+        match value {
+            Value::Array(items) if is_list(key) => {
+                for (position, item) in items.iter().enumerate() {
+                    write!(f, "{}\n{:2$}", if position == 0 { "[" } else { "," }, "", indent + 2)?;
+                    write_json(f, item, indent + 2)?;
+                }
+                f.write_str("]")?;
+            }
+            value => write_json(f, value, indent)?,
+        }
+    }
+    f.write_str("}")
+}
+
+impl FromStr for Plan {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let plan: Self =
+            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
+        if plan.is_valid() {
+            Ok(plan)
+        } else {
+            Err("a name or topic is missing, a name belongs to no member, or kb_per_second is below 100"
+                .into())
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! The steps that send and read messages.
+
+use applications::history::{self, Item, Message, Reader};
+use applications::plan::{self, How, Step, To};
+
+use super::adapter::Contact;
+use super::adapter::talk::{Dest, Loss, SubscribeOptions, TellError, WhenFull};
+use super::millis;
+use super::process::{Number, Order, Process, Topic, kind, text};
+
+pub(super) fn dest(to: Option<&To>, key: usize) -> Dest<'static> {
+    match to {
+        None => Dest::Any,
+        Some(To::Named(name)) => Dest::named(name),
+        Some(To::Owner) => Dest::owner(key as u64),
+        Some(To::All) => Dest::All,
+        Some(To::Matching) => Dest::matching(&|member| member.zone().is_none()),
+        Some(To::AnyMatching) => Dest::any_matching(&|member| member.zone().is_none()),
+        Some(To::Nearest) => Dest::Nearest(1_000),
+    }
+}
+
+pub(super) fn options(inbox: &plan::Inbox) -> SubscribeOptions {
+    let mut options = SubscribeOptions::new().when_full(match inbox.when_full {
+        None => WhenFull::DropOldest,
+        Some(plan::WhenFull::DropNewest) => WhenFull::DropNewest,
+        Some(plan::WhenFull::Wait) => WhenFull::Wait,
+    });
+    if inbox.max_messages > 0 {
+        options = options.max_messages(inbox.max_messages as usize);
+    }
+    if inbox.max_bytes > 0 {
+        options = options.max_bytes(inbox.max_bytes as usize);
+    }
+    options
+}
+
+impl<N: Number> Process<N> {
+    pub(super) async fn send(&self, step: plan::Send) {
+        for position in 0..step.count as usize {
+            let mut name = step.topics[position % step.topics.len()].clone();
+            let bytes = step.bytes.get(position % step.bytes.len().max(1)).copied().unwrap_or(0);
+            let (process, how, began) = (self.id, step.how.clone(), self.now());
+            let number = {
+                let messages = &mut self.history().messages;
+                if name.ends_with('/') {
+                    name += &messages.len().to_string();
+                }
+                messages.push(Message {
+                    process,
+                    how,
+                    topic: name.clone(),
+                    bytes,
+                    began,
+                    result: None,
+                    is_joining: false,
+                    known: vec![],
+                });
+                messages.len() - 1
+            };
+            let topic = Topic::<N>::named(name);
+            let order = Order { is_call: false, number: N::of(number), text: text(bytes) };
+            let result = match &step.how {
+                None => self.handle.publish(&topic, &order).await.map(drop),
+                Some(How::Broadcast) => self.handle.broadcast(&topic, &order).map(drop),
+                Some(How::Tell(to)) => self.handle.tell(dest(to.as_ref(), number), &topic, &order).map(drop),
+            };
+            let result = result.map_err(|error| match error {
+                TellError::Send(error) => kind(error),
+                error => panic!("{error}"),
+            });
+            let (now, known) = (self.now(), self.known_subscribers(&topic));
+            {
+                let message = &mut self.history().messages[number];
+                message.result = Some((now, result));
+                message.is_joining = self.handle.contact() == Contact::Joining;
+                message.known = known;
+            }
+            self.sleep(step.gap_ms).await;
+        }
+    }
+
+    fn known_subscribers(&self, topic: &Topic<N>) -> Vec<String> {
+        // Without a fault, the oracle knows whom the sender has to know.
+        if self.world.plan.faults.is_empty() {
+            return Vec::new();
+        }
+        let subscribers = self.handle.with(|talk, now| talk.subscribers(now, topic.id()));
+        subscribers.into_iter().map(|member| self.name_of(member)).collect()
+    }
+
+    pub(super) fn subscribe(&self, step: plan::Subscribe) {
+        let mut options = options(&step.inbox);
+        if step.coalesce {
+            options = options.coalesce();
+        }
+        if step.replay {
+            options = options.replay();
+        }
+        let topic = Topic::<N>::named(&step.inbox.topic);
+        // It fails only while the member leaves.
+        let Ok(mut subscription) = self.handle.subscribe(&[&topic], options) else { return };
+        let plan::Subscribe { busy_ms, read_ms, .. } = step;
+        // The run lasts until the reader has begun.
+        self.handle.spawn(self.clone().take(Step::Sleep(busy_ms)));
+        let this = self.clone();
+        self.open_inbox(Reader::Subscriber(step), move |inbox| async move {
+            this.sleep(busy_ms).await;
+            while let Some(received) = subscription.receive().await {
+                let from = this.name_of(received.from);
+                let item = match received.value {
+                    Ok(order) => Item::Message(order.number.position(), received.stamp.map(|it| it.get())),
+                    Err(Loss::Missed(count)) => Item::Missed { from, count },
+                    Err(loss) => Item::Unreadable { from, why: loss.to_string() },
+                };
+                let (now, is_message) = (this.now(), matches!(item, Item::Message(..)));
+                this.history().inboxes[inbox].items.push((now, item));
+                this.sleep(if is_message { read_ms } else { 0 }).await;
+            }
+        });
+    }
+
+    /// Records an inbox, and runs its reader in a task until the time to close it.
+    pub(super) fn open_inbox<R>(&self, reader: Reader, read: impl FnOnce(usize) -> R)
+    where
+        R: Future<Output = ()> + Send + 'static,
+    {
+        let record =
+            history::Inbox { process: self.id, reader, opened: self.now(), closed: None, items: vec![] };
+        let close_ms = record.options().close_ms;
+        let inbox = self.history().inboxes.len();
+        self.history().inboxes.push(record);
+        let (this, read) = (self.clone(), read(inbox));
+        self.handle.spawn(async move {
+            if close_ms == 0 {
+                return read.await;
+            }
+            let _closed = this.handle.timeout(millis(close_ms), read).await;
+            let now = this.now();
+            this.history().inboxes[inbox].closed = Some(now);
+        });
+    }
+}
