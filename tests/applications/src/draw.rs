@@ -33,12 +33,29 @@ enum Load {
     Light,
     /// Bursts of up to so many bytes.
     Bursts(u32),
-    /// Long transfers on slow or long links, at the same time as other work.
+    /// Long transfers of the first subject on slow or long links, while the second one does steady work.
     Pressure,
     /// One large call after the other, between two members.
     Repetition,
     /// More members than a message reaches directly.
     Crowd,
+}
+
+/// A subject in a plan.
+#[derive(Clone, Copy)]
+struct Role {
+    subject: Subject,
+    /// Whether the second side of the members provides it, and the first one uses it.
+    is_reversed: bool,
+    /// Whether it has moderate work for some seconds, whatever the load.
+    is_steady: bool,
+}
+
+/// A number of messages, their length, and the pause after each.
+struct Burst {
+    count: u32,
+    bytes: u32,
+    gap_ms: u32,
 }
 
 struct Draw {
@@ -48,8 +65,7 @@ struct Draw {
     options: f64,
     /// Most long pauses are near this time, so that the lives of members end close to each other.
     period_ms: u32,
-    /// Each with whether it has the sides of the members the other way round.
-    subjects: Vec<(Subject, bool)>,
+    subjects: Vec<Role>,
     /// The topic of the inboxes, and the topics that are sent to.
     topics: (&'static str, &'static [&'static str]),
     /// Names of the members on the first side and on the second one.
@@ -129,15 +145,16 @@ impl Draw {
         let subjects = match draw.load {
             Load::Light | Load::Bursts(_) => (0..draw.pick(&[1, 1, 2])).map(|_| draw.pick(&all)).collect(),
             Load::Pressure => vec![
-                draw.pick(&[Calls, Streams, KeyValues, Locks]),
-                draw.pick(&[Messages, Messages, KeyValues]),
+                draw.pick(&[Messages, Messages, Streams, Streams, Calls, KeyValues]),
+                draw.pick(&[Messages, Locks, Calls]),
             ],
             Load::Repetition => vec![draw.pick(&[Calls, Streams, Streams])],
             Load::Crowd => vec![Broadcasts],
         };
         for (position, subject) in subjects.into_iter().enumerate() {
-            let is_reversed = position > 0 && draw.rng.chance(0.4);
-            draw.subjects.push((subject, is_reversed));
+            let is_reversed = position > 0 && draw.rng.chance(0.5);
+            let is_steady = position > 0 && draw.load == Load::Pressure;
+            draw.subjects.push(Role { subject, is_reversed, is_steady });
         }
         draw.options = match draw.load {
             Load::Light | Load::Bursts(_) => draw.pick(&[0.05, 0.15, 0.3]),
@@ -174,7 +191,7 @@ impl Draw {
                 (true, false) | (false, true) => start_ms,
                 (true, true) => self.pick(&[0, 1_000, 10_000]),
             };
-            members.push(Member { name: name.into(), start_ms, ..self.member(sides, members.is_empty()) });
+            members.push(Member { name: name.into(), ..self.member(sides, start_ms, members.is_empty()) });
         }
         let mut plan = Plan {
             latency_ms: self.sometimes(0.3, &[10, 30, 75, 120]),
@@ -210,11 +227,12 @@ impl Draw {
         vec![Step::Joined, Step::Sleep(self.pause()), Step::Send(broadcast)]
     }
 
-    fn member(&mut self, sides: [bool; 2], is_first: bool) -> Member {
+    fn member(&mut self, sides: [bool; 2], start_ms: u32, is_first: bool) -> Member {
         let mut member = Member {
+            start_ms,
             copies: match self.load {
                 Load::Repetition => 0,
-                Load::Pressure if !sides[1] => self.sometimes(0.4, &[4, 5]),
+                Load::Pressure if !sides[1] => self.sometimes(0.5, &[4, 5]),
                 _ => self.sometimes(0.25, &[1, 1, 2, 4]),
             },
             far_ms: self.option(&[40, 80]),
@@ -225,13 +243,14 @@ impl Draw {
             steps: self.provider_steps(sides),
             ..Member::default()
         };
-        let user_steps = self.user_steps(sides);
+        let user_steps = self.user_steps(sides, start_ms);
         let uses = !user_steps.is_empty();
         member.steps.extend(user_steps);
         // The first member is a seed, and most promises need one that stays.
         let ends = match (is_first, uses) {
             _ if self.load == Load::Repetition => 0.0,
             (true, _) => 0.1,
+            _ if self.load == Load::Pressure => 0.3,
             (false, true) => 0.6,
             (false, false) => 0.4,
         };
@@ -255,8 +274,8 @@ impl Draw {
             steps.push(Step::Joined);
             steps.push(Step::Sleep(if self.rng.chance(0.3) { 300 } else { self.pause() }));
         }
-        for (subject, is_reversed) in self.subjects.clone() {
-            let step = sides[usize::from(is_reversed)].then(|| self.provider_step(subject));
+        for role in self.subjects.clone() {
+            let step = sides[usize::from(role.is_reversed)].then(|| self.provider_step(role));
             let Some(step) = step.flatten() else { continue };
             steps.push(step.clone());
             // The program opens a closed inbox again, or has two.
@@ -264,19 +283,21 @@ impl Draw {
                 && (inbox.close_ms > 0 || self.rng.chance(self.options / 3.0))
             {
                 steps.push(Step::Sleep(inbox.close_ms + self.pick(&[0, 100, 2_000])));
-                steps.extend(self.provider_step(subject));
+                steps.extend(self.provider_step(role));
             }
         }
         steps
     }
 
-    fn user_steps(&mut self, sides: [bool; 2]) -> Vec<Step> {
+    fn user_steps(&mut self, sides: [bool; 2], start_ms: u32) -> Vec<Step> {
         let mut subjects = self.subjects.clone();
-        subjects.retain(|&(_, is_reversed)| sides[usize::from(!is_reversed)]);
+        subjects.retain(|role| sides[usize::from(!role.is_reversed)]);
+        // The steady work has begun when the pressure comes.
+        subjects.sort_by_key(|role| !role.is_steady);
         if subjects.is_empty() {
             return Vec::new();
         }
-        if self.load != Load::Repetition && self.rng.chance(0.25) {
+        if matches!(self.load, Load::Light | Load::Bursts(_)) && self.rng.chance(0.25) {
             subjects.push(self.pick(&subjects));
         }
         let mut steps = Vec::new();
@@ -284,13 +305,16 @@ impl Draw {
             steps.push(Step::Joined);
         }
         if self.load == Load::Pressure {
-            steps.push(Step::Sleep(self.pick(&[5_000, 8_000])));
+            steps.push(Step::Sleep(15_000 - start_ms));
+        } else if start_ms < self.period_ms && self.rng.chance(0.3) {
+            // Just as others close an inbox or end.
+            steps = vec![Step::Sleep(self.period_ms - start_ms)];
         } else if self.rng.chance(0.4) {
             steps.push(Step::Sleep(self.time(500, 8_000)));
         }
-        let runs_at_once = self.rng.chance(if self.load == Load::Pressure { 0.8 } else { 0.4 });
-        for (position, &(subject, is_reversed)) in subjects.iter().enumerate() {
-            let step = self.user_step(subject, is_reversed);
+        let runs_at_once = self.load == Load::Pressure || self.rng.chance(0.4);
+        for (position, &role) in subjects.iter().enumerate() {
+            let step = self.user_step(role);
             let is_last = position + 1 == subjects.len();
             steps.push(if runs_at_once && !is_last { Step::Spawn(Box::new(step)) } else { step });
         }
@@ -319,29 +343,30 @@ impl Draw {
 
 /// Steps.
 impl Draw {
-    fn provider_step(&mut self, subject: Subject) -> Option<Step> {
-        Some(match subject {
-            Subject::Messages | Subject::Broadcasts => self.subscribe(subject),
-            Subject::Calls if self.rng.chance(self.options / 2.0) => self.subscribe(subject),
-            Subject::Jobs | Subject::Calls | Subject::Streams => self.serve(subject),
+    fn provider_step(&mut self, role: Role) -> Option<Step> {
+        Some(match role.subject {
+            Subject::Messages | Subject::Broadcasts => self.subscribe(role),
+            Subject::Calls if self.rng.chance(self.options / 2.0) => self.subscribe(role),
+            Subject::Jobs | Subject::Calls | Subject::Streams => self.serve(role),
             Subject::KeyValues => Step::OpenStore,
-            Subject::Locks if self.rng.chance(0.5) => Step::Spawn(Box::new(self.user_step(subject, false))),
+            Subject::Locks if self.rng.chance(0.5) => Step::Spawn(Box::new(self.user_step(role))),
             Subject::Channels | Subject::Locks => return None,
         })
     }
 
-    fn user_step(&mut self, subject: Subject, is_reversed: bool) -> Step {
-        match subject {
-            Subject::Messages if self.rng.chance(0.6) => self.send(None),
-            Subject::Jobs if self.rng.chance(self.options) => self.send(None),
+    fn user_step(&mut self, role: Role) -> Step {
+        match role.subject {
+            Subject::Messages if self.rng.chance(0.55) => self.send(role, None),
+            Subject::Jobs if self.rng.chance(self.options) => self.send(role, None),
             Subject::Messages | Subject::Jobs => {
-                let to = self.to(is_reversed);
-                self.send(Some(How::Tell(to)))
+                let to = self.to(role);
+                self.send(role, Some(How::Tell(to)))
             }
-            Subject::Broadcasts => self.send(Some(How::Broadcast)),
-            Subject::Calls | Subject::Streams => self.call(subject, is_reversed),
-            Subject::KeyValues => Step::WriteKeys(self.write(MB)),
-            Subject::Channels => Step::WriteChannels(self.write(500)),
+            Subject::Broadcasts => self.send(role, Some(How::Broadcast)),
+            Subject::Calls | Subject::Streams => self.call(role),
+            Subject::KeyValues => Step::WriteKeys(self.write(role, MB)),
+            Subject::Channels => Step::WriteChannels(self.write(role, 500)),
+            Subject::Locks if role.is_steady => Step::Lock(Lock { times: 1, hold_ms: 15_000 }),
             Subject::Locks => {
                 let (times, hold_ms) = self.pick(&[(1, 100), (1, 15_000), (3, 1_000), (20, 100), (200, 20)]);
                 Step::Lock(Lock { times, hold_ms })
@@ -359,21 +384,21 @@ impl Draw {
             },
             max_messages: self.option(&[1, 10, 100]),
             max_bytes: self.option(&[10 * KB, MB, 64 * MB]),
-            close_ms: if self.rng.chance(self.options) { self.pause() } else { 0 },
+            close_ms: self.option(&[self.period_ms / 2, self.period_ms, self.period_ms, self.period_ms]),
         }
     }
 
-    fn subscribe(&mut self, subject: Subject) -> Step {
+    fn subscribe(&mut self, role: Role) -> Step {
         Step::Subscribe(Subscribe {
             inbox: self.inbox(),
             coalesce: self.rng.chance(self.options / 2.0),
-            replay: subject == Subject::Broadcasts && self.rng.chance(0.4),
-            busy_ms: self.sometimes(0.25, &[5_000, 9_000, 30_000]),
+            replay: role.subject == Subject::Broadcasts && self.rng.chance(0.4),
+            busy_ms: self.sometimes(0.25, &[5_000, 5_000, 30_000]),
             read_ms: self.sometimes(0.4, &[1, 10, 50, 200]),
         })
     }
 
-    fn serve(&mut self, subject: Subject) -> Step {
+    fn serve(&mut self, role: Role) -> Step {
         let mut serve = Serve {
             inbox: self.inbox(),
             way: self.rng.chance(0.5).then(|| self.pick(&[Way::Answer, Way::Handle, Way::Run])),
@@ -382,12 +407,13 @@ impl Draw {
             messages_as_requests: self.rng.chance(self.options),
             work_ms: self.sometimes(0.6, &[1, 20, 300, 3_000]),
             failure: self.rng.chance(self.options).then(|| self.pick(&[Failure::Refuse, Failure::Nested])),
-            bytes: if self.rng.chance(0.3) { self.burst(16 * MB).1 / 10 } else { 0 },
+            bytes: if self.rng.chance(0.3) { self.burst(role, 15 * MB).bytes / 10 } else { 0 },
             parts: 0,
         };
-        if subject == Subject::Streams {
+        if role.subject == Subject::Streams {
+            let Burst { count, bytes, .. } = self.burst(role, MB);
+            (serve.parts, serve.bytes) = (count, bytes);
             serve.way = Some(self.pick(&[Way::Stream, Way::Stream, Way::Parts]));
-            (serve.parts, serve.bytes) = self.burst(MB);
         }
         if serve.way == Some(Way::Stream) {
             // `serve_many` has no options.
@@ -398,38 +424,39 @@ impl Draw {
         Step::Serve(serve)
     }
 
-    fn send(&mut self, how: Option<How>) -> Step {
-        let (count, bytes) = self.burst(if how == Some(How::Broadcast) { 60 * KB } else { 15 * MB });
-        // A long message is followed by a short one.
-        let is_mixed = self.rng.chance(0.2);
+    fn send(&mut self, role: Role, how: Option<How>) -> Step {
+        let bytes_max = if how == Some(How::Broadcast) { 60 * KB } else { 15 * MB };
+        let Burst { count, bytes, gap_ms } = self.burst(role, bytes_max);
+        // Each message is followed by an empty one.
+        let is_mixed = self.rng.chance(0.25);
         Step::Send(Send {
             how,
             topics: self.topics.1.iter().map(|&topic| topic.into()).collect(),
             bytes: if is_mixed { vec![bytes, 0] } else { vec![bytes] },
             count: if is_mixed { 2 * count } else { count },
-            gap_ms: self.gap(count),
+            gap_ms,
         })
     }
 
-    fn call(&mut self, subject: Subject, is_reversed: bool) -> Step {
-        let (count, bytes) = self.burst(15 * MB);
-        let keep_trying = self.rng.chance(0.3);
+    fn call(&mut self, role: Role) -> Step {
+        let Burst { count, bytes, gap_ms } = self.burst(role, 15 * MB);
+        let keep_trying = self.rng.chance(0.35);
         let mut call = Call {
-            to: self.to(is_reversed),
+            to: self.to(role),
             topic: "job/a".into(),
             bytes,
             count: count.min(60),
-            gap_ms: self.gap(count.min(60)),
-            at_once: self.rng.chance(0.4),
+            gap_ms,
+            at_once: self.rng.chance(if self.load == Load::Pressure { 0.8 } else { 0.4 }),
             ask_many: self.rng.chance(0.25),
             timeout_ms: if keep_trying { 30_000 } else { self.sometimes(0.4, &[500, 30_000, 120_000]) },
             keep_trying,
             run_to_end: self.rng.chance(self.options),
-            drop_ms: self.sometimes(self.options + 0.05, &[1, 5, 100, 2_000]),
+            drop_ms: self.sometimes(self.options + 0.05, &[5, 20, 100, 2_000]),
         };
-        if subject == Subject::Streams {
-            call.ask_many = true;
-            call.count = self.pick(&[1, 1, 2, 4, 4]);
+        if role.subject == Subject::Streams {
+            (call.ask_many, call.gap_ms) = (true, 0);
+            call.count = self.pick(&[1, 1, 2, 4, 4, 6]);
             call.bytes = if call.count == 1 { bytes } else { 0 };
             call.timeout_ms = self.pick(&[0, 120_000, 120_000]);
         }
@@ -440,50 +467,51 @@ impl Draw {
         Step::Call(call)
     }
 
-    fn write(&mut self, bytes_max: u32) -> Write {
-        let (count, bytes) = self.burst(bytes_max);
-        let count = count.min(if bytes_max == MB { 1_000 } else { 50 });
+    fn write(&mut self, role: Role, bytes_max: u32) -> Write {
+        let Burst { count, bytes, gap_ms } = self.burst(role, bytes_max);
+        let count = if role.subject == Subject::Channels { count.min(50) } else { count };
         let more_keys = self.pick(&[0, 3, count.min(50) - 1, count.min(50) - 1]);
-        Write { count, more_keys, bytes, gap_ms: self.gap(count), removes: self.rng.chance(self.options) }
+        Write { count, more_keys, bytes, gap_ms, removes: self.rng.chance(self.options) }
     }
 
-    fn to(&mut self, is_reversed: bool) -> Option<To> {
-        let named = To::Named(self.pick(&self.sides[usize::from(is_reversed)].clone()).into());
-        let all = [
-            named.clone(),
-            named,
-            To::Owner,
-            To::Owner,
-            To::All,
-            To::All,
-            To::Matching,
-            To::AnyMatching,
-            To::Nearest,
-        ];
-        self.rng.chance(0.8).then(|| self.pick(&all))
+    fn to(&mut self, role: Role) -> Option<To> {
+        let providers = self.sides[usize::from(role.is_reversed)].clone();
+        Some(match self.rng.below(20) {
+            0..3 => return None,
+            3..8 => To::Named(self.pick(&providers).into()),
+            8..12 => To::Owner,
+            12..15 => To::All,
+            15..17 => To::Matching,
+            17..18 => To::AnyMatching,
+            _ => To::Nearest,
+        })
+    }
+
+    fn burst(&mut self, role: Role, bytes_max: u32) -> Burst {
+        let (count, bytes) = match self.load {
+            _ if role.is_steady => {
+                return Burst { count: 15, bytes: self.pick(&[0, 200 * KB, 200 * KB]), gap_ms: 200 };
+            }
+            Load::Light | Load::Crowd => match self.pick(&[1, 1, 2, 3, 3, 10, 10, 60, 60, 600]) {
+                count @ ..=3 => (count, self.pick(&[0, 100, 200 * KB]).min(bytes_max)),
+                count => (count, self.pick(&[0, 100])),
+            },
+            Load::Bursts(volume) => self.fill(volume, bytes_max),
+            Load::Pressure => self.fill(15 * MB, bytes_max),
+            Load::Repetition => self.fill(24 * MB, bytes_max),
+        };
+        // A burst takes at most a minute.
+        Burst { count, bytes, gap_ms: self.sometimes(0.5, &[1, 10, 100, 1_000]).min(60_000 / count) }
     }
 
     /// Returns a number of messages and their length.
-    fn burst(&mut self, bytes_max: u32) -> (u32, u32) {
-        let volume = match self.load {
-            Load::Light | Load::Crowd => {
-                return (self.pick(&[1, 1, 2, 3, 3, 10, 10, 60, 60, 600]), self.pick(&[0, 100]));
-            }
-            Load::Bursts(volume) => volume,
-            Load::Pressure => self.pick(&[3 * MB, 15 * MB, 15 * MB]),
-            Load::Repetition => 24 * MB,
-        };
+    fn fill(&mut self, volume: u32, bytes_max: u32) -> (u32, u32) {
         let mut lengths = vec![10 * KB, 100 * KB, 200 * KB, MB, 5 * MB, 15 * MB];
         lengths.retain(|&bytes| bytes <= volume);
-        // Limits are met by one long message as well as by many.
-        let bytes = if self.rng.chance(0.25) { lengths[lengths.len() - 1] } else { self.pick(&lengths) };
+        // One long message reaches other limits than many short ones.
+        let bytes = if self.rng.chance(0.3) { lengths[lengths.len() - 1] } else { self.pick(&lengths) };
         let bytes = bytes.min(bytes_max);
-        ((volume / bytes).min(if self.load == Load::Repetition { 2_400 } else { 600 }), bytes)
-    }
-
-    /// Returns the pause between the messages of a burst, which then takes at most a minute.
-    fn gap(&mut self, count: u32) -> u32 {
-        self.sometimes(0.5, &[1, 10, 100, 1_000]).min(60_000 / count)
+        ((volume / bytes).min(if bytes < 10 * KB { 600 } else { 2_400 }), bytes)
     }
 }
 

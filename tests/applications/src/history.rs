@@ -34,7 +34,8 @@ pub struct Process {
     pub ended: Option<f64>,
     /// Set if it has ended without a leave.
     pub has_crashed: bool,
-    /// Number of steps that it is taking.
+    /// Numbers of the steps that it has finished, and that it is taking.
+    pub steps: usize,
     pub busy: usize,
     pub store_opened: Option<f64>,
     /// The members that it has declared dead, except after their exit.
@@ -197,6 +198,21 @@ pub struct Flush {
 }
 
 impl History {
+    /// Returns a number that rises whenever an application has done or seen something.
+    #[must_use]
+    pub fn records(&self) -> usize {
+        let steps: usize =
+            self.processes.iter().map(|it| 1 + it.steps + usize::from(it.ended.is_some())).sum();
+        let items: usize = self.inboxes.iter().map(|inbox| inbox.items.len()).sum();
+        steps
+            + items
+            + self.messages.len()
+            + self.calls.len()
+            + self.handlers.len()
+            + self.writes.len()
+            + self.claims.len()
+    }
+
     /// Returns the length of all messages and writes.
     #[must_use]
     pub fn bytes_sent(&self) -> f64 {

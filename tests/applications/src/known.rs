@@ -334,9 +334,11 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "B3",
-        fault: "Long messages fill all send queues, which drop the renewal of a lease.",
-        laws: &[Law::Kept, Law::Granted],
-        trigger: Trigger::Process(|facts, _, _| facts.history.bytes_sent() > 3e6),
+        fault: "Long messages fill all send queues, which drop the messages of locks and of backpressure.",
+        laws: &[Law::Kept, Law::Granted, Law::Fair, Law::Lossless],
+        trigger: Trigger::Process(|facts, _, _| {
+            facts.history.bytes_sent() * facts.plan.names().len() as f64 > 60e6
+        }),
     },
     Switch {
         name: "B6",

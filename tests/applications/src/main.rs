@@ -1,6 +1,7 @@
 //! The command line of the search.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,6 +12,13 @@ use applications::oracle::Law;
 use applications::{Outcome, Plan, play, report};
 use clap::Parser;
 use rayon::prelude::*;
+
+/// Prints a line. Unlike `println!`, it does not panic if the reader has gone, as `head` does.
+macro_rules! say {
+    ($($text:tt)+) => {
+        drop(writeln!(std::io::stdout(), $($text)+))
+    };
+}
 
 const EXAMPLES: &str = "\
 Examples:
@@ -77,7 +85,7 @@ fn main() -> ExitCode {
             search(seeds, &off, &with, if json { 0 } else { shrink }, json)
         }
         Command::Show { seed } => {
-            println!("{}", Plan::draw(seed));
+            say!("{}", Plan::draw(seed));
             true
         }
         Command::Run { file, history } => {
@@ -99,16 +107,13 @@ fn main() -> ExitCode {
 fn run(plan: &Plan, prints_history: bool) -> bool {
     let history = play::play(plan);
     if prints_history {
-        println!("{history}");
+        say!("{history}");
     }
     let violations = Outcome::judge(plan, &history).violations;
     for (violation, switch) in &violations {
-        println!(
-            "{violation}{}",
-            switch.map_or(String::new(), |switch| format!(" That is {}.", switch.name))
-        );
+        say!("{violation}{}", switch.map_or(String::new(), |switch| format!(" That is {}.", switch.name)));
     }
-    println!("{} violations", violations.len());
+    say!("{} violations", violations.len());
     violations.is_empty()
 }
 
@@ -151,7 +156,7 @@ fn search(seeds: Range<u64>, off: &[&str], texts: &[String], shrunk: usize, json
     let failures: Vec<_> =
         failures.flat_map(|(key, seeds)| seeds.iter().take(shrunk).map(move |seed| (key, seed))).collect();
     failures.into_par_iter().for_each(|(&(switch, law), &seed)| {
-        println!("seed {seed}: {}\n", report(&Plan::draw(seed), law, switch));
+        say!("seed {seed}: {}\n", report(&Plan::draw(seed), law, switch));
     });
     if json {
         let judged: BTreeMap<_, _> =
@@ -159,7 +164,7 @@ fn search(seeds: Range<u64>, off: &[&str], texts: &[String], shrunk: usize, json
         let violations = tally.seeds.iter().map(|((switch, law), seeds)| {
             serde_json::json!({ "law": format!("{law:?}"), "switch": switch, "seeds": seeds })
         });
-        println!(
+        say!(
             "{}",
             serde_json::json!({ "seeds": count, "judged": judged, "violations": violations.collect::<Vec<_>>() })
         );
@@ -167,11 +172,11 @@ fn search(seeds: Range<u64>, off: &[&str], texts: &[String], shrunk: usize, json
         for (&(switch, law), seeds) in &tally.seeds {
             let verdict = if fails(switch) { "FAILED" } else { "known" };
             let (name, law, first) = (switch.unwrap_or(""), format!("{law:?}"), &seeds[..seeds.len().min(5)]);
-            println!("{verdict:6} {name:3} {law:10} {:5} seeds, first {first:?}", seeds.len());
+            say!("{verdict:6} {name:3} {law:10} {:5} seeds, first {first:?}", seeds.len());
         }
         let judged: Vec<String> =
             tally.judged.iter().map(|(law, seeds)| format!("{law:?} {seeds}")).collect();
-        println!("{count} seeds, judged by: {}", judged.join(", "));
+        say!("{count} seeds, judged by: {}", judged.join(", "));
     }
     !tally.seeds.keys().any(|(switch, _)| fails(*switch))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::{INBOX, OVERHEAD};
+use super::facts::{INBOX, OVERHEAD, Sent};
 use super::{Facts, Law, Subject, Verdict};
 use crate::history::{Call, CallEnd, Handler, Inbox, Job, Reply, seconds};
 use crate::plan::{Serve, To, Way, is_many};
@@ -282,7 +282,7 @@ impl Calling<'_> {
             if let Some((dropped, CallEnd::Dropped)) = call.end
                 && !call.step.run_to_end
                 && matches!(serve(inbox).way, None | Some(Way::Run | Way::Stream))
-                && due > handler.began.max(dropped) + 0.1 + 10.0 * facts.round_trip + self.time_to_cancel()
+                && due > handler.began.max(dropped + self.time_to_cancel()) + 0.1 + 10.0 * facts.round_trip
             {
                 let what = format!("was dropped at {dropped:.3} s, and its handler has run until {due:.3} s");
                 verdict.demand(Law::Cancelled, handler.finished.is_none(), || self.violation(&what));
@@ -293,7 +293,7 @@ impl Calling<'_> {
     /// Returns more than the time for which a cancellation waits behind other bytes of its caller.
     fn time_to_cancel(&self) -> f64 {
         let backlogs = self.facts.backlogs(self.call.process, |_| true);
-        self.facts.transfer_time(backlogs.into_values().fold(0.0, f64::max))
+        self.facts.transfer_time(backlogs[&Sent::Request(self.number)])
     }
 
     /// Compares the last of many equal calls in a row with the second one, if nothing else happens.

@@ -6,6 +6,7 @@ mod process;
 mod state;
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,8 +25,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// fault. After a fault, a dead connection may take a minute to close.
 const REST: f64 = 12.0;
 const REST_AFTER_FAULTS: f64 = 100.0;
-/// Seconds after which a run ends although a step hangs.
-const RUN_MAX: f64 = 10_000.0;
+/// Further seconds after which a step counts as hung. They exceed the longest timeout.
+const STEP_MAX: f64 = 200.0;
 
 /// What all processes of a run share.
 struct World {
@@ -46,15 +47,16 @@ impl World {
         now.since(self.origin).as_secs_f64()
     }
 
-    /// Records the end of a member's current process, if it has one.
-    fn record_end(&self, name: &str, now: Instant, is_killed: bool) {
+    /// Records the end of a member's current process. Returns whether it has had one.
+    fn record_end(&self, name: &str, now: Instant, is_killed: bool) -> bool {
         let now = self.seconds(now);
         let mut history = self.history();
-        if let Some(process) = history.processes.iter_mut().find(|it| it.name == name && it.ended.is_none()) {
-            process.ending.get_or_insert(now);
-            process.ended = Some(now);
-            process.has_crashed |= is_killed;
-        }
+        let mut processes = history.processes.iter_mut();
+        let Some(process) = processes.find(|it| it.name == name && it.ended.is_none()) else { return false };
+        process.ending.get_or_insert(now);
+        process.ended = Some(now);
+        process.has_crashed |= is_killed;
+        true
     }
 }
 
@@ -90,7 +92,7 @@ pub fn play(plan: &Plan) -> History {
         Ok(text) => *text,
         Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or_default().into(),
     });
-    std::mem::take(&mut *history)
+    mem::take(&mut *history)
 }
 
 #[derive(Clone)]
@@ -186,57 +188,55 @@ fn schedule_fault(cluster: &mut Cluster, world: &Arc<World>, nodes: &[Node], fau
     }
 }
 
-/// Runs until all has come to rest, and starts programs again as a supervisor does.
+/// Runs until all has come to rest.
 fn run(cluster: &mut Cluster, world: &World, nodes: &[Node]) {
     let plan = &world.plan;
     let starts = plan.members.iter().map(|member| member.start_ms);
     let faults = plan.faults.iter().map(|fault| fault.at_ms + fault.for_ms);
-    let mut busy_until = seconds(starts.chain(faults).max().unwrap_or(0));
-    let least_rest = if plan.faults.is_empty() { REST } else { REST_AFTER_FAULTS };
-    let mut rest = least_rest;
+    let mut active_until = seconds(starts.chain(faults).max().unwrap_or(0));
     let scripts: Vec<&Node> = nodes.iter().filter(|node| node.member.end.is_some()).collect();
-    let has_exited = |is_down: bool, node: &Node| {
-        is_down && world.history().processes.iter().any(|it| it.name == node.name && it.ended.is_none())
-    };
     let mut records = 0;
-    while world.seconds(cluster.now()) < (busy_until + rest).min(RUN_MAX) {
-        let running = |cluster: &Cluster, node: &Node| cluster.machines().get(node.id).is_some();
-        let tick = cluster.now() + TICK;
-        let mut down = scripts.iter().filter(|node| !running(cluster, node)).count();
-        cluster.run_until(tick, |cluster| {
+    loop {
+        let mut down = usize::MAX;
+        cluster.run_until(cluster.now() + TICK, |cluster| {
             let now_down = scripts.iter().filter(|node| cluster.machines().get(node.id).is_none()).count();
-            now_down > std::mem::replace(&mut down, now_down)
+            now_down > mem::replace(&mut down, now_down)
         });
-        let now = cluster.now();
         for node in &scripts {
-            if !has_exited(!running(cluster, node), node) {
-                continue;
-            }
-            world.record_end(&node.name, now, false);
-            let runs = world.history().processes.iter().filter(|it| it.name == node.name).count();
-            if runs <= node.member.reruns as usize {
-                let (id, at) = (node.id, now + millis(node.member.downtime_ms));
-                cluster.at(at, move |cluster| cluster.restart(id));
-                busy_until = busy_until.max(world.seconds(at));
-            }
+            supervise(cluster, world, node);
         }
-        let history = world.history();
+
+        let (history, now) = (world.history(), world.seconds(cluster.now()));
         let is_busy =
             history.processes.iter().any(|it| it.ended.is_none() && (it.busy > 0 || it.ending.is_some()));
-        let now_records =
-            history.handlers.len() + history.inboxes.iter().map(|it| it.items.len()).sum::<usize>();
-        if is_busy || now_records > std::mem::replace(&mut records, now_records) {
-            busy_until = busy_until.max(world.seconds(now));
+        if history.records() > mem::replace(&mut records, history.records()) {
+            active_until = active_until.max(now);
         }
         // The handlers of such a call may run until its timeout.
         for call in history.calls.iter().filter(|call| call.step.run_to_end) {
-            busy_until = busy_until.max(call.began + seconds(call.step.timeout()));
+            active_until = active_until.max(call.began + seconds(call.step.timeout()));
         }
+        let mut rest = if plan.faults.is_empty() { REST } else { REST_AFTER_FAULTS };
         if plan.kb_per_second > 0 {
             // Bytes on their way cause no record.
-            rest = least_rest + 2.0 * history.bytes_sent() / (f64::from(plan.kb_per_second) * 1e3);
+            rest += 2.0 * history.bytes_sent() / (f64::from(plan.kb_per_second) * 1e3);
+        }
+        if now > active_until + rest + if is_busy { STEP_MAX } else { 0.0 } {
+            break;
         }
     }
     world.is_over.store(true, Relaxed);
     cluster.run_for(process::LOOK_INTERVAL);
+}
+
+/// Records that a program has exited, and starts it again if the plan says so.
+fn supervise(cluster: &mut Cluster, world: &World, node: &Node) {
+    if cluster.machines().get(node.id).is_some() || !world.record_end(&node.name, cluster.now(), false) {
+        return;
+    }
+    let runs = world.history().processes.iter().filter(|process| process.name == node.name).count();
+    if runs <= node.member.reruns as usize {
+        let id = node.id;
+        cluster.at(cluster.now() + millis(node.member.downtime_ms), move |cluster| cluster.restart(id));
+    }
 }

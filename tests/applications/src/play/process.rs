@@ -124,7 +124,9 @@ impl<N: Number> Process<N> {
                 }
                 Step::Spawn(step) => drop(self.handle.spawn(self.clone().take(*step))),
             }
-            self.history().processes[self.id].busy -= 1;
+            let process = &mut self.history().processes[self.id];
+            process.busy -= 1;
+            process.steps += 1;
         })
     }
 
