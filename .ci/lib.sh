@@ -33,6 +33,9 @@ optimized() {
 # Builds a program in target/search as the tests have it. With a test beside it, it has their features.
 build_optimized() { optimized build --bin "$1" --test scenarios; }
 
+# simulated_tests NAME runs a test program of swim-talk or applications, with the optimised libraries of the step `sim`.
+simulated_tests() { cargo test --profile search -p swim-talk -p applications --features sim/default --test "$1"; }
+
 # build_with_adapter FOLDER SOURCE… builds a program in FOLDER from each file, with adapter-tokio, tokio and tracing-subscriber.
 build_with_adapter() {
     local libraries=() library source
