@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
 
-use crate::Release;
-use crate::plan::Draw;
 use crate::seen::{Figure, Measure, Run};
 
 /// Numbers of runs, each with the standard errors by which a difference must exceed its floor to be pursued. Most plans
@@ -14,21 +11,20 @@ const ROUNDS: [(usize, f64); 5] = [(1, 0.0), (2, 0.0), (4, 0.5), (8, 1.5), (20, 
 
 /// The runs of one seed with one release.
 pub struct Runs {
-    pub release: &'static Release,
-    draw: Draw,
-    seed: u64,
+    pub version: &'static str,
+    /// Plays the run with this number.
+    run: Box<dyn Fn(u64) -> Run>,
     runs: Vec<Run>,
 }
 
 impl Runs {
-    pub fn new(release: &'static Release, draw: Draw, seed: u64) -> Self {
-        Self { release, draw, seed, runs: Vec::new() }
+    pub fn new(version: &'static str, run: impl Fn(u64) -> Run + 'static) -> Self {
+        Self { version, run: Box::new(run), runs: Vec::new() }
     }
 
     fn play(&mut self, count: usize) {
         for run in self.runs.len() as u64..count as u64 {
-            let plan = Arc::new((self.draw)(self.seed, run));
-            self.runs.push((self.release.play)(&plan, self.seed.wrapping_add(run)));
+            self.runs.push((self.run)(run));
         }
     }
 
@@ -54,7 +50,13 @@ impl Difference<'_> {
     fn pairs(&self) -> impl Iterator<Item = (Figure, Figure)> {
         let absent = (!matches!(self.measure, Measure::Seconds(_))).then(Figure::default);
         let figure = move |run: &Run| run.figures.get(self.measure).copied().or(absent);
-        self.new.iter().zip(self.old).filter_map(move |(new, old)| figure(new).zip(figure(old)))
+        // A wrong result may be quicker than a right one, or have fewer errors.
+        let is_fair = |(_, old): &(&Run, &Run)| matches!(self.measure, Measure::Broken(_)) || old.is_right();
+        self.new
+            .iter()
+            .zip(self.old)
+            .filter(is_fair)
+            .filter_map(move |(new, old)| figure(new).zip(figure(old)))
     }
 
     fn mean(&self, value: impl Fn(Figure, Figure) -> f64) -> f64 {
@@ -96,7 +98,7 @@ impl fmt::Display for Difference<'_> {
 
 /// Returns a line for each measure that is worse with the new release.
 pub fn regressions(new: &mut Runs, old: &mut Runs) -> Vec<String> {
-    let version = old.release.version;
+    let version = old.version;
     let mut lines = Vec::new();
     for (runs, errors) in ROUNDS {
         new.play(runs);
@@ -119,7 +121,7 @@ pub fn differences(new: &mut Runs, old: &mut Runs) -> Vec<String> {
     let count = is.outcomes.len().max(was.outcomes.len());
     let line = |runs: &Runs, at: usize| {
         let outcome = runs.runs[0].outcomes.get(at).map_or("no further outcome", String::as_str);
-        format!("{}: {outcome}", runs.release.version)
+        format!("{}: {outcome}", runs.version)
     };
     match (0..count).find(|&at| is.outcomes.get(at) != was.outcomes.get(at)) {
         Some(at) => vec![line(new, at), line(old, at)],

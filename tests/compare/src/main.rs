@@ -10,12 +10,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use applications::history::History;
 use rayon::prelude::*;
 
 use crate::judge::{Runs, differences, regressions};
 use crate::plan::{Draw, Plan};
 use crate::seen::Run;
 
+mod history;
 mod judge;
 mod plan;
 mod seen;
@@ -31,12 +33,13 @@ mod types;
 const USAGE: &str = "\
 usage: tests/compare/run [--strict] COMMAND SEEDS...    for example: days 0..1000, or --strict queues 7 12
 
-  days      random applications under random faults
-  queues    job queues below their capacity
-  values    random values, in postcard and JSON
-  itself    days with the last release beside itself, which checks the tolerance
+  applications  the plans of tests/applications: messages, calls, streams, state and locks, with all options
+  days          job queues under load and random faults
+  queues        job queues below their capacity
+  values        random values, in postcard and JSON
+  itself        days with the last release beside itself, which checks the tolerance
 
-  --strict  requires the same outcomes, at the same times, and the same bytes on the network
+  --strict      requires the same outcomes, at the same times, and the same bytes on the network
 
 A single seed also prints the figures of its first run. The exit code is 1 if a seed is worse than with the last release, or
 with --strict if it differs.";
@@ -44,6 +47,7 @@ with --strict if it differs.";
 struct Release {
     version: &'static str,
     play: fn(&Arc<Plan>, u64) -> Run,
+    play_application: fn(&applications::Plan) -> History,
 }
 
 macro_rules! release {
@@ -52,17 +56,23 @@ macro_rules! release {
         #[path = "."]
         mod $module {
             use $adapter as adapter;
+            #[path = "../../applications/src/play/mod.rs"]
+            pub mod application;
             pub mod formats;
             pub mod program;
         }
-        static $name: Release = Release { version: $version, play: $module::program::play };
+        static $name: Release = Release {
+            version: $version,
+            play: $module::program::play,
+            play_application: $module::application::play,
+        };
     };
 }
 
 release!(TODAY, with_today, today, "today");
 release!(LAST, with_last, last, env!("LAST_RELEASE"));
 static LAST_AGAIN: Release =
-    Release { version: "other schedules", play: |plan, schedule| (LAST.play)(plan, !schedule) };
+    Release { version: "other schedules", play: |plan, schedule| (LAST.play)(plan, !schedule), ..LAST };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -80,9 +90,10 @@ fn main() -> ExitCode {
     let count = seeds.len() as u64;
     let compare: &(dyn Fn(u64) -> Vec<String> + Sync) =
         match args.first().filter(|_| count > 0).map(String::as_str) {
-            Some("days") => &|seed| compare_runs([&TODAY, &LAST], Plan::day, seed, mode, count == 1),
-            Some("queues") => &|seed| compare_runs([&TODAY, &LAST], Plan::queue, seed, mode, count == 1),
-            Some("itself") => &|seed| compare_runs([&LAST, &LAST_AGAIN], Plan::day, seed, mode, count == 1),
+            Some("applications") => &|seed| compare_applications(seed, mode, count == 1),
+            Some("days") => &|seed| compare_days([&TODAY, &LAST], Plan::day, seed, mode, count == 1),
+            Some("queues") => &|seed| compare_days([&TODAY, &LAST], Plan::queue, seed, mode, count == 1),
+            Some("itself") => &|seed| compare_days([&LAST, &LAST_AGAIN], Plan::day, seed, mode, count == 1),
             Some("values") => &|seed| values::compare(seed, mode),
             _ => {
                 eprintln!("{USAGE}");
@@ -116,23 +127,46 @@ fn parse_seeds(text: &str) -> Option<Range<u64>> {
     }
 }
 
-/// Returns a line for each finding, and then the plan.
-fn compare_runs(
+fn compare_applications(seed: u64, mode: Mode, prints_figures: bool) -> Vec<String> {
+    let runs = [&TODAY, &LAST].map(|release| {
+        Runs::new(release.version, move |run| {
+            let plan =
+                applications::Plan { schedule: seed.wrapping_add(run), ..applications::Plan::draw(seed) };
+            history::measure(&plan, &(release.play_application)(&plan))
+        })
+    });
+    compare_runs(runs, applications::Plan::draw(seed).to_string(), mode, prints_figures)
+}
+
+fn compare_days(
     releases: [&'static Release; 2],
     draw: Draw,
     seed: u64,
     mode: Mode,
     prints_figures: bool,
 ) -> Vec<String> {
-    let [mut new, mut old] = releases.map(|release| Runs::new(release, draw, seed));
+    let runs = releases.map(|release| {
+        Runs::new(release.version, move |run| {
+            (release.play)(&Arc::new(draw(seed, run)), seed.wrapping_add(run))
+        })
+    });
+    let Plan { app, faults, .. } = draw(seed, 0);
+    compare_runs(runs, format!("{app:?}\n  {faults:.1?}"), mode, prints_figures)
+}
+
+/// Returns a line for each finding, and then the plan.
+fn compare_runs(
+    [mut new, mut old]: [Runs; 2],
+    plan: String,
+    mode: Mode,
+    prints_figures: bool,
+) -> Vec<String> {
     let mut lines = match mode {
         Mode::Tolerant => regressions(&mut new, &mut old),
         Mode::Strict => differences(&mut new, &mut old),
     };
-    let Plan { app, faults, .. } = draw(seed, 0);
-    let plan = format!("{app:?}\n  {faults:.1?}");
     if prints_figures {
-        println!("{plan}\n{:>9} {:>9}", new.release.version, old.release.version);
+        println!("{plan}\n{:>9} {:>9}", new.version, old.version);
         for measure in &new.measures() | &old.measures() {
             println!("{:9.3} {:9.3}  {measure:?}", new.first(measure).value, old.first(measure).value);
         }

@@ -3,12 +3,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use applications::oracle::Law;
+
 pub struct Run {
     /// Each figure is better if it is lower.
     pub figures: BTreeMap<Measure, Figure>,
     /// The result of each attempt, in order.
     pub outcomes: Vec<String>,
     pub trace_hash: u128,
+}
+
+impl Run {
+    pub fn is_right(&self) -> bool {
+        !self.figures.keys().any(|measure| matches!(measure, Measure::Broken(_)))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +27,8 @@ pub enum Measure {
     Error(&'static str, String),
     /// Median time of the successful attempts.
     Seconds(&'static str),
+    /// 1 if the run breaks this promise of the manual.
+    Broken(Law),
 }
 
 #[derive(Clone, Copy, Default)]

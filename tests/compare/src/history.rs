@@ -1,0 +1,105 @@
+//! Measures what the applications of `tests/applications` have seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use applications::history::{History, Item, Job, Place, Reply};
+use applications::{Outcome, Plan};
+
+use crate::seen::{Figure, Measure, Run, Seen};
+
+pub fn measure(plan: &Plan, history: &History) -> Run {
+    let mut seen = Seen::default();
+    measure_messages(history, &mut seen);
+    measure_calls(history, &mut seen);
+    measure_state(history, &mut seen);
+    for claim in &history.claims {
+        seen.expect("lock", 1);
+        if let Some((at, result)) = &claim.result {
+            seen.end("lock", result.clone().map(|_| at - claim.began));
+            seen.check("work under a lease", !claim.is_lost);
+        }
+    }
+    for flush in &history.flushes {
+        let what = if flush.is_leave { "leave" } else { "flush" };
+        seen.expect(what, 1);
+        if let Some((at, Ok(()))) = flush.result {
+            seen.end(what, Ok(at - flush.began));
+        }
+    }
+    let mut run = seen.into_run(history.trace_hash);
+    run.outcomes = history.to_string().lines().map(String::from).collect();
+    for (violation, _) in Outcome::judge(plan, history).violations {
+        run.figures.insert(Measure::Broken(violation.law), Figure { value: 1.0, of: 1 });
+    }
+    run
+}
+
+/// Each message is an attempt for each member that ever has an inbox for its topic.
+fn measure_messages(history: &History, seen: &mut Seen) {
+    let name = |inbox: usize| history.processes[history.inboxes[inbox].process].name.as_str();
+    let mut arrivals = BTreeMap::new();
+    for (number, inbox) in history.inboxes.iter().enumerate() {
+        for (at, item) in &inbox.items {
+            if let Item::Message(message, _) = item {
+                arrivals.entry((*message, name(number))).or_insert(*at);
+            }
+        }
+    }
+    for handler in &history.handlers {
+        if let Job::Message(message) = handler.job {
+            arrivals.entry((message, name(handler.inbox))).or_insert(handler.began);
+        }
+    }
+    let what =
+        |message: usize| if history.messages[message].is_broadcast() { "broadcast" } else { "message" };
+    for (number, message) in history.messages.iter().enumerate() {
+        let inboxes =
+            (0..history.inboxes.len()).filter(|&it| history.inboxes[it].options().covers(&message.topic));
+        seen.expect(what(number), inboxes.map(name).collect::<BTreeSet<_>>().len());
+        seen.expect("send", 1);
+        if let Some((_, result)) = &message.result {
+            // A wait for backpressure counts in the time of the delivery.
+            seen.end("send", result.clone().map(|()| 0.0));
+        }
+    }
+    for ((message, _), at) in arrivals {
+        seen.end(what(message), Ok(at - history.messages[message].began));
+    }
+}
+
+fn measure_calls(history: &History, seen: &mut Seen) {
+    for call in &history.calls {
+        let what = if call.step.ask_many { "stream" } else { "call" };
+        let error = call.replies.iter().find_map(|reply| match reply {
+            Reply::Error { kind, .. } => Some(kind.clone()),
+            _ => None,
+        });
+        seen.expect(what, 1);
+        match (call.end, error) {
+            (_, Some(kind)) => seen.end(what, Err(kind)),
+            (Some((at, _)), None) if call.has_succeeded() => seen.end(what, Ok(at - call.began)),
+            _ => {}
+        }
+    }
+}
+
+/// Each process that runs at the end should have the last write to each key and channel.
+fn measure_state(history: &History, seen: &mut Seen) {
+    let last: BTreeMap<&Place, usize> =
+        history.writes.iter().enumerate().map(|(number, write)| (&write.place, number)).collect();
+    for (place, number) in last {
+        let write = &history.writes[number];
+        for (reader, process) in history.processes.iter().enumerate() {
+            let Some(view) = &process.last_view else { continue };
+            let is_current = view.values.get(place) == (!write.is_removal).then_some(&number);
+            match (place, write.seen.get(&reader)) {
+                (Place::Channel(_), _) => seen.check("read of a channel", is_current),
+                (Place::Key { .. }, Some(at)) if is_current => {
+                    seen.expect("read of a key", 1);
+                    seen.end("read of a key", Ok(at - write.at));
+                }
+                (Place::Key { .. }, _) => seen.check("read of a key", is_current),
+            }
+        }
+    }
+}
