@@ -3,6 +3,7 @@
 mod discards;
 mod ending;
 mod fs;
+mod handlers;
 mod handles;
 mod host;
 mod net;

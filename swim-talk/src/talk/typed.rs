@@ -162,6 +162,8 @@ impl Talk {
         let mut named = Vec::new();
         for topic in topics {
             named.push((topic.request_id(), topic.as_str()));
+            // A one-way message has the schema without the response, and its sender may have left when it is read.
+            self.cx.schemas.add_local(&topic.message_id());
         }
         let id = self.open_named(now, &named, options.tells_as_requests())?;
         if let Some(inbox) = self.cx.inboxes.get_mut(id.0) {

@@ -84,12 +84,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "L1",
-        fault: "A service cannot read a message whose sender has left.",
-        laws: &[Law::Readable],
-        trigger: Trigger::Inbox(|facts, inbox, _| inbox.service().is_some() && !has_two_versions(facts)),
-    },
-    Switch {
         name: "L9",
         fault: "A message of a compatible type is unreadable if its sender has left, or is reached through a relay.",
         laws: &[Law::Readable],

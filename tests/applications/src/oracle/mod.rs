@@ -169,7 +169,9 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
         return false;
     }
     // Manual: "Queued messages keep their order, so backpressure on one delays the later ones on all topics."
-    if history.bytes_sent() > facts::WINDOW / 2.0 && history.inboxes.iter().any(|inbox| inbox.options().waits()) {
+    if history.bytes_sent() > facts::WINDOW / 2.0
+        && history.inboxes.iter().any(|inbox| inbox.options().waits())
+    {
         return false;
     }
     // Manual: "After a timeout, the error names each member with unacknowledged data."
