@@ -24,6 +24,9 @@ pub struct CallError {
     member: Option<MemberId>,
     #[serde(skip)]
     topic: Option<&'static str>,
+    /// Set if a call or a message of this member has failed with it, in contrast to an error that the program has created.
+    #[serde(skip)]
+    is_result: bool,
 }
 
 /// The kind of a [`CallError`].
@@ -132,6 +135,15 @@ impl CallError {
         self.context.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
+    /// Marks it as the result of this member's own call or message.
+    pub(crate) fn into_result(self) -> Self {
+        Self { is_result: true, ..self }
+    }
+
+    pub(crate) fn is_result(&self) -> bool {
+        self.is_result
+    }
+
     fn text_len(&self) -> usize {
         self.context.iter().fold(self.message.len(), |len, (key, value)| len + key.len() + value.len())
     }
@@ -184,7 +196,14 @@ impl CallErrorKind {
 
 impl From<CallErrorKind> for CallError {
     fn from(kind: CallErrorKind) -> Self {
-        Self { kind, message: String::new(), context: Vec::new(), member: None, topic: None }
+        Self {
+            kind,
+            message: String::new(),
+            context: Vec::new(),
+            member: None,
+            topic: None,
+            is_result: false,
+        }
     }
 }
 
@@ -208,7 +227,7 @@ impl From<SendError> for CallError {
             | SendError::NotJoined
             | SendError::Leaving => CallErrorKind::Unreachable,
         };
-        Self::new(kind, &error.to_string())
+        Self::new(kind, &error.to_string()).into_result()
     }
 }
 

@@ -233,6 +233,9 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     }
 
     /// Sends the response. Has no effect if the caller no longer waits.
+    ///
+    /// The error of a nested call or message refuses the request. To let the caller try another member, create an error of the
+    /// kind [`Busy`](CallErrorKind::Busy).
     pub fn answer(mut self, answer: Result<A, CallError>) {
         self.pending.answer(answer);
     }

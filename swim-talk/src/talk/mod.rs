@@ -621,7 +621,10 @@ impl Talk {
     #[inline]
     fn take_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
         self.begin(now);
-        let reply = self.calls.next_reply(&mut self.cx, call);
+        let reply = match self.calls.next_reply(&mut self.cx, call) {
+            Some(CallEvent::Fault(member, error)) => Some(CallEvent::Fault(member, error.into_result())),
+            reply => reply,
+        };
         if reply.is_some() {
             self.repeat_notice(Ready::Call(call.0));
         }
@@ -637,6 +640,9 @@ impl Talk {
     /// Before each part of a response in parts, check whether the caller [has room](Self::has_room) for it. A call
     /// fails if 16 MiB of parts are unread.
     ///
+    /// The error of a nested call or message [refuses the request](crate::CallError::into_handler_error). To let the caller try
+    /// another member, create an error of the kind [`Busy`](crate::CallErrorKind::Busy).
+    ///
     /// # Errors
     ///
     /// [`ResponseError::Closed`] if the request has ended, [`ResponseError::Full`] if the part may be tried again, and
@@ -648,6 +654,11 @@ impl Talk {
         answer: RawResponse,
     ) -> Result<(), ResponseError> {
         self.begin(now);
+        let answer = match answer {
+            // It may say that the nested handler has not run, but this one has.
+            RawResponse::Fault(error) if error.is_result() => RawResponse::Fault(error.into_handler_error()),
+            answer => answer,
+        };
         let answered = self.responder.answer(&mut self.cx, request, answer);
         self.process(now);
         answered

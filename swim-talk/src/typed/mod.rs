@@ -195,7 +195,9 @@ impl<A, F: Format<A>> TypedCall<A, F> {
                 self.decode(from, body).map(|value| (value, from))
             }
             CallEvent::Fault(_, error) => Err(error),
-            CallEvent::Done { unanswered } if unanswered.is_empty() => Err(CallErrorKind::NoHandler.into()),
+            CallEvent::Done { unanswered } if unanswered.is_empty() => {
+                Err(CallError::from(CallErrorKind::NoHandler).into_result())
+            }
             CallEvent::Done { .. } => Err(CallErrorKind::TimedOut.into()),
             CallEvent::End(_) => Err(CallError::refused("the handler streams its response; use `ask_many`")),
             CallEvent::Ack(_) | CallEvent::Answer { .. } => return None,

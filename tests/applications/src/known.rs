@@ -4,7 +4,7 @@
 
 use crate::history::{Call, Inbox, Item, Message, Place, Reply, Write};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{Failure, How, Step, To, Way, is_many};
+use crate::plan::{How, To, is_many};
 
 /// A known fault.
 pub struct Switch {
@@ -253,17 +253,6 @@ pub const SWITCHES: &[Switch] = &[
                 facts.history.processes.iter().enumerate().filter(|(other, _)| *other != write.process);
             matches!(write.place, Place::Channel(_))
                 && others.any(|(_, it)| it.ended.is_some_and(|at| at > write.at))
-        }),
-    },
-    Switch {
-        name: "C1",
-        fault: "`Incoming::answer` passes on the error of a nested call, which says that no handler has run.",
-        laws: &[Law::AtMostOnce, Law::NotRun],
-        trigger: Trigger::Call(|facts, _| {
-            facts.plan.steps().any(|step| {
-                matches!(step, Step::Serve(serve) if serve.failure == Some(Failure::Nested)
-                    && matches!(serve.way, Some(Way::Answer | Way::Parts)))
-            })
         }),
     },
     Switch {
