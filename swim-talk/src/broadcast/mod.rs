@@ -1,0 +1,247 @@
+//! Messages to all members, including those that are cut off for up to ten minutes.
+//!
+//! Each member stores the broadcasts of that time, and delivers those of each origin in the order of their numbers. One
+//! that arrives early waits for those before it, for up to twelve seconds, and no longer than the store has room for it.
+
+mod store;
+mod sync;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use swim_core::{Instant, MemberId};
+
+use self::store::{RETENTION, Store, Stored};
+use self::sync::SyncState;
+use crate::context::Context;
+use crate::dest::SendError;
+use crate::earlier::names;
+use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, SeqNo, encode_topics};
+use crate::inbox::{Audience, Incoming, Series};
+use crate::message::{Run, Stamp};
+use crate::schema::SenderSchema;
+use crate::topic::{TopicId, TopicKey};
+
+/// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
+const BODY_MAX: usize = 64 * 1024;
+/// Maximum number of topics with their own counter.
+const TOPICS_MAX: usize = 65_536;
+
+pub(crate) struct Broadcasts {
+    store: Store,
+    /// Time at which this member started. Earlier broadcasts are only delivered to inboxes with
+    /// [`replay`](crate::SubscribeOptions::replay).
+    started: Instant,
+    /// Logical clock; see [`Stamp`].
+    clock: u64,
+    /// Epoch and number of the last broadcast of this member.
+    last: (u64, u64),
+    topics: TopicCounters,
+    sync: SyncState,
+    /// Number of broadcasts of this member since it began to join. They are stored, and sent after the join.
+    before_join: u64,
+}
+
+/// Numbers of the broadcasts of this member on each topic.
+#[derive(Default)]
+struct TopicCounters {
+    last: BTreeMap<TopicKey, u64>,
+    /// Number at which new topics start. Larger than 0 after old topics were evicted: receivers ignore numbers that
+    /// they have received before.
+    first: u64,
+}
+
+impl TopicCounters {
+    fn next(&mut self, topic: TopicKey) -> u64 {
+        if self.last.len() >= TOPICS_MAX && !self.last.contains_key(&topic) {
+            self.first = self.last.values().copied().fold(self.first, u64::max);
+            self.last.clear();
+        }
+        let last = self.last.entry(topic).or_insert(self.first);
+        *last += 1;
+        *last
+    }
+}
+
+impl Broadcasts {
+    pub(crate) fn new(now: Instant) -> Self {
+        let (store, topics, sync) = (Store::default(), TopicCounters::default(), SyncState::default());
+        Self { store, started: now, clock: 0, last: (0, 0), topics, sync, before_join: 0 }
+    }
+
+    pub(crate) fn broadcast(
+        &mut self,
+        cx: &mut Context,
+        topic: &TopicId,
+        name: &str,
+        body: Bytes,
+    ) -> Result<Stamp, SendError> {
+        cx.check_length(&body)?;
+        if body.len() > BODY_MAX {
+            return Err(SendError::TooLong { len: body.len(), max: BODY_MAX });
+        }
+        if !cx.accepts_messages() {
+            return Err(SendError::Leaving);
+        }
+        let epoch = cx.node.local().epoch().get();
+        // It would evict one that no other member has.
+        if cx.is_joining() && !self.store.has_room(Origin::new(cx.id, epoch), body.len()) {
+            return Err(SendError::Full);
+        }
+        // A running node can change its epoch, and the numbers then start again.
+        self.last = if self.last.0 == epoch { (epoch, self.last.1 + 1) } else { (epoch, 1) };
+        self.clock = self.clock.saturating_add(1);
+        let origin = Origin::new(cx.id, epoch);
+        let (ids, parents) = encode_topics(&names::with_parents(topic, name).collect::<Vec<_>>(), None);
+        let header = BroadcastHeader {
+            origin,
+            number: self.last.1,
+            before: 0,
+            stamp: self.clock,
+            age: 0,
+            topic: topic.raw(),
+            count: self.topics.next(topic.raw()),
+            ids: parents,
+        };
+        let stored = Stored::new(cx.now, header, ids, body);
+        self.store.add(cx.now, stored.clone());
+        self.evict(cx, origin);
+        if cx.is_joining() {
+            self.before_join += 1;
+        } else {
+            send_to_all(cx, &self.store.payload(cx.now, &stored));
+        }
+        self.deliver(cx, origin);
+        self.start_sync(cx);
+        Ok(Stamp(header.stamp))
+    }
+
+    pub(crate) fn count_before_join(&self) -> u64 {
+        self.before_join
+    }
+
+    /// Sends the broadcasts that have waited for the join.
+    pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
+        let (epoch, last) = self.last;
+        let count = core::mem::take(&mut self.before_join);
+        let origin = Origin::new(cx.id, epoch);
+        // Members skip what is older than their start, and the seed may have started just now.
+        for number in (last + 1).saturating_sub(count)..=last {
+            self.store.reset_age(cx.now, origin, number);
+        }
+        self.send_last(cx, count);
+    }
+
+    /// Sends the last broadcasts of this member to all. Returns how many of them were still stored.
+    pub(crate) fn send_last(&mut self, cx: &mut Context, count: u64) -> u64 {
+        let (epoch, last) = self.last;
+        let mut sent = 0;
+        for payload in
+            self.store.payloads(cx.now, Origin::new(cx.id, epoch), (last + 1).saturating_sub(count), last)
+        {
+            send_to_all(cx, &payload);
+            sent += 1;
+        }
+        sent
+    }
+
+    pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: &Received, header: BroadcastHeader) {
+        let epoch = cx.node.local().epoch().get();
+        let last = if self.last.0 == epoch { self.last.1 } else { 0 };
+        if header.origin == Origin::new(cx.id, epoch) && header.number > last {
+            // A previous run with the same epoch, or another node with the same name, has used this number.
+            self.last = (epoch, header.number);
+        }
+        let stored = Stored::new(cx.now, header, received.ids.clone(), received.body.clone());
+        if self.store.add(cx.now, stored) {
+            self.clock = self.clock.max(header.stamp);
+            self.evict(cx, header.origin);
+            self.deliver(cx, header.origin);
+            self.start_sync(cx);
+            let previous = header.number.saturating_sub(1);
+            if let Some(first) = self.store.first_missing(header.origin, previous) {
+                self.fetch(cx, received.peer, header.origin, first, previous);
+            }
+        }
+    }
+
+    /// Removes the oldest broadcasts until the limits are met again, after one of this origin was added.
+    fn evict(&mut self, cx: &mut Context, added: Origin) {
+        while let Some((origin, number)) = self.store.next_to_evict(added) {
+            // Otherwise it would leave a gap that no other store can fill, and those behind it would wait until they
+            // are evicted, too.
+            self.deliver_through(cx, origin, number);
+            self.store.remove(origin, number);
+        }
+    }
+
+    /// Delivers the broadcasts of an origin that are next in order.
+    fn deliver(&mut self, cx: &mut Context, origin: Origin) {
+        self.deliver_through(cx, origin, 0);
+    }
+
+    /// Like [`deliver`](Self::deliver), but those up to the number `due` do not wait for missing ones.
+    fn deliver_through(&mut self, cx: &mut Context, origin: Origin, due: u64) {
+        while let Some((stored, missed)) = self.store.next(cx.now, origin, due) {
+            let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
+            if stored.expires < self.started + RETENTION {
+                inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
+            }
+            let incoming = incoming(&stored);
+            if missed > 0 {
+                cx.inboxes.start_after_loss(&inboxes, &incoming, missed);
+            }
+            cx.deliver(&inboxes, incoming);
+        }
+    }
+
+    /// Delivers stored broadcasts to a new inbox, if it has the option [`replay`](crate::SubscribeOptions::replay).
+    pub(crate) fn replay(&self, cx: &mut Context, inbox: u64) {
+        if !cx.inboxes.replays(inbox) {
+            return;
+        }
+        for stored in self.store.delivered() {
+            if cx.inboxes.subscribed_to(stored.topics()).contains(&inbox) {
+                cx.deliver(&[inbox], incoming(&stored));
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        [self.store.next_deadline(), self.sync.next_round].into_iter().flatten().min()
+    }
+
+    pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
+        while let Some(origin) = self.store.next_expired(cx.now) {
+            self.deliver(cx, origin);
+        }
+        self.continue_sync(cx);
+    }
+}
+
+fn send_to_all(cx: &mut Context, payload: &Payload) {
+    let members = cx.node.members().map(|member| member.name().id());
+    let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
+    for member in cx.fan_out((cx.id, 0), 0, others, payload) {
+        // It fetches the broadcast, if a member that has it stays.
+        cx.lose(member, payload.cargo);
+    }
+}
+
+fn incoming(stored: &Stored) -> Incoming {
+    let BroadcastHeader { origin, stamp, topic, count, .. } = stored.header;
+    Incoming {
+        series: Series { from: origin.member(), topic, to: Audience::All(origin.epoch) },
+        number: SeqNo { epoch: 0, count },
+        intent: Intent::Publish,
+        // Any member may have forwarded, and changed, it.
+        is_proven: false,
+        parents: stored.ids.clone(),
+        schema: SenderSchema::find(topic, stored.topics()),
+        stamp: Some(Stamp(stamp)),
+        body: stored.body.clone(),
+        run: Run::default(),
+    }
+}

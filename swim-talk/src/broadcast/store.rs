@@ -1,0 +1,280 @@
+//! The broadcasts of the last ten minutes, and the progress of each origin.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use swim_core::Instant;
+
+use crate::header::{BroadcastHeader, Header, Origin, Payload, decode_topics};
+use crate::topic::TopicKey;
+
+/// Time for which a broadcast is stored and delivered after it was sent.
+pub(super) const RETENTION: Duration = Duration::from_secs(600);
+/// Maximum time that a broadcast waits for those before it. After a short network failure, TCP can take as long again
+/// to resume; a longer failure ends the connections, and the broadcasts are fetched.
+const GAP_TIMEOUT: Duration = Duration::from_secs(12);
+/// Time after a broadcast in which the next ones are not fetched: a frame takes 2 s at 256 kbit/s.
+const ARRIVING_FOR: Duration = Duration::from_millis(2_500);
+/// Maximum number of broadcasts.
+const COUNT_MAX: usize = 1_024;
+/// Maximum number of bytes of all broadcasts.
+const BYTES_MAX: usize = 4 << 20;
+/// One origin can use the limits divided by this number. A flood then evicts only its own broadcasts.
+const SHARES: usize = 4;
+/// Maximum number of origins whose progress is stored.
+const ORIGINS_MAX: usize = 16_384;
+
+#[derive(Default)]
+pub(super) struct Store {
+    all: BTreeMap<(Origin, u64), Stored>,
+    bytes: usize,
+    origins: BTreeMap<Origin, Progress>,
+    deadlines: BTreeSet<(Instant, StoreDeadline)>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Stored {
+    pub(super) header: BroadcastHeader,
+    pub(super) ids: Bytes,
+    pub(super) body: Bytes,
+    /// Not the time at which it was sent, which may be before the clock of this member started.
+    pub(super) expires: Instant,
+}
+
+/// The progress of the broadcasts of one origin.
+struct Progress {
+    /// Number of the first broadcast that is stored here, or that is missing although others may store it.
+    first: u64,
+    /// Number of the next broadcast to deliver.
+    next: u64,
+    /// Time until which later broadcasts wait for `next`.
+    waits_until: Option<Instant>,
+    /// The latest expiry among the delivered broadcasts.
+    latest_expiry: Instant,
+    last_received: Instant,
+    /// Number and size of the stored broadcasts.
+    count: usize,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum StoreDeadline {
+    Expired(Origin, u64),
+    /// The next broadcast of the origin is considered lost.
+    Missing(Origin),
+}
+
+impl Stored {
+    pub(super) fn new(now: Instant, header: BroadcastHeader, ids: Bytes, body: Bytes) -> Self {
+        let age = Duration::from_millis(header.age.into());
+        Self { header, ids, body, expires: now + RETENTION.saturating_sub(age) }
+    }
+
+    /// Returns the topic and its parents.
+    pub(super) fn topics(&self) -> impl Iterator<Item = TopicKey> {
+        core::iter::once(self.header.topic).chain(decode_topics(&self.ids))
+    }
+
+    /// Returns the approximate size in memory, in bytes.
+    fn size(&self) -> usize {
+        size_of::<Self>() + self.ids.len() + self.body.len()
+    }
+}
+
+/// Storage.
+impl Store {
+    /// Stores a broadcast, also beyond the limits. Returns `false` if it is a duplicate or has expired.
+    pub(super) fn add(&mut self, now: Instant, stored: Stored) -> bool {
+        let BroadcastHeader { origin, number, before, .. } = stored.header;
+        if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
+            self.origins
+                .retain(|_, progress| progress.count > 0 || now.since(progress.last_received) < RETENTION);
+        }
+        if stored.expires <= now || (self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin))
+        {
+            return false;
+        }
+        // `before` lets a new member start with the first broadcast that others still store.
+        let next = number.saturating_sub(before.into());
+        let start = Progress {
+            first: next,
+            next,
+            waits_until: None,
+            latest_expiry: Instant::ZERO,
+            last_received: now,
+            count: 0,
+            bytes: 0,
+        };
+        let progress = self.origins.entry(origin).or_insert(start);
+        if number < progress.next || self.all.contains_key(&(origin, number)) {
+            return false;
+        }
+        progress.last_received = now;
+        progress.count += 1;
+        progress.bytes += stored.size();
+        self.bytes += stored.size();
+        self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
+        self.all.insert((origin, number), stored);
+        true
+    }
+
+    /// Treats a stored broadcast as sent now.
+    pub(super) fn reset_age(&mut self, now: Instant, origin: Origin, number: u64) {
+        let Some(stored) = self.all.get_mut(&(origin, number)) else { return };
+        self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
+        stored.expires = now + RETENTION;
+        self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
+    }
+
+    /// Returns whether another broadcast with a body of this length fits the share of an origin.
+    pub(super) fn has_room(&self, origin: Origin, len: usize) -> bool {
+        // Its parent topics and its name take less than this, in bytes.
+        const IDS_MAX: usize = 1_024;
+        let size = size_of::<Stored>() + IDS_MAX + len;
+        let fits = |progress: &Progress| {
+            progress.count < COUNT_MAX / SHARES && progress.bytes + size <= BYTES_MAX / SHARES
+        };
+        self.origins.get(&origin).is_none_or(fits)
+    }
+
+    /// Returns the oldest broadcast of this origin if that exceeds its share, or the oldest of all if they exceed the
+    /// limits.
+    pub(super) fn next_to_evict(&self, origin: Origin) -> Option<(Origin, u64)> {
+        let progress = self.origins.get(&origin)?;
+        if progress.count > 1 && (progress.count > COUNT_MAX / SHARES || progress.bytes > BYTES_MAX / SHARES)
+        {
+            return Some((origin, self.oldest(origin)?));
+        }
+        if self.all.len() <= COUNT_MAX && self.bytes <= BYTES_MAX {
+            return None;
+        }
+        self.deadlines.iter().find_map(|&(_, deadline)| match deadline {
+            StoreDeadline::Expired(origin, number) => Some((origin, number)),
+            StoreDeadline::Missing(_) => None,
+        })
+    }
+
+    pub(super) fn remove(&mut self, origin: Origin, number: u64) {
+        let Some(stored) = self.all.remove(&(origin, number)) else {
+            return violated!("only stored broadcasts are removed");
+        };
+        self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
+        self.bytes -= stored.size();
+        if let Some(progress) = self.origins.get_mut(&origin) {
+            progress.first = progress.first.max(number.saturating_add(1));
+            progress.count -= 1;
+            progress.bytes -= stored.size();
+        }
+    }
+
+    fn oldest(&self, origin: Origin) -> Option<u64> {
+        self.all.range((origin, 0)..=(origin, u64::MAX)).next().map(|(&(_, number), _)| number)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|&(at, _)| at)
+    }
+
+    /// Removes expired broadcasts. Returns an origin whose later broadcasts no longer wait for a missing one.
+    pub(super) fn next_expired(&mut self, now: Instant) -> Option<Origin> {
+        while let Some(&(at, deadline)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            self.deadlines.remove(&(at, deadline));
+            match deadline {
+                StoreDeadline::Expired(origin, number) => self.remove(origin, number),
+                StoreDeadline::Missing(origin) => return Some(origin),
+            }
+        }
+        None
+    }
+}
+
+/// Sending.
+impl Store {
+    /// Returns the message with a broadcast, with its current age.
+    pub(super) fn payload(&self, now: Instant, stored: &Stored) -> Payload {
+        let Stored { header, ids, body, expires } = stored;
+        let age = RETENTION.saturating_sub(expires.since(now)).as_millis();
+        // Those that are missing here count, too. A receiver would otherwise start after them, and not report their loss.
+        let first = self.origins.get(&header.origin).map(|progress| progress.first);
+        let oldest = self.oldest(header.origin).into_iter().chain(first).min();
+        let before = oldest.map_or(0, |oldest| header.number.saturating_sub(oldest));
+        let header = BroadcastHeader {
+            age: u32::try_from(age).unwrap_or(u32::MAX),
+            before: u16::try_from(before).unwrap_or(u16::MAX),
+            ..*header
+        };
+        Payload::with_ids(Header::Broadcast(header), ids.clone(), body.clone())
+    }
+
+    /// Returns the messages with the broadcasts `first..=last` of an origin, as far as they are stored.
+    pub(super) fn payloads(&self, now: Instant, origin: Origin, first: u64, last: u64) -> Vec<Payload> {
+        let range = if first <= last { (origin, first)..=(origin, last) } else { return Vec::new() };
+        self.all.range(range).map(|(_, stored)| self.payload(now, stored)).collect()
+    }
+
+    /// Returns whether broadcasts of an origin have just arrived, without a gap.
+    pub(super) fn is_arriving(&self, now: Instant, origin: Origin) -> bool {
+        let Some(progress) = self.origins.get(&origin) else { return false };
+        progress.waits_until.is_none() && now.since(progress.last_received) < ARRIVING_FOR
+    }
+
+    /// Returns the first broadcast up to `last` that was not delivered yet.
+    pub(super) fn first_missing(&self, origin: Origin, last: u64) -> Option<u64> {
+        let next = self.origins.get(&origin).map_or(0, |progress| progress.next);
+        if next <= last { Some(next) } else { None }
+    }
+
+    /// Returns the last broadcast of each origin that was delivered, those with recent activity first.
+    pub(super) fn frontier(&self) -> Vec<(Origin, u64)> {
+        let stored = self.origins.iter().filter(|(_, progress)| progress.count > 0);
+        let mut frontier: Vec<_> =
+            stored.map(|(&origin, progress)| (progress.last_received, origin, progress.next)).collect();
+        frontier.sort_unstable_by(|a, b| b.cmp(a));
+        frontier.into_iter().map(|(_, origin, next)| (origin, next.saturating_sub(1))).collect()
+    }
+}
+
+/// Delivery.
+impl Store {
+    /// Returns the next broadcast of an origin to deliver, and the number of lost ones before it. Those up to
+    /// the number `due` do not wait.
+    pub(super) fn next(&mut self, now: Instant, origin: Origin, due: u64) -> Option<(Stored, u64)> {
+        let progress = self.origins.get_mut(&origin)?;
+        let (&(_, number), stored) = self.all.range((origin, progress.next)..=(origin, u64::MAX)).next()?;
+        if number > progress.next && number > due {
+            let until = *progress.waits_until.get_or_insert_with(|| {
+                self.deadlines.insert((now + GAP_TIMEOUT, StoreDeadline::Missing(origin)));
+                now + GAP_TIMEOUT
+            });
+            if now < until {
+                return None;
+            }
+        }
+        if let Some(until) = progress.waits_until.take() {
+            self.deadlines.remove(&(until, StoreDeadline::Missing(origin)));
+        }
+        let lost = number - progress.next;
+        progress.next = number + 1;
+        // An age omits the time in transit. If a broadcast seemed older than the one before it, a new member could
+        // deliver that one, and skip this one as older than its start.
+        progress.latest_expiry = progress.latest_expiry.max(stored.expires);
+        Some((Stored { expires: progress.latest_expiry, ..stored.clone() }, lost))
+    }
+
+    /// Returns the delivered broadcasts that are still stored, in the order on which all members agree.
+    pub(super) fn delivered(&self) -> Vec<Stored> {
+        let is_delivered = |origin: &Origin, number: u64| {
+            self.origins.get(origin).is_some_and(|progress| number < progress.next)
+        };
+        let all = self.all.iter().filter(|((origin, number), _)| is_delivered(origin, *number));
+        let mut delivered: Vec<Stored> = all.map(|(_, stored)| stored.clone()).collect();
+        delivered.sort_by_key(|stored| (stored.header.stamp, stored.header.origin));
+        delivered
+    }
+}

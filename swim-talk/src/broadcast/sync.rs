@@ -1,0 +1,176 @@
+//! Anti-entropy: finds broadcasts that a crashed member did not forward, or that were sent beyond a partition.
+//!
+//! After each change, a member sends its frontier, the last broadcast of each origin, to one random member in each of
+//! the next gossip rounds. The receiver fetches what it has missed, and responds with its own frontier where that is
+//! ahead. Without changes, nothing is sent.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use swim_core::{Instant, MemberId};
+
+use super::Broadcasts;
+use crate::context::Context;
+use crate::header::{Header, Origin, Payload, Received};
+use crate::links::Lane;
+
+/// Number of rounds after a change. Each member then gets a frontier from some other one, even if a tenth of the
+/// datagrams is lost.
+const ROUNDS: usize = 16;
+/// Minimum time between two fetches of broadcasts of the same origin.
+const FETCH_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum number of origins for which the time of the last fetch is stored.
+const FETCHES_MAX: usize = 4_096;
+/// Number of bytes of a datagram that the node needs for itself.
+const RESERVED: usize = 200;
+
+#[derive(Default)]
+pub(super) struct SyncState {
+    /// Number of rounds left.
+    rounds: usize,
+    pub(super) next_round: Option<Instant>,
+    /// Time of the last fetch from each origin.
+    fetched: BTreeMap<Origin, Instant>,
+    /// Set after a frontier of a member that did not count as live. Its rounds may end before it does again.
+    has_ignored_frontier: bool,
+}
+
+/// Anti-entropy.
+impl Broadcasts {
+    /// Starts the rounds again, after a new broadcast, or after a member has joined or may have missed one.
+    pub(crate) fn start_sync(&mut self, cx: &mut Context) {
+        // This member itself may have missed broadcasts, even if it stores none.
+        let may_be_behind = !self.sync.fetched.is_empty() || self.sync.has_ignored_frontier;
+        if may_be_behind || !self.store.is_empty() {
+            self.sync.rounds = ROUNDS;
+            self.sync.next_round.get_or_insert(cx.now + cx.node.config().gossip_interval);
+        }
+    }
+
+    pub(super) fn continue_sync(&mut self, cx: &mut Context) {
+        let sync = &mut self.sync;
+        match sync.next_round {
+            Some(at) if at <= cx.now => {}
+            _ => return,
+        }
+        sync.rounds -= 1;
+        let left = sync.rounds;
+        sync.next_round = if left > 0 { Some(cx.now + cx.node.config().gossip_interval) } else { None };
+        let random = cx.node.random();
+        if let Some(member) = cx.random_forwarder(random, |_| true) {
+            let mut frontier = self.store.frontier();
+            // If the origins do not fit one datagram, each round continues with the next ones.
+            let per_datagram = origins_per_datagram(cx);
+            let datagrams = frontier.len().div_ceil(per_datagram).max(1);
+            frontier.rotate_left((ROUNDS - 1 - left) % datagrams * per_datagram);
+            send_frontier(cx, member, &frontier, false);
+        }
+    }
+
+    /// Handles a message that was received by datagram.
+    pub(crate) fn on_payload(&mut self, cx: &mut Context, from: MemberId, payload: &[u8]) {
+        let received = Received::decode(from, payload, |from, to| Bytes::copy_from_slice(&payload[from..to]));
+        if let Some(Received { header: Header::Frontier { is_response, is_whole }, body, .. }) = received {
+            if cx.is_live(from) {
+                self.on_frontier(cx, from, &body, is_response, is_whole);
+            } else {
+                self.sync.has_ignored_frontier = true;
+            }
+        }
+    }
+
+    fn on_frontier(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        mut entries: &[u8],
+        is_response: bool,
+        is_whole: bool,
+    ) {
+        let mut remote = BTreeMap::new();
+        while let Ok(((origin, last), rest)) = postcard::take_from_bytes::<(Origin, u64)>(entries) {
+            entries = rest;
+            remote.insert(origin, last);
+            let Some(first) = self.store.first_missing(origin, last) else { continue };
+            if self.store.is_arriving(cx.now, origin) {
+                // The others are probably queued on a slow link. If not, a later round finds them.
+                self.start_sync(cx);
+            } else {
+                self.fetch(cx, from, origin, first, last);
+            }
+        }
+        if is_response {
+            return;
+        }
+        // An origin that is not listed is unknown to the peer only if the list is complete.
+        let is_ahead = |&(origin, last): &(Origin, u64)| match remote.get(&origin) {
+            Some(&remote) => remote < last,
+            None => is_whole,
+        };
+        let ahead: Vec<_> = self.store.frontier().into_iter().filter(is_ahead).collect();
+        if !ahead.is_empty() {
+            send_frontier(cx, from, &ahead, true);
+        }
+    }
+
+    /// Requests broadcasts from a member, unless others of the same origin were requested just now.
+    pub(super) fn fetch(&mut self, cx: &mut Context, from: MemberId, origin: Origin, first: u64, last: u64) {
+        let fetched = &mut self.sync.fetched;
+        if fetched.get(&origin).is_some_and(|at| cx.now.since(*at) < FETCH_INTERVAL) {
+            return;
+        }
+        if fetched.len() >= FETCHES_MAX {
+            fetched.clear();
+        }
+        fetched.insert(origin, cx.now);
+        // If it is lost, the next frontier leads to another one.
+        let _sent =
+            cx.send(from, Lane::Quick, Payload::new(Header::Fetch { origin, first, last }, Bytes::new()));
+    }
+
+    pub(crate) fn on_fetch(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        origin: Origin,
+        first: u64,
+        last: u64,
+    ) {
+        // On a slow link, each request would otherwise add another copy of what is still on its way.
+        let number = |payload: &Payload| match payload.header {
+            Header::Broadcast(header) if header.origin == origin => Some(header.number),
+            _ => None,
+        };
+        let pending: BTreeSet<u64> = cx.links.pending((from, Lane::Quick)).filter_map(number).collect();
+        for payload in self.store.payloads(cx.now, origin, first, last) {
+            if let Some(number) = number(&payload)
+                && pending.contains(&number)
+            {
+                continue;
+            }
+            // Stop at a full queue: the member fetches the rest later.
+            if cx.send(from, Lane::Quick, payload).is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns a number of origins that fits a datagram with certainty.
+fn origins_per_datagram(cx: &Context) -> usize {
+    let bytes = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED);
+    (bytes / size_of::<(Origin, u64)>()).max(1)
+}
+
+/// Sends as much of a frontier as fits a datagram.
+fn send_frontier(cx: &mut Context, to: MemberId, frontier: &[(Origin, u64)], is_response: bool) {
+    let listed = frontier.get(..origins_per_datagram(cx)).unwrap_or(frontier);
+    let header = Header::Frontier { is_response, is_whole: listed.len() == frontier.len() };
+    let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
+    for origin in listed {
+        payload.extend(postcard::to_allocvec(origin).unwrap_or_default());
+    }
+    cx.node.send_payload(to, &payload);
+}
