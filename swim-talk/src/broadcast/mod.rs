@@ -1,17 +1,26 @@
 //! Messages to all members, including those that are cut off for up to ten minutes.
 //!
-//! Each member stores the broadcasts of that time, and delivers those of each origin in the order of their numbers. One
-//! that arrives early waits for those before it, for up to twelve seconds, and no longer than the store has room for it.
+//! ```text
+//!  broadcast ──► numbering ──► store ──► progress ──► inboxes
+//!                               │ ▲
+//!      to all live members, and │ │ from the sender, a forwarder,
+//!        in response to a fetch ▼ │ or a fetch that `sync` has sent
+//! ```
+//!
+//! Each member keeps the broadcasts of that time in its [`store`]. [`progress`] decides when each is delivered, and when a missing one
+//! is given up. [`sync`] finds and fetches the missing ones. [`numbering`] has the counters of the sender.
 
+mod numbering;
+mod progress;
 mod store;
 mod sync;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use self::numbering::Numbering;
 use self::store::{RETENTION, Store, Stored};
 use self::sync::SyncState;
 use crate::context::Context;
@@ -21,53 +30,31 @@ use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, SeqNo, e
 use crate::inbox::{Audience, Incoming, Series};
 use crate::message::{Run, Stamp};
 use crate::schema::SenderSchema;
-use crate::topic::{TopicId, TopicKey};
+use crate::topic::TopicId;
 
 /// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
 const BODY_MAX: usize = 64 * 1024;
-/// Maximum number of topics with their own counter.
-const TOPICS_MAX: usize = 65_536;
 
 pub(crate) struct Broadcasts {
     store: Store,
     /// Time at which this member started. Earlier broadcasts are only delivered to inboxes with
     /// [`replay`](crate::SubscribeOptions::replay).
     started: Instant,
-    /// Logical clock; see [`Stamp`].
-    clock: u64,
-    /// Epoch and number of the last broadcast of this member.
-    last: (u64, u64),
-    topics: TopicCounters,
+    numbering: Numbering,
     sync: SyncState,
     /// Number of broadcasts of this member since it began to join. They are stored, and sent after the join.
     before_join: u64,
 }
 
-/// Numbers of the broadcasts of this member on each topic.
-#[derive(Default)]
-struct TopicCounters {
-    last: BTreeMap<TopicKey, u64>,
-    /// Number at which new topics start. Larger than 0 after old topics were evicted: receivers ignore numbers that
-    /// they have received before.
-    first: u64,
-}
-
-impl TopicCounters {
-    fn next(&mut self, topic: TopicKey) -> u64 {
-        if self.last.len() >= TOPICS_MAX && !self.last.contains_key(&topic) {
-            self.first = self.last.values().copied().fold(self.first, u64::max);
-            self.last.clear();
-        }
-        let last = self.last.entry(topic).or_insert(self.first);
-        *last += 1;
-        *last
-    }
-}
-
 impl Broadcasts {
     pub(crate) fn new(now: Instant) -> Self {
-        let (store, topics, sync) = (Store::default(), TopicCounters::default(), SyncState::default());
-        Self { store, started: now, clock: 0, last: (0, 0), topics, sync, before_join: 0 }
+        Self {
+            store: Store::default(),
+            started: now,
+            numbering: Numbering::default(),
+            sync: SyncState::default(),
+            before_join: 0,
+        }
     }
 
     pub(crate) fn broadcast(
@@ -84,26 +71,13 @@ impl Broadcasts {
         if !cx.accepts_messages() {
             return Err(SendError::Leaving);
         }
-        let epoch = cx.node.local().epoch().get();
+        let origin = local_origin(cx);
         // It would evict one that no other member has.
-        if cx.is_joining() && !self.store.has_room(Origin::new(cx.id, epoch), body.len()) {
+        if cx.is_joining() && !self.store.has_room(origin, body.len()) {
             return Err(SendError::Full);
         }
-        // A running node can change its epoch, and the numbers then start again.
-        self.last = if self.last.0 == epoch { (epoch, self.last.1 + 1) } else { (epoch, 1) };
-        self.clock = self.clock.saturating_add(1);
-        let origin = Origin::new(cx.id, epoch);
         let (ids, parents) = encode_topics(&names::with_parents(topic, name).collect::<Vec<_>>(), None);
-        let header = BroadcastHeader {
-            origin,
-            number: self.last.1,
-            before: 0,
-            stamp: self.clock,
-            age: 0,
-            topic: topic.raw(),
-            count: self.topics.next(topic.raw()),
-            ids: parents,
-        };
+        let header = self.numbering.next(origin, topic.raw(), parents);
         let stored = Stored::new(cx.now, header, ids, body);
         self.store.add(cx.now, stored.clone());
         self.evict(cx, origin);
@@ -123,7 +97,7 @@ impl Broadcasts {
 
     /// Sends the broadcasts that have waited for the join.
     pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
-        let (epoch, last) = self.last;
+        let (epoch, last) = self.numbering.last();
         let count = core::mem::take(&mut self.before_join);
         let origin = Origin::new(cx.id, epoch);
         // Members skip what is older than their start, and the seed may have started just now.
@@ -135,7 +109,7 @@ impl Broadcasts {
 
     /// Sends the last broadcasts of this member to all. Returns how many of them were still stored.
     pub(crate) fn send_last(&mut self, cx: &mut Context, count: u64) -> u64 {
-        let (epoch, last) = self.last;
+        let (epoch, last) = self.numbering.last();
         let mut sent = 0;
         for payload in
             self.store.payloads(cx.now, Origin::new(cx.id, epoch), (last + 1).saturating_sub(count), last)
@@ -147,15 +121,12 @@ impl Broadcasts {
     }
 
     pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: &Received, header: BroadcastHeader) {
-        let epoch = cx.node.local().epoch().get();
-        let last = if self.last.0 == epoch { self.last.1 } else { 0 };
-        if header.origin == Origin::new(cx.id, epoch) && header.number > last {
-            // A previous run with the same epoch, or another node with the same name, has used this number.
-            self.last = (epoch, header.number);
+        if header.origin == local_origin(cx) {
+            self.numbering.skip_used(header.origin.epoch, header.number);
         }
         let stored = Stored::new(cx.now, header, received.ids.clone(), received.body.clone());
         if self.store.add(cx.now, stored) {
-            self.clock = self.clock.max(header.stamp);
+            self.numbering.follow_stamp(header.stamp);
             self.evict(cx, header.origin);
             self.deliver(cx, header.origin);
             self.start_sync(cx);
@@ -183,17 +154,22 @@ impl Broadcasts {
 
     /// Like [`deliver`](Self::deliver), but those up to the number `due` do not wait for missing ones.
     fn deliver_through(&mut self, cx: &mut Context, origin: Origin, due: u64) {
-        while let Some((stored, missed)) = self.store.next(cx.now, origin, due) {
-            let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
-            if stored.expires < self.started + RETENTION {
-                inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
-            }
-            let incoming = incoming(&stored);
-            if missed > 0 {
-                cx.inboxes.start_after_loss(&inboxes, &incoming, missed);
-            }
-            cx.deliver(&inboxes, incoming);
+        while let Some((stored, lost)) = self.store.next(cx.now, origin, due) {
+            self.deliver_to_inboxes(cx, &stored, lost);
         }
+    }
+
+    /// Delivers a broadcast, and reports this many before it as lost. This is the only place where broadcasts are given up.
+    fn deliver_to_inboxes(&self, cx: &mut Context, stored: &Stored, lost: u64) {
+        let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
+        if stored.expires < self.started + RETENTION {
+            inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
+        }
+        let incoming = incoming(stored);
+        if lost > 0 {
+            cx.inboxes.start_after_loss(&inboxes, &incoming, lost);
+        }
+        cx.deliver(&inboxes, incoming);
     }
 
     /// Delivers stored broadcasts to a new inbox, if it has the option [`replay`](crate::SubscribeOptions::replay).
@@ -219,6 +195,10 @@ impl Broadcasts {
         }
         self.continue_sync(cx);
     }
+}
+
+fn local_origin(cx: &Context) -> Origin {
+    Origin::new(cx.id, cx.node.local().epoch().get())
 }
 
 fn send_to_all(cx: &mut Context, payload: &Payload) {

@@ -7,14 +7,12 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::Instant;
 
+use super::progress::{Action, Candidate, Progress};
 use crate::header::{BroadcastHeader, Header, Origin, Payload, decode_topics};
 use crate::topic::TopicKey;
 
 /// Time for which a broadcast is stored and delivered after it was sent.
 pub(super) const RETENTION: Duration = Duration::from_secs(600);
-/// Maximum time that a broadcast waits for those before it. After a short network failure, TCP can take as long again
-/// to resume; a longer failure ends the connections, and the broadcasts are fetched.
-const GAP_TIMEOUT: Duration = Duration::from_secs(12);
 /// Time after a broadcast in which the next ones are not fetched: a frame takes 2 s at 256 kbit/s.
 const ARRIVING_FOR: Duration = Duration::from_millis(2_500);
 /// Maximum number of broadcasts.
@@ -30,7 +28,7 @@ const ORIGINS_MAX: usize = 16_384;
 pub(super) struct Store {
     all: BTreeMap<(Origin, u64), Stored>,
     bytes: usize,
-    origins: BTreeMap<Origin, Progress>,
+    origins: BTreeMap<Origin, Record>,
     deadlines: BTreeSet<(Instant, StoreDeadline)>,
 }
 
@@ -43,14 +41,11 @@ pub(super) struct Stored {
     pub(super) expires: Instant,
 }
 
-/// The progress of the broadcasts of one origin.
-struct Progress {
+/// The state of one origin. It outlasts the stored broadcasts, so that none is delivered twice.
+struct Record {
+    progress: Progress,
     /// Number of the first broadcast that is stored here, or that is missing although others may store it.
     first: u64,
-    /// Number of the next broadcast to deliver.
-    next: u64,
-    /// Time until which later broadcasts wait for `next`.
-    waits_until: Option<Instant>,
     /// The latest expiry among the delivered broadcasts.
     latest_expiry: Instant,
     last_received: Instant,
@@ -89,8 +84,7 @@ impl Store {
     pub(super) fn add(&mut self, now: Instant, stored: Stored) -> bool {
         let BroadcastHeader { origin, number, before, .. } = stored.header;
         if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
-            self.origins
-                .retain(|_, progress| progress.count > 0 || now.since(progress.last_received) < RETENTION);
+            self.origins.retain(|_, record| record.count > 0 || now.since(record.last_received) < RETENTION);
         }
         if stored.expires <= now || (self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin))
         {
@@ -98,22 +92,21 @@ impl Store {
         }
         // `before` lets a new member start with the first broadcast that others still store.
         let next = number.saturating_sub(before.into());
-        let start = Progress {
+        let start = Record {
+            progress: Progress::new(next),
             first: next,
-            next,
-            waits_until: None,
             latest_expiry: Instant::ZERO,
             last_received: now,
             count: 0,
             bytes: 0,
         };
-        let progress = self.origins.entry(origin).or_insert(start);
-        if number < progress.next || self.all.contains_key(&(origin, number)) {
+        let record = self.origins.entry(origin).or_insert(start);
+        if number < record.progress.next() || self.all.contains_key(&(origin, number)) {
             return false;
         }
-        progress.last_received = now;
-        progress.count += 1;
-        progress.bytes += stored.size();
+        record.last_received = now;
+        record.count += 1;
+        record.bytes += stored.size();
         self.bytes += stored.size();
         self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
         self.all.insert((origin, number), stored);
@@ -133,18 +126,16 @@ impl Store {
         // Its parent topics and its name take less than this, in bytes.
         const IDS_MAX: usize = 1_024;
         let size = size_of::<Stored>() + IDS_MAX + len;
-        let fits = |progress: &Progress| {
-            progress.count < COUNT_MAX / SHARES && progress.bytes + size <= BYTES_MAX / SHARES
-        };
+        let fits =
+            |record: &Record| record.count < COUNT_MAX / SHARES && record.bytes + size <= BYTES_MAX / SHARES;
         self.origins.get(&origin).is_none_or(fits)
     }
 
     /// Returns the oldest broadcast of this origin if that exceeds its share, or the oldest of all if they exceed the
     /// limits.
     pub(super) fn next_to_evict(&self, origin: Origin) -> Option<(Origin, u64)> {
-        let progress = self.origins.get(&origin)?;
-        if progress.count > 1 && (progress.count > COUNT_MAX / SHARES || progress.bytes > BYTES_MAX / SHARES)
-        {
+        let record = self.origins.get(&origin)?;
+        if record.count > 1 && (record.count > COUNT_MAX / SHARES || record.bytes > BYTES_MAX / SHARES) {
             return Some((origin, self.oldest(origin)?));
         }
         if self.all.len() <= COUNT_MAX && self.bytes <= BYTES_MAX {
@@ -162,10 +153,10 @@ impl Store {
         };
         self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
         self.bytes -= stored.size();
-        if let Some(progress) = self.origins.get_mut(&origin) {
-            progress.first = progress.first.max(number.saturating_add(1));
-            progress.count -= 1;
-            progress.bytes -= stored.size();
+        if let Some(record) = self.origins.get_mut(&origin) {
+            record.first = record.first.max(number.saturating_add(1));
+            record.count -= 1;
+            record.bytes -= stored.size();
         }
     }
 
@@ -201,7 +192,7 @@ impl Store {
         let Stored { header, ids, body, expires } = stored;
         let age = RETENTION.saturating_sub(expires.since(now)).as_millis();
         // Those that are missing here count, too. A receiver would otherwise start after them, and not report their loss.
-        let first = self.origins.get(&header.origin).map(|progress| progress.first);
+        let first = self.origins.get(&header.origin).map(|record| record.first);
         let oldest = self.oldest(header.origin).into_iter().chain(first).min();
         let before = oldest.map_or(0, |oldest| header.number.saturating_sub(oldest));
         let header = BroadcastHeader {
@@ -220,21 +211,21 @@ impl Store {
 
     /// Returns whether broadcasts of an origin have just arrived, without a gap.
     pub(super) fn is_arriving(&self, now: Instant, origin: Origin) -> bool {
-        let Some(progress) = self.origins.get(&origin) else { return false };
-        progress.waits_until.is_none() && now.since(progress.last_received) < ARRIVING_FOR
+        let Some(record) = self.origins.get(&origin) else { return false };
+        record.progress.waits_until().is_none() && now.since(record.last_received) < ARRIVING_FOR
     }
 
     /// Returns the first broadcast up to `last` that was not delivered yet.
     pub(super) fn first_missing(&self, origin: Origin, last: u64) -> Option<u64> {
-        let next = self.origins.get(&origin).map_or(0, |progress| progress.next);
+        let next = self.origins.get(&origin).map_or(0, |record| record.progress.next());
         if next <= last { Some(next) } else { None }
     }
 
     /// Returns the last broadcast of each origin that was delivered, those with recent activity first.
     pub(super) fn frontier(&self) -> Vec<(Origin, u64)> {
-        let stored = self.origins.iter().filter(|(_, progress)| progress.count > 0);
+        let stored = self.origins.iter().filter(|(_, record)| record.count > 0);
         let mut frontier: Vec<_> =
-            stored.map(|(&origin, progress)| (progress.last_received, origin, progress.next)).collect();
+            stored.map(|(&origin, record)| (record.last_received, origin, record.progress.next())).collect();
         frontier.sort_unstable_by(|a, b| b.cmp(a));
         frontier.into_iter().map(|(_, origin, next)| (origin, next.saturating_sub(1))).collect()
     }
@@ -245,32 +236,27 @@ impl Store {
     /// Returns the next broadcast of an origin to deliver, and the number of lost ones before it. Those up to
     /// the number `due` do not wait.
     pub(super) fn next(&mut self, now: Instant, origin: Origin, due: u64) -> Option<(Stored, u64)> {
-        let progress = self.origins.get_mut(&origin)?;
-        let (&(_, number), stored) = self.all.range((origin, progress.next)..=(origin, u64::MAX)).next()?;
-        if number > progress.next && number > due {
-            let until = *progress.waits_until.get_or_insert_with(|| {
-                self.deadlines.insert((now + GAP_TIMEOUT, StoreDeadline::Missing(origin)));
-                now + GAP_TIMEOUT
-            });
-            if now < until {
-                return None;
-            }
-        }
-        if let Some(until) = progress.waits_until.take() {
+        let record = self.origins.get_mut(&origin)?;
+        let (&(_, number), stored) =
+            self.all.range((origin, record.progress.next())..=(origin, u64::MAX)).next()?;
+        if let Some(until) = record.progress.waits_until() {
             self.deadlines.remove(&(until, StoreDeadline::Missing(origin)));
         }
-        let lost = number - progress.next;
-        progress.next = number + 1;
+        let action = record.progress.step(now, Candidate { number, is_due: number <= due });
+        if let Some(until) = record.progress.waits_until() {
+            self.deadlines.insert((until, StoreDeadline::Missing(origin)));
+        }
+        let Action::Deliver { lost } = action else { return None };
         // An age omits the time in transit. If a broadcast seemed older than the one before it, a new member could
         // deliver that one, and skip this one as older than its start.
-        progress.latest_expiry = progress.latest_expiry.max(stored.expires);
-        Some((Stored { expires: progress.latest_expiry, ..stored.clone() }, lost))
+        record.latest_expiry = record.latest_expiry.max(stored.expires);
+        Some((Stored { expires: record.latest_expiry, ..stored.clone() }, lost))
     }
 
     /// Returns the delivered broadcasts that are still stored, in the order on which all members agree.
     pub(super) fn delivered(&self) -> Vec<Stored> {
         let is_delivered = |origin: &Origin, number: u64| {
-            self.origins.get(origin).is_some_and(|progress| number < progress.next)
+            self.origins.get(origin).is_some_and(|record| number < record.progress.next())
         };
         let all = self.all.iter().filter(|((origin, number), _)| is_delivered(origin, *number));
         let mut delivered: Vec<Stored> = all.map(|(_, stored)| stored.clone()).collect();
