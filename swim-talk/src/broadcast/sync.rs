@@ -3,6 +3,9 @@
 //! After each change, a member sends its frontier, the last broadcast of each origin, to one random member in each of
 //! the next gossip rounds. The receiver fetches what it has missed, and responds with its own frontier where that is
 //! ahead. Without changes, nothing is sent.
+//!
+//! A frontier may not fit a datagram. Each round then lists the most recent origins, and the next part of a *pass* over all others. A
+//! change adds passes, but does not restart the current one, so a busy origin cannot starve the quiet ones.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -16,9 +19,9 @@ use crate::context::Context;
 use crate::header::{Header, Origin, Payload, Received};
 use crate::links::Lane;
 
-/// Number of rounds after a change. Each member then gets a frontier from some other one, even if a tenth of the
+/// Number of passes over the frontier after a change. Each member then gets each entry from some other one, even if a tenth of the
 /// datagrams is lost.
-const ROUNDS: usize = 16;
+const PASSES: usize = 16;
 /// Minimum time between two fetches of broadcasts of the same origin.
 const FETCH_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of origins for which the time of the last fetch is stored.
@@ -28,13 +31,36 @@ const RESERVED: usize = 200;
 
 #[derive(Default)]
 pub(super) struct SyncState {
-    /// Number of rounds left.
-    rounds: usize,
+    /// Number of passes left, with the current one.
+    passes: usize,
+    /// The last origin that the current pass has listed. Not a position, because origins come and go.
+    cursor: Option<Origin>,
     pub(super) next_round: Option<Instant>,
     /// Time of the last fetch from each origin.
     fetched: BTreeMap<Origin, Instant>,
     /// Set after a frontier of a member that did not count as live. Its rounds may end before it does again.
     has_ignored_frontier: bool,
+}
+
+impl SyncState {
+    /// Returns at most `max` entries of a frontier for this round, and advances the pass.
+    fn select(&mut self, mut frontier: Vec<(Origin, u64)>, max: usize) -> Vec<(Origin, u64)> {
+        if frontier.len() > max {
+            // A member most often lacks a recent broadcast, and should not wait a whole pass for it.
+            let mut others = frontier.split_off(max / 4);
+            others.retain(|&(origin, _)| Some(origin) > self.cursor);
+            others.sort_unstable();
+            frontier.extend(others);
+        }
+        if frontier.len() > max {
+            frontier.truncate(max);
+            self.cursor = frontier.last().map(|&(origin, _)| origin);
+        } else {
+            self.cursor = None;
+            self.passes -= 1;
+        }
+        frontier
+    }
 }
 
 /// Anti-entropy.
@@ -44,7 +70,7 @@ impl Broadcasts {
         // This member itself may have missed broadcasts, even if it stores none.
         let may_be_behind = !self.sync.fetched.is_empty() || self.sync.has_ignored_frontier;
         if may_be_behind || !self.store.is_empty() {
-            self.sync.rounds = ROUNDS;
+            self.sync.passes = PASSES;
             self.sync.next_round.get_or_insert(cx.now + cx.node.config().gossip_interval);
         }
     }
@@ -55,17 +81,19 @@ impl Broadcasts {
             Some(at) if at <= cx.now => {}
             _ => return,
         }
-        sync.rounds -= 1;
-        let left = sync.rounds;
-        sync.next_round = if left > 0 { Some(cx.now + cx.node.config().gossip_interval) } else { None };
+        let frontier = self.store.frontier();
+        let origins = frontier.len();
+        let listed = sync.select(frontier, origins_per_datagram(cx));
+        sync.next_round =
+            if sync.passes > 0 { Some(cx.now + cx.node.config().gossip_interval) } else { None };
         let random = cx.node.random();
         if let Some(member) = cx.random_forwarder(random, |_| true) {
-            let mut frontier = self.store.frontier();
-            // If the origins do not fit one datagram, each round continues with the next ones.
-            let per_datagram = origins_per_datagram(cx);
-            let datagrams = frontier.len().div_ceil(per_datagram).max(1);
-            frontier.rotate_left((ROUNDS - 1 - left) % datagrams * per_datagram);
-            send_frontier(cx, member, &frontier, false);
+            send_frontier(
+                cx,
+                member,
+                Header::Frontier { is_response: false, is_whole: listed.len() == origins },
+                listed,
+            );
         }
     }
 
@@ -109,9 +137,12 @@ impl Broadcasts {
             Some(&remote) => remote < last,
             None => is_whole,
         };
-        let ahead: Vec<_> = self.store.frontier().into_iter().filter(is_ahead).collect();
+        let mut ahead: Vec<_> = self.store.frontier().into_iter().filter(is_ahead).collect();
         if !ahead.is_empty() {
-            send_frontier(cx, from, &ahead, true);
+            let max = origins_per_datagram(cx);
+            let header = Header::Frontier { is_response: true, is_whole: ahead.len() <= max };
+            ahead.truncate(max);
+            send_frontier(cx, from, header, ahead);
         }
     }
 
@@ -164,13 +195,10 @@ fn origins_per_datagram(cx: &Context) -> usize {
     (bytes / size_of::<(Origin, u64)>()).max(1)
 }
 
-/// Sends as much of a frontier as fits a datagram.
-fn send_frontier(cx: &mut Context, to: MemberId, frontier: &[(Origin, u64)], is_response: bool) {
-    let listed = frontier.get(..origins_per_datagram(cx)).unwrap_or(frontier);
-    let header = Header::Frontier { is_response, is_whole: listed.len() == frontier.len() };
+fn send_frontier(cx: &mut Context, to: MemberId, header: Header, listed: Vec<(Origin, u64)>) {
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
-    for origin in listed {
-        payload.extend(postcard::to_allocvec(origin).unwrap_or_default());
+    for entry in listed {
+        payload.extend(postcard::to_allocvec(&entry).unwrap_or_default());
     }
     cx.node.send_payload(to, &payload);
 }

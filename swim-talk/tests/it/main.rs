@@ -18,6 +18,7 @@ mod locks;
 mod long;
 mod many;
 mod messages;
+mod origins;
 mod own_loop;
 mod owners;
 mod parts;
