@@ -248,7 +248,8 @@ impl RunBuilder {
 }
 
 /// Time of a broadcast on the logical clock of the cluster (Lamport), later than all broadcasts that its sender had
-/// received.
+/// received. The clock of a process starts at 1 000 times its [epoch](swim_core::Epoch), so stamps also rise across restarts, unless
+/// the date of another sender's host is ahead.
 ///
 /// Sorted by stamp and sender, broadcasts have the same order on all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,6 +5,12 @@
 //! | `number` | all broadcasts of this epoch | deliver in order, and fetch missing ones |
 //! | `count` | the broadcasts on one topic | report losses to the inboxes of that topic |
 //! | `stamp` | on a Lamport clock | sort the broadcasts of all senders |
+//!
+//! # Stamps across restarts
+//!
+//! A process can broadcast before it has joined, and then knows no earlier stamp. So its clock starts at its epoch, in microseconds.
+//! That is above the stamps of its earlier runs, unless those have followed a member with a still larger epoch, as on a host whose
+//! date is ahead. The clock does not follow the time after the start, so a wrong date matters only until the others have passed it.
 
 use alloc::collections::BTreeMap;
 
@@ -13,6 +19,9 @@ use crate::topic::TopicKey;
 
 /// Maximum number of topics with their own counter.
 const TOPICS_MAX: usize = 65_536;
+/// Number of stamps for each unit of an epoch. No cluster broadcasts that often in a millisecond, and a stamp still fits the 53 bits of a
+/// JSON number.
+const STAMPS_PER_EPOCH: u64 = 1_000;
 
 #[derive(Default)]
 pub(super) struct Numbering {
@@ -38,7 +47,7 @@ impl Numbering {
             self.number = 0;
         }
         self.number += 1;
-        self.clock = self.clock.saturating_add(1);
+        self.clock = self.clock.max(origin.epoch.saturating_mul(STAMPS_PER_EPOCH)).saturating_add(1);
         let count = self.next_count(topic);
         BroadcastHeader {
             origin,

@@ -46,6 +46,38 @@ fn broadcast(cluster: &mut Cluster<App>, node: NodeId, value: usize) -> Stamp {
     sent.unwrap().unwrap()
 }
 
+/// Starts the next process of the tool, which broadcasts before it has joined.
+fn start_tool(cluster: &mut Cluster<App>, tool: NodeId, date: u64, value: usize) -> Stamp {
+    cluster.restart(tool, |seed, now| process(TOOL, date, seed, now));
+    broadcast(cluster, tool, value)
+}
+
+fn run_until_read(cluster: &mut Cluster<App>, node: NodeId, count: usize) -> Duration {
+    let start = cluster.now();
+    let end = cluster.run_until(start + ms(90_000), |cluster| cluster.app(node).delivered.len() >= count);
+    end.unwrap_or_else(|| panic!("it has read {} of {count}", cluster.app(node).delivered.len())).since(start)
+}
+
+#[test]
+fn stamps_rise_across_the_runs_of_a_sender() {
+    let (mut cluster, [reader]) = subscribers(1);
+    let tool = cluster.reserve(addr(TOOL));
+    let mut stamps = Vec::new();
+    // The lower 32 bits of the epochs wrap around in between.
+    for days in [0, 0, 30, 60, 90] {
+        stamps.push(start_tool(&mut cluster, tool, TODAY + days * DAY, 0));
+        // More broadcasts than milliseconds pass until the next run.
+        stamps.extend((0..99).map(|_| broadcast(&mut cluster, tool, 0)));
+        run(&mut cluster, ms(50));
+        cluster.crash(tool);
+    }
+    assert!(stamps.is_sorted_by(|a, b| a < b), "{stamps:?}");
+    run_until_read(&mut cluster, reader, 500);
+    assert_eq!(received(cluster.app(reader)).iter().map(|(stamp, ..)| *stamp).collect::<Vec<_>>(), stamps);
+    // A member that has run for longer follows the clock.
+    assert!(broadcast(&mut cluster, reader, 0) > stamps[499]);
+}
+
 /// Checks that a member gets one broadcast of each of many jobs after a partition, while another member keeps broadcasting.
 fn assert_all_origins_arrive(seed: u64, jobs: usize) {
     let (mut cluster, [busy, reader]) = subscribers(seed);
