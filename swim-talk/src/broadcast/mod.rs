@@ -21,7 +21,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
 use self::numbering::Numbering;
-use self::store::{RETENTION, Store, Stored};
+use self::store::{RETENTION, Store, StoreDeadline, Stored};
 use self::sync::SyncState;
 use crate::context::Context;
 use crate::dest::SendError;
@@ -140,11 +140,16 @@ impl Broadcasts {
     /// Removes the oldest broadcasts until the limits are met again, after one of this origin was added.
     fn evict(&mut self, cx: &mut Context, added: Origin) {
         while let Some((origin, number)) = self.store.next_to_evict(added) {
-            // Otherwise it would leave a gap that no other store can fill, and those behind it would wait until they
-            // are evicted, too.
-            self.deliver_through(cx, origin, number);
-            self.store.remove(origin, number);
+            self.remove(cx, origin, number);
         }
+    }
+
+    /// Removes a broadcast from the store, and delivers it first if it still waits.
+    fn remove(&mut self, cx: &mut Context, origin: Origin, number: u64) {
+        // Otherwise it would leave a gap that no other store can fill, and those behind it would wait until they
+        // are removed, too.
+        self.deliver_through(cx, origin, number);
+        self.store.remove(origin, number);
     }
 
     /// Delivers the broadcasts of an origin that are next in order.
@@ -190,8 +195,15 @@ impl Broadcasts {
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
-        while let Some(origin) = self.store.next_expired(cx.now) {
-            self.deliver(cx, origin);
+        while let Some(deadline) = self.store.take_due(cx.now) {
+            match deadline {
+                StoreDeadline::Expired(origin, number) => self.remove(cx, origin, number),
+                StoreDeadline::Missing(origin) => {
+                    self.deliver(cx, origin);
+                    // The frontier has advanced, and this member may have the only copies.
+                    self.start_sync(cx);
+                }
+            }
         }
         self.continue_sync(cx);
     }

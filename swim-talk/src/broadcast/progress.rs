@@ -6,7 +6,7 @@
 //!           │   ▲                                                            │
 //!           └───┤ delivers the next one                                      │
 //!               └────────────────────────────────────────────────────────────┘
-//!                 the missing one arrives; or it is given up, after 12 s or to make room in the store
+//!                 the missing one arrives; or it is given up, after 12 s or before the store removes a later one
 //! ```
 //!
 //! # Rules
@@ -16,7 +16,7 @@
 //! * **Once, and in order.** The delivered numbers only rise. The store rejects a broadcast below the next number.
 //! * **Gaps are waited for.** Anti-entropy usually fills them within a round trip.
 //! * **Bounded wait.** No other member may have the missing broadcast, so the wait ends after [`GAP_TIMEOUT`], and before the
-//!   store evicts the broadcast that waits.
+//!   store removes the broadcast that waits.
 //! * **Losses are counted.** Each number that is skipped is counted with the next broadcast.
 
 use core::time::Duration;

@@ -55,7 +55,7 @@ struct Record {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum StoreDeadline {
+pub(super) enum StoreDeadline {
     Expired(Origin, u64),
     /// The next broadcast of the origin is considered lost.
     Missing(Origin),
@@ -172,16 +172,12 @@ impl Store {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// Removes expired broadcasts. Returns an origin whose later broadcasts no longer wait for a missing one.
-    pub(super) fn next_expired(&mut self, now: Instant) -> Option<Origin> {
-        while let Some(&(at, deadline)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            self.deadlines.remove(&(at, deadline));
-            match deadline {
-                StoreDeadline::Expired(origin, number) => self.remove(origin, number),
-                StoreDeadline::Missing(origin) => return Some(origin),
-            }
+    /// Removes and returns a deadline that has passed.
+    pub(super) fn take_due(&mut self, now: Instant) -> Option<StoreDeadline> {
+        if self.next_deadline()? > now {
+            return None;
         }
-        None
+        self.deadlines.pop_first().map(|(_, deadline)| deadline)
     }
 }
 

@@ -78,6 +78,22 @@ fn stamps_rise_across_the_runs_of_a_sender() {
     assert!(broadcast(&mut cluster, reader, 0) > stamps[499]);
 }
 
+/// Lets a reader get the second broadcast of a sender, which crashes with the only copy of the first.
+fn crash_after_a_gap(cluster: &mut Cluster<App>, tool: NodeId, reader: NodeId) {
+    start_tool(cluster, tool, TODAY, 0);
+    run(cluster, ms(5_000));
+    cluster.network.set_streams(StreamFaults { reset: 1.0, piece: 7, ..StreamFaults::default() });
+    broadcast(cluster, tool, 1);
+    run(cluster, ms(0));
+    cluster.network.set_streams(StreamFaults::default());
+    let sent = |cluster: &Cluster<App>| cluster.app(reader).talk.stats().messages_sent;
+    let before = sent(cluster);
+    broadcast(cluster, tool, 2);
+    // The reader sends its fetch.
+    assert!(cluster.run_until(cluster.now() + ms(1_000), |cluster| sent(cluster) > before).is_some());
+    cluster.crash(tool);
+}
+
 /// Checks that a member gets one broadcast of each of many jobs after a partition, while another member keeps broadcasting.
 fn assert_all_origins_arrive(seed: u64, jobs: usize) {
     let (mut cluster, [busy, reader]) = subscribers(seed);
@@ -106,4 +122,27 @@ fn broadcasts_of_many_origins_cross_a_partition_beside_a_busy_sender() {
     for (seed, jobs) in [(1, 70), (2, 130), (3, 400)] {
         assert_all_origins_arrive(seed, jobs);
     }
+}
+
+#[test]
+fn a_broadcast_that_expires_behind_a_gap_is_delivered() {
+    let (mut cluster, [reader]) = subscribers(3);
+    let tool = cluster.reserve(addr(TOOL));
+    crash_after_a_gap(&mut cluster, tool, reader);
+    run(&mut cluster, ms(590_000));
+    let new = subscriber(&mut cluster, 1);
+    run_until_read(&mut cluster, new, 3);
+    assert_eq!(cluster.app(new).bodies(), ["0", "2"]);
+}
+
+#[test]
+fn a_broadcast_behind_a_gap_is_passed_on_once_the_gap_is_given_up() {
+    let (mut cluster, [reader]) = subscribers(3);
+    let tool = cluster.reserve(addr(TOOL));
+    crash_after_a_gap(&mut cluster, tool, reader);
+    // No change of the members coincides with the end of the wait.
+    cluster.restart(tool, |seed, now| process(TOOL, TODAY, seed, now));
+    let new = subscriber(&mut cluster, 1);
+    run_until_read(&mut cluster, new, 3);
+    assert_eq!(cluster.app(new).bodies(), ["0", "2"]);
 }
