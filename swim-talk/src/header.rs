@@ -89,7 +89,7 @@ pub(crate) enum Header {
     Broadcast(BroadcastHeader),
     /// Requests broadcasts that the sender has missed.
     Fetch { origin: Origin, first: u64, last: u64 },
-    /// The last broadcast of each origin that the sender has. Travels by datagram.
+    /// The last broadcast of each origin that the sender has. Travels by datagram, and before the response to a fetch.
     Frontier {
         /// Set in a response, which gets no response itself.
         is_response: bool,

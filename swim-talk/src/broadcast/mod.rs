@@ -152,15 +152,18 @@ impl Broadcasts {
         self.store.remove(origin, number);
     }
 
-    /// Delivers the broadcasts of an origin that are next in order.
+    /// Delivers the broadcasts that are next in order, of all runs of this origin's sender.
     fn deliver(&mut self, cx: &mut Context, origin: Origin) {
         self.deliver_through(cx, origin, 0);
     }
 
-    /// Like [`deliver`](Self::deliver), but those up to the number `due` do not wait for missing ones.
+    /// Like [`deliver`](Self::deliver), but those of this origin up to the number `due` do not wait.
     fn deliver_through(&mut self, cx: &mut Context, origin: Origin, due: u64) {
-        while let Some((stored, lost)) = self.store.next(cx.now, origin, due) {
-            self.deliver_to_inboxes(cx, &stored, lost);
+        for run in self.store.undelivered_runs(origin) {
+            let due = if run == origin { due } else { 0 };
+            while let Some((stored, lost)) = self.store.next(cx.now, run, due) {
+                self.deliver_to_inboxes(cx, &stored, lost);
+            }
         }
     }
 
@@ -199,6 +202,8 @@ impl Broadcasts {
             match deadline {
                 StoreDeadline::Expired(origin, number) => self.remove(cx, origin, number),
                 StoreDeadline::Missing(origin) => {
+                    // Earlier runs that wait for the same broadcasts then go first.
+                    self.store.forget_announced_before(origin);
                     self.deliver(cx, origin);
                     // The frontier has advanced, and this member may have the only copies.
                     self.start_sync(cx);

@@ -1,13 +1,23 @@
-//! The delivery of one origin's broadcasts, as a pure state machine. An *origin* is one process of a sender: its name and epoch.
+//! The delivery of one origin's broadcasts, as a pure state machine. An *origin* is one run of a sender: its name and epoch.
 //!
 //! ```text
-//!                    the first undelivered broadcast is not the next one
-//!  new ──► InOrder ───────────────────────────────────────────────────────► Gap
-//!           │   ▲                                                            │
-//!           └───┤ delivers the next one                                      │
-//!               └────────────────────────────────────────────────────────────┘
-//!                 the missing one arrives; or it is given up, after 12 s or before the store removes a later one
+//!       an earlier run or an earlier broadcast is missing
+//!  New ───────────────────────────────────────────────────► Starting
+//!   │ delivers                                                 │ the wait ends
+//!   ▼                                                          │
+//!  InOrder ◄───────────────────────────────────────────────────┤
+//!   │                                                          │ the wait ends
+//!   └────────────────────────────────────────────────────────► Gap
+//!       an earlier broadcast is missing
 //! ```
+//!
+//! A wait ends when nothing is missing any more, after [`GAP_TIMEOUT`], or when the store is about to remove the broadcast that waits.
+//!
+//! # Restarts
+//!
+//! When the *sender* restarts, its broadcasts have a new origin, and count from 1. The earlier origin lives on, because other members
+//! still store its broadcasts. When the *receiver* restarts, it has no progress, and starts each origin at the oldest broadcast that
+//! others store. Those from before its start go only to inboxes with `replay`.
 //!
 //! # Rules
 //!
@@ -15,8 +25,9 @@
 //!
 //! * **Once, and in order.** The delivered numbers only rise. The store rejects a broadcast below the next number.
 //! * **Gaps are waited for.** Anti-entropy usually fills them within a round trip.
-//! * **Bounded wait.** No other member may have the missing broadcast, so the wait ends after [`GAP_TIMEOUT`], and before the
-//!   store removes the broadcast that waits.
+//! * **Runs in order.** A run does not start while an earlier run of its sender is known to have undelivered broadcasts. If one
+//!   becomes known only afterwards, it is delivered late: dropping it would lose an event for the sake of its order.
+//! * **Bounded wait.** No other member may have the missing broadcast, and the store is bounded.
 //! * **Losses are counted.** Each number that is skipped is counted with the next broadcast.
 
 use core::time::Duration;
@@ -25,7 +36,7 @@ use swim_core::Instant;
 
 /// Maximum time that a broadcast waits for those before it. After a short network failure, TCP can take as long again
 /// to resume; a longer failure ends the connections, and the broadcasts are fetched.
-const GAP_TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const GAP_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(super) struct Progress {
     /// Number of the next broadcast to deliver.
@@ -35,6 +46,11 @@ pub(super) struct Progress {
 
 #[derive(Clone, Copy)]
 enum State {
+    New,
+    /// Nothing was delivered yet. The first broadcast, or an earlier run, is waited for.
+    Starting {
+        until: Instant,
+    },
     InOrder,
     /// Later broadcasts wait for the next one.
     Gap {
@@ -48,6 +64,8 @@ pub(super) struct Candidate {
     pub(super) number: u64,
     /// Whether the store is about to remove it.
     pub(super) is_due: bool,
+    /// Whether an earlier run of its sender is known to have undelivered broadcasts.
+    pub(super) is_behind_earlier_run: bool,
 }
 
 pub(super) enum Action {
@@ -60,17 +78,28 @@ pub(super) enum Action {
 
 impl Progress {
     pub(super) fn new(next: u64) -> Self {
-        Self { next, state: State::InOrder }
+        Self { next, state: State::New }
     }
 
     pub(super) fn step(&mut self, now: Instant, candidate: Candidate) -> Action {
         let until = self.waits_until().unwrap_or(now + GAP_TIMEOUT);
         // Rule "bounded wait".
         let can_wait = now < until && !candidate.is_due;
-        // Rule "gaps are waited for".
-        if can_wait && candidate.number > self.next {
-            self.state = State::Gap { until };
-            return Action::Wait;
+        let has_gap = candidate.number > self.next;
+        match self.state {
+            // Rules "gaps are waited for" and "runs in order".
+            State::New | State::Starting { .. }
+                if can_wait && (has_gap || candidate.is_behind_earlier_run) =>
+            {
+                self.state = State::Starting { until };
+                return Action::Wait;
+            }
+            // Rule "gaps are waited for".
+            State::InOrder | State::Gap { .. } if can_wait && has_gap => {
+                self.state = State::Gap { until };
+                return Action::Wait;
+            }
+            State::New | State::Starting { .. } | State::InOrder | State::Gap { .. } => {}
         }
         // Rule "losses are counted".
         let lost = candidate.number - self.next;
@@ -87,8 +116,8 @@ impl Progress {
     /// Returns the latest time for the next [`step`](Self::step); `None` if no broadcast waits.
     pub(super) fn waits_until(&self) -> Option<Instant> {
         match self.state {
-            State::InOrder => None,
-            State::Gap { until } => Some(until),
+            State::New | State::InOrder => None,
+            State::Starting { until } | State::Gap { until } => Some(until),
         }
     }
 }

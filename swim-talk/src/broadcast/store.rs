@@ -2,12 +2,13 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::Instant;
 
-use super::progress::{Action, Candidate, Progress};
+use super::progress::{Action, Candidate, GAP_TIMEOUT, Progress};
 use crate::header::{BroadcastHeader, Header, Origin, Payload, decode_topics};
 use crate::topic::TopicKey;
 
@@ -23,13 +24,25 @@ const BYTES_MAX: usize = 4 << 20;
 const SHARES: usize = 4;
 /// Maximum number of origins whose progress is stored.
 const ORIGINS_MAX: usize = 16_384;
+/// Maximum number of origins with announced broadcasts: those of several full stores.
+const ANNOUNCED_MAX: usize = 4 * COUNT_MAX;
 
 #[derive(Default)]
 pub(super) struct Store {
     all: BTreeMap<(Origin, u64), Stored>,
     bytes: usize,
     origins: BTreeMap<Origin, Record>,
+    /// Origins with a stored broadcast that was not delivered yet.
+    undelivered: BTreeSet<Origin>,
+    /// Origins of which another member has broadcasts that were not delivered here.
+    announced: BTreeMap<Origin, Announced>,
     deadlines: BTreeSet<(Instant, StoreDeadline)>,
+}
+
+struct Announced {
+    last: u64,
+    /// Time until which later runs of the sender wait for it. The member that has announced it may have gone.
+    until: Instant,
 }
 
 #[derive(Clone, Debug)]
@@ -57,7 +70,7 @@ struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StoreDeadline {
     Expired(Origin, u64),
-    /// The next broadcast of the origin is considered lost.
+    /// The origin stops waiting for missing broadcasts.
     Missing(Origin),
 }
 
@@ -110,6 +123,7 @@ impl Store {
         self.bytes += stored.size();
         self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
         self.all.insert((origin, number), stored);
+        self.undelivered.insert(origin);
         true
     }
 
@@ -211,10 +225,16 @@ impl Store {
         record.progress.waits_until().is_none() && now.since(record.last_received) < ARRIVING_FOR
     }
 
-    /// Returns the first broadcast up to `last` that was not delivered yet.
+    /// Returns the first broadcast up to `last` that was neither delivered nor is stored.
     pub(super) fn first_missing(&self, origin: Origin, last: u64) -> Option<u64> {
         let next = self.origins.get(&origin).map_or(0, |record| record.progress.next());
-        if next <= last { Some(next) } else { None }
+        (next..=last).find(|&number| !self.all.contains_key(&(origin, number)))
+    }
+
+    /// Returns the last stored broadcast of the runs before this one.
+    pub(super) fn last_before(&self, origin: Origin) -> Option<(Origin, u64)> {
+        let Range { start, end } = earlier_runs(origin);
+        self.all.range((start, 0)..(end, 0)).next_back().map(|(&key, _)| key)
     }
 
     /// Returns the last broadcast of each origin that was delivered, those with recent activity first.
@@ -229,20 +249,56 @@ impl Store {
 
 /// Delivery.
 impl Store {
+    /// Records that another member has broadcasts up to `last` which are missing here, so that later runs wait for them.
+    pub(super) fn announce(&mut self, now: Instant, origin: Origin, last: u64) {
+        if self.announced.len() >= ANNOUNCED_MAX {
+            // That can cost the order of runs, but no broadcast.
+            self.announced.clear();
+        }
+        let announced = self.announced.entry(origin).or_insert(Announced { last, until: now });
+        announced.last = announced.last.max(last);
+        announced.until = now + GAP_TIMEOUT;
+    }
+
+    /// Stops waiting for the announced broadcasts of the runs before this one.
+    pub(super) fn forget_announced_before(&mut self, origin: Origin) {
+        self.announced.retain(|run, _| !earlier_runs(origin).contains(run));
+    }
+
+    /// Returns the runs of this origin's sender that have undelivered broadcasts, the earliest first.
+    pub(super) fn undelivered_runs(&self, origin: Origin) -> Vec<Origin> {
+        let sender = origin.member();
+        self.undelivered.range(Origin::new(sender, 0)..=Origin::new(sender, u64::MAX)).copied().collect()
+    }
+
+    fn is_behind_earlier_run(&self, now: Instant, origin: Origin) -> bool {
+        self.undelivered.range(earlier_runs(origin)).next().is_some()
+            || self.announced.range(earlier_runs(origin)).any(|(_, announced)| now < announced.until)
+    }
+
     /// Returns the next broadcast of an origin to deliver, and the number of lost ones before it. Those up to
     /// the number `due` do not wait.
     pub(super) fn next(&mut self, now: Instant, origin: Origin, due: u64) -> Option<(Stored, u64)> {
+        let is_behind_earlier_run = self.is_behind_earlier_run(now, origin);
         let record = self.origins.get_mut(&origin)?;
-        let (&(_, number), stored) =
-            self.all.range((origin, record.progress.next())..=(origin, u64::MAX)).next()?;
+        let Some((&(_, number), stored)) =
+            self.all.range((origin, record.progress.next())..=(origin, u64::MAX)).next()
+        else {
+            self.undelivered.remove(&origin);
+            return None;
+        };
         if let Some(until) = record.progress.waits_until() {
             self.deadlines.remove(&(until, StoreDeadline::Missing(origin)));
         }
-        let action = record.progress.step(now, Candidate { number, is_due: number <= due });
+        let action =
+            record.progress.step(now, Candidate { number, is_due: number <= due, is_behind_earlier_run });
         if let Some(until) = record.progress.waits_until() {
             self.deadlines.insert((until, StoreDeadline::Missing(origin)));
         }
         let Action::Deliver { lost } = action else { return None };
+        if self.announced.get(&origin).is_some_and(|announced| announced.last <= number) {
+            self.announced.remove(&origin);
+        }
         // An age omits the time in transit. If a broadcast seemed older than the one before it, a new member could
         // deliver that one, and skip this one as older than its start.
         record.latest_expiry = record.latest_expiry.max(stored.expires);
@@ -255,8 +311,24 @@ impl Store {
             self.origins.get(origin).is_some_and(|record| number < record.progress.next())
         };
         let all = self.all.iter().filter(|((origin, number), _)| is_delivered(origin, *number));
-        let mut delivered: Vec<Stored> = all.map(|(_, stored)| stored.clone()).collect();
-        delivered.sort_by_key(|stored| (stored.header.stamp, stored.header.origin));
-        delivered
+        let mut delivered: Vec<(u64, &Stored)> = Vec::new();
+        for (_, stored) in all {
+            let BroadcastHeader { origin, mut stamp, .. } = stored.header;
+            // A later run can have lower stamps, as with senders before 0.10. The order of its sender comes first.
+            if let Some(&(previous_stamp, previous)) = delivered.last()
+                && previous.header.origin.member() == origin.member()
+            {
+                stamp = stamp.max(previous_stamp);
+            }
+            delivered.push((stamp, stored));
+        }
+        // The sort is stable, so equal stamps stay ordered by origin and number.
+        delivered.sort_by_key(|&(stamp, _)| stamp);
+        delivered.into_iter().map(|(_, stored)| stored.clone()).collect()
     }
+}
+
+/// Returns the origins of the same sender with a lower epoch.
+fn earlier_runs(origin: Origin) -> Range<Origin> {
+    Origin::new(origin.member(), 0)..origin
 }

@@ -6,6 +6,9 @@
 //!
 //! A frontier may not fit a datagram. Each round then lists the most recent origins, and the next part of a *pass* over all others. A
 //! change adds passes, but does not restart the current one, so a busy origin cannot starve the quiet ones.
+//!
+//! So a member may fetch a run of a sender before it has heard of the earlier ones. The response to a fetch therefore begins with the
+//! frontier of the previous run, which the member then waits for.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -121,13 +124,7 @@ impl Broadcasts {
         while let Ok(((origin, last), rest)) = postcard::take_from_bytes::<(Origin, u64)>(entries) {
             entries = rest;
             remote.insert(origin, last);
-            let Some(first) = self.store.first_missing(origin, last) else { continue };
-            if self.store.is_arriving(cx.now, origin) {
-                // The others are probably queued on a slow link. If not, a later round finds them.
-                self.start_sync(cx);
-            } else {
-                self.fetch(cx, from, origin, first, last);
-            }
+            self.on_frontier_entry(cx, from, origin, last);
         }
         if is_response {
             return;
@@ -143,6 +140,27 @@ impl Broadcasts {
             let header = Header::Frontier { is_response: true, is_whole: ahead.len() <= max };
             ahead.truncate(max);
             send_frontier(cx, from, header, ahead);
+        }
+    }
+
+    /// Handles the frontier at the start of the response to a fetch.
+    pub(crate) fn on_previous_run(&mut self, cx: &mut Context, from: MemberId, entry: &[u8]) {
+        if let Ok((origin, last)) = postcard::from_bytes(entry) {
+            self.on_frontier_entry(cx, from, origin, last);
+        }
+    }
+
+    fn on_frontier_entry(&mut self, cx: &mut Context, from: MemberId, origin: Origin, last: u64) {
+        let Some(first) = self.store.first_missing(origin, last) else { return };
+        // With 0, the member has not delivered any itself.
+        if last > 0 {
+            self.store.announce(cx.now, origin, last);
+        }
+        if self.store.is_arriving(cx.now, origin) {
+            // The others are probably queued on a slow link. If not, a later round finds them.
+            self.start_sync(cx);
+        } else {
+            self.fetch(cx, from, origin, first, last);
         }
     }
 
@@ -175,12 +193,17 @@ impl Broadcasts {
             _ => None,
         };
         let pending: BTreeSet<u64> = cx.links.pending((from, Lane::Quick)).filter_map(number).collect();
-        for payload in self.store.payloads(cx.now, origin, first, last) {
-            if let Some(number) = number(&payload)
-                && pending.contains(&number)
-            {
-                continue;
-            }
+        let mut response = self.store.payloads(cx.now, origin, first, last);
+        response.retain(|payload| number(payload).is_none_or(|number| !pending.contains(&number)));
+        if let Some(oldest) = response.first()
+            && let Some(previous) = self.store.last_before(origin)
+        {
+            let header = Header::Frontier { is_response: true, is_whole: false };
+            let entry = postcard::to_allocvec(&previous).unwrap_or_default();
+            // Queued with the broadcasts, so that they cannot overtake it.
+            response.insert(0, Payload::new(header, entry.into()).on_topic(oldest.topic));
+        }
+        for payload in response {
             // Stop at a full queue: the member fetches the rest later.
             if cx.send(from, Lane::Quick, payload).is_err() {
                 return;
@@ -195,7 +218,9 @@ fn origins_per_datagram(cx: &Context) -> usize {
     (bytes / size_of::<(Origin, u64)>()).max(1)
 }
 
-fn send_frontier(cx: &mut Context, to: MemberId, header: Header, listed: Vec<(Origin, u64)>) {
+fn send_frontier(cx: &mut Context, to: MemberId, header: Header, mut listed: Vec<(Origin, u64)>) {
+    // Members before 0.10 fetch and deliver in this order, so earlier runs come first.
+    listed.sort_unstable();
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     for entry in listed {
         payload.extend(postcard::to_allocvec(&entry).unwrap_or_default());

@@ -253,8 +253,9 @@ impl Talk {
             },
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
+            Header::Frontier { .. } => broadcasts.on_previous_run(cx, peer, &received.body),
             // Only by datagram; see `handle_datagram`.
-            Header::Frontier { .. } | Header::Offers { .. } | Header::Restarts | Header::Farewell => {}
+            Header::Offers { .. } | Header::Restarts | Header::Farewell => {}
             Header::WantSchema { schema } => cx.on_want_schema(from, schema),
             Header::Schema { schema } => cx.on_schema(schema, &received.body),
             Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),

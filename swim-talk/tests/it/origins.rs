@@ -52,6 +52,21 @@ fn start_tool(cluster: &mut Cluster<App>, tool: NodeId, date: u64, value: usize)
     broadcast(cluster, tool, value)
 }
 
+/// Runs a process of the tool that broadcasts once and leaves.
+fn run_tool(cluster: &mut Cluster<App>, tool: NodeId, date: u64, value: usize) -> Stamp {
+    let stamp = start_tool(cluster, tool, date, value);
+    run(cluster, ms(50));
+    leave(cluster, tool, Some(ms(100)));
+    cluster.crash(tool);
+    stamp
+}
+
+/// Returns the values that a member has read from a sender. Panics if any broadcast was reported as missed.
+fn values(cluster: &Cluster<App>, node: NodeId, sender: usize) -> Vec<usize> {
+    let all = received(cluster.app(node)).into_iter().filter(|(_, from, _)| *from == id(sender));
+    all.map(|(.., body)| std::str::from_utf8(&body).unwrap().parse().unwrap()).collect()
+}
+
 fn run_until_read(cluster: &mut Cluster<App>, node: NodeId, count: usize) -> Duration {
     let start = cluster.now();
     let end = cluster.run_until(start + ms(90_000), |cluster| cluster.app(node).delivered.len() >= count);
@@ -78,6 +93,78 @@ fn stamps_rise_across_the_runs_of_a_sender() {
     assert!(broadcast(&mut cluster, reader, 0) > stamps[499]);
 }
 
+/// Checks that a new member replays the runs of a tool in order, and without waiting for a timeout.
+fn assert_replay_in_order(seed: u64, runs: usize) {
+    let (mut cluster, _) = subscribers::<2>(seed);
+    let tool = cluster.reserve(addr(TOOL));
+    for value in 0..runs {
+        run_tool(&mut cluster, tool, TODAY, value);
+    }
+    cluster.network.set_links(Link { latency: ms(1)..=ms(40), loss: 0.0 });
+    let new = subscriber(&mut cluster, 2);
+    assert!(run_until_read(&mut cluster, new, runs) < ms(5_000));
+    assert_eq!(values(&cluster, new, TOOL), Vec::from_iter(0..runs));
+}
+
+#[test]
+fn a_new_member_replays_the_runs_of_a_sender_in_order() {
+    for seed in 0..3 {
+        assert_replay_in_order(seed, 3);
+    }
+}
+
+#[depth::large_test]
+fn a_new_member_replays_more_runs_in_order_than_a_datagram_lists() {
+    for seed in 0..5 {
+        assert_replay_in_order(seed, 130);
+    }
+}
+
+/// A process that broadcasts before its join knows no stamp of others. Senders of 0.9.0 start each run at 1.
+#[test]
+fn runs_are_replayed_in_order_although_their_stamps_fall() {
+    let (mut cluster, [seed]) = subscribers(2);
+    let ahead = cluster.add(addr(1), |seed, now| process(1, TODAY + DAY, seed, now));
+    let tool = cluster.add(addr(TOOL), |seed, now| process(TOOL, TODAY, seed, now));
+    run(&mut cluster, ms(2_000));
+    broadcast(&mut cluster, ahead, 0);
+    run(&mut cluster, ms(100));
+    let first = broadcast(&mut cluster, tool, 1);
+    run(&mut cluster, ms(100));
+    cluster.crash(tool);
+    assert!(run_tool(&mut cluster, tool, TODAY, 2) < first);
+
+    let new = subscriber(&mut cluster, 2);
+    run_until_read(&mut cluster, new, 3);
+    assert_eq!(values(&cluster, new, TOOL), [1, 2]);
+    cluster.open(seed, &[NEWS], SubscribeOptions::new().replay());
+    run_until_read(&mut cluster, seed, 6);
+    assert_eq!(values(&cluster, seed, TOOL), [1, 2, 1, 2]);
+}
+
+#[test]
+fn a_member_that_was_cut_off_reads_earlier_runs_before_that_of_a_busy_sender() {
+    for seed in 0..3 {
+        let (mut cluster, [_, reader]) = subscribers(seed);
+        let tool = cluster.reserve(addr(TOOL));
+        cluster.network.isolate(reader);
+        run(&mut cluster, ms(20_000));
+        run_tool(&mut cluster, tool, TODAY, 0);
+        run_tool(&mut cluster, tool, TODAY, 1);
+        start_tool(&mut cluster, tool, TODAY, 2);
+        run(&mut cluster, ms(4_000));
+        cluster.network.rejoin(reader);
+        let mut count = 3;
+        while cluster.app(reader).delivered.is_empty() {
+            broadcast(&mut cluster, tool, count);
+            count += 1;
+            run(&mut cluster, ms(150));
+        }
+        run_until_read(&mut cluster, reader, count);
+        assert_eq!(values(&cluster, reader, TOOL), Vec::from_iter(0..count));
+    }
+}
+
 /// Lets a reader get the second broadcast of a sender, which crashes with the only copy of the first.
 fn crash_after_a_gap(cluster: &mut Cluster<App>, tool: NodeId, reader: NodeId) {
     start_tool(cluster, tool, TODAY, 0);
@@ -92,6 +179,19 @@ fn crash_after_a_gap(cluster: &mut Cluster<App>, tool: NodeId, reader: NodeId) {
     // The reader sends its fetch.
     assert!(cluster.run_until(cluster.now() + ms(1_000), |cluster| sent(cluster) > before).is_some());
     cluster.crash(tool);
+}
+
+#[test]
+fn a_run_waits_until_a_gap_in_the_run_before_it_is_given_up() {
+    let (mut cluster, [reader]) = subscribers(3);
+    let tool = cluster.reserve(addr(TOOL));
+    crash_after_a_gap(&mut cluster, tool, reader);
+    run(&mut cluster, ms(1_000));
+    start_tool(&mut cluster, tool, TODAY, 3);
+    assert!(run_until_read(&mut cluster, reader, 4) <= ms(11_100));
+    let app = cluster.app(reader);
+    assert_eq!(app.delivered[1].1, Delivery::Missed { from: id(TOOL), topic: NEWS, count: 1 });
+    assert_eq!(app.bodies(), ["0", "2", "3"]);
 }
 
 /// Checks that a member gets one broadcast of each of many jobs after a partition, while another member keeps broadcasting.
@@ -122,6 +222,19 @@ fn broadcasts_of_many_origins_cross_a_partition_beside_a_busy_sender() {
     for (seed, jobs) in [(1, 70), (2, 130), (3, 400)] {
         assert_all_origins_arrive(seed, jobs);
     }
+}
+
+#[depth::large_test]
+fn a_new_member_of_a_quiet_cluster_replays_a_store_full_of_origins() {
+    let (mut cluster, _) = subscribers::<1>(4);
+    let tool = cluster.reserve(addr(TOOL));
+    for value in 0..1_000 {
+        run_tool(&mut cluster, tool, TODAY, value);
+    }
+    run(&mut cluster, ms(5_000));
+    let new = subscriber(&mut cluster, 1);
+    run_until_read(&mut cluster, new, 1_000);
+    assert_eq!(values(&cluster, new, TOOL), Vec::from_iter(0..1_000));
 }
 
 #[test]
