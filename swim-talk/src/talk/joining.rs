@@ -181,7 +181,7 @@ impl Talk {
     fn on_join_ended(&mut self) {
         self.cx.subscriptions.forget_receivers();
         if matches!(self.cx.join, JoinStatus::Failed(_)) {
-            self.losses.on_sent_alone(&self.cx, self.broadcasts.count_before_join());
+            self.losses.on_broadcast_alone(&self.cx, self.broadcasts.count_before_join());
         }
         self.broadcasts.send_after_join(&mut self.cx);
         self.send_early();

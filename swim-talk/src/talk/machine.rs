@@ -153,7 +153,7 @@ impl Talk {
         let stranded = self.own_broadcasts.on_members_changed(&self.cx);
         if stranded > 0 {
             let evicted = stranded - self.broadcasts.send_last(&mut self.cx, stranded);
-            self.losses.on_sent_alone(&self.cx, evicted);
+            self.losses.on_broadcast_alone(&self.cx, evicted);
             self.on_rerouted();
         }
         if let Some(locks) = &mut self.locks {

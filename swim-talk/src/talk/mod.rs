@@ -487,7 +487,7 @@ impl Talk {
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
         self.own_broadcasts.add(&self.cx);
         if matches!(self.cx.join, JoinStatus::Failed(_)) {
-            self.losses.on_sent_alone(&self.cx, 1);
+            self.losses.on_broadcast_alone(&self.cx, 1);
         }
         self.process(now);
         Ok(stamp)

@@ -25,6 +25,7 @@ mod parts;
 mod prefixes;
 mod properties;
 mod recorded;
+mod reports;
 mod schemas;
 mod stores;
 mod turns;

@@ -9,17 +9,28 @@ use swim_core::{Epoch, JoinStatus, MemberId};
 use crate::context::{Context, Discard, Moment};
 use crate::subscriptions::is_leaving;
 
-/// Time for which each loss is reported. After it, only messages to a member that still runs are: callers have had their
-/// errors, and members have fetched their broadcasts. It does not pass while this member reaches nobody.
+/// Time for which each loss is reported. After it, only messages to a member that still runs, or to none, are: callers have
+/// had their errors, and members have fetched their broadcasts. It does not pass while this member reaches nobody.
 pub(super) const RECENT: Duration = Duration::from_secs(30);
+/// Time for which a leave reports messages that reached no member. It covers a batch that never flushes. For a service, the
+/// result of its leave should not depend on how it started days ago.
+const RECENT_FOR_LEAVE: Duration = Duration::from_secs(3_600);
 /// Number of members with losses at which the outdated ones are removed, also without a change of the members.
 const LOSSES_MAX: usize = 4_096;
 
 #[derive(Default)]
 pub(in crate::talk) struct Losses {
     by_member: BTreeMap<MemberId, Loss>,
-    /// Number of messages that were sent while no seed responded, and the time of the last.
-    sent_alone: (u64, Moment),
+    /// Messages that reached no member, as while no seed responded.
+    sent_alone: SentAlone,
+    /// Broadcasts of that kind, which members fetch after the join.
+    broadcast_alone: SentAlone,
+}
+
+#[derive(Default)]
+struct SentAlone {
+    count: u64,
+    last: Moment,
 }
 
 struct Loss {
@@ -50,6 +61,21 @@ impl Loss {
     }
 }
 
+impl SentAlone {
+    fn add(&mut self, cx: &Context, count: u64) {
+        if count > 0 {
+            self.count += count;
+            self.last = cx.moment();
+        }
+    }
+
+    /// Returns the count, or 0 if this member has joined and the last message is older than `time`.
+    fn count_within(&self, cx: &Context, time: Duration) -> u64 {
+        let is_due = cx.is_within(time, self.last) || !matches!(cx.join, JoinStatus::Joined);
+        if is_due { self.count } else { 0 }
+    }
+}
+
 impl Lost {
     pub(in crate::talk) fn add(&mut self, other: &Self) {
         for (&member, count) in &other.by_member {
@@ -61,9 +87,11 @@ impl Lost {
 
 impl Losses {
     pub(in crate::talk) fn on_sent_alone(&mut self, cx: &Context, count: u64) {
-        if count > 0 {
-            self.sent_alone = (self.sent_alone.0 + count, cx.moment());
-        }
+        self.sent_alone.add(cx, count);
+    }
+
+    pub(in crate::talk) fn on_broadcast_alone(&mut self, cx: &Context, count: u64) {
+        self.broadcast_alone.add(cx, count);
     }
 
     /// Takes over the losses that the links have recorded.
@@ -103,23 +131,29 @@ impl Losses {
 
     /// Returns the losses that a flush would report now.
     pub(in crate::talk) fn due(&self, cx: &Context) -> Lost {
-        let (alone, at) = self.sent_alone;
-        let is_due = cx.is_within(RECENT, at) || !matches!(cx.join, JoinStatus::Joined);
+        self.due_with(cx, self.sent_alone.count)
+    }
+
+    /// Returns the losses that a leave would report now.
+    pub(in crate::talk) fn due_at_leave(&self, cx: &Context) -> Lost {
+        self.due_with(cx, self.sent_alone.count_within(cx, RECENT_FOR_LEAVE))
+    }
+
+    fn due_with(&self, cx: &Context, sent_alone: u64) -> Lost {
         Lost {
             by_member: self
                 .by_member
                 .iter()
                 .map(|(&member, loss)| (member, loss.count(cx, member)))
                 .collect(),
-            sent_alone: if is_due { alone } else { 0 },
+            sent_alone: sent_alone + self.broadcast_alone.count_within(cx, RECENT),
         }
     }
 
     /// Like [`due`](Self::due), for a flush that reports them. No later one does.
     pub(super) fn take(&mut self, cx: &Context) -> Lost {
         let lost = self.due(cx);
-        self.by_member.clear();
-        self.sent_alone.0 = 0;
+        *self = Self::default();
         lost
     }
 }

@@ -163,12 +163,12 @@ impl Talk {
                 self.flushes.open.insert(id, flush);
                 continue;
             }
+            if let Some(leaving) = &mut self.leaving {
+                leaving.lost.add(&self.losses.due_at_leave(&self.cx));
+            }
             let lost = self.losses.take(&self.cx);
             for other in self.flushes.open.values_mut() {
                 other.lost.add(&lost);
-            }
-            if let Some(leaving) = &mut self.leaving {
-                leaving.lost.add(&lost);
             }
             flush.lost.add(&lost);
             has_reported_all |= self.covers_all_writes(flush.goal);

@@ -196,7 +196,11 @@ impl Talk {
 
     /// Returns what has not arrived, with the writes to state channels up to this time.
     fn undelivered_with(&self, channels: Option<Instant>) -> Option<FlushError> {
-        let mut lost = self.losses.due(&self.cx);
+        let mut lost = if self.leaving.is_some() {
+            self.losses.due_at_leave(&self.cx)
+        } else {
+            self.losses.due(&self.cx)
+        };
         let mut goal = Goal { ticket: None, write: self.recent_write(), channels };
         if let Some(leaving) = &self.leaving {
             lost.add(&leaving.lost);

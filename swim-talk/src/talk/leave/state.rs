@@ -25,7 +25,7 @@
 //!
 //! * No message or change of the key-values is unconfirmed. `Arrived` ensures that. After another end, it holds only if the
 //!   rest arrives during the announcement, or if the program has sent nothing that `NoPeer` leaves behind.
-//! * No message was lost, apart from those that a flush has reported before the leave began.
+//! * No message was lost, apart from those that a flush has reported before the leave began, and those that are too old to matter.
 //! * No message still waits for a handler of this member. A handler that is cut off does not count: its caller gets an error,
 //!   and a told message is counted as dropped.
 //! * Another member has each write to a state channel. The node waits for that itself.
