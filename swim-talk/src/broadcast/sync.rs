@@ -17,7 +17,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use super::Broadcasts;
+use super::{Broadcasts, local_origin};
 use crate::context::Context;
 use crate::header::{Header, Origin, Payload, Received};
 use crate::links::Lane;
@@ -203,7 +203,11 @@ impl Broadcasts {
             // Queued with the broadcasts, so that they cannot overtake it.
             response.insert(0, Payload::new(header, entry.into()).on_topic(oldest.topic));
         }
+        // A flush answers only for the program's own broadcasts. A leave has already waited for those that it has sent, and could
+        // not wait for a response that is requested while it ends.
+        let is_awaited = origin == local_origin(cx) && cx.accepts_messages();
         for payload in response {
+            let payload = if is_awaited { payload } else { payload.into_control() };
             // Stop at a full queue: the member fetches the rest later.
             if cx.send(from, Lane::Quick, payload).is_err() {
                 return;

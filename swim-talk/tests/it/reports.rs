@@ -62,3 +62,45 @@ fn a_broadcast_without_a_seed_is_fetched_and_fails_no_flush_a_minute_later() {
     assert_eq!(cluster.app(nodes[1]).bodies(), ["early"]);
     assert_eq!(flush(&mut cluster, batch, ms(1_000)).1, Ok(()));
 }
+
+#[depth::large_test]
+fn a_member_that_broadcasts_and_leaves_while_another_joins_reports_no_loss() {
+    let mut failed = Vec::new();
+    for seed in 0..60 {
+        let (mut cluster, nodes, runs) = cluster(seed, 3);
+        cluster.network.set_links(Link { latency: ms(100)..=ms(100), loss: 0.0 });
+        // The new member also fetches broadcasts of others.
+        cluster.with(nodes[1], |app, now| app.talk.broadcast(now, NEWS, "other".into())).unwrap().unwrap();
+        run(&mut cluster, ms(1_000));
+        let new = cluster.add(addr(3), |seed, now| member(3, 1, false, &runs, seed, now));
+        cluster.open(new, &[NEWS], SubscribeOptions::new().replay());
+        run(&mut cluster, ms(seed * 20));
+        cluster.with(nodes[2], |app, now| app.talk.broadcast(now, NEWS, "last".into())).unwrap().unwrap();
+        if let Some(error) = leave(&mut cluster, nodes[2], None).1 {
+            failed.push((seed, error.to_string()));
+        }
+        cluster.crash(nodes[2]);
+        run(&mut cluster, ms(10_000));
+        for node in [nodes[1], new] {
+            assert_eq!(cluster.app(node).bodies().len(), 2, "seed {seed}");
+        }
+    }
+    assert_eq!(failed, []);
+}
+
+#[test]
+fn a_lost_response_to_a_fetch_does_not_fail_the_flush_of_a_member_that_has_sent_nothing() {
+    let (mut cluster, nodes, runs) = cluster(2, 2);
+    let body = vec![0; 60_000].into();
+    cluster.with(nodes[1], |app, now| app.talk.broadcast(now, NEWS, body)).unwrap().unwrap();
+    assert_eq!(leave(&mut cluster, nodes[1], None).1, None);
+    cluster.crash(nodes[1]);
+    cluster.network.set_stream_bandwidth(Some(10_000));
+    let sent = |cluster: &Cluster<App>| cluster.app(nodes[0]).talk.stats().messages_sent;
+    let before = sent(&cluster);
+    let new = cluster.add(addr(2), |seed, now| member(2, 1, false, &runs, seed, now));
+    assert!(cluster.run_until(cluster.now() + ms(10_000), |cluster| sent(cluster) > before).is_some());
+    cluster.reset_streams(new);
+    run(&mut cluster, ms(100));
+    assert_eq!(flush(&mut cluster, nodes[0], ms(1_000)).1, Ok(()));
+}
