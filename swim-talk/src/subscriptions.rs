@@ -94,6 +94,8 @@ struct Cached {
     /// [`Node::version`] at the time of the collection.
     version: u64,
     collected: Instant,
+    /// Number of parent topics that the collection has considered.
+    prefixes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -333,7 +335,10 @@ impl Subscriptions {
             self.cache.clear();
         }
         let cached = self.cache.entry(topic.raw()).or_default();
-        if cached.version != node.version() && is_due(cached) {
+        // The id from a received message lacks the parents that the same topic has by name.
+        let lacks_prefixes = cached.prefixes < topic.count_prefixes();
+        if lacks_prefixes || (cached.version != node.version() && is_due(cached)) {
+            cached.prefixes = topic.count_prefixes();
             cached.version = node.version();
             cached.collected = now;
             let receivers = Receivers::collect(node, topic);

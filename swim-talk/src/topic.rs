@@ -150,6 +150,12 @@ impl TopicId {
         id
     }
 
+    /// Returns the number of parent topics, without the other ids that travel among them.
+    pub(crate) fn count_prefixes(&self) -> usize {
+        let before_schema = &self.parents()[..self.parents().len() - self.schema_ids().len()];
+        before_schema.len() - usize::from(before_schema.last() == Some(&ANY_FORMAT))
+    }
+
     pub(crate) fn parents(&self) -> &[TopicKey] {
         self.parents.get(..usize::from(self.levels)).unwrap_or_default()
     }

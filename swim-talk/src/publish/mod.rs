@@ -310,7 +310,7 @@ impl Publisher {
         body: &Bytes,
     ) -> Option<usize> {
         let is_same = |other: &TopicId, its_intent: Intent| {
-            other == topic && its_intent == intent && other.schema_ids() == topic.schema_ids()
+            other == topic && its_intent == intent && other.parents() == topic.parents()
         };
         if let Burst::Possible(other, its_intent, first) = &self.burst
             && is_same(other, *its_intent)

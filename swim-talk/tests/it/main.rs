@@ -28,6 +28,7 @@ mod recorded;
 mod reports;
 mod schemas;
 mod stores;
+mod subscriptions;
 mod turns;
 mod values;
 mod windows;
