@@ -15,7 +15,11 @@
 //! | 63 of `talk/0` | the member accepts broadcasts, and forwards messages |
 //!
 //! The trailer has the flags for receiving only, of the first 56 topics. It is shorter than a topic, so a peer that does
-//! not know it skips it. A topic without such a flag counts as served, and callers learn from the response.
+//! not know it skips it.
+//!
+//! Beyond 224 topics, registers have no room for some of these flags. If a topic that is not served lacks its flag, the member lists the
+//! served topics of that register in another one, from `talk/110` on. The list has fingerprints and not positions, because
+//! registers are gossiped separately. A topic without a flag and without a list counts as served.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -29,6 +33,9 @@ use crate::earlier::{Ability, Sign, can};
 use crate::topic::{TopicId, TopicKey};
 
 const REGISTERS: [&str; 8] = ["talk/0", "talk/1", "talk/2", "talk/3", "talk/4", "talk/5", "talk/6", "talk/7"];
+/// For each of those, the register with the fingerprints of its served topics.
+const SERVED: [&str; REGISTERS.len()] =
+    ["talk/110", "talk/111", "talk/112", "talk/113", "talk/114", "talk/115", "talk/116", "talk/117"];
 /// The register with a [`backpressure_window`](crate::TalkConfig::backpressure_window) above the default. A number, because all
 /// releases hide those from programs.
 pub(crate) const BACKPRESSURE_WINDOW: &str = "talk/102";
@@ -167,18 +174,31 @@ fn window_of(member: &Member<'_>) -> u64 {
 }
 
 fn usage_of(member: &Member<'_>, topic: TopicKey) -> Option<Usage> {
-    REGISTERS.iter().map_while(|register| member.register(register)).find_map(|value| {
-        let (flags, topics) = value.split_first_chunk()?;
-        let (topics, trailer) = topics.as_chunks();
-        let at = topics.binary_search_by_key(&topic, |topic| TopicKey::from_be_bytes(*topic)).ok()?;
-        let has_flag = |at: usize| u64::from_be_bytes(*flags) >> at.min(TOPICS_MAX - 1) & 1 == 1;
-        let only_receives = if topics.len() <= TOPICS_WITH_SERVED {
-            has_flag(TOPICS_WITH_SERVED + at)
-        } else {
-            trailer.iter().rev().nth(at / 8).is_some_and(|flags| flags >> (at % 8) & 1 == 1)
-        };
-        Some(Usage { backpressure: has_flag(at), serves: !only_receives })
-    })
+    REGISTERS.iter().map_while(|register| member.register(register)).zip(SERVED).find_map(
+        |(value, served)| {
+            let (flags, topics) = value.split_first_chunk()?;
+            let (topics, trailer) = topics.as_chunks();
+            let at = topics.binary_search_by_key(&topic, |topic| TopicKey::from_be_bytes(*topic)).ok()?;
+            let has_flag = |at: usize| u64::from_be_bytes(*flags) >> at.min(TOPICS_MAX - 1) & 1 == 1;
+            let only_receives = if topics.len() <= TOPICS_WITH_SERVED {
+                has_flag(TOPICS_WITH_SERVED + at)
+            } else if let Some(flags) = trailer.iter().rev().nth(at / 8) {
+                flags >> (at % 8) & 1 == 1
+            } else {
+                member
+                    .register(served)
+                    .is_some_and(|served| !served.as_chunks().0.contains(&fingerprint(topic)))
+            };
+            Some(Usage { backpressure: has_flag(at), serves: !only_receives })
+        },
+    )
+}
+
+/// Returns a short form of a topic, because the lists share the room for registers with the program's tags.
+fn fingerprint(topic: TopicKey) -> [u8; 4] {
+    // Not just one half: ids from other systems may differ only in the other one.
+    let [.., a, b, c, d] = (topic ^ (topic >> 32)).to_be_bytes();
+    [a, b, c, d]
 }
 
 /// Returns the value of a register with these topics, and these flags besides theirs.
@@ -283,7 +303,26 @@ impl Subscriptions {
 
     fn write(&self, node: &mut Node, now: Instant, register: usize) -> Result<(), RegisterError> {
         let flags = if register == 0 { FORWARDS } else { 0 };
-        node.set(now, REGISTERS[register], &encode(&self.local[register], flags))
+        node.set(now, REGISTERS[register], &encode(&self.local[register], flags))?;
+        self.write_served(node, now, register);
+        Ok(())
+    }
+
+    /// Lists the served topics of a register, if a topic that is not served has no flag there.
+    fn write_served(&self, node: &mut Node, now: Instant, register: usize) {
+        let topics = &self.local[register];
+        let with_flag = if topics.len() < TOPICS_MAX { TOPICS_IN_TRAILER } else { 0 };
+        let is_needed = topics.values().skip(with_flag).any(|topic| topic.serving == 0);
+        // A list stays, because others may still have an earlier value of the register.
+        if !is_needed && node.local().register(SERVED[register]).is_none() {
+            return;
+        }
+        let served = topics.iter().filter(|(_, topic)| topic.serving > 0);
+        let value: Vec<u8> = served.flat_map(|(&topic, _)| fingerprint(topic)).collect();
+        if node.set(now, SERVED[register], &value).is_err() {
+            // The program's tags have taken the room. An outdated list would hide a served topic.
+            let _removed = node.remove(now, SERVED[register]);
+        }
     }
 }
 

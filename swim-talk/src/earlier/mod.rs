@@ -31,6 +31,8 @@
 //! | 0.6 | take part in locks | their topic, at a voter | takes no part |
 //! | 0.7 | tell `publish` from `tell` to all | a mark in its message | seems to publish all that it sends to all |
 //! | 0.7 | name the topics that share a subscription | its response | gets all messages in one order |
+//! | 0.10 | tell subscribers from servers beyond 224 topics | | takes such a subscriber for a server of some topics |
+//! | 0.10 | keep the order of broadcasts across their sender's runs | | starts its stamps at 1, and skips a frontier on a link |
 //!
 //! Where no sign is named, members treat all releases alike. Watches and channels are the matter of `swim-core`, and Python's rows
 //! that of its package; each has a module `earlier`, too.

@@ -38,7 +38,7 @@ fn heal(cluster: &mut Cluster<App>, nodes: &[NodeId]) {
 }
 
 #[test]
-fn others_know_the_topics_of_a_member_and_which_of_up_to_224_it_serves() {
+fn others_know_the_topics_of_a_member_and_which_it_serves() {
     for_each_seed(6, |seed, rng| {
         let (mut cluster, nodes, _) = cluster(seed, 2);
         let topic = |number: usize| TopicId::new(&number.to_string(), "raw");
@@ -68,9 +68,7 @@ fn others_know_the_topics_of_a_member_and_which_of_up_to_224_it_serves() {
                 assert_eq!(receivers, Ok(usize::from(serves.is_some())), "topic {number}");
                 let serving =
                     cluster.with(nodes[1], |app, now| app.talk.serving(now, topic(number))).unwrap();
-                if most == 224 || serves != Some(false) {
-                    assert_eq!(serving == [id(0)], serves == Some(true), "topic {number}");
-                }
+                assert_eq!(serving == [id(0)], serves == Some(true), "topic {number}");
             }
         }
     });

@@ -29,3 +29,55 @@ fn a_message_by_name_reaches_a_prefix_after_messages_by_id() {
         assert_eq!(cluster.app(nodes[2]).bodies().len(), by_id + 2);
     }
 }
+
+fn topic(number: usize) -> TopicId {
+    TopicId::new(&number.to_string(), "raw")
+}
+
+/// Returns the topics below `count` that the first member serves, as far as `node` knows.
+fn served(cluster: &mut Cluster<App>, node: NodeId, count: usize) -> Vec<usize> {
+    run(cluster, ms(3_000));
+    let served = cluster.with(node, |app, now| {
+        (0..count).filter(|&number| app.talk.serving(now, topic(number)) == [id(0)]).collect()
+    });
+    served.unwrap()
+}
+
+#[test]
+fn a_subscriber_is_not_taken_for_a_server_with_any_number_of_topics() {
+    for count in [224, 225, 230, 252, 504] {
+        let (mut cluster, nodes, _) = cluster(2, 2);
+        cluster.with(nodes[0], |app, now| {
+            for number in 0..count {
+                app.talk.open(now, &[topic(number)], SubscribeOptions::new().messages_only()).unwrap();
+            }
+        });
+        assert_eq!(served(&mut cluster, nodes[1], count), [0; 0], "{count} topics");
+
+        let some: Vec<usize> = (0..count).step_by(3).collect();
+        let topics: Vec<TopicId> = some.iter().copied().map(topic).collect();
+        let service = cluster.with(nodes[0], |app, now| app.talk.open(now, &topics, SubscribeOptions::new()));
+        assert_eq!(served(&mut cluster, nodes[1], count), some, "{count} topics");
+
+        cluster.with(nodes[0], |app, now| app.talk.close(now, service.unwrap().unwrap()));
+        assert_eq!(served(&mut cluster, nodes[1], count), [0; 0], "{count} topics");
+    }
+}
+
+#[test]
+fn a_member_whose_tags_leave_room_only_for_its_topics_still_serves_them() {
+    let (mut cluster, nodes, _) = cluster(3, 2);
+    cluster.with(nodes[0], |app, now| {
+        let topics: Vec<TopicId> = (0..252).map(topic).collect();
+        app.talk.open(now, &topics, SubscribeOptions::new().messages_only()).unwrap();
+        let mut tags = 0;
+        for len in [500, 50, 1] {
+            while app.talk.set(now, &format!("t{tags}"), &vec![0; len]).is_ok() {
+                tags += 1;
+            }
+        }
+        app.talk.open(now, &topics[..200], SubscribeOptions::new()).unwrap();
+    });
+    run(&mut cluster, ms(10_000));
+    assert_eq!(served(&mut cluster, nodes[1], 200), Vec::from_iter(0..200));
+}
