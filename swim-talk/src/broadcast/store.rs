@@ -32,6 +32,8 @@ pub(super) struct Store {
     all: BTreeMap<(Origin, u64), Stored>,
     bytes: usize,
     origins: BTreeMap<Origin, Record>,
+    /// Latest expiry of a broadcast whose origin was forgotten. Broadcasts that expire by then may have been delivered.
+    forgotten_until: Instant,
     /// Origins with a stored broadcast that was not delivered yet.
     undelivered: BTreeSet<Origin>,
     /// Origins of which another member has broadcasts that were not delivered here.
@@ -93,14 +95,13 @@ impl Stored {
 
 /// Storage.
 impl Store {
-    /// Stores a broadcast, also beyond the limits. Returns `false` if it is a duplicate or has expired.
+    /// Stores a broadcast, also beyond the limits. Returns `false` if it has expired, or may be a duplicate.
     pub(super) fn add(&mut self, now: Instant, stored: Stored) -> bool {
         let BroadcastHeader { origin, number, before, .. } = stored.header;
         if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
-            self.origins.retain(|_, record| record.count > 0 || now.since(record.last_received) < RETENTION);
+            self.forget_origins();
         }
-        if stored.expires <= now || (self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin))
-        {
+        if stored.expires <= now.max(self.forgotten_until) {
             return false;
         }
         // `before` lets a new member start with the first broadcast that others still store.
@@ -125,6 +126,19 @@ impl Store {
         self.all.insert((origin, number), stored);
         self.undelivered.insert(origin);
         true
+    }
+
+    /// Forgets the origins that have been idle for longest. Usually their broadcasts have expired everywhere.
+    fn forget_origins(&mut self) {
+        // At most `COUNT_MAX` origins have a stored broadcast, so there are enough others.
+        let idle = self.origins.iter().filter(|(_, record)| record.count == 0);
+        let mut idle: Vec<_> = idle.map(|(&origin, record)| (record.last_received, origin)).collect();
+        idle.sort_unstable();
+        // Many at once, because the search takes long.
+        for (last_received, origin) in idle.into_iter().take(ORIGINS_MAX / 8) {
+            self.origins.remove(&origin);
+            self.forgotten_until = self.forgotten_until.max(last_received + RETENTION);
+        }
     }
 
     /// Treats a stored broadcast as sent now.

@@ -259,3 +259,18 @@ fn a_broadcast_behind_a_gap_is_passed_on_once_the_gap_is_given_up() {
     run_until_read(&mut cluster, new, 3);
     assert_eq!(cluster.app(new).bodies(), ["0", "2"]);
 }
+
+#[depth::large_test]
+fn broadcasts_still_arrive_after_more_origins_than_a_member_remembers() {
+    const RUNS: usize = 16_500;
+    let (mut cluster, [reader]) = subscribers(5);
+    cluster.network.set_links(Link { latency: ms(1)..=ms(1), loss: 0.0 });
+    let tool = cluster.reserve(addr(TOOL));
+    for value in 0..RUNS {
+        start_tool(&mut cluster, tool, TODAY, value);
+        run(&mut cluster, ms(20));
+        cluster.crash(tool);
+    }
+    assert_eq!(cluster.app(reader).delivered.len(), RUNS);
+    assert!(values(&cluster, reader, TOOL).is_sorted_by(|a, b| a < b));
+}
