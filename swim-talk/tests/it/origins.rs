@@ -253,7 +253,7 @@ fn a_broadcast_behind_a_gap_is_passed_on_once_the_gap_is_given_up() {
     let (mut cluster, [reader]) = subscribers(3);
     let tool = cluster.reserve(addr(TOOL));
     crash_after_a_gap(&mut cluster, tool, reader);
-    // No change of the members coincides with the end of the wait.
+    // Otherwise its failure would start the rounds of anti-entropy again.
     cluster.restart(tool, |seed, now| process(TOOL, TODAY, seed, now));
     let new = subscriber(&mut cluster, 1);
     run_until_read(&mut cluster, new, 3);
