@@ -8,8 +8,9 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId};
 
+use super::options::Jobs;
 use super::progress::Progress;
-use super::{Audience, Incoming, Jobs, Series, SubscribeOptions, WhenFull};
+use super::{Audience, Incoming, Series, SubscribeOptions, WhenFull};
 use crate::config::WINDOW;
 use crate::earlier::names;
 use crate::header::{SeqNo, decode_topics};

@@ -18,11 +18,8 @@
 //!   Readers that may be affected receive the last sequence numbers a few times, each time over another route.
 //!   So that those do not overtake the messages, the publisher first waits until the forwarders have them, and the reader
 //!   until its links are silent.
-//!
-//! Short messages that are published directly after each other form a [`Burst`], which is encoded once and queued once
-//! for each subscriber.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -34,13 +31,17 @@ use crate::context::{Context, Ready};
 use crate::dest::SendError;
 use crate::earlier::ids::TOLD;
 use crate::earlier::names;
-use crate::header::{Cargo, HEADER_MAX, Header, Intent, Payload, Prefix, SeqNo, decode_topics};
+use crate::header::{Cargo, HEADER_MAX, Header, Intent, Payload, Prefix, SeqNo};
 use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
+use crate::publish::burst::Burst;
+use crate::publish::unconfirmed::{REPEAT_DELAY, Readers, Unconfirmed};
 use crate::publish::windows::{Opened, Windows};
 use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
 
+mod burst;
+mod unconfirmed;
 mod windows;
 
 /// Maximum number of series.
@@ -53,21 +54,6 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 const RETURNING_MAX: usize = 64;
 /// Upper bound of the number of bytes that a message needs in a queue besides its body.
 const OVERHEAD: usize = 4 * HEADER_MAX;
-/// Maximum number of times that the last sequence numbers are sent.
-const REPEATS_MAX: u32 = 4;
-/// Delay before the last sequence numbers are sent to readers behind a relay or a forwarder, doubled before each repetition.
-/// Long enough that in a continuing series, the next message comes first.
-const REPEAT_DELAY: Duration = Duration::from_secs(1);
-/// Maximum time for which the last sequence numbers wait until the forwarders have the messages.
-const FORWARDERS_WAIT: Duration = Duration::from_secs(30);
-/// Maximum age of messages that may be lost with a link. Minutes, because a connection can seem open for that long in a
-/// partition.
-const RECENT: Duration = Duration::from_secs(300);
-/// Maximum number of bytes that a burst counts: a quarter of a frame, which is written early if the burst does not fit.
-const BURST_MAX: usize = 16 * 1024;
-/// Number of bytes that a message of a burst counts besides its body and ids: at least as many as in a window or a
-/// queue.
-const BURST_OVERHEAD: usize = HEADER_MAX;
 
 #[derive(Default)]
 pub(crate) struct Publisher {
@@ -87,31 +73,6 @@ pub(crate) struct Publisher {
     /// Prefix of the last message of the burst, and the encoded messages. Their memory is reused.
     prefix: Prefix,
     run: RunBuilder,
-}
-
-/// Messages on one topic without another command or input between them.
-#[derive(Default)]
-enum Burst {
-    #[default]
-    None,
-    /// This message was just queued, and others may follow.
-    Possible(TopicId, Intent, Payload),
-    Open(OpenBurst),
-}
-
-/// A burst whose subscribers need no more than a copy on their link: no relay, forwarder or first number.
-struct OpenBurst {
-    topic: TopicId,
-    intent: Intent,
-    /// Encoded parent topics.
-    parents: Bytes,
-    receivers: Arc<Receivers>,
-    /// Whether this member is one of the receivers. It gets each message at once.
-    is_subscriber: bool,
-    /// Sequence number of the last message.
-    last: SeqNo,
-    /// Number of bytes that fit the queue and the window of each receiver.
-    room: usize,
 }
 
 /// Identifies the messages on a topic to all subscribers, or to one member.
@@ -145,23 +106,6 @@ struct FirstMessage {
     /// Epoch of the reader.
     epoch: Epoch,
     number: u64,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Readers {
-    One(MemberId),
-    /// All subscribers of a topic whose messages are forwarded.
-    Forwarded(TopicKey),
-}
-
-/// Messages that may not have arrived.
-#[derive(Clone, Copy)]
-struct Unconfirmed {
-    /// Time of the first of these messages.
-    since: Instant,
-    /// Time at which the last sequence numbers are sent.
-    due: Instant,
-    repeats: u32,
 }
 
 /// Sending.
@@ -290,126 +234,6 @@ impl Publisher {
             self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);
         }
         Ok((receivers.members.len(), payload))
-    }
-}
-
-/// Bursts.
-impl Publisher {
-    /// Lets the next messages on a topic follow this one, which was just [published](Self::publish), in a burst.
-    pub(crate) fn start_burst(&mut self, topic: TopicId, intent: Intent, first: Payload) {
-        self.burst = Burst::Possible(topic, intent, first);
-    }
-
-    /// Adds a message to the burst, and returns the number of subscribers. Returns `None` if it has to be
-    /// [published](Self::publish) alone.
-    pub(crate) fn extend_burst(
-        &mut self,
-        cx: &mut Context,
-        topic: &TopicId,
-        intent: Intent,
-        body: &Bytes,
-    ) -> Option<usize> {
-        let is_same = |other: &TopicId, its_intent: Intent| {
-            other == topic && its_intent == intent && other.parents() == topic.parents()
-        };
-        if let Burst::Possible(other, its_intent, first) = &self.burst
-            && is_same(other, *its_intent)
-            && body.len() < BURST_MAX
-        {
-            self.burst = Burst::Open(self.open_burst(cx, topic, intent, &first.clone())?);
-        }
-        let Burst::Open(burst) = &mut self.burst else { return None };
-        let size = BURST_OVERHEAD + burst.parents.len() + body.len();
-        if size > burst.room || !is_same(&burst.topic, burst.intent) {
-            return None;
-        }
-        self.run.push(self.prefix.advance()?, body);
-        burst.last.count += 1;
-        burst.room -= size;
-        self.windows.record(topic.raw(), burst.last.count, body.len());
-        if burst.is_subscriber {
-            let parents: Vec<TopicKey> = decode_topics(&burst.parents).collect();
-            let payload = Payload::to_subscribers(topic.raw(), &parents, burst.last, body.clone());
-            cx.on_tell(payload.into_received(cx.id));
-        }
-        Some(burst.receivers.members.len())
-    }
-
-    fn open_burst(
-        &mut self,
-        cx: &mut Context,
-        topic: &TopicId,
-        intent: Intent,
-        first: &Payload,
-    ) -> Option<OpenBurst> {
-        let Header::Tell { number: last, .. } = first.header else { return None };
-        let series = self.series.get(&SeriesKey { topic: topic.raw(), to: None })?;
-        let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
-        let is_current = series.version == Some(cx.node.version())
-            && series.last == last.count
-            && Arc::ptr_eq(series.receivers.as_ref()?, &receivers);
-        // A member that leaves would take its links for idle.
-        if !is_current || !cx.is_running() {
-            return None;
-        }
-        let is_direct = receivers.members.len() <= cx.config.max_direct;
-        let mut room = BURST_MAX.min(self.windows.room(topic.raw()));
-        let mut is_subscriber = false;
-        for &Receiver { id, backpressure, .. } in &receivers.members {
-            if !(is_direct || backpressure) || self.unconfirmed.contains_key(&Readers::One(id)) {
-                return None;
-            } else if id == cx.id {
-                is_subscriber = true;
-            } else {
-                room = room.min(cx.links.lanes.room_on_link(
-                    (id, Lane::Bulk),
-                    topic.raw(),
-                    receivers.members.len(),
-                )?);
-            }
-        }
-        let [header, ids, _] = first.encoded_parts();
-        self.prefix.reset(&first.header, &[header, ids]);
-        Some(OpenBurst {
-            topic: *topic,
-            intent,
-            parents: first.ids.clone(),
-            receivers,
-            is_subscriber,
-            last,
-            room,
-        })
-    }
-
-    /// Returns whether a burst has messages that are not queued yet.
-    pub(crate) fn has_output(&self) -> bool {
-        self.run.len() > 0
-    }
-
-    /// Queues the messages of the burst.
-    #[inline]
-    pub(crate) fn end_burst(&mut self, cx: &mut Context) {
-        // Inlined, because each command and input checks this.
-        if !matches!(self.burst, Burst::None) {
-            self.queue_burst(cx);
-        }
-    }
-
-    #[inline(never)]
-    fn queue_burst(&mut self, cx: &mut Context) {
-        let Burst::Open(OpenBurst { topic, receivers, last, .. }) = core::mem::take(&mut self.burst) else {
-            return;
-        };
-        if let Some(series) = self.series.get_mut(&SeriesKey { topic: topic.raw(), to: None }) {
-            series.last = last.count;
-            series.last_sent = cx.now;
-        }
-        if self.has_output() {
-            let run = self.run.finish();
-            for receiver in receivers.members.iter().filter(|receiver| receiver.id != cx.id) {
-                cx.links.push_run(&mut cx.stats, (receiver.id, Lane::Bulk), topic.raw(), run.clone());
-            }
-        }
     }
 }
 
@@ -575,183 +399,5 @@ impl Publisher {
         }
         self.wake_all(cx);
         self.send_last_seq_nos(cx);
-    }
-}
-
-/// Messages that may be lost.
-impl Publisher {
-    /// Schedules sending the last sequence numbers to readers.
-    fn mark_unconfirmed(&mut self, now: Instant, readers: Readers, delay: Duration) {
-        let since = self.unconfirmed.get(&readers).map_or(now - RECENT, |unconfirmed| unconfirmed.since);
-        self.unconfirmed.insert(readers, Unconfirmed { since, due: now + delay, repeats: 0 });
-        self.schedule_retry(now + delay);
-    }
-
-    /// Handles a message that was queued for a member: a relay may lose it.
-    fn on_queued(&mut self, cx: &Context, member: MemberId) {
-        if cx.relay_to(member, Lane::Bulk).is_some() {
-            self.mark_unconfirmed(cx.now, Readers::One(member), REPEAT_DELAY);
-        }
-    }
-
-    /// Handles the failure of a link, which may have lost messages to the member, or to others that it relays to.
-    pub(crate) fn on_maybe_lost(&mut self, cx: &mut Context, member: MemberId) {
-        let relayed = cx.relays.iter().filter(|(_, relay)| relay.member == member).map(|(&to, _)| to);
-        let readers: Vec<MemberId> = core::iter::once(member).chain(relayed).collect();
-        for reader in readers {
-            self.windows.on_lost(reader);
-            let series = self.series_since(reader, cx.now - RECENT);
-            // Ahead of queued messages, which the reader would otherwise take for the first ones.
-            for &series in &series {
-                if let Some(first) = self.first_seq_no(cx, reader, series) {
-                    cx.links.lanes.push_front((reader, Lane::Bulk), first);
-                }
-            }
-            // Not again if it is scheduled, because a link that breaks repeatedly would restart the repetitions
-            // forever.
-            if !series.is_empty() && !self.unconfirmed.contains_key(&Readers::One(reader)) {
-                self.mark_unconfirmed(cx.now, Readers::One(reader), RETRY);
-            }
-        }
-    }
-
-    /// Members that are dead now may have missed messages, and receive the last sequence numbers if they return.
-    pub(crate) fn on_members_changed(&mut self, cx: &Context) {
-        if self.series.is_empty() {
-            return;
-        }
-        self.windows.on_members_changed(cx);
-        for member in cx.node.departed() {
-            self.mark_unconfirmed(cx.now, Readers::One(member.name().id()), RETRY);
-        }
-        if !self.unconfirmed.is_empty() {
-            self.schedule_retry(cx.now + RETRY);
-        }
-    }
-
-    /// Sends the last sequence numbers to all readers for which that is due.
-    fn send_last_seq_nos(&mut self, cx: &mut Context) {
-        for (readers, mut unconfirmed) in core::mem::take(&mut self.unconfirmed) {
-            if let Readers::One(member) = readers
-                && !cx.is_live(member)
-            {
-                // A dead member may return, until the node removes it.
-                if cx.node.member_by_id(member).is_some() {
-                    self.unconfirmed.insert(readers, unconfirmed);
-                }
-                continue;
-            }
-            if unconfirmed.due <= cx.now && self.is_sending_to_forwarders(cx, readers) {
-                unconfirmed.due = cx.now + REPEAT_DELAY;
-            }
-            if unconfirmed.due <= cx.now {
-                let sent = match readers {
-                    Readers::One(member) => self.send_last_seq_nos_to(cx, member, unconfirmed),
-                    Readers::Forwarded(topic) => Ok(self.forward_last_seq_no(cx, topic, unconfirmed)),
-                };
-                if sent == Err(SendError::Full) {
-                    unconfirmed.due = cx.now + RETRY;
-                } else {
-                    unconfirmed.repeats += 1;
-                    unconfirmed.due = cx.now + REPEAT_DELAY * 2_u32.pow(unconfirmed.repeats);
-                }
-                if sent == Ok(0) || unconfirmed.repeats == REPEATS_MAX {
-                    continue;
-                }
-            }
-            self.unconfirmed.insert(readers, unconfirmed);
-            self.schedule_retry(unconfirmed.due);
-        }
-    }
-
-    fn is_sending_to_forwarders(&self, cx: &Context, readers: Readers) -> bool {
-        let Readers::Forwarded(topic) = readers else { return false };
-        self.series.get(&SeriesKey { topic, to: None }).is_some_and(|series| {
-            cx.now.since(series.last_sent) < FORWARDERS_WAIT && cx.links.is_sending(series.forwarded)
-        })
-    }
-
-    /// Resends the first and last sequence number of each recent series, so that the member detects lost messages.
-    /// Returns the number of those series.
-    fn send_last_seq_nos_to(
-        &mut self,
-        cx: &mut Context,
-        member: MemberId,
-        unconfirmed: Unconfirmed,
-    ) -> Result<usize, SendError> {
-        if unconfirmed.repeats > 0 {
-            // Another relay, or the member itself: the last route may have lost the numbers, too.
-            cx.relays.remove(&member);
-        }
-        let series = self.series_since(member, unconfirmed.since);
-        for &series in &series {
-            if let Some(first) = self.first_seq_no(cx, member, series) {
-                // If it does not fit the queue, the message after it does not, either.
-                let _sent = cx.send(member, Lane::Bulk, first);
-            }
-            cx.send(member, Lane::Bulk, self.last_seq_no(cx, series))?;
-        }
-        Ok(series.len())
-    }
-
-    /// Resends the last sequence number of a topic through other forwarders. Returns the number of subscribers.
-    fn forward_last_seq_no(&self, cx: &mut Context, topic: TopicKey, unconfirmed: Unconfirmed) -> usize {
-        let key = SeriesKey { topic, to: None };
-        let to: Vec<MemberId> = self.behind_forwarders(topic).collect();
-        let count = to.len();
-        // Another salt selects other forwarders.
-        let salt = u64::from(unconfirmed.repeats) + 1;
-        let _unsent = cx.fan_out((cx.id, 0), salt, to, &self.last_seq_no(cx, key));
-        count
-    }
-
-    /// Returns the last subscribers of a topic, without those that get all messages directly.
-    fn behind_forwarders(&self, topic: TopicKey) -> impl Iterator<Item = MemberId> {
-        let series = self.series.get(&SeriesKey { topic, to: None });
-        let receivers = series.into_iter().flat_map(|series| &series.receivers).flat_map(|to| &to.members);
-        receivers.filter(|receiver| !receiver.backpressure).map(|receiver| receiver.id)
-    }
-
-    /// Returns the readers that get recent messages through forwarders.
-    pub(crate) fn readers_behind_forwarders(&self) -> BTreeSet<MemberId> {
-        let mut all = BTreeSet::new();
-        for readers in self.unconfirmed.keys() {
-            if let Readers::Forwarded(topic) = *readers {
-                all.extend(self.behind_forwarders(topic));
-            }
-        }
-        all
-    }
-
-    /// Returns the first and last sequence number of each recent series to a member, those of the latest series first.
-    /// A last number has a [`Header::Forward`] if its messages had one.
-    pub(crate) fn seq_nos(&self, cx: &Context, member: MemberId) -> Vec<[Payload; 2]> {
-        let mut series = self.series_since(member, cx.now - RECENT);
-        series.sort_by_key(|key| core::cmp::Reverse(self.series.get(key).map(|series| series.last_sent)));
-        let both = |key: SeriesKey| {
-            let mut last = self.last_seq_no(cx, key);
-            if key.to.is_none() && self.unconfirmed.contains_key(&Readers::Forwarded(key.topic)) {
-                last = Payload::forward(cx.id, 1, &[], last.encode());
-            }
-            Some([self.first_seq_no(cx, member, key)?, last])
-        };
-        series.into_iter().filter_map(both).collect()
-    }
-
-    /// Returns the series of a member with a message since that time.
-    fn series_since(&self, member: MemberId, since: Instant) -> Vec<SeriesKey> {
-        let is_recent =
-            |series: &SentSeries| series.last_sent >= since && series.firsts.contains_key(&member);
-        self.series.iter().filter(|(_, series)| is_recent(series)).map(|(&key, _)| key).collect()
-    }
-
-    fn last_seq_no(&self, cx: &Context, key: SeriesKey) -> Payload {
-        let last = self.series.get(&key).map_or(0, |series| series.last);
-        let (topic, number) = (key.topic, SeqNo::new(cx.node.local().epoch(), last));
-        let header = match key.to {
-            None => Header::LastSeqNo { topic, number },
-            Some(_) => Header::LastUnicastSeqNo { topic, number },
-        };
-        Payload::new(header, Bytes::new())
     }
 }

@@ -26,6 +26,39 @@ const SKIP_AFTER: Duration = Duration::from_secs(10).saturating_add(READ_INTERVA
 /// Number of bytes that a message counts besides its body.
 const MESSAGE_OVERHEAD: u64 = 64;
 
+/// The time, and the state of members and links. A trait, so that a model can stand in for the [`Context`].
+pub(crate) trait Peers {
+    fn now(&self) -> Instant;
+    fn epoch_of(&self, member: MemberId) -> Option<Epoch>;
+    fn is_live(&self, member: MemberId) -> bool;
+    /// Returns the ticket of the last message that was queued for any member.
+    fn last_ticket(&self) -> Ticket;
+    /// Returns the time of the last sign that the messages up to a ticket get through; `None` if none is in flight.
+    fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant>;
+}
+
+impl Peers for Context {
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn epoch_of(&self, member: MemberId) -> Option<Epoch> {
+        Self::epoch_of(self, member)
+    }
+
+    fn is_live(&self, member: MemberId) -> bool {
+        Self::is_live(self, member)
+    }
+
+    fn last_ticket(&self) -> Ticket {
+        self.links.lanes.last_ticket
+    }
+
+    fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant> {
+        self.links.last_progress_of(member, last)
+    }
+}
+
 /// The windows of all topics with backpressure.
 #[derive(Default)]
 pub(crate) struct Windows {
@@ -92,12 +125,12 @@ impl Wait {
     }
 
     /// Starts or continues to wait for a member.
-    fn extend(&mut self, cx: &Context, member: MemberId) {
+    fn extend(&mut self, peers: &impl Peers, member: MemberId) {
         match self {
-            Self::No => *self = Self::Since { progress: cx.now, queued: cx.links.lanes.last_ticket },
+            Self::No => *self = Self::Since { progress: peers.now(), queued: peers.last_ticket() },
             // It cannot read what is still on its way, however long that takes on a slow link.
             Self::Since { progress, queued } => {
-                if let Some(last) = cx.links.last_progress_of(member, *queued) {
+                if let Some(last) = peers.last_progress_of(member, *queued) {
                     *progress = last.max(*progress);
                 }
             }
@@ -121,7 +154,7 @@ impl Windows {
     /// `has_room` returns whether the message can be queued for a receiver.
     pub(crate) fn admit(
         &mut self,
-        cx: &Context,
+        peers: &impl Peers,
         topic: TopicKey,
         number: u64,
         len: usize,
@@ -145,7 +178,7 @@ impl Windows {
             let (unread, wait) = match &mut reader.window {
                 Window::Own(wait) => (total - reader.read, wait),
                 Window::Shared(parent) => {
-                    let new = || SharedWindow { unread: 0, wait: Wait::No, epoch: cx.epoch_of(member) };
+                    let new = || SharedWindow { unread: 0, wait: Wait::No, epoch: peers.epoch_of(member) };
                     let shared = self.shared.entry((member, *parent)).or_insert_with(new);
                     (shared.unread, &mut shared.wait)
                 }
@@ -154,8 +187,8 @@ impl Windows {
                 *wait = Wait::No;
                 continue;
             }
-            wait.extend(cx, member);
-            if wait.is_skipped(cx.now) { skipped.push(member) } else { must_wait = true }
+            wait.extend(peers, member);
+            if wait.is_skipped(peers.now()) { skipped.push(member) } else { must_wait = true }
         }
         if windows.readers.len() > count {
             windows.readers.retain(|&member, reader| {
@@ -173,7 +206,7 @@ impl Windows {
             for (member, reader) in &mut windows.readers {
                 match reader.window {
                     // Messages that all others have read are not needed to evaluate reports.
-                    Window::Own(wait) if wait.is_skipped(cx.now) => continue,
+                    Window::Own(wait) if wait.is_skipped(peers.now()) => continue,
                     Window::Own(_) => {}
                     Window::Shared(_) if skipped.contains(member) => reader.read += size,
                     Window::Shared(parent) => add_unread(&mut self.shared, (*member, parent), size),
@@ -263,8 +296,8 @@ impl Windows {
     }
 
     /// Opens the shared windows of subscribers that have restarted or are gone. They would never report those topics.
-    pub(crate) fn on_members_changed(&mut self, cx: &Context) {
-        let is_gone = |member, epoch| !cx.is_live(member) || cx.epoch_of(member) != epoch;
+    pub(crate) fn on_members_changed(&mut self, peers: &impl Peers) {
+        let is_gone = |member, epoch| !peers.is_live(member) || peers.epoch_of(member) != epoch;
         while let Some((&(member, _), _)) =
             self.shared.iter().find(|((member, _), it)| is_gone(*member, it.epoch))
         {

@@ -1,0 +1,164 @@
+//! The options of an inbox.
+
+use super::Incoming;
+use crate::header::Intent;
+use crate::subscriptions::Usage;
+
+/// Number of messages after which no more are taken from an inbox at once.
+const BATCH_MAX: usize = 64;
+
+/// Options of an inbox: one queue, in order of arrival, for any number of topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SubscribeOptions {
+    pub(super) max_messages: usize,
+    pub(super) max_bytes: usize,
+    pub(super) when_full: WhenFull,
+    pub(super) max_active: usize,
+    pub(super) one_per_member: bool,
+    pub(super) coalesce: bool,
+    pub(super) replay: bool,
+    pub(super) serves: bool,
+    pub(super) jobs: Jobs,
+    pub(super) is_blocking: bool,
+}
+
+/// The messages that an inbox delivers as requests. Each variant includes the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Jobs {
+    None,
+    Told,
+    ToldAndPublished,
+}
+
+/// Policy for messages that exceed the limits of an inbox. Requests are always rejected with `Busy`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WhenFull {
+    /// Drops the oldest message.
+    #[default]
+    DropOldest,
+    /// Drops the new message.
+    DropNewest,
+    /// Applies backpressure: publishers wait until there is room. If the inbox is not read for 10 s, they skip it. It
+    /// then holds [1 MiB](crate::TalkConfig::backpressure_window) for each sender and subscribed topic, instead of the limits
+    /// of [`SubscribeOptions`].
+    Wait,
+}
+
+impl Default for SubscribeOptions {
+    fn default() -> Self {
+        Self {
+            max_messages: 10_000,
+            max_bytes: 4 << 20,
+            when_full: WhenFull::default(),
+            max_active: 16,
+            one_per_member: false,
+            coalesce: false,
+            replay: false,
+            serves: true,
+            jobs: Jobs::None,
+            is_blocking: false,
+        }
+    }
+}
+
+impl SubscribeOptions {
+    /// Returns the defaults: 10 000 messages and 4 MiB, dropping the oldest, and 16 requests at a time.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the maximum number of messages and requests; at least 1.
+    #[must_use]
+    pub fn max_messages(self, max_messages: usize) -> Self {
+        Self { max_messages: max_messages.max(1), ..self }
+    }
+
+    /// Sets the maximum number of bytes. An empty inbox accepts one message of any length.
+    #[must_use]
+    pub fn max_bytes(self, max_bytes: usize) -> Self {
+        Self { max_bytes, ..self }
+    }
+
+    /// Sets the policy for messages that exceed the limits.
+    #[must_use]
+    pub fn when_full(self, when_full: WhenFull) -> Self {
+        Self { when_full, ..self }
+    }
+
+    /// Sets the maximum number of delivered requests without a response; at least 1. Calls to any member go to one
+    /// that has fewer, so set it to the number that the program really handles at a time.
+    #[must_use]
+    pub fn max_active(self, max_active: usize) -> Self {
+        Self { max_active: max_active.max(1), ..self }
+    }
+
+    /// Delivers only one request of each member at a time.
+    #[must_use]
+    pub fn one_per_member(self) -> Self {
+        Self { one_per_member: true, ..self }
+    }
+
+    /// Replaces an unread message by a newer one of the same sender and topic.
+    #[must_use]
+    pub fn coalesce(self) -> Self {
+        Self { coalesce: true, ..self }
+    }
+
+    /// Delivers the broadcasts of the last ten minutes first, including those sent before this member started.
+    #[must_use]
+    pub fn replay(self) -> Self {
+        Self { replay: true, ..self }
+    }
+
+    /// Accepts no requests. Callers learn that at once, and ask another member.
+    #[must_use]
+    pub fn messages_only(self) -> Self {
+        Self { serves: false, ..self }
+    }
+
+    /// Delivers each [told](crate::Talk::tell) message as a request whose response is dropped, unless another inbox
+    /// subscribes to it. For an inbox whose program reads only requests. Published messages stay messages.
+    #[must_use]
+    pub fn tells_as_requests(self) -> Self {
+        Self { jobs: self.jobs.max(Jobs::Told), ..self }
+    }
+
+    /// Like [`tells_as_requests`](Self::tells_as_requests), but also for [published](crate::Talk::publish) messages. A
+    /// handler must not publish on its own topic then, because it would run again.
+    #[must_use]
+    pub fn messages_as_requests(self) -> Self {
+        Self { jobs: Jobs::ToldAndPublished, ..self }
+    }
+
+    /// Counts a cancelled request as active until the program answers it. For handlers that cannot be interrupted, such as
+    /// threads: otherwise callers take the member for free while they run.
+    #[must_use]
+    pub fn blocking_handlers(self) -> Self {
+        Self { is_blocking: true, ..self }
+    }
+
+    /// Returns whether a message is delivered as a request. A broadcast never is.
+    pub(super) fn is_job(self, message: &Incoming) -> bool {
+        match self.jobs {
+            Jobs::None => false,
+            Jobs::Told => message.intent == Intent::Tell,
+            Jobs::ToldAndPublished => message.stamp.is_none(),
+        }
+    }
+
+    pub(super) fn has_backpressure(self) -> bool {
+        self.when_full == WhenFull::Wait
+    }
+
+    /// Returns the maximum number of messages that are taken at once: few, if the inbox soon drops or replaces old ones.
+    pub(crate) fn batch(self) -> usize {
+        if self.coalesce { 1 } else { (self.max_messages / 16).clamp(1, BATCH_MAX) }
+    }
+
+    /// Returns the part of the options that other members need to know.
+    pub(crate) fn usage(self) -> Usage {
+        Usage { backpressure: self.has_backpressure(), serves: self.serves }
+    }
+}
